@@ -56,7 +56,7 @@ pub struct Job {
     pub definition: String,
     /// When the definition was changed last.
     pub changed_at: UnixMillis,
-    /// Whether it waits until somebody resumes it.
+    /// Whether the job is paused: it does nothing until it is resumed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_paused: bool,
     /// How much longer than retention records stay for it if it is behind, in milliseconds.
@@ -130,8 +130,8 @@ impl Catalog {
 
     /// All jobs, with their streams.
     pub fn jobs(&self) -> impl Iterator<Item = (&Arc<Stream>, &ConsumerGroup, &Arc<Job>)> {
-        let jobs = |stream| Stream::groups_with_jobs(stream).map(move |(group, job)| (stream, group, job));
-        self.streams().flat_map(jobs)
+        let groups = self.streams().flat_map(|stream| stream.groups.values().map(move |group| (stream, group)));
+        groups.filter_map(|(stream, group)| Some((stream, group, group.job.as_ref()?)))
     }
 }
 
@@ -144,11 +144,6 @@ impl Stream {
             (hold_ms > 0).then(|| RetentionHold { group: ConsumerGroup { job: None, ..group.clone() }, hold_ms })
         };
         self.groups.values().filter_map(hold).collect()
-    }
-
-    /// The groups of this stream whose members are nodes.
-    pub fn groups_with_jobs(stream: &Arc<Stream>) -> impl Iterator<Item = (&ConsumerGroup, &Arc<Job>)> {
-        stream.groups.values().filter_map(|group| Some((group, group.job.as_ref()?)))
     }
 }
 

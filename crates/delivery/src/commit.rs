@@ -10,7 +10,7 @@
 //! ```
 //! Each save counts only while its node owns the shard, and a node that takes a shard over gets its note. It completes the
 //! object of a plan: it reads the same records, writes the same object under the same name, and goes on with step 4. If it
-//! finds a part, it first takes the home shard from whoever has it. After that, either the plan stands there, or it can never
+//! finds a part, it first takes the home shard from its owner. After that, either the plan stands there, or it can never
 //! be written, and the part is void.
 //!
 //! Holds: a shard moves past records only when their object is written. If one shard has moved, the object is complete.
@@ -139,7 +139,7 @@ impl Committer<'_> {
         self.move_past(&held, &plan).await
     }
 
-    /// The plan of an object, if its home shard has it. Afterwards nobody else can write it there.
+    /// The plan of an object, if its home shard has it. This node owns the home shard then, so no other can write the plan.
     async fn plan_at(&self, home: ShardId, object: u64) -> Result<Option<Box<ObjectPlan>>, CommitError> {
         let is_known = self.stream.visible_shard(home).is_some();
         if !is_known || !self.member.take(home, false).await? {

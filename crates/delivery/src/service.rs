@@ -309,7 +309,7 @@ fn to_settings(definition: Definition) -> DeliverySettings {
         partition_by: definition.partition_by.into_iter().collect(),
         extension: definition.extension,
         hold_ms: definition.hold_ms,
-        // Whoever changes the settings and sends them back would keep what no longer describes them.
+        // A client that changes these settings and sends them back would keep a description that no longer fits them.
         aws: String::new(),
     }
 }

@@ -245,8 +245,8 @@ impl Target {
         }
     }
 
-    /// Delivers the records of a plan, and returns how many went to the error output. If the destination takes none of them, they count as refused for good only if it must
-    /// `give_up`.
+    /// Delivers the records of a plan, and returns how many went to the error output. If the destination takes none of them,
+    /// they count as refused for good only if it must `give_up`.
     pub(crate) async fn put(
         &self,
         naming: Arc<Naming>,

@@ -68,9 +68,7 @@ impl Deliver {
         let (random, room) = (Mutex::new(StdRng::seed_from_u64(seed)), Semaphore::new(room_units as usize));
         Deliver(Arc::new(Parts { client, catalog, clock, outside, random, counts: Arc::default(), room, room_units }))
     }
-}
 
-impl Deliver {
     /// What this node has delivered.
     pub fn counts(&self) -> Arc<DeliveryCounts> {
         self.0.counts.clone()
@@ -143,7 +141,7 @@ impl Delivering {
         }
     }
 
-    /// Resolves when somebody has changed or flushed the delivery.
+    /// Resolves when the catalog has other settings or a flush for the delivery.
     async fn job_changed(&self, catalog: &mut watch::Receiver<Arc<Catalog>>) {
         let (stream, job) = self.member.image();
         let group = JobKind::Deliver.group_name(&self.member.job_name());
@@ -166,7 +164,7 @@ impl Delivering {
             .map(|definition: Definition| Definition { aws: None, ..definition })?;
         let round = Round { stream, job, name: self.member.job_name(), definition };
         self.complete_notes(&round).await?;
-        self.member.give_back(&BTreeSet::new()).await;
+        self.member.give_back().await;
         let now = self.parts.clock.now();
         let waiting = self.member.waiting(self.member.held().into_keys().collect()).await;
         self.finish_empty(&round, &waiting).await?;

@@ -183,12 +183,12 @@ impl NodeMember {
         self.advance(shard, held, progress, false).await
     }
 
-    /// Gives the shards back that other nodes should have, but for those in use.
-    pub async fn give_back(&self, in_use: &BTreeSet<ShardId>) {
+    /// Gives the shards back that other nodes should have.
+    pub async fn give_back(&self) {
         let unwanted: Vec<(ShardId, HeldShard)> = {
             let state = self.state.lock();
-            let is_due = |(shard, held): &(&ShardId, &HeldShard)| held.is_unwanted && !in_use.contains(shard);
-            state.held.iter().filter(is_due).map(|(shard, held)| (*shard, held.clone())).collect()
+            let unwanted = state.held.iter().filter(|(_, held)| held.is_unwanted);
+            unwanted.map(|(shard, held)| (*shard, held.clone())).collect()
         };
         self.release(unwanted).await;
     }

@@ -5,8 +5,8 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-/// What a node creates is for itself only. Only such files and folders get other permissions, not those that somebody has
-/// changed.
+/// The permissions of the files and folders that a node creates: only the node's user may read them. `publish` changes
+/// these, and leaves permissions that an operator has set.
 const PRIVATE: [u32; 2] = [0o600, 0o700];
 
 /// Syncs a file, and the folders up to the one of the place, in which it may be new.
@@ -20,7 +20,7 @@ pub fn sync(place: &Path, file: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Lets everybody who may read the folder of a place read a file in it.
+/// Makes a file readable for everyone who may read the folder of its place.
 pub fn publish(place: &Path, file: &Path) -> io::Result<()> {
     for path in file.ancestors().take_while(|path| *path != place) {
         let mode = std::fs::metadata(path)?.permissions().mode() & 0o777;

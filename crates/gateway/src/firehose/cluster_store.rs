@@ -161,7 +161,7 @@ fn actions(operation: FirehoseOperation) -> &'static [&'static [&'static str]] {
 impl DeliveryStreams for ClusterStore<'_> {
     async fn find(&self, name: &str) -> Result<Option<DeliveryStream>, ApiError> {
         let mut found = self.lookup(&self.gateway.catalog(), name);
-        // Who may not ask costs the cluster nothing, and learns nothing.
+        // The permission is checked first: a refused caller costs no lookup in the cluster, and learns nothing.
         let stream = found.as_ref().map_or_else(|| self.own_stream(name), |found| Ok(found.stream.name.clone()))?;
         self.permit(Some(&stream))?;
         if found.is_none() {
