@@ -93,7 +93,7 @@ async fn start(world: &Arc<World>, machine: &Arc<Machine>) -> Result<Core, Strin
         outside: Default::default(),
         delivery_bytes: 0,
     };
-    let public_routes = without_access_control(core.public_routes(calling).await.routes);
+    let public_routes = without_access_control(core.public_services(&calling).routes);
     let peer_routes = core.peer_routes();
     core.serve_clients(tokio::spawn(serve(public, public_routes, core.stopping())));
     core.add_task(tokio::spawn(serve(peer, peer_routes, core.ending())));

@@ -81,7 +81,7 @@ struct Inner {
     events: Arc<Semaphore>,
     waiting_events: Semaphore,
     metrics: Metrics,
-    calls: CallCounts,
+    calls: Arc<CallCounts>,
     account: Arc<str>,
     config: GatewayConfig,
 }
@@ -111,7 +111,7 @@ impl Gateway {
             events: Arc::new(Semaphore::new(memory.events)),
             waiting_events: Semaphore::new(memory.events / WAITING_EVENTS),
             metrics,
-            calls: CallCounts::new(counted_names()),
+            calls: Arc::new(CallCounts::new(counted_names())),
             account,
             config,
         };
@@ -383,8 +383,8 @@ impl Gateway {
     }
 
     /// Counts of the requests by operation.
-    pub fn calls(&self) -> &CallCounts {
-        &self.inner.calls
+    pub fn calls(&self) -> Arc<CallCounts> {
+        self.inner.calls.clone()
     }
 
     pub(crate) fn counts(&self) -> &Metrics {

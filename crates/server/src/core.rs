@@ -3,7 +3,7 @@
 //! ```text
 //!   CoreParts: data, clock, seed, connector
 //!        └─► Core: log ─► groups ─► shard host ◄─ wiring ─► controller
-//!              ├─ public_routes(), peer_routes()   gRPC, to be served by the caller
+//!              ├─ public_services(), peer_routes()   gRPC, to be served by the caller
 //!              └─ failed(), shutdown()
 //! ```
 //! [`crate::Node`] runs a core on real sockets, next to the Kinesis front; a simulation runs it on a simulated
@@ -14,9 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
+use futures::future::{BoxFuture, join_all};
 use thalweg_catalog::{Catalog, FeatureLevel, ReplicaReports};
 use thalweg_controller::{ClusterImage, Controller, ControllerHandle, Membership, Parts};
-use thalweg_groups::WorkerCalls;
 use thalweg_raft::{AgreedClock, Connector, RaftGroups, ReportedClock};
 use thalweg_shard::ShardHost;
 use thalweg_storage::{Driver, Health, NodeLog};
@@ -27,18 +27,15 @@ use tokio::time::Instant;
 use tonic::service::Routes;
 
 use crate::data::Data;
-use crate::forwarding_services::{self, Calling, PublicServices};
+use crate::fronts::{self, Calling, PublicServices};
 use crate::health::checks::{Checks, Sources};
-use crate::ports::grpc::{self, ImageDirectory};
+use crate::ports::grpc;
 use crate::ports::wrong_port::OtherPort;
 use crate::wiring;
 use crate::wiring::follower_states::FollowerStates;
 
 /// How long the transfer of leaders may take when a node stops.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// How long workers may take for the records that they have when a node stops.
-const WORKERS_TIMEOUT: Duration = Duration::from_secs(5);
 /// The shortest pause between two checks whether the node can serve.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -78,8 +75,7 @@ pub struct Core {
     clock: AgreedClock,
     checks: Checks,
     reports: watch::Receiver<Arc<ReplicaReports>>,
-    /// The calls of workers of consumer groups.
-    worker_calls: WorkerCalls,
+    drains: Vec<Drain>,
     /// True once the node accepts no more clients.
     stop: watch::Sender<bool>,
     /// The task that serves clients. It ends when all of them have their answers.
@@ -88,6 +84,9 @@ pub struct Core {
     end: watch::Sender<bool>,
     tasks: Vec<JoinHandle<()>>,
 }
+
+/// Begins work that an orderly shutdown awaits while the node still serves.
+pub(crate) type Drain = Box<dyn FnOnce() -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// Whether the controller's leadership is transferred when a node stops.
 enum HandOver {
@@ -153,7 +152,7 @@ impl Core {
             clock,
             checks,
             reports,
-            worker_calls: WorkerCalls::default(),
+            drains: Vec::new(),
             stop,
             public: None,
             end,
@@ -161,11 +160,9 @@ impl Core {
         })
     }
 
-    /// The services for clients.
-    pub async fn public_routes(&self, calling: Calling) -> PublicServices {
-        let directory = Arc::new(ImageDirectory { image: self.controller.image() });
-        let routes = grpc::public_routes(&self.host, &self.controller, directory).await;
-        forwarding_services::add_to(routes, self, calling)
+    /// Builds the fronts that speak gRPC, and the runner of jobs.
+    pub fn public_services(&mut self, calling: &Calling) -> PublicServices {
+        fronts::build(self, calling, None)
     }
 
     /// The services for other nodes.
@@ -178,9 +175,9 @@ impl Core {
         OtherPort { purpose, node: self.id(), image: self.controller.image() }
     }
 
-    /// The calls of workers of consumer groups.
-    pub(crate) fn worker_calls(&self) -> WorkerCalls {
-        self.worker_calls.clone()
+    /// Takes over the drains of the fronts.
+    pub(crate) fn drain_at_shutdown(&mut self, drains: Vec<Drain>) {
+        self.drains.extend(drains);
     }
 
     /// Whether the node accepts no more clients. Requests that arrived before are still answered.
@@ -305,10 +302,11 @@ impl Core {
         tokio::select! { biased; reason = disk => reason, reason = raft => reason, reason = refused => reason }
     }
 
-    /// Ends the node in order: transfers leaders, lets workers finish their records, answers open requests, ends calls,
+    /// Ends the node in order: transfers leaders, drains the fronts, answers open requests, ends calls,
     /// closes the log.
-    pub async fn shutdown(self) {
-        tokio::join!(self.hand_over_leaders(), self.worker_calls.end(WORKERS_TIMEOUT));
+    pub async fn shutdown(mut self) {
+        let drained = join_all(self.drains.drain(..).map(|drain| drain()));
+        tokio::join!(self.hand_over_leaders(), drained);
         self.end(HandOver::Yes).await;
     }
 
@@ -363,7 +361,7 @@ impl Core {
                 let _ = status.wait_for(|status| !status.leading).await.is_ok();
             }
         });
-        let all = futures::future::join_all(moving);
+        let all = join_all(moving);
         if tokio::time::timeout(HAND_OVER_TIMEOUT, all).await.is_err() {
             tracing::warn!("not all leaders were transferred in time; their groups will elect new ones");
         }

@@ -17,6 +17,7 @@
 //!
 //! | folder | contains |
 //! |---|---|
+//! | [`fronts`] | the ways in and out: each API and each kind of job |
 //! | [`ports`] | the ports for clients, other nodes and monitoring |
 //! | [`access`] | who may use the node, and for what |
 //! | [`tls`] | TLS on the ports and on connections to other nodes |
@@ -31,8 +32,7 @@ pub mod core;
 mod data;
 mod descriptors;
 pub mod dev;
-mod forwarding_services;
-mod front;
+mod fronts;
 mod health;
 mod machine_clock;
 mod memory;
@@ -49,7 +49,7 @@ pub use data::Data;
 pub use data::node_id::{NodeIdError, NodeIdSetting};
 pub use data::private_files::create_files_privately;
 pub use data::sealing::{Sealed, SealingError, check_sealing};
-pub use forwarding_services::{Calling, PublicServices};
+pub use fronts::{Calling, PublicServices};
 pub use machine_clock::MachineClock;
 pub use memory::available_memory_bytes;
 pub use metrics::ShardMetrics;

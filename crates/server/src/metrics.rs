@@ -1,14 +1,14 @@
 //! All metrics of a node for Prometheus, read at each scrape.
 //!
-//! Holds: the number of series depends on the number of shards only for the metrics in [`front`], and there only as
+//! Holds: the number of series depends on the number of shards only for the metrics in [`kinesis`], and there only as
 //! the setting `shard_metrics` says.
 
-mod calls;
+pub(crate) mod calls;
 mod cluster;
-mod consumer_groups;
-mod deliveries;
+pub(crate) mod consumer_groups;
+pub(crate) mod deliveries;
 mod encode;
-mod front;
+pub(crate) mod kinesis;
 mod process;
 mod text;
 
@@ -19,9 +19,6 @@ use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::registry::{Registry, Unit};
 use thalweg_catalog::ReplicaReports;
 use thalweg_controller::{ClusterImage, Membership};
-use thalweg_delivery::DeliveryCounts;
-use thalweg_gateway::{CallCounts, Gateway};
-use thalweg_groups::ConsumerGroupMonitor;
 use thalweg_raft::{AgreedClock, RaftGroups};
 use thalweg_shard::ShardHost;
 use thalweg_storage::{Health, NodeLog};
@@ -34,12 +31,8 @@ use crate::health::checks::Checks;
 use crate::health::disk_forecast::DiskForecast;
 use crate::ports::public::Connections;
 use crate::tls::Tls;
-use calls::CallMetrics;
-use consumer_groups::ConsumerGroupMetrics;
-use deliveries::DeliveryMetrics;
 use encode::{Encoded, counter, counters, gauge, gauges, histogram, latencies};
-use front::FrontMetrics;
-pub use front::ShardMetrics;
+pub use kinesis::ShardMetrics;
 use process::ProcessMetrics;
 pub(crate) use text::answer;
 
@@ -67,24 +60,20 @@ impl std::fmt::Debug for Sources {
     }
 }
 
-/// A registry that reads its sources at every scrape. `grpc` counts the calls of the gRPC API.
-pub(crate) fn registry(
-    sources: Sources,
-    front: Gateway,
-    grpc: Arc<CallCounts>,
-    consumer_groups: Arc<ConsumerGroupMonitor>,
-    deliveries: Arc<DeliveryCounts>,
-    shown: ShardMetrics,
-) -> Registry {
-    let image = sources.image.clone();
+/// Metrics that are not those of the core, each with the word that follows `thalweg_` in their names, if they share one.
+pub(crate) type Collectors = Vec<(Option<&'static str>, Box<dyn Collector>)>;
+
+/// A registry that reads its sources at every scrape.
+pub(crate) fn registry(sources: Sources, others: Collectors) -> Registry {
     let mut registry = Registry::default();
     let ours = registry.sub_registry_with_prefix("thalweg");
     ours.register_collector(Box::new(sources));
-    ours.register_collector(Box::new(CallMetrics { kinesis: front.clone(), grpc }));
-    ours.sub_registry_with_prefix("consumer_group").register_collector(Box::new(ConsumerGroupMetrics(consumer_groups)));
-    let deliveries = DeliveryMetrics { counts: deliveries, image: image.clone() };
-    ours.sub_registry_with_prefix("delivery").register_collector(Box::new(deliveries));
-    ours.sub_registry_with_prefix("kinesis").register_collector(Box::new(FrontMetrics { front, image, shown }));
+    for (prefix, collector) in others {
+        match prefix {
+            Some(prefix) => ours.sub_registry_with_prefix(prefix).register_collector(collector),
+            None => ours.register_collector(collector),
+        }
+    }
     registry.register_collector(Box::new(ProcessMetrics));
     registry
 }

@@ -1,18 +1,28 @@
-//! Calls of both APIs by operation, and errors by operation and reason.
+//! Calls of one API by operation, and errors by operation and reason.
 
 use std::fmt;
 use std::sync::Arc;
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
-use thalweg_gateway::{CallCounts, Gateway};
+use thalweg_gateway::CallCounts;
 
 use super::encode::{Encoded, counters};
 
 /// Reads the counts at every scrape.
-pub(super) struct CallMetrics {
-    pub(super) kinesis: Gateway,
-    pub(super) grpc: Arc<CallCounts>,
+pub(crate) struct CallMetrics {
+    words: Words,
+    counts: Arc<CallCounts>,
+}
+
+impl CallMetrics {
+    pub(crate) fn of_kinesis(counts: Arc<CallCounts>) -> CallMetrics {
+        CallMetrics { words: KINESIS, counts }
+    }
+
+    pub(crate) fn of_grpc(counts: Arc<CallCounts>) -> CallMetrics {
+        CallMetrics { words: GRPC, counts }
+    }
 }
 
 impl fmt::Debug for CallMetrics {
@@ -45,16 +55,12 @@ const GRPC: Words = Words {
 
 impl Collector for CallMetrics {
     fn encode(&self, mut to: DescriptorEncoder<'_>) -> Encoded {
-        encode(&mut to, &KINESIS, self.kinesis.calls())?;
-        encode(&mut to, &GRPC, &self.grpc)
+        let (to, CallMetrics { words, counts }) = (&mut to, self);
+        let (name, help) = words.requests;
+        counters(to, name, help, counts.calls().map(|(operation, count)| ([(words.label, operation)], count)))?;
+        let errors = counts.errors().into_iter();
+        let errors = errors.map(|error| ([(words.label, error.operation), ("reason", error.reason)], error.count));
+        let (name, help) = words.errors;
+        counters(to, name, help, errors)
     }
-}
-
-fn encode(to: &mut DescriptorEncoder<'_>, words: &Words, counts: &CallCounts) -> Encoded {
-    let (name, help) = words.requests;
-    counters(to, name, help, counts.calls().map(|(operation, count)| ([(words.label, operation)], count)))?;
-    let errors = counts.errors().into_iter();
-    let errors = errors.map(|error| ([(words.label, error.operation), ("reason", error.reason)], error.count));
-    let (name, help) = words.errors;
-    counters(to, name, help, errors)
 }

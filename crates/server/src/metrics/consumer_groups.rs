@@ -10,7 +10,7 @@ use thalweg_groups::{ConsumerGroupMonitor, ConsumerGroupName};
 use super::encode::{Encoded, counters, gauges};
 
 /// What a node knows of the consumer groups.
-pub(super) struct ConsumerGroupMetrics(pub(super) Arc<ConsumerGroupMonitor>);
+pub(crate) struct ConsumerGroupMetrics(pub(crate) Arc<ConsumerGroupMonitor>);
 
 impl std::fmt::Debug for ConsumerGroupMetrics {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

@@ -14,9 +14,9 @@ use super::encode::{Encoded, counters};
 type Count = fn(&Delivered) -> u64;
 
 /// What a node has delivered.
-pub(super) struct DeliveryMetrics {
-    pub(super) counts: Arc<DeliveryCounts>,
-    pub(super) image: watch::Receiver<Arc<ClusterImage>>,
+pub(crate) struct DeliveryMetrics {
+    pub(crate) counts: Arc<DeliveryCounts>,
+    pub(crate) image: watch::Receiver<Arc<ClusterImage>>,
 }
 
 impl std::fmt::Debug for DeliveryMetrics {

@@ -1,4 +1,4 @@
-//! The two gRPC ports: their services and their limits.
+//! The two gRPC ports: their limits, and the services for other nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,10 +7,9 @@ use axum::Extension;
 use axum::extract::Request;
 use thalweg_catalog::FeatureLevel;
 use thalweg_controller::{ClusterImage, ControllerHandle};
-use thalweg_proto::DESCRIPTORS;
 use thalweg_proto::permit::CallerPermit;
 use thalweg_raft::RaftGroups;
-use thalweg_shard::{Directory, Located, ShardHost, cursor_service, load_service, record_service};
+use thalweg_shard::{Directory, Located};
 use thalweg_types::{NodeId, ShardId, StreamId};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
@@ -30,32 +29,6 @@ pub(crate) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long open calls may take to end when the node stops.
 pub(crate) const STOP_GRACE: Duration = Duration::from_millis(500);
-
-/// The services for clients.
-pub(crate) async fn public_routes(
-    host: &ShardHost,
-    controller: &ControllerHandle,
-    directory: Arc<ImageDirectory>,
-) -> Routes {
-    let (health_reporter, health) = tonic_health::server::health_reporter();
-    health_reporter.set_service_status("", tonic_health::ServingStatus::Serving).await;
-    let reflection = tonic_reflection::server::Builder::configure()
-        .register_encoded_file_descriptor_set(DESCRIPTORS)
-        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-        .build_v1()
-        .expect("the descriptors were made together with the services");
-    let mut routes = Routes::builder();
-    routes
-        .add_service(record_service(host.clone(), directory.clone()))
-        .add_service(cursor_service(host.clone(), directory.clone()))
-        .add_service(load_service(host.clone(), directory))
-        .add_service(controller.stream_service())
-        .add_service(controller.cluster_service())
-        .add_service(controller.backup_service())
-        .add_service(health)
-        .add_service(reflection);
-    routes.routes()
-}
 
 /// These services for callers that may do everything.
 pub fn without_access_control(routes: Routes) -> Routes {

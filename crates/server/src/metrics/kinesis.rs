@@ -24,13 +24,13 @@ pub enum ShardMetrics {
 }
 
 /// Reads the front's counts at every scrape.
-pub(super) struct FrontMetrics {
-    pub(super) front: Gateway,
-    pub(super) image: watch::Receiver<Arc<ClusterImage>>,
-    pub(super) shown: ShardMetrics,
+pub(crate) struct KinesisMetrics {
+    pub(crate) gateway: Gateway,
+    pub(crate) image: watch::Receiver<Arc<ClusterImage>>,
+    pub(crate) shown: ShardMetrics,
 }
 
-impl std::fmt::Debug for FrontMetrics {
+impl std::fmt::Debug for KinesisMetrics {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("metrics of the Kinesis front")
     }
@@ -74,7 +74,7 @@ fn labels((stream, shard): &ShardKey) -> [(&'static str, String); 2] {
     [("stream", stream.to_string()), ("shard", shard.to_string())]
 }
 
-impl FrontMetrics {
+impl KinesisMetrics {
     /// Whether the shards of a stream have series of this metric.
     fn shows(&self, catalog: &Catalog, (stream, _): &ShardKey, metric: ShardMetric) -> bool {
         let is_monitored = || catalog.stream(stream).is_some_and(|stream| stream.settings.monitoring.contains(&metric));
@@ -82,9 +82,9 @@ impl FrontMetrics {
     }
 }
 
-impl Collector for FrontMetrics {
+impl Collector for KinesisMetrics {
     fn encode(&self, mut to: DescriptorEncoder<'_>) -> Encoded {
-        let (metrics, catalog) = (self.front.metrics(), self.image.borrow().catalog.clone());
+        let (metrics, catalog) = (self.gateway.metrics(), self.image.borrow().catalog.clone());
         let shards = metrics.shards();
         for (metric, name, help, value) in SHARD_COUNTERS {
             let shown = shards.iter().filter(|(key, _)| self.shows(&catalog, key, metric));

@@ -1,4 +1,4 @@
-//! The Kinesis front of this node, wired to the node's own image and ports.
+//! The client with which the fronts and the jobs of a node call the cluster, beginning at the node's own public port.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::memory::MemoryBounds;
 
 /// The client with which this node calls the cluster. The node listens for clients on `public`, and others reach it at
 /// the address `advertised`.
-pub(crate) fn client(
+pub(super) fn client(
     config: &Config,
     (public, advertised): (SocketAddr, String),
     connector: Arc<dyn Connector>,
@@ -36,7 +36,7 @@ pub(crate) fn client(
 }
 
 /// Creates the gateway of the node, which calls the cluster with `client`.
-pub(crate) fn gateway(config: &Config, client: Client, core: &Core, seed: u64) -> Gateway {
+pub(super) fn gateway(config: &Config, client: Client, core: &Core, seed: u64) -> Gateway {
     let (catalog, clock) = (core.controller().catalog(), core.clock());
     let (region, account) = (config.region.clone(), config.account.clone());
     let (regions, auth, account_limits) = (config.regions, config.auth, config.account_limits);
@@ -57,7 +57,7 @@ fn node_credentials(catalog: watch::Receiver<Arc<Catalog>>, clock: Arc<dyn Clock
 }
 
 /// The addresses at which this node reaches itself: a socket that listens on all addresses is also on loopback.
-pub(crate) fn loopbacks_of(listened: SocketAddr) -> Vec<SocketAddr> {
+pub(super) fn loopbacks_of(listened: SocketAddr) -> Vec<SocketAddr> {
     let v4 = IpAddr::V4(Ipv4Addr::LOCALHOST);
     let ips = match listened.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => vec![v4],

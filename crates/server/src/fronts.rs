@@ -1,0 +1,97 @@
+//! The fronts of a node: the ways in which records enter and leave it.
+//!
+//! ```text
+//!   FrontParts ──► each of FRONTS ──► Front ──┬─ gRPC services, HTTP routes ──► the public port
+//!                                             ├─ metrics ─────────────────────► the admin port
+//!                                             ├─ tasks ───────────────────────► run until the node ends
+//!                                             ├─ kinds of jobs ───────────────► the one runner
+//!                                             └─ drains ──────────────────────► awaited before the node stops
+//! ```
+//! A new front or kind of job is a file in this folder and a line in [`FRONTS`]. Holds: a front starts nothing and serves
+//! no port itself, so a node on sockets and a simulated one are built from the same list.
+
+mod calls_end;
+mod consumer_groups;
+mod deliveries;
+mod front;
+mod kinesis;
+mod native;
+mod plain_records;
+
+use axum::Router;
+use futures::future::BoxFuture;
+use thalweg_client::Client;
+use thalweg_delivery::Outside;
+use thalweg_jobs::Runner;
+use tokio::sync::watch;
+use tonic::service::Routes;
+
+use crate::Config;
+use crate::core::Core;
+use crate::metrics::Collectors;
+use front::Front;
+
+/// All fronts. Their metrics appear in this order.
+const FRONTS: &[fn(&FrontParts<'_>) -> Front] =
+    &[native::front, plain_records::front, consumer_groups::front, deliveries::front, kinesis::front];
+
+/// What the fronts need besides their node.
+#[derive(Clone)]
+pub struct Calling {
+    /// Calls other nodes with the credentials of this one.
+    pub client: Client,
+    /// The address at which clients reach this node, for operators.
+    pub address: String,
+    /// Distinguishes the calls of this node from those of others.
+    pub seed: u64,
+    /// Most bytes of plain records that are being written.
+    pub plain_bytes: usize,
+    /// What the node may use outside the cluster.
+    pub outside: Outside,
+    /// Most bytes of the objects that it makes for deliveries at the same time.
+    pub delivery_bytes: u64,
+}
+
+/// What only a node on sockets has. Without it, the fronts that speak HTTP are left out.
+#[derive(Clone, Copy)]
+pub(crate) struct HttpParts<'a> {
+    pub(crate) config: &'a Config,
+    pub(crate) gateway: &'a thalweg_gateway::Gateway,
+}
+
+/// What a front is made from.
+struct FrontParts<'a> {
+    core: &'a Core,
+    calling: &'a Calling,
+    http: Option<HttpParts<'a>>,
+    /// Why the node ends the long calls of its clients, once it does.
+    calls_end: watch::Receiver<Option<&'static str>>,
+    /// What all members of consumer groups on this node share: those of clients, and those of jobs.
+    consumer_groups: thalweg_groups::Parts,
+}
+
+/// All fronts together. The caller serves the routes, and runs the jobs and the tasks.
+pub struct PublicServices {
+    /// The gRPC services.
+    pub routes: Routes,
+    /// Works on the jobs of this node while it [runs](Runner::run).
+    pub jobs: Runner,
+    /// What the fronts do in the background, such as measuring the lag of consumer groups.
+    pub tasks: Vec<BoxFuture<'static, ()>>,
+    /// Answers all requests that are not gRPC.
+    pub(crate) http: Router,
+    pub(crate) metrics: Collectors,
+}
+
+/// Builds all fronts, and lets `core` drain them when it shuts down.
+pub(crate) fn build(core: &mut Core, calling: &Calling, http: Option<HttpParts<'_>>) -> PublicServices {
+    let calls_end = calls_end::watch(core);
+    let consumer_groups = consumer_groups::parts(core, calling, calls_end.clone());
+    let parts = FrontParts { core, calling, http, calls_end, consumer_groups };
+    let all = FRONTS.iter().map(|front| front(&parts)).fold(Front::default(), Front::and);
+    let Front { services, http, metrics, tasks, jobs, drains } = all;
+    let routes = services.into_iter().fold(Routes::default(), |routes, add| add(routes));
+    let jobs = Runner::new(core.id(), parts.consumer_groups, core.groups().peers_up(), jobs);
+    core.drain_at_shutdown(drains);
+    PublicServices { routes, jobs, tasks, http, metrics }
+}

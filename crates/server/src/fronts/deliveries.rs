@@ -1,0 +1,16 @@
+//! Deliveries: their gRPC service, and the job that writes records to destinations.
+
+use thalweg_delivery::{Deliver, delivery_service};
+
+use super::{Calling, Front, FrontParts};
+use crate::metrics::deliveries::DeliveryMetrics;
+
+pub(super) fn front(parts: &FrontParts<'_>) -> Front {
+    let (core, Calling { client, outside, delivery_bytes, seed, .. }) = (parts.core, parts.calling);
+    let (catalog, clock) = (core.controller().catalog(), core.clock());
+    let deliver = Deliver::new(client.clone(), catalog, clock, outside.clone(), (*delivery_bytes, *seed));
+    Front::default()
+        .service(delivery_service(parts.consumer_groups.clone(), outside.clone()))
+        .metrics(Some("delivery"), DeliveryMetrics { counts: deliver.counts(), image: core.image() })
+        .job(deliver)
+}

@@ -1,0 +1,165 @@
+//! Turns the configuration into the options of each part, and reads the files that it names.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use thalweg_client::Client;
+use thalweg_controller::{Advertised, Identity};
+use thalweg_delivery::Outside;
+use thalweg_gateway::Regions;
+use thalweg_places::Outgoing;
+use thalweg_storage::{Driver, RocksOptions};
+use thalweg_types::{Incarnation, NodeId, UnixMillis, trim_invisible};
+use thalweg_wal::RealDisk;
+
+use super::own_client::loopbacks_of;
+use crate::access::client_demands;
+use crate::core::CoreOptions;
+use crate::data::sealing::{self, DataKey};
+use crate::data::{self, Data, Rebuild};
+use crate::memory::MemoryBounds;
+use crate::tls::Tls;
+use crate::{Calling, Config, Listeners, StartError};
+
+/// What the fronts need besides their node.
+pub(super) fn calling(
+    config: &Config,
+    listeners: &Listeners,
+    client: Client,
+    seed: u64,
+) -> Result<Calling, StartError> {
+    let memory = MemoryBounds::of(config);
+    Ok(Calling {
+        client,
+        address: public_address(config, listeners),
+        seed,
+        plain_bytes: memory.plain,
+        outside: outside(config, listeners)?,
+        delivery_bytes: memory.deliveries,
+    })
+}
+
+pub(super) fn load_tls(config: &Config) -> Result<Option<Tls>, StartError> {
+    let has_others = config.seeds.iter().any(|seed| Some(seed) != config.advertise_peer.as_ref());
+    Ok(config.tls.as_ref().map(|tls| Tls::load(tls, has_others)).transpose()?)
+}
+
+/// What the node may use outside the cluster.
+fn outside(config: &Config, listeners: &Listeners) -> Result<Outside, StartError> {
+    let rules = config.outgoing_hosts.iter().map(|rule| rule.parse()).collect::<Result<_, _>>()?;
+    let own_ports = [listeners.public(), listeners.peer(), listeners.admin()].map(|address| address.port());
+    Ok(Outside { outgoing: Outgoing::new(rules, own_ports.to_vec()), folder: config.outgoing_dir.clone() })
+}
+
+/// The token of `metrics_token_file`, without the line break at its end.
+pub(super) fn metrics_token(config: &Config) -> Result<Option<Arc<str>>, StartError> {
+    let Some(path) = &config.metrics_token_file else { return Ok(None) };
+    let refused = |why: String| StartError::MetricsToken { path: path.display().to_string(), why };
+    let text = std::fs::read(path).map_err(|error| refused(error.to_string()))?;
+    let text = thalweg_input::text::decode(&text).map_err(|error| refused(error.to_string()))?;
+    match trim_invisible(&text) {
+        "" => Err(refused("the file is empty".to_owned())),
+        token => Ok(Some(token.into())),
+    }
+}
+
+pub(super) async fn open_data(
+    config: &Config,
+    node: (NodeId, Incarnation),
+    data_key: DataKey,
+    now: UnixMillis,
+) -> Result<Data, StartError> {
+    data::check_sizes(config)?;
+    let memory = MemoryBounds::of(config);
+    let options = thalweg_storage::Options {
+        damage_mark: now.0,
+        cache_bytes: memory.cache,
+        queue_bytes_max: memory.queue,
+        reserve_bytes: config.reserve_bytes,
+        segment_bytes: config.segment_bytes,
+        hot_tail_bytes: config.hot_tail_bytes,
+        ..thalweg_storage::Options::new("")
+    };
+    let dir = config.data_dir.clone();
+    let rebuild = Rebuild::of(config);
+    let store_options = RocksOptions { buffer_bytes: memory.store, direct_io: config.direct_io };
+    let store = move |identity: &Identity| data::open_store(store_options, identity, &rebuild);
+    let settings = config.clone();
+    let sealing = move |identity: &Identity| sealing::at_start(&settings, identity, &data_key);
+    let opening = tokio::task::spawn_blocking(move || {
+        Data::open(node, &dir, options, Arc::new(RealDisk), store, sealing, Driver::Threads)
+    });
+    let failed = |reason: String| StartError::Storage { dir: config.data_dir.display().to_string(), reason };
+    opening.await.map_err(|error| failed(error.to_string()))?
+}
+
+pub(super) fn core_options(config: &Config, listeners: &Listeners) -> CoreOptions {
+    CoreOptions {
+        raft: thalweg_raft::Options::default(),
+        shard: thalweg_shard::Options {
+            node_in_flight_bytes_max: MemoryBounds::of(config).in_flight,
+            retention_interval: config.retention_interval,
+            rate_interval: config.rate_interval(),
+            rate_window: config.rate_window(),
+            ..thalweg_shard::Options::default()
+        },
+        controller: controller_options(config, listeners),
+    }
+}
+
+fn controller_options(config: &Config, listeners: &Listeners) -> thalweg_controller::Options {
+    let peer_address = config.advertise_peer.clone().unwrap_or_else(|| listeners.peer().to_string());
+    let advertised = Advertised {
+        admin_address: advertised_admin(listeners.admin(), &peer_address),
+        public_address: public_address(config, listeners),
+        peer_address,
+        zone: config.zone.clone(),
+    };
+    let mut options = thalweg_controller::Options::new(advertised, seeds(config));
+    options.local_peer_address = loopbacks_of(listeners.peer()).first().map(ToString::to_string);
+    options.node_dead_after = config.node_dead_after;
+    options.rollback_window = config.rollback_window;
+    options.client_demands = client_demands::of(config);
+    options.kinesis_account = config.account.clone();
+    if config.regions == Regions::Separate {
+        options.separate_region = config.region.clone();
+    }
+    options.on_demand.split_after = config.on_demand_split_after;
+    options.on_demand.merge_after = config.on_demand_merge_after;
+    options.on_demand.steps_per_minute_max = config.on_demand_reshards_per_minute;
+    options
+}
+
+/// The address for clients as they reach it.
+pub(super) fn public_address(config: &Config, listeners: &Listeners) -> String {
+    config.advertise_public.clone().unwrap_or_else(|| listeners.public().to_string())
+}
+
+/// The address for health and metrics as others reach it. A node that listens on every address has the host of its
+/// peer address.
+fn advertised_admin(listened: SocketAddr, peer_address: &str) -> String {
+    match peer_address.rsplit_once(':') {
+        Some((host, _)) if listened.ip().is_unspecified() => format!("{host}:{}", listened.port()),
+        _ => listened.to_string(),
+    }
+}
+
+/// The seeds without repetition.
+fn seeds(config: &Config) -> Vec<String> {
+    let unique: BTreeSet<String> = config.seeds.iter().cloned().collect();
+    unique.into_iter().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_admin_address_is_one_that_others_can_reach() {
+        let advertised = |listened: &str| advertised_admin(listened.parse().unwrap(), "pod-0.nodes.svc:4568");
+        assert_eq!(advertised("0.0.0.0:4569"), "pod-0.nodes.svc:4569");
+        assert_eq!(advertised("[::]:4569"), "pod-0.nodes.svc:4569");
+        assert_eq!(advertised("10.0.0.7:4569"), "10.0.0.7:4569");
+    }
+}

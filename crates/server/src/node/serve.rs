@@ -1,0 +1,75 @@
+//! Serves the three ports of a node.
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use crate::access::grpc_access::{GrpcAccess, NodeKeyCheck};
+use crate::core::Core;
+use crate::data::sealing::KeyWatch;
+use crate::descriptors::{DescriptorShare, Port, Refusals};
+use crate::health::disk_forecast::DiskForecast;
+use crate::metrics::calls::CallMetrics;
+use crate::metrics::{self, Sources};
+use crate::ports::public::Connections;
+use crate::ports::{admin, grpc, public};
+use crate::tls::{Tls, peer_sockets};
+use crate::{Listeners, PublicServices, node_calls};
+
+/// What the ports need besides the core and the fronts.
+pub(super) struct PortParts {
+    pub(super) tls: Option<Tls>,
+    pub(super) grpc_access: GrpcAccess,
+    pub(super) metrics_token: Option<Arc<str>>,
+    pub(super) sealing_keys: KeyWatch,
+    /// Why the name of the node does not lead to it yet.
+    pub(super) unfound: watch::Receiver<Option<String>>,
+}
+
+/// Starts the tasks that serve the ports, the jobs and the fronts, and hands them to `core`.
+pub(super) fn start(core: &mut Core, listeners: Listeners, fronts: PublicServices, parts: PortParts) {
+    let PortParts { tls, grpc_access, metrics_token, sealing_keys, unfound } = parts;
+    let PublicServices { routes, jobs, tasks, http, metrics: mut collectors } = fronts;
+    let (refusals, connections, disk_forecast) = (Refusals::default(), Connections::default(), DiskForecast::default());
+    let port = |listener, share| Port::new(listener, share, refusals.clone());
+    let (public, left_for_nodes) = port(listeners.public, DescriptorShare::Clients).with_reserve(connections.clone());
+    let peers = port(listeners.peer, DescriptorShare::Nodes);
+    let monitoring = port(listeners.admin, DescriptorShare::Monitoring);
+    let sources = Sources {
+        node: core.id(),
+        log: core.log().clone(),
+        groups: core.groups().clone(),
+        host: core.host().clone(),
+        image: core.image(),
+        membership: core.controller().membership(),
+        refusals,
+        reports: core.reports(),
+        checks: core.checks().clone(),
+        tls: tls.clone(),
+        sealing_keys,
+        agreed_clock: core.agreed_clock(),
+        disk_forecast: disk_forecast.clone(),
+        connections: connections.clone(),
+    };
+    collectors.push((None, Box::new(CallMetrics::of_grpc(grpc_access.calls()))));
+    let (health, registry) = ((core.checks().clone(), unfound), metrics::registry(sources, collectors));
+    let admin =
+        admin::serve(monitoring, health, core.other_port("health and metrics"), registry, metrics_token, core.ending());
+    let router = public::by_content_type(routes.into_axum_router(), http, grpc_access);
+    if let Some(tls) = &tls {
+        core.add_task(tokio::spawn(tls.clone().keep_current(core.clock())));
+    }
+    let nodes = NodeKeyCheck::new(core.image(), core.clock());
+    let for_nodes = node_calls::serve(left_for_nodes, router.clone(), nodes, tls.clone(), core.stopping());
+    let for_clients = public::serve(public, connections, router, tls.clone(), core.stopping());
+    core.serve_clients(tokio::spawn(async move {
+        tokio::join!(for_clients, for_nodes);
+    }));
+    core.add_task(tokio::spawn(grpc::serve(peer_sockets(peers, tls), core.peer_routes(), core.ending())));
+    core.add_task(tokio::spawn(admin));
+    core.add_task(tokio::spawn(disk_forecast.watch(core.log().clone())));
+    core.add_task(tokio::spawn(jobs.run()));
+    for task in tasks {
+        core.add_task(tokio::spawn(task));
+    }
+}
