@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use base64_simd::STANDARD as BASE64;
 use serde_json::{Value, json};
-use thalweg_gateway::{Gateway, GatewayConfig, GatewayParts};
-use thalweg_types::SystemClock;
+use thalweg_gateway::Gateway;
+use thalweg_server::Auth;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::Instant;
@@ -392,13 +392,7 @@ async fn one_connection_carries_hundreds_of_subscriptions() {
 #[tokio::test]
 async fn a_subscription_ends_cleanly_after_its_life_and_can_be_continued() {
     let cluster = main_cluster();
-    let parts = GatewayParts {
-        client: cluster.client(0),
-        catalog: cluster.catalog.clone(),
-        clock: std::sync::Arc::new(SystemClock),
-        seed: 7,
-        config: GatewayConfig::default(),
-    };
+    let parts = cluster.gateway_parts(Auth::Off);
     // Like the service's five minutes, but shorter.
     let life = Duration::from_secs(2);
     let gateway = Gateway::new(parts).with_subscription_life(life);

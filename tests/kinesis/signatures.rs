@@ -8,7 +8,7 @@ use http::Request;
 use http_body_util::Full;
 use serde_json::{Value, json};
 use thalweg_client::{AccessKey, NewAccessKey};
-use thalweg_gateway::{Gateway, GatewayConfig, GatewayParts};
+use thalweg_gateway::Gateway;
 use thalweg_kinesis::sign::{AUTHORITY, BodyHash, RequestParts, Signer};
 use thalweg_server::Auth;
 use thalweg_types::{Clock, SystemClock, UnixMillis};
@@ -382,13 +382,7 @@ async fn a_policy_is_not_passed_by_with_a_page_token() {
 async fn where_signatures_are_optional_those_that_are_there_must_be_right() {
     let key = key("optional").await;
     let cluster = cluster();
-    let parts = GatewayParts {
-        client: cluster.client(0),
-        catalog: cluster.catalog.clone(),
-        clock: std::sync::Arc::new(SystemClock),
-        seed: 7,
-        config: GatewayConfig { auth: Auth::Optional, ..GatewayConfig::default() },
-    };
+    let parts = cluster.gateway_parts(Auth::Optional);
     let gateway = Gateway::new(parts);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use base64_simd::STANDARD as BASE64;
 use serde_json::json;
-use thalweg_gateway::{Gateway, GatewayConfig, GatewayParts};
-use thalweg_types::SystemClock;
+use thalweg_gateway::Gateway;
+use thalweg_server::Auth;
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::{Instant, timeout};
@@ -22,13 +22,7 @@ const STALL: Duration = Duration::from_secs(8);
 /// A separate front with memory for one page that is being written, and one answer that is not taken.
 async fn narrow_front() -> SocketAddr {
     let cluster = main_cluster();
-    let parts = GatewayParts {
-        client: cluster.client(0),
-        catalog: cluster.catalog.clone(),
-        clock: std::sync::Arc::new(SystemClock),
-        seed: 11,
-        config: GatewayConfig::default(),
-    };
+    let parts = cluster.gateway_parts(Auth::Off);
     let gateway = Gateway::new(parts).with_answer_room(40 * MIB, STALL);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

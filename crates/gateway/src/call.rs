@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use thalweg_access::Peer;
 use thalweg_kinesis::{ApiError, ErrorKind, Operation};
 use thalweg_types::{StreamName, StreamNameError, UnixMillis};
 
-use crate::{Peer, Regions};
+use crate::Regions;
 
 /// A request that is being handled.
 #[derive(Clone, Debug)]

@@ -1,7 +1,6 @@
 //! Settings of the Kinesis front.
 
 use serde::{Deserialize, Serialize};
-use thalweg_catalog::{Catalog, Demand};
 
 /// Settings of the front.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -12,8 +11,6 @@ pub struct GatewayConfig {
     pub account: String,
     /// Whether each region has streams of its own.
     pub regions: Regions,
-    /// Whether requests have to be signed.
-    pub auth: Auth,
     /// Origins of web pages that may call without an access key through the node's own machine.
     pub web_origins: Vec<String>,
     /// How often control operations may be called.
@@ -46,7 +43,6 @@ impl Default for GatewayConfig {
             region: "us-east-1".to_owned(),
             account: "000000000000".to_owned(),
             regions: Regions::Shared,
-            auth: Auth::Off,
             web_origins: Vec::new(),
             account_limits: AccountLimits::Unlimited,
             memory: FrontMemory::default(),
@@ -63,31 +59,6 @@ pub enum Regions {
     Shared,
     /// A request finds and creates streams only in the region that it is signed for.
     Separate,
-}
-
-/// Whether requests have to be signed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Auth {
-    /// Every request must carry a valid signature of a known key.
-    Required,
-    /// Unsigned requests are accepted; a signature that is present must be valid.
-    Optional,
-    /// Signatures are read only for their region. For development.
-    #[default]
-    Off,
-}
-
-impl Auth {
-    /// What counts on a node with this setting. `off` is the default, and so may be an oversight: it does not open a
-    /// cluster that requires access keys.
-    #[must_use]
-    pub fn within(self, catalog: &Catalog) -> Auth {
-        match self {
-            Auth::Off if catalog.demands().contains(Demand::AccessKey) => Auth::Required,
-            own => own,
-        }
-    }
 }
 
 /// How often control operations may be called.

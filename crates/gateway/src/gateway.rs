@@ -11,30 +11,29 @@ use ::http::{Request, Response};
 use axum::Router;
 use axum::body::Body;
 use bytes::Bytes;
+use thalweg_access::{Access, AuditedCall, Auth, CallCounts, caller_name, cut_for_log};
 use thalweg_catalog::Catalog;
 use thalweg_client::{Client, Producers};
 use thalweg_kinesis::token::TokenKey;
 use thalweg_kinesis::{ApiError, ErrorKind, FirehoseOperation, Operation, Service, ServiceOperation, codec, validate};
 use thalweg_proto::failure_log::FailureLog;
-use thalweg_proto::origin::{self, Origin, RequestId};
+use thalweg_proto::origin::{self, Origin};
 use thalweg_types::{Clock, UnixMillis};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tracing::Instrument;
 
-use crate::authorization::auth::{self, SignatureInfo};
-use crate::authorization::failed_signatures::FailedSignatures;
-use crate::authorization::policies::Policies;
+use crate::authorization::authorize::authorize;
+use crate::authorization::signature::{self, SignatureInfo};
 use crate::call::{Call, RegionScope};
 use crate::http::request_ids::RequestIds;
 use crate::http::{self, AnswerMemory, BodyMemory, Head, STALL_MAX};
 use crate::limits::Limits;
-use crate::monitoring::audit::{self, AuditLog, AuditedCall};
-use crate::monitoring::call_counts::CallCounts;
+use crate::monitoring::changes;
 use crate::monitoring::metrics::Metrics;
 use crate::output::HandlerOutput;
-use crate::resources::freshness::{self, Freshness};
+use crate::resources::freshness::Freshness;
 use crate::resources::shard_ends::ShardEnds;
-use crate::{Auth, GatewayConfig, Peer, actions, caller_name, firehose};
+use crate::{GatewayConfig, actions, firehose};
 
 /// The parts of a gateway.
 pub struct GatewayParts {
@@ -44,6 +43,8 @@ pub struct GatewayParts {
     pub catalog: watch::Receiver<Arc<Catalog>>,
     /// Wall-clock time, for signatures, tokens and trim horizons.
     pub clock: Arc<dyn Clock>,
+    /// Decides who may do what.
+    pub access: Arc<Access>,
     /// Seed for request ids and subscription ids.
     pub seed: u64,
     /// The operator's settings.
@@ -72,10 +73,8 @@ struct Inner {
     producers: Producers,
     limits: Limits,
     freshness: Freshness,
-    policies: Policies,
-    audit: AuditLog,
+    access: Arc<Access>,
     failures: FailureLog,
-    failed_signatures: FailedSignatures,
     ends: ShardEnds,
     bodies: BodyMemory,
     events: Arc<Semaphore>,
@@ -89,11 +88,11 @@ struct Inner {
 impl Gateway {
     /// Creates a gateway. It does nothing until requests arrive.
     pub fn new(parts: GatewayParts) -> Gateway {
-        let GatewayParts { client, catalog, clock, seed, config } = parts;
+        let GatewayParts { client, catalog, clock, access, seed, config } = parts;
         let account = config.account.as_str().into();
         let (ids, producers) = (RequestIds::seeded(seed), Producers::new(client.clone()));
         let (limits, metrics, memory) = (Limits::new(config.account_limits), Metrics::default(), config.memory);
-        let (freshness, policies, ends) = (Freshness::new(), Policies::default(), ShardEnds::default());
+        let (freshness, ends) = (Freshness::new(), ShardEnds::default());
         let inner = Inner {
             client,
             catalog,
@@ -102,10 +101,8 @@ impl Gateway {
             producers,
             limits,
             freshness,
-            policies,
-            audit: AuditLog::default(),
+            access,
             failures: FailureLog::default(),
-            failed_signatures: FailedSignatures::default(),
             ends,
             bodies: BodyMemory::new(memory.bodies),
             events: Arc::new(Semaphore::new(memory.events)),
@@ -146,7 +143,8 @@ impl Gateway {
         let (parts, body) = request.into_parts();
         let stamp = http::Stamp::new(&self.inner.ids, &parts.headers, self.now());
         // A request that this node does not check for a signature needs none, so its page is known to be refused.
-        let refused = self.auth() == Auth::Off && http::check_page(&parts, &self.config().web_origins).is_err();
+        let refused =
+            self.access().auth() == Auth::Off && http::check_page(&parts, &self.config().web_origins).is_err();
         if let Some(answer) = http::preflight(&parts, refused).or_else(|| http::welcome(&parts)) {
             return stamp.on(answer);
         }
@@ -212,7 +210,7 @@ impl Gateway {
             ServiceOperation::Firehose(_) => Operation::PutRecords,
         };
         let call = Call { operation: action, account, region, scope, principal: caller.access_key, peer, now };
-        let is_change = audit::is_change(operation.name());
+        let is_change = changes::is_change(operation.name());
         let names = ["StreamName", "StreamARN", "ResourceARN", "ConsumerARN", "DeliveryStreamName"];
         let stream = names.iter().find_map(|name| input.text(name));
         let stream = stream.filter(|_| is_change).map(str::to_owned);
@@ -221,7 +219,7 @@ impl Gateway {
             if let ServiceOperation::Firehose(operation) = operation {
                 return firehose::perform(self, &call, operation, input).await;
             }
-            freshness::authorize(self, &call, &input).await?;
+            authorize(self, &call, &input).await?;
             actions::perform(self, &call, input).await
         };
         let outcome = Origin { caller, ..Origin::current() }.run(work).await;
@@ -229,7 +227,7 @@ impl Gateway {
         if is_change || is_refused {
             let (key, stream) = (call.principal.as_deref(), stream.as_deref());
             let audited = AuditedCall { key, peer, action: operation.name(), stream };
-            self.audit(&audited, outcome.as_ref().map(|_| ()).map_err(reason_of));
+            self.access().audit(&audited, outcome.as_ref().map(|_| ()).map_err(reason_of));
         }
         outcome
     }
@@ -243,22 +241,12 @@ impl Gateway {
     fn log_failure(&self, operation: &str, error: &ApiError) {
         let is_fault = error.kind.status() >= 500;
         self.inner.failures.write(
-            audit::cut(operation),
+            cut_for_log(operation),
             None,
             is_fault,
             error.kind.name(),
-            audit::cut(reason_of(error)),
+            cut_for_log(reason_of(error)),
         );
-    }
-
-    /// Writes a call to the audit log: `Err` has the reason for which it was refused or failed.
-    pub fn audit(&self, call: &AuditedCall<'_>, outcome: Result<(), &str>) {
-        self.inner.audit.note(call, outcome);
-    }
-
-    /// Returns when a caller whose signature with this key failed may be answered.
-    pub async fn after_failed_signature(&self, peer: Option<Peer>, key: &str) {
-        self.inner.failed_signatures.slow_down(peer.map(|peer| peer.ip.to_canonical()), key).await;
     }
 
     async fn slow_down(&self, parts: &::http::request::Parts, error: &ApiError) {
@@ -266,12 +254,12 @@ impl Gateway {
         if !is_failed && error.kind != ErrorKind::MissingAuthenticationToken {
             return;
         }
-        let (peer, key) = (parts.extensions.get().copied(), auth::named_key(parts));
+        let (peer, key) = (parts.extensions.get().copied(), signature::named_key(parts));
         let action = parts.headers.get("x-amz-target").and_then(|target| target.to_str().ok()).unwrap_or_default();
         let why = format!("{}, for access key {key:?}", error.kind.name());
-        self.audit(&AuditedCall { key: None, peer, action, stream: None }, Err(&why));
+        self.access().audit(&AuditedCall { key: None, peer, action, stream: None }, Err(&why));
         if is_failed {
-            self.after_failed_signature(peer, &key).await;
+            self.access().after_failed_signature(peer, &key).await;
         }
     }
 
@@ -289,7 +277,7 @@ impl Gateway {
         if self.catalog().cluster().is_none() {
             return Err(not_formed());
         }
-        Ok((operation, auth::authenticate(self, head.service, parts, body, now)?))
+        Ok((operation, signature::authenticate(self, head.service, parts, body, now)?))
     }
 
     pub(crate) fn client(&self) -> &Client {
@@ -333,9 +321,8 @@ impl Gateway {
         &self.inner.config
     }
 
-    /// Whether requests have to be signed.
-    pub(crate) fn auth(&self) -> Auth {
-        self.config().auth.within(&self.inner.catalog.borrow())
+    pub(crate) fn access(&self) -> &Access {
+        &self.inner.access
     }
 
     pub(crate) fn subscription_life(&self) -> Duration {
@@ -344,11 +331,6 @@ impl Gateway {
 
     pub(crate) fn answers(&self) -> &AnswerMemory {
         &self.answers
-    }
-
-    /// An id for a request that came with none.
-    pub fn new_request_id(&self) -> RequestId {
-        self.inner.ids.request_id()
     }
 
     pub(crate) fn ids(&self) -> &RequestIds {
@@ -361,10 +343,6 @@ impl Gateway {
 
     pub(crate) fn freshness(&self) -> &Freshness {
         &self.inner.freshness
-    }
-
-    pub(crate) fn policies(&self) -> &Policies {
-        &self.inner.policies
     }
 
     pub(crate) fn ends(&self) -> &ShardEnds {

@@ -330,7 +330,7 @@ mod tests {
     use thalweg_types::{SequenceNumber, UnixMillis};
 
     use super::*;
-    use crate::{Auth, testing};
+    use crate::testing;
 
     fn paced(limits: serde_json::Value, now: Instant) -> Pace {
         let catalog = testing::catalog(None, None, limits);
@@ -366,7 +366,7 @@ mod tests {
 
     /// A subscription whose first page has one record of three pieces, with its gateway.
     fn begun(life: Duration) -> (Gateway, BoxStream<'static, Bytes>) {
-        let gateway = testing::gateway(testing::catalog(None, None, json!("unlimited")), Auth::Off);
+        let gateway = testing::gateway(testing::catalog(None, None, json!("unlimited")), thalweg_access::Auth::Off);
         let gateway = gateway.with_subscription_life(life);
         let catalog = gateway.catalog();
         let stream = catalog.streams().next().expect("one stream");

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
+use thalweg_access::{Access, AccessConfig, Auth};
 use thalweg_catalog::Catalog;
 use thalweg_client::{Client, Options};
 use thalweg_kinesis::Operation;
@@ -10,7 +11,7 @@ use thalweg_types::{Clock, UnixMillis};
 use tokio::sync::watch;
 
 use crate::call::{Call, RegionScope};
-use crate::{Auth, Gateway, GatewayConfig, GatewayParts};
+use crate::{Gateway, GatewayConfig, GatewayParts};
 
 /// The account of all tests.
 pub(crate) const ACCOUNT: &str = "000000000000";
@@ -45,8 +46,10 @@ pub(crate) fn catalog(of_stream: Option<&str>, of_consumer: Option<&str>, limits
 pub(crate) fn gateway(catalog: Catalog, auth: Auth) -> Gateway {
     let (_, catalog) = watch::channel(Arc::new(catalog));
     let client = Client::connect(Options::new(["127.0.0.1:1".to_owned()])).unwrap();
-    let config = GatewayConfig { auth, ..GatewayConfig::default() };
-    Gateway::new(GatewayParts { client, catalog, clock: Arc::new(FixedClock), seed: 1, config })
+    let (config, clock) = (GatewayConfig::default(), Arc::new(FixedClock));
+    let settings = AccessConfig { auth, account: config.account.clone(), region: config.region.clone() };
+    let access = Access::new(settings, catalog.clone(), clock.clone());
+    Gateway::new(GatewayParts { client, catalog, clock, access, seed: 1, config })
 }
 
 /// A call of an operation, signed with the key `someone`.

@@ -18,8 +18,11 @@ mod kinesis;
 mod native;
 mod plain_records;
 
+use std::sync::Arc;
+
 use axum::Router;
 use futures::future::BoxFuture;
+use thalweg_access::Access;
 use thalweg_client::Client;
 use thalweg_delivery::Outside;
 use thalweg_jobs::Runner;
@@ -56,7 +59,7 @@ pub struct Calling {
 #[derive(Clone, Copy)]
 pub(crate) struct HttpParts<'a> {
     pub(crate) config: &'a Config,
-    pub(crate) gateway: &'a thalweg_gateway::Gateway,
+    pub(crate) access: &'a Arc<Access>,
 }
 
 /// What a front is made from.

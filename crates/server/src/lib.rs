@@ -19,7 +19,7 @@
 //! |---|---|
 //! | [`fronts`] | the ways in and out: each API and each kind of job |
 //! | [`ports`] | the ports for clients, other nodes and monitoring |
-//! | [`access`] | who may use the node, and for what |
+//! | [`access`] | what clients have to show, the first keys, and what each gRPC method needs |
 //! | [`tls`] | TLS on the ports and on connections to other nodes |
 //! | [`data`] | the data directory: identity, log, and how its secrets are kept |
 //! | [`health`] | when the node can serve clients, and what it warns about |
@@ -55,6 +55,7 @@ pub use memory::available_memory_bytes;
 pub use metrics::ShardMetrics;
 pub use node::{Listeners, Node, StartError, start_again};
 pub use ports::grpc::{serve, without_access_control};
-pub use thalweg_gateway::{ADMINISTER, AccountLimits, Auth, Regions};
+pub use thalweg_access::{ADMINISTER, Auth};
+pub use thalweg_gateway::{AccountLimits, Regions};
 pub use thalweg_plain::ROOM_BYTES as PLAIN_BYTES;
 pub use tls::{ClientTls, NodeTls, TlsSettings};

@@ -13,6 +13,7 @@ mod serve;
 use std::io;
 use std::sync::Arc;
 
+use thalweg_access::Access;
 use thalweg_client::{Client, Credentials, in_domain};
 use thalweg_controller::{ClusterImage, IdentityStore};
 use thalweg_types::{Clock, Incarnation, NodeId};
@@ -103,9 +104,9 @@ impl Node {
         if let Some(key) = given_key {
             create_given_key(&mut core, key, client.clone());
         }
-        let gateway = own_client::gateway(&config, client.clone(), &core, seed);
         let calling = options::calling(&config, &listeners, client, seed)?;
-        let grpc_access = GrpcAccess::new(config.auth, core.image(), core.clock(), gateway.clone());
+        let access = Access::new(options::access(&config), core.controller().catalog(), core.clock());
+        let grpc_access = GrpcAccess::new(access.clone(), core.image(), core.clock(), drawn.grpc_seed);
         let grpc_access = grpc_access.with_restorer(Box::new(core.controller().restorer()));
         let (key_watch, catalog) = (KeyWatch::default(), core.controller().catalog());
         if config.sealing_key_file.is_some() {
@@ -118,7 +119,7 @@ impl Node {
             client_demands::follow(config.clone(), tls.clone(), catalog.clone(), core.controller().problems());
         core.add_task(tokio::spawn(demands));
         let operator_key = OperatorKeyFile::keep(&config, (sealing, sealing_keys), catalog);
-        let fronts = fronts::build(&mut core, &calling, Some(HttpParts { config: &config, gateway: &gateway }));
+        let fronts = fronts::build(&mut core, &calling, Some(HttpParts { config: &config, access: &access }));
         let ports = PortParts { tls, grpc_access, metrics_token, sealing_keys: key_watch, unfound };
         serve::start(&mut core, listeners, fronts, ports);
         Ok(Node { core, rebuilds, operator_key })

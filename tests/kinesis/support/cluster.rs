@@ -9,8 +9,10 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, LazyLock, Once, mpsc};
 use std::time::Duration;
 
+use thalweg_access::{Access, AccessConfig};
 use thalweg_catalog::Catalog;
 use thalweg_client::{Client, Credentials, Options};
+use thalweg_gateway::{GatewayConfig, GatewayParts};
 use thalweg_server::{Auth, Config, Listeners, Node, Regions, TlsSettings};
 use thalweg_types::{Clock, SystemClock, UnixMillis};
 use tokio::sync::watch;
@@ -95,6 +97,14 @@ impl Cluster {
         let mut options = Options::new([self.endpoints[node].to_string()]);
         options.credentials = self.credentials.clone();
         Client::connect(options).expect("an endpoint")
+    }
+
+    /// The parts of a further front on this cluster, which a test serves itself.
+    pub(crate) fn gateway_parts(&self, auth: Auth) -> GatewayParts {
+        let (config, clock) = (GatewayConfig::default(), Arc::new(SystemClock));
+        let settings = AccessConfig { auth, account: config.account.clone(), region: config.region.clone() };
+        let access = Access::new(settings, self.catalog.clone(), clock.clone());
+        GatewayParts { client: self.client(0), catalog: self.catalog.clone(), clock, access, seed: 7, config }
     }
 }
 

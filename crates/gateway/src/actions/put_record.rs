@@ -87,7 +87,7 @@ mod tests {
     use thalweg_types::{ShardId, UnixMillis};
 
     use super::*;
-    use crate::{Auth, testing};
+    use crate::testing;
 
     #[test]
     fn a_number_comes_from_a_shard_of_its_time_and_never_from_the_future() {
@@ -105,7 +105,7 @@ mod tests {
     #[tokio::test]
     async fn zero_is_a_number_before_any_other() {
         let catalog = testing::catalog(None, None, json!("unlimited"));
-        let gateway = testing::gateway(catalog, Auth::Off);
+        let gateway = testing::gateway(catalog, thalweg_access::Auth::Off);
         let catalog = gateway.catalog();
         let stream = catalog.streams().next().expect("one stream");
         let call = testing::call(Operation::PutRecord, "us-east-1");

@@ -1,10 +1,10 @@
 //! GetResourcePolicy, PutResourcePolicy and DeleteResourcePolicy, for streams and consumers.
 
+use thalweg_access::Policy;
 use thalweg_client::Edit;
 use thalweg_kinesis::error::excerpt;
 use thalweg_kinesis::{ApiError, ErrorKind, Struct};
 
-use crate::authorization::policy::Policy;
 use crate::call::Call;
 use crate::output::HandlerOutput;
 use crate::resources::resource::Resource;

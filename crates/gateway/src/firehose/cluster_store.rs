@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use thalweg_access::Caller;
 use thalweg_catalog::{Catalog, ConsumerGroup, Job, JobKind, Stream};
 use thalweg_client::deliveries::{DeliverySettings, Place};
 use thalweg_client::{CreateStream, GroupStart, Refusal, StreamMode, StreamSettings};
@@ -23,7 +24,7 @@ use crate::actions::put::NO_PARTITION_KEY;
 use crate::actions::{create_stream, put_records, started};
 use crate::call::Call;
 use crate::resources::{freshness, target};
-use crate::{Caller, Gateway, Target, failure};
+use crate::{Gateway, failure};
 
 /// How the names of streams and places begin that belong to a delivery stream.
 const OWN_PREFIX: &str = "firehose.";
@@ -83,8 +84,8 @@ impl<'a> ClusterStore<'a> {
     /// Checks that the caller may do to a stream what this operation does.
     fn permit(&self, stream: Option<&StreamName>) -> Result<(), ApiError> {
         let Some(key) = self.call.principal.clone() else { return Ok(()) };
-        let caller = Caller { key, peer: self.call.peer };
-        let permitted = self.gateway.permit(&caller, actions(self.operation), Target { stream, consumer: None });
+        let (access, caller) = (self.gateway.access(), Caller { key, peer: self.call.peer });
+        let permitted = access.authorize(&caller, actions(self.operation), &access.resources(stream, None));
         permitted.map_err(|refused| ApiError::new(ErrorKind::AccessDenied, refused.to_string()))
     }
 

@@ -18,11 +18,7 @@ impl RequestIds {
 
     /// `x-amzn-RequestId`: a version 4 UUID.
     pub(crate) fn request_id(&self) -> RequestId {
-        let bits: u128 = self.random.lock().random();
-        let bits = bits & !(0xf << 76) & !(0b11 << 62) | (4 << 76) | (0b10 << 62);
-        let hex = format!("{bits:032x}");
-        let id = format!("{}-{}-{}-{}-{}", &hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]);
-        RequestId::parse(&id).expect("hexadecimal digits are clean")
+        thalweg_access::request_id(self.random.lock().random())
     }
 
     /// `x-amz-id-2`: 72 bytes in base64.

@@ -7,17 +7,11 @@
 
 use std::net::IpAddr;
 
+use ::http::HeaderValue;
 use ::http::header::{HOST, ORIGIN};
 use ::http::request::Parts;
-use ::http::{HeaderMap, HeaderValue};
+use thalweg_access::Peer;
 use thalweg_kinesis::{ApiError, ErrorKind};
-
-use crate::Peer;
-
-/// Whether a browser sent the request on behalf of a web page.
-pub fn is_from_page(headers: &HeaderMap) -> bool {
-    headers.contains_key(ORIGIN) || headers.contains_key("sec-fetch-site")
-}
 
 /// Refuses an unsigned request of a page from elsewhere that uses this machine. `allowed` has further origins, or `*`.
 pub(crate) fn check(parts: &Parts, allowed: &[String]) -> Result<(), ApiError> {

@@ -4,8 +4,9 @@ use ::http::header::HOST;
 use ::http::request::Parts;
 use ::http::{HeaderValue, Response, StatusCode};
 use axum::body::Body;
+use thalweg_access::Peer;
 
-use crate::{HtmlPage, Peer};
+use crate::HtmlPage;
 
 /// The page for a browser; `None` for other clients.
 pub(crate) fn welcome(parts: &Parts) -> Option<Response<Body>> {

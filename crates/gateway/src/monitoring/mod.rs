@@ -1,6 +1,4 @@
-//! What operators learn about requests: [`metrics`] of each shard, [`call_counts`] of each operation, and a line in the
-//! [`audit`] log for each change and each refusal.
+//! What operators learn about requests: [`metrics`] of each shard, and which requests are [`changes`] for the audit log.
 
-pub(crate) mod audit;
-pub(crate) mod call_counts;
+pub(crate) mod changes;
 pub(crate) mod metrics;

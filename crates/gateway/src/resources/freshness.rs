@@ -16,14 +16,11 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use thalweg_kinesis::{ApiError, ErrorKind, Struct};
+use thalweg_kinesis::{ApiError, ErrorKind};
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::Gateway;
-use crate::authorization::auth::{self, Denial};
-use crate::call::Call;
-use crate::resources::subject::ResourceNames;
 
 /// Least time between the starts of two rounds.
 const ROUND_SPACING: Duration = Duration::from_millis(100);
@@ -41,6 +38,11 @@ pub(crate) struct Freshness {
 impl Freshness {
     pub(crate) fn new() -> Freshness {
         Freshness { started: AtomicU64::new(0), ended: watch::channel(0).0, turn: Mutex::new(None) }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn rounds_started(&self) -> u64 {
+        self.started.load(Ordering::SeqCst)
     }
 
     /// Returns after a round that began after this call: its own, or that of another request.
@@ -64,22 +66,6 @@ impl Freshness {
         self.ended.send_replace(number);
         Ok(())
     }
-}
-
-/// Admits a request if its caller is authorized. If the request names something that the catalog does
-/// not have, the catalog is brought up to date first.
-pub(crate) async fn authorize(gateway: &Gateway, call: &Call, input: &Struct) -> Result<(), ApiError> {
-    let names = ResourceNames::of(gateway, call, input);
-    let known = names.in_catalog(call, &gateway.catalog());
-    match auth::authorize(gateway, call, &known) {
-        Ok(()) if known.is_complete => return Ok(()),
-        // A stream or consumer that is missing here may have a policy that allows the request.
-        Err(Denial::ByNone(_)) if known.lacks_a_policy() => {}
-        Err(denial) => return Err(denial.into()),
-        Ok(()) => {}
-    }
-    bring_up_to_date(gateway).await?;
-    Ok(auth::authorize(gateway, call, &names.in_catalog(call, &gateway.catalog()))?)
 }
 
 /// Returns when this node's catalog has every change that was committed before this call.
@@ -106,41 +92,7 @@ fn unsure() -> ApiError {
 mod tests {
     use std::sync::Arc;
 
-    use serde_json::json;
-    use thalweg_kinesis::Operation;
-
     use super::*;
-    use crate::{Auth, testing};
-
-    /// The error for a stream or shard that this node does not know, and the number of rounds that it
-    /// cost. No controller answers the rounds.
-    async fn told(policy: Option<&str>, key: &str, operation: Operation, input: Struct) -> (ErrorKind, u64) {
-        let gateway = testing::gateway(testing::catalog(policy, None, json!("unlimited")), Auth::Required);
-        let call = Call { principal: Some(key.to_owned()), ..testing::call(operation, "us-east-1") };
-        let refused = authorize(&gateway, &call, &input).await.unwrap_err();
-        (refused.kind, gateway.freshness().started.load(Ordering::SeqCst))
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn who_may_not_ask_costs_the_cluster_no_round() {
-        const DENY: &str = r#"{"Statement":{"Effect":"Deny","Principal":"*","Action":"kinesis:*",
-            "Resource":"arn:aws:kinesis:us-east-1:000000000000:stream/orders"}}"#;
-        let shard = || Struct::new().with("StreamName", "orders").with("ShardId", "shardId-000000000009");
-        let denied = (ErrorKind::AccessDenied, 0);
-        assert_eq!(told(Some(DENY), "someone", Operation::GetShardIterator, shard()).await, denied);
-        assert_eq!(
-            told(None, "bound", Operation::GetShardIterator, shard()).await,
-            denied,
-            "the stream's policy is known"
-        );
-        assert_eq!(
-            told(None, "someone", Operation::GetShardIterator, shard()).await,
-            (ErrorKind::ServiceUnavailable, 1)
-        );
-        let stream = || Struct::new().with("StreamName", "unknown");
-        let unsure = (ErrorKind::ServiceUnavailable, 1);
-        assert_eq!(told(None, "bound", Operation::DescribeStream, stream()).await, unsure, "its policy may allow that");
-    }
 
     /// Runs rounds that take 10 ms, and returns how many there were.
     async fn rounds_of(callers: u64, apart: Duration) -> u64 {

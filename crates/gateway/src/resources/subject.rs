@@ -1,12 +1,13 @@
 //! The resources that a request names: its stream, consumer and shards, in any of the ways to name them.
 //!
 //! They are determined once for each request, for two purposes: whether this node's catalog has all of them
-//! ([`super::freshness`]), and whose policies apply ([`crate::authorization::auth`]). The handler reports a resource
+//! ([`super::freshness`]), and whose policies apply ([`crate::authorization::authorize`]). The handler reports a resource
 //! that does not exist. Holds: every resource that an operation can act on is found here; otherwise its policies would
 //! not apply.
 
 use std::sync::Arc;
 
+use thalweg_access::Resources;
 use thalweg_catalog::{Catalog, ConsumerRef, FanOutConsumer, Stream};
 use thalweg_kinesis::arn::{ConsumerArn, ResourceArn, StreamArn};
 use thalweg_kinesis::token::{Listing, PageToken, ShardIteratorToken};
@@ -41,16 +42,8 @@ enum StreamNamed {
 /// The same resources, as found in a catalog.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Subject {
-    /// The stream, if it exists.
-    pub(crate) stream: Option<Arc<Stream>>,
-    /// The consumer, if it exists.
-    pub(crate) consumer: Option<FanOutConsumer>,
-    /// The name of the stream in this cluster, whether it exists or not; only for signed requests.
-    pub(crate) stream_name: Option<StreamName>,
-    /// The ARN of the named stream, whether it exists or not; only for signed requests.
-    pub(crate) stream_arn: Option<String>,
-    /// The ARN of the named consumer, likewise.
-    pub(crate) consumer_arn: Option<String>,
+    /// Their names and ARNs are set only for signed requests.
+    pub(crate) resources: Resources,
     /// Whether all named resources exist and the stream is ready.
     pub(crate) is_complete: bool,
     /// Whether a consumer is named that does not exist.
@@ -60,7 +53,7 @@ pub(crate) struct Subject {
 impl Subject {
     /// Whether a resource is named that does not exist here and might have a policy.
     pub(crate) fn lacks_a_policy(&self) -> bool {
-        !self.is_complete && (self.stream.is_none() || self.lacks_consumer)
+        !self.is_complete && (self.resources.stream.is_none() || self.lacks_consumer)
     }
 }
 
@@ -125,11 +118,13 @@ impl ResourceNames {
         Subject {
             is_complete: self.is_complete(call, stream.map(Arc::as_ref), consumer),
             lacks_consumer: self.consumer.is_some() && consumer.is_none(),
-            consumer_arn: arn.as_ref().and_then(|arn| self.consumer_arn(arn, consumer)),
-            stream_name: judged.then(|| self.stream_name(stream.map(Arc::as_ref))).flatten(),
-            stream_arn: arn.map(|arn| arn.to_string()),
-            consumer: consumer.cloned(),
-            stream: stream.cloned(),
+            resources: Resources {
+                consumer_arn: arn.as_ref().and_then(|arn| self.consumer_arn(arn, consumer)),
+                stream_name: judged.then(|| self.stream_name(stream.map(Arc::as_ref))).flatten(),
+                stream_arn: arn.map(|arn| arn.to_string()),
+                consumer: consumer.cloned(),
+                stream: stream.cloned(),
+            },
         }
     }
 

@@ -7,9 +7,9 @@
 
 use std::sync::Arc;
 
+use thalweg_access::Auth;
 use thalweg_catalog::{Catalog, ClientDemands, Demand, Demands, Stance};
 use thalweg_controller::Problems;
-use thalweg_gateway::Auth;
 use tokio::sync::watch;
 
 use crate::tls::Tls;

@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_access::ADMINISTER;
 use thalweg_catalog::Secret;
 use thalweg_client::{Client, NewAccessKey};
 use thalweg_controller::ClusterImage;
-use thalweg_gateway::ADMINISTER;
 use thalweg_input::access_key;
 use tokio::sync::watch;
 

@@ -9,14 +9,13 @@
 //! A node with `off` in a cluster that requires access keys [requires them too](Auth::within).
 //!
 //! The Kinesis fronts of the nodes call with a key that is derived from the cluster's secret. The credential itself
-//! is described in [`thalweg_proto::credentials`]. The permission that a method needs is in [`methods`], and the
-//! gateway decides what a key allows, as for Kinesis requests.
+//! is described in [`thalweg_proto::credentials`]. The permission that a method needs is in [`methods`], and
+//! [`Access::authorize`] decides what a key allows, as for all fronts.
 
 mod by_address;
 mod message;
 mod methods;
 mod records;
-mod replay;
 
 use std::sync::Arc;
 
@@ -25,19 +24,23 @@ use axum::extract::Request;
 use axum::response::Response;
 use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderValue};
+use parking_lot::Mutex;
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+use thalweg_access::{
+    Access, AuditedCall, Auth, CallCounts, Caller, NotAuthorized, Peer, caller_name, is_from_page, key_of_token,
+    request_id,
+};
 use thalweg_catalog::{Catalog, FeatureLevel, JobKind};
 use thalweg_controller::ClusterImage;
-use thalweg_gateway::{
-    AuditedCall, Auth, CallCounts, Gateway, NotPermitted, Peer, Target, caller_name, is_from_page, secrets_of,
-};
 use thalweg_proto::convert::stream_name;
-use thalweg_proto::credentials::{CallToken, NODE_KEY, TOKEN_HEADER, TOKEN_SKEW_MS, is_derived};
+use thalweg_proto::credentials::{CallToken, NODE_KEY, TOKEN_HEADER, is_derived};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::failure_log::FailureLog;
 use thalweg_proto::origin::{self, Origin, REQUEST_ID_HEADER, RequestId};
 use thalweg_proto::permit::CallerPermit;
 use thalweg_proto::public_methods;
-use thalweg_types::{Clock, UnixMillis};
+use thalweg_types::Clock;
 use tokio::sync::watch;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
@@ -46,7 +49,6 @@ use tracing::Instrument;
 
 pub(crate) use by_address::CallerAddress;
 use by_address::{AddressDecision, AddressRule};
-use replay::UsedTokens;
 
 /// Longest text of a method in the log and in metrics; the methods of this API are shorter.
 const METHOD_CHARS_MAX: usize = 128;
@@ -55,14 +57,14 @@ const PROXY_HEADERS: [&str; 3] = ["forwarded", "via", "x-forwarded-for"];
 /// Health checks come from load balancers and supervisors, which have no access key.
 const HEALTH: &str = "/grpc.health.v1.Health/";
 
-/// Admits gRPC calls.
+/// Identifies, authorizes and audits gRPC calls.
 pub(crate) struct GrpcAccess {
-    gateway: Gateway,
-    auth: Auth,
+    access: Arc<Access>,
     image: watch::Receiver<Arc<ClusterImage>>,
     clock: Arc<dyn Clock>,
     old_nodes: AddressRule,
-    used_tokens: UsedTokens,
+    /// For the ids of calls that come with none.
+    random: Mutex<SmallRng>,
     calls: Arc<CallCounts>,
     failures: FailureLog,
     restorer: Option<Restorer>,
@@ -72,7 +74,7 @@ pub(crate) struct GrpcAccess {
 type Restorer = Box<dyn Fn() -> BoxFuture<'static, Arc<Catalog>> + Send + Sync>;
 
 /// A call that may be served.
-struct Admitted {
+struct Authorized {
     request: Request,
     /// The access key, if it was checked.
     key: Option<String>,
@@ -81,17 +83,17 @@ struct Admitted {
 }
 
 impl GrpcAccess {
-    /// Admits calls as strictly as `auth` demands.
+    /// Checks calls as strictly as `access` demands. `seed` is for the ids of requests.
     pub(crate) fn new(
-        auth: Auth,
+        access: Arc<Access>,
         image: watch::Receiver<Arc<ClusterImage>>,
         clock: Arc<dyn Clock>,
-        gateway: Gateway,
+        seed: u64,
     ) -> GrpcAccess {
-        let (old_nodes, used_tokens) = (AddressRule::new(image.clone()), UsedTokens::default());
+        let (old_nodes, random) = (AddressRule::new(image.clone()), Mutex::new(SmallRng::seed_from_u64(seed)));
         let calls = Arc::new(CallCounts::new(public_methods().iter().map(|method| short_name(method))));
         let (failures, restorer) = (FailureLog::default(), None);
-        GrpcAccess { gateway, auth, old_nodes, used_tokens, image, clock, calls, failures, restorer }
+        GrpcAccess { access, old_nodes, random, image, clock, calls, failures, restorer }
     }
 
     /// Lets an operator recover a cluster that this node cannot find.
@@ -109,7 +111,7 @@ impl GrpcAccess {
     pub(crate) async fn serve(&self, request: Request, services: Router) -> Response {
         let method: String = short_name(request.uri().path()).chars().take(METHOD_CHARS_MAX).collect();
         let chosen = request.headers().get(REQUEST_ID_HEADER).and_then(|id| RequestId::parse(id.to_str().ok()?));
-        let id = chosen.unwrap_or_else(|| self.gateway.new_request_id());
+        let id = chosen.unwrap_or_else(|| request_id(self.random.lock().random()));
         let span = origin::span(&id);
         let mut response = self.answer(request, services, id.clone()).instrument(span.clone()).await;
         let failure = failure_of(&response).map(|status| WireError::from_status(&status));
@@ -138,31 +140,31 @@ impl GrpcAccess {
         let origin = Origin { request_id: Some(id), caller };
         let named = named_key(request.headers());
         match self.check_caller(request).await {
-            Ok(Admitted { request, key, stream }) => {
+            Ok(Authorized { request, key, stream }) => {
                 let Ok(response) = origin.run(services.oneshot(request)).await;
                 if is_change && !is_of_front {
                     let failure = failure_of(&response);
                     let call = AuditedCall { key: key.as_deref(), peer, action, stream: stream.as_deref() };
-                    self.gateway.audit(&call, failure.as_ref().map_or(Ok(()), |status| Err(status.message())));
+                    self.access.audit(&call, failure.as_ref().map_or(Ok(()), |status| Err(status.message())));
                 }
                 response
             }
             Err(refusal) => {
                 if matches!(refusal.reason, Reason::Unauthenticated | Reason::PermissionDenied) {
                     let key = named.as_deref().filter(|_| refusal.reason == Reason::PermissionDenied);
-                    self.gateway.audit(&AuditedCall { key, peer, action, stream: None }, Err(&refusal.message));
+                    self.access.audit(&AuditedCall { key, peer, action, stream: None }, Err(&refusal.message));
                 }
                 if refusal.reason == Reason::Unauthenticated
                     && let Some(named) = named
                 {
-                    self.gateway.after_failed_signature(peer, &named).await;
+                    self.access.after_failed_signature(peer, &named).await;
                 }
                 Status::from(refusal).into_http()
             }
         }
     }
 
-    async fn check_caller(&self, request: Request) -> Result<Admitted, WireError> {
+    async fn check_caller(&self, request: Request) -> Result<Authorized, WireError> {
         let connection = request.extensions().get::<CallerAddress>();
         let key = self.identify(request.uri().path(), request.headers(), connection).await?;
         if key.is_none() && is_from_page(request.headers()) {
@@ -175,22 +177,22 @@ impl GrpcAccess {
             _ => {
                 let (mut request, stream) = changed_stream(request).await?;
                 request.extensions_mut().insert(CallerPermit::everything());
-                Ok(Admitted { request, key, stream })
+                Ok(Authorized { request, key, stream })
             }
         }
     }
 
-    async fn authorize(&self, key: String, mut request: Request) -> Result<Admitted, WireError> {
-        let admitted = |request, stream| Admitted { request, key: Some(key.clone()), stream };
+    async fn authorize(&self, key: String, mut request: Request) -> Result<Authorized, WireError> {
+        let authorized = |request, stream| Authorized { request, key: Some(key.clone()), stream };
         let method = request.uri().path().to_owned();
-        let caller = thalweg_gateway::Caller { key: key.clone(), peer: request.extensions().get::<Peer>().copied() };
+        let caller = Caller { key: key.clone(), peer: request.extensions().get::<Peer>().copied() };
         if methods::needs_no_action(&method) {
-            return Ok(admitted(request, None));
+            return Ok(authorized(request, None));
         }
         if methods::is_about_records(&method) {
-            let permit = records::RecordPermit::new(caller, self.gateway.clone(), self.image.clone());
+            let permit = records::RecordPermit::new(caller, self.access.clone(), self.image.clone());
             request.extensions_mut().insert(CallerPermit::new(permit));
-            return Ok(admitted(request, None));
+            return Ok(authorized(request, None));
         }
         let (message, request) = match methods::is_administration(&method) {
             true => (Default::default(), request),
@@ -206,9 +208,9 @@ impl GrpcAccess {
         };
         let named = required.stream.or_else(|| required.delivery.as_ref().and_then(of_delivery));
         let stream = named.as_deref().and_then(|name| stream_name(name).ok());
-        let target = Target { stream: stream.as_ref(), consumer: required.consumer.as_deref() };
-        self.gateway.permit(&caller, &required.actions, target).map_err(refused)?;
-        Ok(admitted(request, named))
+        let resources = self.access.resources(stream.as_ref(), required.consumer.as_deref());
+        self.access.authorize(&caller, &required.actions, &resources).map_err(refused)?;
+        Ok(authorized(request, named))
     }
 
     /// Returns the access key of a call, if it shows one and keys are checked, or the reason to refuse the call.
@@ -225,11 +227,11 @@ impl GrpcAccess {
         if catalog.cluster().is_none() {
             return match &self.restorer {
                 Some(restorer) if method == RECOVERY => self.identify_operator(&*restorer().await, headers),
-                _ if self.auth == Auth::Off && methods::is_refused_by_outsiders(method) => Ok(None),
+                _ if self.access.configured_auth() == Auth::Off && methods::is_refused_by_outsiders(method) => Ok(None),
                 _ => Err(WireError::new(Reason::Unavailable, UNDECIDED)),
             };
         }
-        let auth = self.auth.within(&catalog);
+        let auth = self.access.configured_auth().within(&catalog);
         if auth == Auth::Off {
             return Ok(None);
         }
@@ -249,8 +251,8 @@ impl GrpcAccess {
     /// while the cluster is not found.
     fn identify_operator(&self, restored: &Catalog, headers: &HeaderMap) -> Result<Option<String>, WireError> {
         let refused = |why: String| WireError::new(Reason::Unauthenticated, why);
-        let key = key_of(restored, shown(headers), RECOVERY, self.clock.now());
-        let key = match (self.auth.within(restored), key) {
+        let key = key_of_token(restored, shown(headers), RECOVERY, self.clock.now());
+        let key = match (self.access.configured_auth().within(restored), key) {
             (Auth::Off, _) | (Auth::Optional, Err(_)) => return Ok(None),
             (_, key) => key.map_err(refused)?,
         };
@@ -265,18 +267,18 @@ impl GrpcAccess {
 
     /// Whether calls need an access key.
     fn auth(&self) -> Auth {
-        self.auth.within(&self.image.borrow().catalog)
+        self.access.configured_auth().within(&self.image.borrow().catalog)
     }
 
     /// The access key that signed the token of a call, or what is wrong with the token.
     fn signer(&self, method: &str, headers: &HeaderMap) -> Result<String, String> {
-        key_of(&self.image.borrow().catalog.clone(), shown(headers), method, self.clock.now())
+        key_of_token(&self.image.borrow().catalog.clone(), shown(headers), method, self.clock.now())
     }
 
     /// Refuses the token of an earlier call that may have changed the cluster.
     fn check_first_use(&self, method: &str, headers: &HeaderMap) -> Result<(), WireError> {
         let claim = shown(headers).and_then(CallToken::parse).map_or("", |token| token.claim);
-        match methods::kind(method) != methods::Kind::Change || self.used_tokens.is_first_use(claim, self.clock.now()) {
+        match methods::kind(method) != methods::Kind::Change || self.access.is_first_use(claim) {
             true => Ok(()),
             false => Err(WireError::new(Reason::Unauthenticated, "the credentials of a change are valid for one call")),
         }
@@ -306,7 +308,7 @@ impl NodeKeyCheck {
     /// Whether a node of this cluster signed the call, whatever `auth` says.
     pub(crate) fn accepts(&self, method: &str, headers: &HeaderMap) -> bool {
         let catalog = self.image.borrow().catalog.clone();
-        key_of(&catalog, shown(headers), method, self.clock.now()).is_ok_and(|key| key == NODE_KEY)
+        key_of_token(&catalog, shown(headers), method, self.clock.now()).is_ok_and(|key| key == NODE_KEY)
     }
 }
 
@@ -342,7 +344,7 @@ fn named_key(headers: &HeaderMap) -> Option<String> {
     Some(CallToken::parse(shown(headers)?).map_or_else(String::new, |token| token.key.to_owned()))
 }
 
-fn refused(why: NotPermitted) -> WireError {
+fn refused(why: NotAuthorized) -> WireError {
     WireError::new(Reason::PermissionDenied, why.to_string())
 }
 
@@ -355,42 +357,11 @@ fn has_nodes_without_credentials(catalog: &Catalog) -> bool {
     catalog.feature_level() < FeatureLevel::NAMED_PEERS
 }
 
-/// The access key that made a token, or what is wrong with the token.
-fn key_of(catalog: &Catalog, token: Option<&str>, method: &str, now: UnixMillis) -> Result<String, String> {
-    const REMEDY: &str =
-        "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to a key of `thalweg admin access-key create`";
-    let Some(token) = token else {
-        return Err(format!(
-            "this cluster requires an access key, and the call shows none: {REMEDY}. To create the first one, give the \
-             command a node's file `operator-credentials` with --credentials"
-        ));
-    };
-    let token = CallToken::parse(token).ok_or_else(|| {
-        format!("the metadata `{TOKEN_HEADER}` has another form than `THALWEG-HMAC-SHA256 KEY-ID:TIME:NONCE:SIGNATURE`")
-    })?;
-    if !token.is_current(now) {
-        let (minutes, off) = (TOKEN_SKEW_MS / 60_000, token.at.0.abs_diff(now.0) / 1_000);
-        return Err(format!(
-            "the clocks of caller and node differ by {off} s, and credentials are valid for {minutes} minutes: \
-             correct the caller's clock"
-        ));
-    }
-    let key = token.key;
-    let secrets = secrets_of(catalog, key, now);
-    if secrets.is_empty() {
-        return Err(format!("this cluster has no access key `{key}`: {REMEDY}"));
-    }
-    match secrets.iter().any(|secret| token.is_signed_for(secret, method)) {
-        true => Ok(key.to_owned()),
-        false => Err(format!("the secret does not belong to the access key `{key}`: check AWS_SECRET_ACCESS_KEY")),
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use thalweg_client::{Client, Options};
-    use thalweg_gateway::{GatewayConfig, GatewayParts};
+    use thalweg_access::AccessConfig;
     use thalweg_proto::credentials::{NODE_KEY, OPERATOR_KEY, derived_secret, token};
+    use thalweg_types::UnixMillis;
 
     use super::by_address::tests::{image_at, image_with};
     use super::*;
@@ -407,12 +378,11 @@ mod tests {
 
     fn access(auth: Auth, image: Arc<ClusterImage>) -> GrpcAccess {
         let (clock, catalog) = (Arc::new(FixedClock), watch::channel(image.catalog.clone()).1);
-        let client = Client::connect(Options::new(["127.0.0.1:1"])).unwrap();
-        let parts = GatewayParts { client, catalog, clock: clock.clone(), seed: 1, config: GatewayConfig::default() };
-        GrpcAccess::new(auth, watch::channel(image).1, clock, Gateway::new(parts))
+        let config = AccessConfig { auth, account: "0".repeat(12), region: "us-east-1".to_owned() };
+        GrpcAccess::new(Access::new(config, catalog, clock.clone()), watch::channel(image).1, clock, 1)
     }
 
-    async fn admitted(auth: Auth, token: Option<&str>) -> Result<Option<String>, WireError> {
+    async fn identified(auth: Auth, token: Option<&str>) -> Result<Option<String>, WireError> {
         let mut headers = HeaderMap::new();
         headers.extend(token.map(|token| (http::header::AUTHORIZATION, token.parse().unwrap())));
         let local = CallerAddress::new("127.0.0.1".parse().unwrap());
@@ -426,7 +396,7 @@ mod tests {
     #[tokio::test]
     async fn a_call_without_a_valid_key_is_refused_from_this_machine_too() {
         let good = node_token(LIST, 1_000_000_000);
-        assert_eq!(admitted(Auth::Required, Some(&good)).await.unwrap().as_deref(), Some(NODE_KEY));
+        assert_eq!(identified(Auth::Required, Some(&good)).await.unwrap().as_deref(), Some(NODE_KEY));
         let unknown = token("nokey", "secret", LIST, UnixMillis(1_000_000_000), "n");
         let wrong = token(NODE_KEY, "secret", LIST, UnixMillis(1_000_000_000), "n");
         let (late, other) = (node_token(LIST, 1), node_token("/thalweg.v1.StreamService/DeleteStream", 1_000_000_000));
@@ -438,11 +408,11 @@ mod tests {
             (Some(&*other), "check AWS_SECRET_ACCESS_KEY"),
             (Some(&*late), "clocks"),
         ] {
-            let refused = admitted(Auth::Required, shown).await.unwrap_err();
+            let refused = identified(Auth::Required, shown).await.unwrap_err();
             assert_eq!(refused.reason, Reason::Unauthenticated);
             assert!(refused.message.contains(said), "{refused}");
-            assert_eq!(admitted(Auth::Optional, shown).await.unwrap(), None, "{said}");
-            assert_eq!(admitted(Auth::Off, shown).await.unwrap(), None, "{said}");
+            assert_eq!(identified(Auth::Optional, shown).await.unwrap(), None, "{said}");
+            assert_eq!(identified(Auth::Off, shown).await.unwrap(), None, "{said}");
         }
     }
 
@@ -486,10 +456,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn fronts_of_an_earlier_version_are_admitted_until_all_nodes_are_upgraded() {
+    async fn fronts_of_an_earlier_version_are_accepted_until_all_nodes_are_upgraded() {
         let mixed = access(Auth::Required, image_at(FeatureLevel::FIRST, "10.0.0.1:1"));
         let (node, stranger) = ("10.0.0.1", "10.0.0.9");
-        for (ip, method, admitted) in [
+        for (ip, method, accepted) in [
             (node, "/thalweg.v1.RecordService/AppendStream", true),
             ("127.0.0.1", LIST, true),
             (stranger, LIST, false),
@@ -498,7 +468,7 @@ mod tests {
         ] {
             let caller = CallerAddress::new(ip.parse().unwrap());
             let outcome = mixed.identify(method, &HeaderMap::new(), Some(&caller)).await;
-            assert_eq!(outcome.is_ok(), admitted, "{ip} {method}");
+            assert_eq!(outcome.is_ok(), accepted, "{ip} {method}");
         }
     }
 

@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_access::Auth;
 use thalweg_catalog::{Catalog, Secret};
-use thalweg_gateway::Auth;
 use thalweg_proto::credentials::{OPERATOR_KEY, derived_secret};
 use thalweg_storage::Sealing;
 use thalweg_tls::private_file;

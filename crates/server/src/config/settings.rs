@@ -8,7 +8,8 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use thalweg_gateway::{AccountLimits, Auth, GatewayConfig, Regions};
+use thalweg_access::Auth;
+use thalweg_gateway::{AccountLimits, GatewayConfig, Regions};
 use thalweg_input::{duration, size};
 
 use super::value::{ReadAs, SettingValue, TableKey};
@@ -162,7 +163,7 @@ settings! {
     /// Whether Kinesis requests must be signed with an access key of this cluster, and gRPC calls must show one.
     /// All nodes need the same value. If at least as many have `required` as `off`, those with `off`
     /// require keys too.
-    auth: Auth = GatewayConfig::default().auth;
+    auth: Auth = Auth::Off;
     /// File with an access key, as AWS tools save it, that the cluster gets when the node starts. The key may do
     /// everything.
     access_key_file: Option<PathBuf> as "FILE" = None;

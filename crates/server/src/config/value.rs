@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use thalweg_gateway::{AccountLimits, Auth, Regions};
+use thalweg_access::Auth;
+use thalweg_gateway::{AccountLimits, Regions};
 use thalweg_input::duration;
 use toml::Value;
 

@@ -1,14 +1,37 @@
 //! The Kinesis front, which also speaks the Firehose API.
 
+use thalweg_gateway::{Gateway, GatewayConfig, GatewayParts};
+
 use super::{Front, FrontParts, HttpParts};
+use crate::Config;
+use crate::memory::MemoryBounds;
 use crate::metrics::calls::CallMetrics;
 use crate::metrics::kinesis::KinesisMetrics;
 
 pub(super) fn front(parts: &FrontParts<'_>) -> Front {
-    let Some(HttpParts { config, gateway }) = parts.http else { return Front::default() };
+    let Some(HttpParts { config, access }) = parts.http else { return Front::default() };
+    let gateway = Gateway::new(GatewayParts {
+        client: parts.calling.client.clone(),
+        catalog: parts.core.controller().catalog(),
+        clock: parts.core.clock(),
+        access: access.clone(),
+        seed: parts.calling.seed,
+        config: gateway_config(config),
+    });
     let shards = KinesisMetrics { gateway: gateway.clone(), image: parts.core.image(), shown: config.shard_metrics };
     Front::default()
         .http(gateway.router())
         .metrics(None, CallMetrics::of_kinesis(gateway.calls()))
         .metrics(Some("kinesis"), shards)
+}
+
+fn gateway_config(config: &Config) -> GatewayConfig {
+    GatewayConfig {
+        region: config.region.clone(),
+        account: config.account.clone(),
+        regions: config.regions,
+        web_origins: config.web_origins.clone(),
+        account_limits: config.account_limits,
+        memory: MemoryBounds::of(config).front,
+    }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
-use thalweg_gateway::CallCounts;
+use thalweg_access::CallCounts;
 
 use super::encode::{Encoded, counters};
 

@@ -12,6 +12,7 @@ pub(super) struct DrawnAtStart {
     pub(super) node_id: u64,
     pub(super) core_seed: [u8; 32],
     pub(super) front_seed: u64,
+    pub(super) grpc_seed: u64,
     pub(super) data_key: DataKey,
 }
 
@@ -23,9 +24,10 @@ impl DrawnAtStart {
             node_id: 0,
             core_seed: [0; 32],
             front_seed: 0,
+            grpc_seed: 0,
             data_key: DataKey::default(),
         };
-        for number in [&mut drawn.incarnation, &mut drawn.node_id, &mut drawn.front_seed] {
+        for number in [&mut drawn.incarnation, &mut drawn.node_id, &mut drawn.front_seed, &mut drawn.grpc_seed] {
             *number = random.try_next_u64().map_err(io::Error::other)?;
         }
         random.try_fill_bytes(&mut drawn.core_seed).map_err(io::Error::other)?;

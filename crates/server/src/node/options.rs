@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use thalweg_access::AccessConfig;
 use thalweg_client::Client;
 use thalweg_controller::{Advertised, Identity};
 use thalweg_delivery::Outside;
@@ -38,6 +39,10 @@ pub(super) fn calling(
         outside: outside(config, listeners)?,
         delivery_bytes: memory.deliveries,
     })
+}
+
+pub(super) fn access(config: &Config) -> AccessConfig {
+    AccessConfig { auth: config.auth, account: config.account.clone(), region: config.region.clone() }
 }
 
 pub(super) fn load_tls(config: &Config) -> Result<Option<Tls>, StartError> {

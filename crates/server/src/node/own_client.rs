@@ -5,14 +5,12 @@ use std::sync::Arc;
 
 use thalweg_catalog::{Catalog, Secret};
 use thalweg_client::{Client, Connector, Credentials, Options};
-use thalweg_gateway::{Gateway, GatewayConfig, GatewayParts};
 use thalweg_proto::credentials::{NODE_KEY, derived_secret};
 use thalweg_types::Clock;
 use tokio::sync::watch;
 
 use crate::Config;
 use crate::core::Core;
-use crate::memory::MemoryBounds;
 
 /// The client with which this node calls the cluster. The node listens for clients on `public`, and others reach it at
 /// the address `advertised`.
@@ -33,16 +31,6 @@ pub(super) fn client(
     options.inner_domain.clone_from(&config.inner_domain);
     options.credentials = Some(node_credentials(core.controller().catalog(), core.clock()));
     Client::connect(options).expect("a socket address is an endpoint")
-}
-
-/// Creates the gateway of the node, which calls the cluster with `client`.
-pub(super) fn gateway(config: &Config, client: Client, core: &Core, seed: u64) -> Gateway {
-    let (catalog, clock) = (core.controller().catalog(), core.clock());
-    let (region, account) = (config.region.clone(), config.account.clone());
-    let (regions, auth, account_limits) = (config.regions, config.auth, config.account_limits);
-    let (web_origins, memory) = (config.web_origins.clone(), MemoryBounds::of(config).front);
-    let config = GatewayConfig { region, account, regions, auth, web_origins, account_limits, memory };
-    Gateway::new(GatewayParts { client, catalog, clock, seed, config })
 }
 
 /// The key with which this node calls the others, once it knows its cluster.

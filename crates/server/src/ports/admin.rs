@@ -13,7 +13,8 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use prometheus_client::registry::Registry;
-use thalweg_gateway::{HtmlPage, is_from_page};
+use thalweg_access::is_from_page;
+use thalweg_gateway::HtmlPage;
 use tokio::sync::watch;
 
 use crate::descriptors::Port;

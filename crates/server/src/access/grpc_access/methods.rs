@@ -6,13 +6,10 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use thalweg_gateway::ADMINISTER;
+use thalweg_access::{ADMINISTER, OneOf};
 use thalweg_proto::decode;
 use thalweg_proto::errors::WireError;
 use thalweg_proto::v1::*;
-
-/// Actions of which the caller needs one.
-pub(super) type OneOf = &'static [&'static str];
 
 /// The permission that a call needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

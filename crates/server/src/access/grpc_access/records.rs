@@ -3,25 +3,23 @@
 
 use std::sync::Arc;
 
+use thalweg_access::{Access, AuditedCall, Caller, OneOf};
 use thalweg_controller::ClusterImage;
-use thalweg_gateway::{AuditedCall, Caller, Gateway, Target};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::{Permit, RecordUse};
 use thalweg_types::StreamId;
 use tokio::sync::watch;
 
-use super::methods::OneOf;
-
 /// Decides by the access key of one call.
 pub(super) struct RecordPermit {
     caller: Caller,
-    gateway: Gateway,
+    access: Arc<Access>,
     image: watch::Receiver<Arc<ClusterImage>>,
 }
 
 impl RecordPermit {
-    pub(super) fn new(caller: Caller, gateway: Gateway, image: watch::Receiver<Arc<ClusterImage>>) -> RecordPermit {
-        RecordPermit { caller, gateway, image }
+    pub(super) fn new(caller: Caller, access: Arc<Access>, image: watch::Receiver<Arc<ClusterImage>>) -> RecordPermit {
+        RecordPermit { caller, access, image }
     }
 }
 
@@ -47,11 +45,11 @@ impl Permit for RecordPermit {
             RecordUse::Read => (READ, None),
             RecordUse::Subscribe(subscriber) => (SUBSCRIBE, Some(consumer_of(subscriber))),
         };
-        let target = Target { stream: Some(&stream.name), consumer };
-        self.gateway.permit(&self.caller, actions, target).map_err(|refusal| {
+        let resources = self.access.resources(Some(&stream.name), consumer);
+        self.access.authorize(&self.caller, actions, &resources).map_err(|refusal| {
             let (key, name) = (Some(&*self.caller.key), stream.name.to_string());
             let call = AuditedCall { key, peer: self.caller.peer, action: actions[0][0], stream: Some(&name) };
-            self.gateway.audit(&call, Err(&refusal.to_string()));
+            self.access.audit(&call, Err(&refusal.to_string()));
             super::refused(refusal)
         })
     }

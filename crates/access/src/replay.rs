@@ -15,7 +15,7 @@ const TOKENS_MAX: usize = 50_000;
 
 /// The tokens that were used on this node.
 #[derive(Default)]
-pub(super) struct UsedTokens(Mutex<Halves>);
+pub(crate) struct UsedTokens(Mutex<Halves>);
 
 #[derive(Default)]
 struct Halves {
@@ -27,7 +27,7 @@ struct Halves {
 
 impl UsedTokens {
     /// Remembers a token. Returns whether it is used for the first time.
-    pub(super) fn is_first_use(&self, token: &str, now: UnixMillis) -> bool {
+    pub(crate) fn is_first_use(&self, token: &str, now: UnixMillis) -> bool {
         let mut hasher = DefaultHasher::new();
         token.hash(&mut hasher);
         let token = hasher.finish();

@@ -5,6 +5,7 @@
 //! many were left out; what a caller sends is cut to [`TEXT_CHARS_MAX`].
 
 use thalweg_proto::failure_log::LineLimit;
+use thalweg_proto::origin::RequestId;
 
 use crate::Peer;
 
@@ -42,27 +43,29 @@ impl AuditLog {
         };
         // Recorded as text and not by their `Debug` form, so that they are not quoted twice in JSON.
         let from = call.peer.map(|peer| peer.ip.to_canonical().to_string()).unwrap_or_default();
-        let (from, action) = (from.as_str(), cut(call.action));
-        let (key, stream) = (cut(call.key.unwrap_or_default()), cut(call.stream.unwrap_or_default()));
+        let (from, action) = (from.as_str(), cut_for_log(call.action));
+        let (key, stream) = (cut_for_log(call.key.unwrap_or_default()), cut_for_log(call.stream.unwrap_or_default()));
         match outcome {
             Ok(()) => tracing::info!(target: "thalweg::audit", key, from, action, stream, "done"),
             Err(why) => {
-                let why = cut(why);
+                let why = cut_for_log(why);
                 tracing::warn!(target: "thalweg::audit", key, from, action, stream, why, left_out, "refused");
             }
         }
     }
 }
 
-pub(crate) fn cut(text: &str) -> &str {
+/// The beginning of a text that a caller chose, short enough for a line of the log.
+pub fn cut_for_log(text: &str) -> &str {
     text.char_indices().nth(TEXT_CHARS_MAX).map_or(text, |(end, _)| &text[..end])
 }
 
-/// Whether an operation of the Kinesis or the Firehose API changes the cluster, and not only records or what is known about them.
-pub(crate) fn is_change(operation: &str) -> bool {
-    const READING: [&str; 4] = ["Get", "List", "Describe", "Subscribe"];
-    const WRITING: [&str; 3] = ["PutRecord", "PutRecords", "PutRecordBatch"];
-    !READING.iter().any(|word| operation.starts_with(word)) && !WRITING.contains(&operation)
+/// The id under which a call is answered and logged: a version 4 UUID of these random bits.
+pub fn request_id(bits: u128) -> RequestId {
+    let bits = bits & !(0xf << 76) & !(0b11 << 62) | (4 << 76) | (0b10 << 62);
+    let hex = format!("{bits:032x}");
+    let id = format!("{}-{}-{}-{}-{}", &hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]);
+    RequestId::parse(&id).expect("hexadecimal digits are clean")
 }
 
 #[cfg(test)]
@@ -70,19 +73,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn operations_on_records_and_questions_are_no_changes() {
-        for action in ["PutRecords", "PutRecordBatch", "GetRecords", "ListShards", "DescribeStream", "SubscribeToShard"]
-        {
-            assert!(!is_change(action), "{action}");
-        }
-        for action in ["PutResourcePolicy", "CreateStream", "TagResource", "SplitShard"] {
-            assert!(is_change(action), "{action}");
-        }
-    }
-
-    #[test]
     fn a_value_of_a_caller_is_cut() {
-        assert_eq!(cut(&"ü".repeat(300)).chars().count(), TEXT_CHARS_MAX);
-        assert_eq!(cut("short"), "short");
+        assert_eq!(cut_for_log(&"ü".repeat(300)).chars().count(), TEXT_CHARS_MAX);
+        assert_eq!(cut_for_log("short"), "short");
     }
 }

@@ -1,4 +1,4 @@
-//! What an access key may do: one rule for the Kinesis API and for the gRPC API. Pure.
+//! What an access key may do: one rule for all APIs. Pure.
 //!
 //! ```text
 //!   a policy of the consumer or of the stream denies it  ──► denied
@@ -14,7 +14,7 @@ use thalweg_catalog::AccessKey;
 use thalweg_proto::credentials::is_derived;
 use thalweg_types::StreamName;
 
-use crate::authorization::policy::{Policy, PolicyContext, PolicyDecision, matches};
+use crate::policy::{Policy, PolicyContext, PolicyDecision, matches};
 
 /// The action that stands for everything about nodes, access keys, events and the account's limits.
 pub const ADMINISTER: &str = "AdministerCluster";
@@ -23,7 +23,7 @@ pub const ADMINISTER: &str = "AdministerCluster";
 pub(crate) struct AttachedPolicy<'a> {
     /// The ARNs that its statements may name: the resource, and what belongs to it.
     pub(crate) resources: [Option<&'a str>; 2],
-    /// `None` if the text cannot be parsed: it was not put through this front, and counts as a denial.
+    /// `None` if the text cannot be parsed: it was not put through the Kinesis front, and counts as a denial.
     pub(crate) policy: Option<Arc<Policy>>,
 }
 

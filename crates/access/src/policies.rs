@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::authorization::policy::Policy;
+use crate::policy::Policy;
 
 /// Maximum bytes of text in the cache; beyond it all entries are dropped. A policy has at most 20 KiB.
 const TEXT_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// The policies that this front has parsed.
+/// The policies that this node has parsed.
 #[derive(Default)]
 pub(crate) struct Policies(Mutex<Known>);
 

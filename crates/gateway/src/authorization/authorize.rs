@@ -1,139 +1,47 @@
-//! Authentication and authorization of requests.
-//!
-//! Access keys are in the catalog, so every node has them; a new key works as soon as it is in the
-//! node's catalog. Holds: if authentication is on, nothing of a request takes effect before its
-//! signature is verified, except its head and the hash of its body.
+//! The step *authorize* for Kinesis requests: the operation is the action, and a refusal has the text of the service.
 
-use ::http::HeaderValue;
-use ::http::header::HOST;
-use ::http::request::Parts;
-use axum::body::Bytes;
-use thalweg_kinesis::sign::{AUTHORITY, Authorization, BodyHash, Expected, RequestParts, missing_token};
-use thalweg_kinesis::{ApiError, ErrorKind, Service};
-use thalweg_types::UnixMillis;
+use thalweg_access::{Caller, Denial, NotAuthorized};
+use thalweg_kinesis::{ApiError, ErrorKind, Struct};
 
-use crate::authorization::access::{self, AccessDecision};
-use crate::authorization::keys::secrets_of;
-use crate::authorization::policy::PolicyContext;
+use crate::Gateway;
 use crate::call::Call;
-use crate::resources::subject::Subject;
-use crate::{Auth, Gateway};
+use crate::resources::freshness::bring_up_to_date;
+use crate::resources::subject::{ResourceNames, Subject};
 
-/// The result of checking a request's signature.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct SignatureInfo {
-    /// The access key that signed the request, once the signature is verified.
-    pub(crate) access_key: Option<String>,
-    /// The region that the signature names.
-    pub(crate) region: Option<String>,
-}
-
-/// Checks the signature for a service as strictly as the setting `auth` demands.
-pub(crate) fn authenticate(
-    gateway: &Gateway,
-    service: Service,
-    parts: &Parts,
-    body: &Bytes,
-    now: UnixMillis,
-) -> Result<SignatureInfo, ApiError> {
-    let headers = headers(parts);
-    let signed = RequestParts {
-        method: parts.method.as_str(),
-        path: parts.uri.path(),
-        query: parts.uri.query().unwrap_or(""),
-        headers: &headers,
-    };
-    let auth = gateway.auth();
-    let authorization = match Authorization::parse(&signed) {
-        Ok(authorization) => authorization,
-        Err(_) if auth == Auth::Off => None,
-        Err(error) => return Err(error),
-    };
-    let Some(authorization) = authorization else {
-        return if auth == Auth::Required { Err(missing_token()) } else { Ok(SignatureInfo::default()) };
-    };
-    let region = authorization.region().filter(|region| !region.is_empty()).map(str::to_owned);
-    if auth == Auth::Off {
-        return Ok(SignatureInfo { access_key: None, region });
+/// Refuses a request whose caller is not authorized. If the request names something that the catalog does not have, the
+/// catalog is brought up to date first.
+pub(crate) async fn authorize(gateway: &Gateway, call: &Call, input: &Struct) -> Result<(), ApiError> {
+    let names = ResourceNames::of(gateway, call, input);
+    let known = names.in_catalog(call, &gateway.catalog());
+    match decide(gateway, call, &known) {
+        Ok(()) if known.is_complete => return Ok(()),
+        // A stream or consumer that is missing here may have a policy that allows the request.
+        Err(refused) if refused.denial == Denial::NotAllowed && known.lacks_a_policy() => {}
+        Err(refused) => return Err(denied(call, &known, &refused)),
+        Ok(()) => {}
     }
-    let catalog = gateway.catalog();
-    let secrets = secrets_of(&catalog, authorization.access_key(), now);
-    let verify = |secret| {
-        authorization.verify_for(service, &signed, BodyHash::of(body), &Expected { secret, region: None, now })
+    bring_up_to_date(gateway).await?;
+    let known = names.in_catalog(call, &gateway.catalog());
+    decide(gateway, call, &known).map_err(|refused| denied(call, &known, &refused))
+}
+
+/// A request has no key only if this node accepts unsigned requests.
+fn decide(gateway: &Gateway, call: &Call, subject: &Subject) -> Result<(), NotAuthorized> {
+    let Some(key) = call.principal.clone() else { return Ok(()) };
+    gateway.access().authorize(&Caller { key, peer: call.peer }, &[&[call.operation.name()]], &subject.resources)
+}
+
+fn denied(call: &Call, Subject { resources, .. }: &Subject, refused: &NotAuthorized) -> ApiError {
+    let (account, operation, access_key) = (&call.account, call.operation, &refused.key);
+    let (resource, because) = match &refused.denial {
+        Denial::ByPolicy { resource } => {
+            (resource.as_deref(), "with an explicit deny in a resource-based policy".to_owned())
+        }
+        Denial::NotAllowed => (
+            resources.consumer_arn.as_deref().or(resources.stream_arn.as_deref()),
+            format!("because no identity-based policy allows the kinesis:{operation} action"),
+        ),
     };
-    let first = verify(secrets.first().map(|secret| &**secret));
-    secrets.iter().skip(1).fold(first, |outcome, other| outcome.or_else(|_| verify(Some(other))))?;
-    Ok(SignatureInfo { access_key: Some(authorization.access_key().to_owned()), region })
-}
-
-/// The access key that a request names, whether its signature is valid or not.
-pub(crate) fn named_key(parts: &Parts) -> String {
-    let headers = headers(parts);
-    let query = parts.uri.query().unwrap_or("");
-    let signed = RequestParts { method: parts.method.as_str(), path: parts.uri.path(), query, headers: &headers };
-    let authorization = Authorization::parse(&signed).ok().flatten();
-    authorization.map_or_else(String::new, |authorization| authorization.access_key().to_owned())
-}
-
-/// The headers as received, with the host under both of its names. HTTP/2 has `:authority` and HTTP/1.1 has
-/// `host`. SDKs sign the one that they send, and a proxy in between may have changed one into the other.
-fn headers(parts: &Parts) -> Vec<(&str, &[u8])> {
-    let mut headers: Vec<(&str, &[u8])> =
-        parts.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
-    let host = parts.headers.get(HOST).map(HeaderValue::as_bytes);
-    let authority = parts.uri.authority().map(|authority| authority.as_str().as_bytes()).or(host);
-    headers.extend(authority.filter(|_| host.is_none()).map(|authority| (HOST.as_str(), authority)));
-    headers.extend(authority.map(|authority| (AUTHORITY, authority)));
-    headers
-}
-
-/// Why a caller is not authorized.
-#[derive(Debug)]
-pub(crate) enum Denial {
-    /// A policy denies the request.
-    ByPolicy(ApiError),
-    /// Neither the key nor any known policy allows the request.
-    ByNone(ApiError),
-}
-
-impl From<Denial> for ApiError {
-    fn from(denial: Denial) -> ApiError {
-        match denial {
-            Denial::ByPolicy(error) | Denial::ByNone(error) => error,
-        }
-    }
-}
-
-/// Refuses the request if a policy of its stream or consumer denies it or, if the caller's key is
-/// restricted, if neither the key nor such a policy allows it.
-pub(crate) fn authorize(gateway: &Gateway, call: &Call, subject: &Subject) -> Result<(), Denial> {
-    let Some(access_key) = call.principal.as_deref() else { return Ok(()) };
-    let (stream, consumer) = (subject.stream_arn.as_deref(), subject.consumer_arn.as_deref());
-    let of_consumer = subject.consumer.as_ref().and_then(|consumer| consumer.policy.as_deref());
-    let of_stream = subject.stream.as_ref().and_then(|stream| stream.settings.policy.as_deref());
-    let texts = [(of_consumer, [consumer, None]), (of_stream, [stream, consumer])];
-    let policies: Vec<_> =
-        texts.into_iter().filter_map(|(text, resources)| Some(gateway.attached(text?, resources))).collect();
-    let (account, action, resources) = (&*call.account, call.operation.name(), [None, None]);
-    let request = PolicyContext { account, access_key, action, resources, peer: call.peer, now: call.now };
-    let catalog = gateway.catalog();
-    let key = catalog.access_key(access_key).map(|key| &**key);
-    match access::decide(key, &request, subject.stream_name.as_ref(), &policies) {
-        AccessDecision::Allowed => Ok(()),
-        AccessDecision::DeniedByPolicy(resource) => {
-            Err(Denial::ByPolicy(denied(call, access_key, resource, DENIED_BY_POLICY)))
-        }
-        AccessDecision::NotAllowed => {
-            let because = format!("because no identity-based policy allows the kinesis:{} action", call.operation);
-            Err(Denial::ByNone(denied(call, access_key, consumer.or(stream), &because)))
-        }
-    }
-}
-
-const DENIED_BY_POLICY: &str = "with an explicit deny in a resource-based policy";
-
-fn denied(call: &Call, access_key: &str, resource: Option<&str>, because: &str) -> ApiError {
-    let (account, operation) = (&call.account, call.operation);
     let text = format!(
         "User: arn:aws:iam::{account}:user/{access_key} is not authorized to perform: kinesis:{operation} on resource: \
          {} {because}",
@@ -145,11 +53,13 @@ fn denied(call: &Call, access_key: &str, resource: Option<&str>, because: &str) 
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use thalweg_access::Auth;
+    use thalweg_catalog::Catalog;
+    use thalweg_kinesis::Operation;
     use thalweg_kinesis::token::{Listing, PageToken, ShardIteratorToken};
-    use thalweg_kinesis::{Operation, Struct};
+    use thalweg_types::{StreamName, UnixMillis};
 
     use super::*;
-    use crate::resources::subject::ResourceNames;
     use crate::testing;
 
     const DENY: &str = r#"{"Statement":{"Effect":"Deny","Principal":"*","Action":"kinesis:*",
@@ -160,10 +70,7 @@ mod tests {
     fn is_denied(gateway: &Gateway, operation: Operation, region: &str, input: &Struct) -> bool {
         let call = testing::call(operation, region);
         let subject = ResourceNames::of(gateway, &call, input).in_catalog(&call, &gateway.catalog());
-        match authorize(gateway, &call, &subject) {
-            Ok(()) => false,
-            Err(denial) => ApiError::from(denial).kind == ErrorKind::AccessDenied,
-        }
+        decide(gateway, &call, &subject).is_err()
     }
 
     #[tokio::test]
@@ -212,7 +119,7 @@ mod tests {
     fn refused(gateway: &Gateway, operation: Operation, input: &Struct) -> Option<String> {
         let call = Call { principal: Some("bound".to_owned()), ..testing::call(operation, "us-east-1") };
         let subject = ResourceNames::of(gateway, &call, input).in_catalog(&call, &gateway.catalog());
-        authorize(gateway, &call, &subject).err().and_then(|denial| ApiError::from(denial).message)
+        decide(gateway, &call, &subject).err().and_then(|refused| denied(&call, &subject, &refused).message)
     }
 
     #[tokio::test]
@@ -260,5 +167,73 @@ mod tests {
         let denied = testing::gateway(catalog, Auth::Required);
         assert!(refused(&denied, Operation::SubscribeToShard, &consumer).is_some(), "a deny outweighs it");
         assert!(refused(&denied, Operation::ListShards, &named).is_some(), "and what the key itself allows");
+    }
+
+    fn caller(key: &str) -> Caller {
+        Caller { key: key.to_owned(), peer: None }
+    }
+
+    /// The catalog, with a key that is limited to streams with these names.
+    fn with_limited_key(catalog: Catalog, streams: &[&str], allowed: serde_json::Value) -> Catalog {
+        let mut catalog = serde_json::to_value(catalog).unwrap();
+        catalog["access_keys"]["limited"] =
+            json!({ "id": "limited", "secret": "s", "created_at": 1, "streams": streams, "allowed": allowed });
+        serde_json::from_value(catalog).unwrap()
+    }
+
+    #[tokio::test]
+    async fn both_apis_decide_alike_about_every_operation_key_and_policy() {
+        let statement = |effect: &str, action: &str| {
+            Some(format!(r#"{{"Statement":{{"Effect":"{effect}","Principal":"*","Action":"kinesis:{action}"}}}}"#))
+        };
+        let policies = [None, statement("Deny", "Put*"), statement("Allow", "Get*"), Some("unreadable".to_owned())];
+        let orders: StreamName = "orders".parse().unwrap();
+        let named = Struct::new().with("StreamName", "orders");
+        for policy in &policies {
+            let catalog = testing::catalog(policy.as_deref(), None, json!("unlimited"));
+            let catalog = with_limited_key(catalog, &["ord*"], json!(["Put*"]));
+            let gateway = testing::gateway(catalog, Auth::Required);
+            for (key, operation) in ["someone", "bound", "limited"]
+                .iter()
+                .flat_map(|key| Operation::ALL.iter().map(move |one| (*key, *one)))
+            {
+                let call = Call { principal: Some(key.to_owned()), ..testing::call(operation, "us-east-1") };
+                let subject = ResourceNames::of(&gateway, &call, &named).in_catalog(&call, &gateway.catalog());
+                let by_kinesis = decide(&gateway, &call, &subject).is_ok();
+                let by_name = gateway.access().resources(Some(&orders), None);
+                let by_grpc = gateway.access().authorize(&caller(key), &[&[operation.name()]], &by_name).is_ok();
+                assert_eq!(by_kinesis, by_grpc, "{key} {operation} {policy:?}");
+            }
+        }
+    }
+
+    /// The error for a stream or shard that this node does not know, and the number of rounds that it
+    /// cost. No controller answers the rounds.
+    async fn told(policy: Option<&str>, key: &str, operation: Operation, input: Struct) -> (ErrorKind, u64) {
+        let gateway = testing::gateway(testing::catalog(policy, None, json!("unlimited")), Auth::Required);
+        let call = Call { principal: Some(key.to_owned()), ..testing::call(operation, "us-east-1") };
+        let refused = authorize(&gateway, &call, &input).await.unwrap_err();
+        (refused.kind, gateway.freshness().rounds_started())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn who_may_not_ask_costs_the_cluster_no_round() {
+        const DENY: &str = r#"{"Statement":{"Effect":"Deny","Principal":"*","Action":"kinesis:*",
+            "Resource":"arn:aws:kinesis:us-east-1:000000000000:stream/orders"}}"#;
+        let shard = || Struct::new().with("StreamName", "orders").with("ShardId", "shardId-000000000009");
+        let denied = (ErrorKind::AccessDenied, 0);
+        assert_eq!(told(Some(DENY), "someone", Operation::GetShardIterator, shard()).await, denied);
+        assert_eq!(
+            told(None, "bound", Operation::GetShardIterator, shard()).await,
+            denied,
+            "the stream's policy is known"
+        );
+        assert_eq!(
+            told(None, "someone", Operation::GetShardIterator, shard()).await,
+            (ErrorKind::ServiceUnavailable, 1)
+        );
+        let stream = || Struct::new().with("StreamName", "unknown");
+        let unsure = (ErrorKind::ServiceUnavailable, 1);
+        assert_eq!(told(None, "bound", Operation::DescribeStream, stream()).await, unsure, "its policy may allow that");
     }
 }

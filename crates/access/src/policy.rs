@@ -36,7 +36,7 @@ use truth::Truth;
 /// A parsed policy.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "PascalCase")]
-pub(crate) struct Policy {
+pub struct Policy {
     #[serde(default)]
     #[allow(dead_code, reason = "part of the language; there is one version")]
     version: Option<String>,
@@ -91,7 +91,7 @@ enum Effect {
 
 /// Why a text is not a valid policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct BadPolicy(String);
+pub struct BadPolicy(String);
 
 impl fmt::Display for BadPolicy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -122,7 +122,7 @@ impl Policy {
     }
 
     /// As [`Policy::parse`], for a new policy: its principals must be valid too.
-    pub(crate) fn parse_new(text: &str) -> Result<Policy, BadPolicy> {
+    pub fn parse_new(text: &str) -> Result<Policy, BadPolicy> {
         let policy = Policy::parse(text)?;
         policy.statement.0.iter().try_for_each(|statement| statement.principals.named().check())?;
         Ok(policy)
@@ -142,7 +142,7 @@ impl Policy {
     }
 
     /// The elements that this cluster does not evaluate, each with its consequence, for the operator.
-    pub(crate) fn not_judged(&self, account: &str) -> BTreeSet<String> {
+    pub fn not_judged(&self, account: &str) -> BTreeSet<String> {
         self.statement.0.iter().flat_map(|statement| statement.not_judged(account)).collect()
     }
 }

@@ -1,9 +1,20 @@
-//! The other end of a connection.
+//! Who calls: an access key, the other end of a connection, or a web page.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use http::HeaderMap;
+use http::header::ORIGIN;
 use thalweg_proto::credentials::OPERATOR_KEY;
+
+/// A caller whose credentials are verified.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Caller {
+    /// The id of its access key.
+    pub key: String,
+    /// The other end of its connection.
+    pub peer: Option<Peer>,
+}
 
 /// The other end of a connection. The server adds it to the request's extensions; without it, policies
 /// treat address and encryption as unknown.
@@ -22,4 +33,9 @@ pub fn caller_name(key: Option<&str>, peer: Option<Peer>) -> Option<Arc<str>> {
         Some(key) => Some(key.into()),
         None => peer.map(|peer| peer.ip.to_canonical().to_string().into()),
     }
+}
+
+/// Whether a browser sent the request on behalf of a web page.
+pub fn is_from_page(headers: &HeaderMap) -> bool {
+    headers.contains_key(ORIGIN) || headers.contains_key("sec-fetch-site")
 }

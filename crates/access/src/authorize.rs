@@ -1,0 +1,189 @@
+//! The step *authorize*: whether a caller may do what a call does.
+
+use std::fmt;
+use std::sync::Arc;
+
+use thalweg_catalog::{ConsumerRef, FanOutConsumer, Stream};
+use thalweg_kinesis::arn::StreamArn;
+use thalweg_types::StreamName;
+
+use crate::policy::PolicyContext;
+use crate::rule::{self, ADMINISTER, AccessDecision, AttachedPolicy};
+use crate::{Access, Caller};
+
+/// Actions of which the caller needs one. Not empty; a refusal names the first.
+pub type OneOf = &'static [&'static str];
+
+/// What a call is about. The default stands for the cluster as a whole.
+#[derive(Clone, Debug, Default)]
+pub struct Resources {
+    /// The name of the stream in this cluster, whether it exists or not.
+    pub stream_name: Option<StreamName>,
+    /// The ARN of the stream, likewise.
+    pub stream_arn: Option<String>,
+    /// The ARN of the consumer, likewise.
+    pub consumer_arn: Option<String>,
+    /// The stream, if it exists.
+    pub stream: Option<Arc<Stream>>,
+    /// The consumer, if it exists.
+    pub consumer: Option<FanOutConsumer>,
+}
+
+/// Why a caller may not perform an action.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Denial {
+    /// A policy denies it.
+    ByPolicy {
+        /// The ARN of the resource that has the policy.
+        resource: Option<String>,
+    },
+    /// Neither the key nor any policy allows it.
+    NotAllowed,
+}
+
+/// A caller may not do something; the text says what, why, and what to change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NotAuthorized {
+    /// The caller's access key.
+    pub key: String,
+    /// The action that is missing.
+    pub action: String,
+    /// The stream that the call is about.
+    pub stream: Option<StreamName>,
+    /// The reason.
+    pub denial: Denial,
+}
+
+impl Access {
+    /// Looks up a stream and its consumer by their names.
+    pub fn resources(&self, stream_name: Option<&StreamName>, consumer_name: Option<&str>) -> Resources {
+        let Some(name) = stream_name else { return Resources::default() };
+        let stream = self.catalog.borrow().stream(name).cloned();
+        let named = stream.as_ref().zip(consumer_name);
+        let consumer = named.and_then(|(stream, name)| stream.consumer(&ConsumerRef::from(name))).cloned();
+        let arn = StreamArn {
+            partition: "aws".to_owned(),
+            region: name.region().unwrap_or(&self.config.region).to_owned(),
+            account: self.config.account.clone(),
+            stream: name.clone(),
+        };
+        let second = consumer.as_ref().map_or(0, |consumer| consumer.created_at.secs());
+        let consumer_arn = consumer_name.map(|name| arn.clone().consumer(name, second).to_string());
+        Resources { stream_name: Some(name.clone()), stream_arn: Some(arn.to_string()), consumer_arn, stream, consumer }
+    }
+
+    /// Checks that the caller may perform an action of each group on the resources.
+    pub fn authorize(&self, caller: &Caller, actions: &[&[&str]], on: &Resources) -> Result<(), NotAuthorized> {
+        let key = self.catalog.borrow().access_key(&caller.key).cloned();
+        let (policies, now) = (self.policies_of(on), self.clock.now());
+        let decide = |action: &str| {
+            let (account, access_key, peer) = (&*self.config.account, &*caller.key, caller.peer);
+            let request = PolicyContext { account, access_key, action, resources: [None, None], peer, now };
+            rule::decide(key.as_deref(), &request, on.stream_name.as_ref(), &policies)
+        };
+        for group in actions {
+            if let Some(denial) = denial(group.iter().map(|action| decide(action))) {
+                let (key, action, stream) = (caller.key.clone(), group[0].to_owned(), on.stream_name.clone());
+                return Err(NotAuthorized { key, action, stream, denial });
+            }
+        }
+        Ok(())
+    }
+
+    fn policies_of<'r>(&self, on: &'r Resources) -> Vec<AttachedPolicy<'r>> {
+        let (stream_arn, consumer_arn) = (on.stream_arn.as_deref(), on.consumer_arn.as_deref());
+        let texts = [
+            (on.consumer.as_ref().and_then(|consumer| consumer.policy.as_deref()), [consumer_arn, None]),
+            (on.stream.as_ref().and_then(|stream| stream.settings.policy.as_deref()), [stream_arn, consumer_arn]),
+        ];
+        let attached = |text, resources| AttachedPolicy { resources, policy: self.policies.read(text) };
+        texts.into_iter().filter_map(|(text, resources)| Some(attached(text?, resources))).collect()
+    }
+}
+
+/// Why none of the actions of a group is allowed; `None` if one is.
+fn denial<'a>(decisions: impl Iterator<Item = AccessDecision<'a>>) -> Option<Denial> {
+    let mut denial = Denial::NotAllowed;
+    for decision in decisions {
+        match decision {
+            AccessDecision::Allowed => return None,
+            AccessDecision::DeniedByPolicy(resource) => {
+                denial = Denial::ByPolicy { resource: resource.map(Into::into) }
+            }
+            AccessDecision::NotAllowed => {}
+        }
+    }
+    Some(denial)
+}
+
+impl fmt::Display for NotAuthorized {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let NotAuthorized { key, action, stream, denial } = self;
+        if action == ADMINISTER {
+            return write!(
+                f,
+                "access key `{key}` may not administer the cluster: use the operator's key, or one of `thalweg admin \
+                 access-key create --admin`"
+            );
+        }
+        let on = stream.as_ref().map_or_else(String::new, |stream| format!(" on stream `{stream}`"));
+        match denial {
+            Denial::ByPolicy { .. } => write!(f, "a resource policy denies {action}{on} to access key `{key}`"),
+            Denial::NotAllowed => write!(
+                f,
+                "access key `{key}` does not allow {action}{on}: use a key that does, or allow it in the stream's policy"
+            ),
+        }
+    }
+}
+
+impl std::error::Error for NotAuthorized {}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+    use thalweg_catalog::Catalog;
+    use thalweg_types::SystemClock;
+    use tokio::sync::watch;
+
+    use super::*;
+    use crate::{AccessConfig, Auth};
+
+    /// Authorizes an action in a cluster whose key `limited` has these streams and actions.
+    fn authorize(
+        (streams, allowed): (&[&str], Value),
+        key: &str,
+        action: &str,
+        stream: Option<&str>,
+    ) -> Result<(), NotAuthorized> {
+        let mut catalog = serde_json::to_value(Catalog::new()).unwrap();
+        catalog["access_keys"]["limited"] =
+            json!({ "id": "limited", "secret": "s", "created_at": 1, "streams": streams, "allowed": allowed });
+        let catalog = watch::channel(Arc::new(serde_json::from_value(catalog).unwrap())).1;
+        let config = AccessConfig { auth: Auth::Required, account: "0".repeat(12), region: "us-east-1".to_owned() };
+        let access = Access::new(config, catalog, Arc::new(SystemClock));
+        let stream = stream.map(|name| name.parse::<StreamName>().unwrap());
+        let caller = Caller { key: key.to_owned(), peer: None };
+        access.authorize(&caller, &[&[action]], &access.resources(stream.as_ref(), None))
+    }
+
+    #[test]
+    fn a_key_is_limited_to_its_streams_and_to_what_it_names_beyond_them() {
+        let may = |allowed, action, stream| authorize((&["ord*"], allowed), "limited", action, stream).is_ok();
+        assert!(may(json!(null), "PutRecords", Some("orders")) && may(json!(null), "CreateStream", Some("order2")));
+        assert!(!may(json!(null), "PutRecords", Some("audit")));
+        assert!(!may(json!(null), "ListStreams", None) && may(json!(["List*"]), "ListStreams", None));
+        assert!(!may(json!(["List*"]), "PutRecords", Some("orders")));
+    }
+
+    #[test]
+    fn only_its_exact_name_and_the_operators_key_allow_administration() {
+        let may = |key, allowed| authorize((&["*"], allowed), key, ADMINISTER, None);
+        for allowed in [json!(null), json!(["*"]), json!(["Admin*"])] {
+            let refused = may("limited", allowed).unwrap_err().to_string();
+            assert!(refused.contains("--admin"), "{refused}");
+        }
+        assert_eq!(may("limited", json!([ADMINISTER])), Ok(()));
+        assert_eq!(may(thalweg_proto::credentials::OPERATOR_KEY, json!(null)), Ok(()));
+    }
+}

@@ -1,0 +1,35 @@
+//! Who may do what: the steps that every front takes with a call, whatever its protocol.
+//!
+//! ```text
+//!   call ──► identify ─────────► authorize ──────────► perform ──► audit
+//!            keys, call_token    rule, policy          (the front)  changes and refusals
+//!            replay, failed_signatures
+//! ```
+//! A front reads the credentials of its protocol, and says which actions a call needs on which [`Resources`].
+//! [`Access::authorize`] decides. Read in this order: [`Access`], [`authorize`], [`rule`], [`policy`].
+//!
+//! Holds: the Kinesis API, the Firehose API and gRPC reach the rule only through [`Access::authorize`], so they decide
+//! alike. A decision uses only this node's catalog, and calls no other node.
+
+mod access;
+mod audit;
+mod authorize;
+mod call_counts;
+mod call_token;
+mod caller;
+mod failed_signatures;
+mod keys;
+mod policies;
+mod policy;
+mod replay;
+mod rule;
+
+pub use access::{Access, AccessConfig, Auth};
+pub use audit::{AuditedCall, cut_for_log, request_id};
+pub use authorize::{Denial, NotAuthorized, OneOf, Resources};
+pub use call_counts::{CallCounts, ErrorCount};
+pub use call_token::key_of_token;
+pub use caller::{Caller, Peer, caller_name, is_from_page};
+pub use keys::secrets_of;
+pub use policy::{BadPolicy, Policy};
+pub use rule::ADMINISTER;

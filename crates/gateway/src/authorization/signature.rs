@@ -1,0 +1,84 @@
+//! Verifies the signature of a request.
+//!
+//! Access keys are in the catalog, so every node has them; a new key works as soon as it is in the
+//! node's catalog. Holds: if authentication is on, nothing of a request takes effect before its
+//! signature is verified, except its head and the hash of its body.
+
+use ::http::HeaderValue;
+use ::http::header::HOST;
+use ::http::request::Parts;
+use axum::body::Bytes;
+use thalweg_access::{Auth, secrets_of};
+use thalweg_kinesis::sign::{AUTHORITY, Authorization, BodyHash, Expected, RequestParts, missing_token};
+use thalweg_kinesis::{ApiError, Service};
+use thalweg_types::UnixMillis;
+
+use crate::Gateway;
+
+/// The result of checking a request's signature.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct SignatureInfo {
+    /// The access key that signed the request, once the signature is verified.
+    pub(crate) access_key: Option<String>,
+    /// The region that the signature names.
+    pub(crate) region: Option<String>,
+}
+
+/// Checks the signature for a service as strictly as the setting `auth` demands.
+pub(crate) fn authenticate(
+    gateway: &Gateway,
+    service: Service,
+    parts: &Parts,
+    body: &Bytes,
+    now: UnixMillis,
+) -> Result<SignatureInfo, ApiError> {
+    let headers = headers(parts);
+    let signed = RequestParts {
+        method: parts.method.as_str(),
+        path: parts.uri.path(),
+        query: parts.uri.query().unwrap_or(""),
+        headers: &headers,
+    };
+    let auth = gateway.access().auth();
+    let authorization = match Authorization::parse(&signed) {
+        Ok(authorization) => authorization,
+        Err(_) if auth == Auth::Off => None,
+        Err(error) => return Err(error),
+    };
+    let Some(authorization) = authorization else {
+        return if auth == Auth::Required { Err(missing_token()) } else { Ok(SignatureInfo::default()) };
+    };
+    let region = authorization.region().filter(|region| !region.is_empty()).map(str::to_owned);
+    if auth == Auth::Off {
+        return Ok(SignatureInfo { access_key: None, region });
+    }
+    let catalog = gateway.catalog();
+    let secrets = secrets_of(&catalog, authorization.access_key(), now);
+    let verify = |secret| {
+        authorization.verify_for(service, &signed, BodyHash::of(body), &Expected { secret, region: None, now })
+    };
+    let first = verify(secrets.first().map(|secret| &**secret));
+    secrets.iter().skip(1).fold(first, |outcome, other| outcome.or_else(|_| verify(Some(other))))?;
+    Ok(SignatureInfo { access_key: Some(authorization.access_key().to_owned()), region })
+}
+
+/// The access key that a request names, whether its signature is valid or not.
+pub(crate) fn named_key(parts: &Parts) -> String {
+    let headers = headers(parts);
+    let query = parts.uri.query().unwrap_or("");
+    let signed = RequestParts { method: parts.method.as_str(), path: parts.uri.path(), query, headers: &headers };
+    let authorization = Authorization::parse(&signed).ok().flatten();
+    authorization.map_or_else(String::new, |authorization| authorization.access_key().to_owned())
+}
+
+/// The headers as received, with the host under both of its names. HTTP/2 has `:authority` and HTTP/1.1 has
+/// `host`. SDKs sign the one that they send, and a proxy in between may have changed one into the other.
+fn headers(parts: &Parts) -> Vec<(&str, &[u8])> {
+    let mut headers: Vec<(&str, &[u8])> =
+        parts.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
+    let host = parts.headers.get(HOST).map(HeaderValue::as_bytes);
+    let authority = parts.uri.authority().map(|authority| authority.as_str().as_bytes()).or(host);
+    headers.extend(authority.filter(|_| host.is_none()).map(|authority| (HOST.as_str(), authority)));
+    headers.extend(authority.map(|authority| (AUTHORITY, authority)));
+    headers
+}
