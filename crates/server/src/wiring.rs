@@ -34,9 +34,9 @@ pub(crate) fn rest_after(check: Duration) -> Duration {
     (CHECK_REST * check).min(CHECK_REST_MAX)
 }
 
-/// Whenever the catalog changes, passes the replicas to run to the host. Once a catalog is `confirmed`, which the
-/// image is never older than, the host may remove replicas that are not listed. A removed node gets no updates: it is
-/// about to end, and its data may be the last copy.
+/// Whenever the catalog changes, passes the feature level and the replicas to run to the host. Once a catalog is
+/// `confirmed`, which the image is never older than, the host may remove replicas that are not listed. A removed node
+/// gets no updates: it is about to end, and its data may be the last copy.
 pub(crate) async fn follow_image(
     node: NodeId,
     mut image: watch::Receiver<Arc<ClusterImage>>,
@@ -52,6 +52,7 @@ pub(crate) async fn follow_image(
         let is_member = now.node(node).is_some_and(|me| me.state != NodeState::Removed);
         if is_news && is_member {
             clock.set_members(members(&now, node));
+            host.set_feature_level(now.feature_level());
             match &followed {
                 Some(before) => host.apply_changes(desired_changes(before, &now, node)),
                 None => {

@@ -14,11 +14,16 @@
 //! count of the last entry that it removes, because a replica that starts there needs them. For cursors, the
 //! record count is the number of changes. `numbering` is 0, except in an append with a [`Numbering::Rising`] sequence:
 //! 1, or 3 for a retry.
+//!
+//! Holds: a command becomes an entry only in [`ShardCommand::to_payload`], which refuses what a node of the cluster may
+//! not understand. A replica stops at an entry that it cannot read.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use thalweg_types::{ProducerId, UnixMillis};
+use thalweg_catalog::FeatureLevel;
+use thalweg_raft::{Payload, ProposeError};
+use thalweg_types::{ProducerId, UnixMillis, compression};
 
-use crate::cursor::{CursorChange, codec};
+use crate::cursor::{Cursor, CursorChange, Note, codec};
 
 const VERSION: u8 = 1;
 const KIND_APPEND: u8 = 1;
@@ -36,8 +41,7 @@ pub enum Numbering {
     /// By one more each time. A gap shows that a batch is missing.
     #[default]
     Consecutive,
-    /// Upwards, with gaps: the producer numbers what it sends to the whole stream. Released nodes of the first feature
-    /// level do not know this.
+    /// Upwards, with gaps: the producer numbers what it sends to the whole stream.
     Rising {
         /// Whether the batch may have been sent before.
         is_retry: bool,
@@ -100,7 +104,7 @@ pub enum ShardCommand {
         /// The leader's time.
         at: UnixMillis,
     },
-    /// Cursors of consumer groups have moved. Released nodes of the first feature level do not know this command.
+    /// Cursors of consumer groups have moved.
     Cursors {
         /// Of a number and size that [`codec::entries`] allows.
         changes: Vec<CursorChange>,
@@ -125,9 +129,52 @@ pub struct EntryFacts {
 #[error("not a shard command: {0}")]
 pub struct CommandError(&'static str);
 
+/// A command needs a higher feature level than the cluster has. It was not proposed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{what} need a newer version on all nodes")]
+pub struct NotUpgraded {
+    /// The feature, in the plural.
+    pub what: &'static str,
+}
+
+impl From<NotUpgraded> for ProposeError {
+    fn from(refused: NotUpgraded) -> ProposeError {
+        ProposeError::Unavailable { reason: refused.to_string() }
+    }
+}
+
 impl ShardCommand {
+    /// The feature level that replicas need for this command with this body, and the feature that demands it.
+    ///
+    /// The patterns name every field, so that a new one cannot be added without its level.
+    pub fn needs(&self, body: &[u8]) -> (FeatureLevel, &'static str) {
+        match self {
+            ShardCommand::Append { arrived: _, record_count: _, tag } => match tag {
+                Some(ProducerTag { producer: _, sequence: _, numbering: Numbering::Rising { is_retry: _ } }) => {
+                    (FeatureLevel::NAMED_PEERS, "producers that leave gaps")
+                }
+                _ if compression::is_compressed(body) => (FeatureLevel::NAMED_PEERS, "compressed batches"),
+                Some(ProducerTag { producer: _, sequence: _, numbering: Numbering::Consecutive }) | None => {
+                    (FeatureLevel::FIRST, "appends")
+                }
+            },
+            ShardCommand::Seal { reshard: _, at: _ } => (FeatureLevel::FIRST, "seals"),
+            ShardCommand::Trim { last: _, at: _ } => (FeatureLevel::FIRST, "trims"),
+            ShardCommand::Place { placement: _, at: _ } => (FeatureLevel::FIRST, "placements"),
+            ShardCommand::Cursors { changes, at: _ } => changes.iter().map(cursor_needs).max().unwrap_or(CURSORS),
+        }
+    }
+
+    /// The content of the log entry, if a cluster at this feature level understands it.
+    pub fn to_payload(&self, body: Bytes, level: FeatureLevel) -> Result<Payload, NotUpgraded> {
+        match self.needs(&body) {
+            (needed, what) if needed > level => Err(NotUpgraded { what }),
+            _ => Ok(Payload { head: self.encode(), body }),
+        }
+    }
+
     /// The bytes for the head of the entry.
-    pub fn encode(&self) -> Bytes {
+    fn encode(&self) -> Bytes {
         let (kind, record_count, time) = match self {
             ShardCommand::Append { arrived, record_count, .. } => (KIND_APPEND, *record_count, *arrived),
             ShardCommand::Seal { at, .. } => (KIND_SEAL, 0, *at),
@@ -191,6 +238,18 @@ impl ShardCommand {
             }
             _ => Err(CommandError("unknown kind or wrong length")),
         }
+    }
+}
+
+const CURSORS: (FeatureLevel, &str) = (FeatureLevel::NAMED_PEERS, "consumer groups");
+
+fn cursor_needs(change: &CursorChange) -> (FeatureLevel, &'static str) {
+    match change {
+        CursorChange::Set { group: _, cursor } => {
+            let Cursor { generation: _, token: _, owner: _, released: _, done: _, finished: _, note } = cursor;
+            if *note == Note::default() { CURSORS } else { (FeatureLevel::JOBS, "notes of cursors") }
+        }
+        CursorChange::Remove { group: _, generation: _ } => CURSORS,
     }
 }
 
@@ -262,6 +321,34 @@ mod tests {
         #[test]
         fn arbitrary_heads_never_panic(head: Vec<u8>) {
             let _ = ShardCommand::decode(&head);
+        }
+    }
+
+    #[test]
+    fn a_command_becomes_an_entry_from_the_level_that_introduced_it() {
+        let at = UnixMillis(1);
+        let tag = |numbering| Some(ProducerTag { producer: ProducerId(1), sequence: 1, numbering });
+        let append = |tag| ShardCommand::Append { arrived: at, record_count: 1, tag };
+        let set = |note| CursorChange::Set { group: "g".to_owned(), cursor: Cursor { note, ..Cursor::default() } };
+        let cursors = |changes| ShardCommand::Cursors { changes, at };
+        // A note that was cleared keeps its number, and is still written.
+        let cleared = Note { number: 2, text: Bytes::new() };
+        for (command, since) in [
+            (append(None), 1),
+            (append(tag(Numbering::Consecutive)), 1),
+            (ShardCommand::Seal { reshard: 1, at }, 1),
+            (ShardCommand::Trim { last: EntryFacts { index: 2, arrived: at, record_count: 1 }, at }, 1),
+            (ShardCommand::Place { placement: 1, at }, 1),
+            (append(tag(Numbering::Rising { is_retry: false })), 2),
+            (cursors(vec![]), 2),
+            (cursors(vec![set(Note::default())]), 2),
+            (cursors(vec![CursorChange::Remove { group: "g".to_owned(), generation: 1 }]), 2),
+            (cursors(vec![set(Note::default()), set(cleared), set(Note::default())]), 3),
+        ] {
+            for level in 1..=FeatureLevel::CURRENT.0 {
+                let payload = command.to_payload(Bytes::new(), FeatureLevel(level));
+                assert_eq!(payload.is_ok(), level >= since, "level {level}: {command:?}");
+            }
         }
     }
 

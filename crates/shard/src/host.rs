@@ -21,7 +21,7 @@ use std::sync::Arc;
 use futures::StreamExt;
 use imbl::OrdMap;
 use parking_lot::{Mutex, RwLock};
-use thalweg_catalog::{ReplicaReports, ReplicaSpec};
+use thalweg_catalog::{FeatureLevel, ReplicaReports, ReplicaSpec};
 use thalweg_raft::{RaftGroups, SteadyClock};
 use thalweg_types::{Clock, GroupId, NodeId, ShardId, StreamId};
 use tokio::sync::{Notify, Semaphore, watch};
@@ -115,6 +115,12 @@ impl ShardHost {
     /// The clock by which records expire.
     pub fn steady_clock(&self) -> Arc<SteadyClock> {
         self.0.steady_clock.clone()
+    }
+
+    /// Sets the level that all nodes of the cluster understand. Leaders refuse commands that need a higher one. Until the
+    /// first call it is [`FeatureLevel::FIRST`].
+    pub fn set_feature_level(&self, level: FeatureLevel) {
+        self.0.node.set_feature_level(level);
     }
 
     /// Sets everything that this node has to run. Running replicas learn of changes at once. Missing ones

@@ -12,11 +12,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use thalweg_catalog::ReplicaSpec;
+use thalweg_catalog::{FeatureLevel, ReplicaSpec};
 use thalweg_raft::{CLOCK_TOLERANCE, LoadError as LogError, LogLoader, OpenError, Payload};
 use thalweg_types::{BatchError, GroupId, RecordBatch, ShardId, StreamId, UnixMillis};
 
-use crate::command::{EntryFacts, ShardCommand};
+use crate::command::{EntryFacts, NotUpgraded, ShardCommand};
 use crate::cursor::CursorChange;
 use crate::cursor::codec;
 use crate::host::{Host, ShardHost};
@@ -78,6 +78,9 @@ pub enum LoadError {
         /// Why not.
         problem: String,
     },
+    /// A node of the cluster could not read an entry.
+    #[error(transparent)]
+    NotUpgraded(#[from] NotUpgraded),
     /// The log takes no entries.
     #[error(transparent)]
     Log(#[from] LogError),
@@ -92,7 +95,7 @@ struct Load {
     state: Arc<SharedState>,
 }
 
-/// A place for one log; the lock admits one request at a time.
+/// A place for one log; the lock lets in one request at a time.
 type Slot = Arc<tokio::sync::Mutex<Option<Load>>>;
 
 /// The logs that are being written on this node.
@@ -127,7 +130,7 @@ impl ShardHost {
             Some(load) => load,
             none => none.insert(Load::open(host, &spec).await?),
         };
-        load.write(&spec, page).await
+        load.write(&spec, page, host.node.feature_level()).await
     }
 }
 
@@ -144,7 +147,7 @@ impl Load {
         Ok(Load { loader, state })
     }
 
-    async fn write(&mut self, spec: &ReplicaSpec, page: LoadedPage) -> Result<u64, LoadError> {
+    async fn write(&mut self, spec: &ReplicaSpec, page: LoadedPage, level: FeatureLevel) -> Result<u64, LoadError> {
         let next = match self.loader.next_index() {
             Some(next) => next,
             None => self.begin(spec, &page).await?,
@@ -153,30 +156,31 @@ impl Load {
             return Ok(next);
         }
         let new: Vec<LoadedBatch> = page.batches.into_iter().filter(|batch| batch.index >= next).collect();
-        let checked = check(spec, next, self.state.with(ReplicatedState::last), new)?;
+        let checked = check(spec, next, self.state.with(ReplicatedState::last), new, level)?;
         if !checked.is_empty() {
             self.loader.append(checked).await?;
         }
         let mut next = self.loader.next_index().unwrap_or(next);
         if let Some(last) = page.continue_at.and_then(|at| at.checked_sub(1)).filter(|last| *last >= next) {
-            next = self.pass_over(next, last).await?;
+            next = self.pass_over(next, last, level).await?;
         }
         if let Some(at) = page.closed {
             let cursors = codec::entries(page.cursors).into_iter().map(|changes| ShardCommand::Cursors { changes, at });
             let commands = cursors.chain([ShardCommand::Seal { reshard: 0, at }]);
-            let payloads = commands.map(|command| Payload { head: command.encode(), body: Bytes::new() });
+            let payloads = commands.map(|command| command.to_payload(Bytes::new(), level));
+            let payloads: Vec<Payload> = payloads.collect::<Result<_, _>>()?;
             self.loader.append((next..).zip(payloads).collect()).await?;
         }
         Ok(next)
     }
 
     /// Fills the log up to `last` without batches. Many lost batches take several calls, because each index takes memory.
-    async fn pass_over(&self, next: u64, last: u64) -> Result<u64, LoadError> {
+    async fn pass_over(&self, next: u64, last: u64, level: FeatureLevel) -> Result<u64, LoadError> {
         let last = last.min(next + GAPS_MAX / 2 - 1);
         let at = self.state.with(ReplicatedState::last).map_or(UnixMillis(0), |last| last.arrived);
         // A log needs an entry at its end. This one changes nothing, and every version knows it.
         let nothing = ShardCommand::Place { placement: 0, at };
-        self.loader.append(vec![(last, Payload { head: nothing.encode(), body: Bytes::new() })]).await?;
+        self.loader.append(vec![(last, nothing.to_payload(Bytes::new(), level)?)]).await?;
         Ok(last + 1)
     }
 
@@ -200,6 +204,7 @@ fn check(
     mut next: u64,
     last: Option<EntryFacts>,
     batches: Vec<LoadedBatch>,
+    level: FeatureLevel,
 ) -> Result<Vec<(u64, Payload)>, LoadError> {
     let mut arrived_last = last.map_or(UnixMillis(0), |last| last.arrived);
     let (mut checked, mut gaps) = (Vec::with_capacity(batches.len()), 0);
@@ -220,7 +225,7 @@ fn check(
             return misplaced(format!("hash keys {} lie outside the shard's range {}", batch.hash_range(), spec.range));
         }
         let command = ShardCommand::Append { arrived, record_count: batch.record_count() as u32, tag: None };
-        checked.push((index, Payload { head: command.encode(), body: batch.bytes().clone() }));
+        checked.push((index, command.to_payload(batch.bytes().clone(), level)?));
         (next, arrived_last) = (index + 1, arrived);
     }
     Ok(checked)
@@ -242,7 +247,8 @@ mod tests {
 
     fn refusal(spec: &ReplicaSpec, batches: Vec<LoadedBatch>) -> String {
         let last = EntryFacts { index: 9, arrived: UnixMillis(50), record_count: 1 };
-        check(spec, 10, Some(last), batches).map_or_else(|error| error.to_string(), |taken| format!("{}", taken.len()))
+        check(spec, 10, Some(last), batches, FeatureLevel::CURRENT)
+            .map_or_else(|error| error.to_string(), |taken| format!("{}", taken.len()))
     }
 
     #[test]

@@ -179,8 +179,8 @@ impl Replica {
 
     /// Trims everything up to and including `last`.
     pub(crate) async fn trim(&self, last: EntryFacts) -> Result<(), thalweg_raft::ProposeError> {
-        let head = ShardCommand::Trim { last, at: self.node.clock.now() }.encode();
-        let proposal = self.group.propose(thalweg_raft::Payload { head, body: Bytes::new() }).await?;
+        let trim = ShardCommand::Trim { last, at: self.node.clock.now() };
+        let proposal = self.group.propose(trim.to_payload(Bytes::new(), self.node.feature_level())?).await?;
         proposal.outcome().await.map(|_| ())
     }
 
@@ -199,8 +199,8 @@ impl Replica {
 
     /// Writes a placement into the group's log. No later leader follows an older one.
     pub(crate) async fn place(&self, placed: Placed) -> Result<ApplyOutcome, thalweg_raft::ProposeError> {
-        let head = ShardCommand::Place { placement: placed.placement, at: self.node.clock.now() }.encode();
-        let payload = thalweg_raft::Payload { head, body: Bytes::new() };
+        let place = ShardCommand::Place { placement: placed.placement, at: self.node.clock.now() };
+        let payload = place.to_payload(Bytes::new(), self.node.feature_level())?;
         let proposal = self.group.propose_in(placed.term, payload).await?;
         proposal.outcome().await.map(|applied| ApplyOutcome::decode(&applied.response))
     }

@@ -46,9 +46,6 @@ pub trait Directory: Send + Sync + 'static {
 
     /// Where clients reach a node.
     fn public_address(&self, node: NodeId) -> Option<String>;
-
-    /// Whether every node of the cluster understands the cursors of consumer groups, and batches with rising numbers.
-    fn is_upgraded(&self) -> bool;
 }
 
 /// The public service for records.

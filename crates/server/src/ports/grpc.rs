@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use axum::Extension;
 use axum::extract::Request;
-use thalweg_catalog::FeatureLevel;
 use thalweg_controller::{ClusterImage, ControllerHandle};
 use thalweg_proto::permit::CallerPermit;
 use thalweg_raft::RaftGroups;
@@ -103,10 +102,6 @@ impl Directory for ImageDirectory {
 
     fn public_address(&self, node: NodeId) -> Option<String> {
         self.image.borrow().public_address(node).map(str::to_owned)
-    }
-
-    fn is_upgraded(&self) -> bool {
-        self.image.borrow().catalog.feature_level() >= FeatureLevel::NAMED_PEERS
     }
 }
 

@@ -3,12 +3,13 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use thalweg_catalog::ReplicaSpec;
-use thalweg_raft::{Group, GroupStatus, Payload};
+use thalweg_catalog::{FeatureLevel, ReplicaSpec};
+use thalweg_raft::{Group, GroupStatus};
 use thalweg_types::{Clock, NodeId, RecordBatch, UnixMillis};
 use tokio::sync::{MutexGuard, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Instant;
@@ -29,7 +30,7 @@ use crate::state::ApplyOutcome;
 /// How long any append may wait.
 pub(crate) const APPEND_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
-/// What all shards of a node share: bounds, clock, counters.
+/// What all shards of a node share: bounds, clock, counters, the feature level of the cluster.
 pub(crate) struct NodeLimits {
     pub(crate) options: Options,
     pub(crate) clock: Arc<dyn Clock>,
@@ -37,13 +38,24 @@ pub(crate) struct NodeLimits {
     in_flight: Arc<Semaphore>,
     /// Refusals that may wait for a leader.
     waiting_refusals: Arc<Semaphore>,
+    feature_level: AtomicU32,
 }
 
 impl NodeLimits {
     pub(crate) fn new(options: Options, clock: Arc<dyn Clock>) -> Arc<NodeLimits> {
         let in_flight = Arc::new(Semaphore::new(options.node_in_flight_bytes_max));
         let waiting_refusals = Arc::new(Semaphore::new(WAITING_REFUSALS_MAX));
-        Arc::new(NodeLimits { options, clock, metrics: Arc::default(), in_flight, waiting_refusals })
+        let feature_level = AtomicU32::new(FeatureLevel::FIRST.0);
+        Arc::new(NodeLimits { options, clock, metrics: Arc::default(), in_flight, waiting_refusals, feature_level })
+    }
+
+    /// The level that all nodes of the cluster understand, as far as this node knows.
+    pub(crate) fn feature_level(&self) -> FeatureLevel {
+        FeatureLevel(self.feature_level.load(Ordering::Acquire))
+    }
+
+    pub(crate) fn set_feature_level(&self, level: FeatureLevel) {
+        self.feature_level.store(level.0, Ordering::Release);
     }
 }
 
@@ -294,7 +306,6 @@ impl Appender {
             }
             self.state.with(|state| in_flight.stamp(now, state))
         };
-        let head = ShardCommand::Append { arrived, record_count, tag }.encode();
         let since = Instant::now();
         let entry = PendingAppend {
             term,
@@ -310,8 +321,9 @@ impl Appender {
             permits: Some(permits),
             node_permit_until: since + APPEND_TIMEOUT_MAX,
         };
-        let proposal =
-            self.group.propose(Payload { head, body: batch.bytes().clone() }).await.map_err(to_append_error)?;
+        let command = ShardCommand::Append { arrived, record_count, tag };
+        let payload = command.to_payload(batch.bytes().clone(), self.node.feature_level())?;
+        let proposal = self.group.propose(payload).await.map_err(to_append_error)?;
         let (spec, metrics) = (self.spec.borrow().clone(), self.node.metrics.clone());
         tokio::spawn(entry.follow(proposal, spec, metrics));
         Ok(SubmittedAppend { outcome, duplicate: false, leader_hint: Some(self.leader_hint.clone()) })
@@ -334,8 +346,10 @@ impl Appender {
                 return Ok(());
             }
             let term = self.leading_term()?;
-            let head = ShardCommand::Seal { reshard, at: self.start_sealing(term) }.encode();
-            (term, self.group.propose(Payload { head, body: Bytes::new() }).await)
+            let seal = ShardCommand::Seal { reshard, at: self.start_sealing(term) };
+            let proposing =
+                async { self.group.propose(seal.to_payload(Bytes::new(), self.node.feature_level())?).await };
+            (term, proposing.await)
         };
         let sealed = match proposal {
             Ok(proposal) => proposal.outcome().await.map(|_| ()),

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use thalweg_types::{BatchError, HashRange, NodeId, SequenceNumber, UnixMillis};
 
+use crate::command::NotUpgraded;
+
 /// A batch that is durable on a majority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
@@ -74,6 +76,9 @@ pub enum AppendError {
         /// Why.
         reason: String,
     },
+    /// A node of the cluster could not read the entry.
+    #[error(transparent)]
+    NotUpgraded(#[from] NotUpgraded),
     // Perhaps applied: a retry may write the batch twice unless it has a producer tag.
     /// An old batch whose outcome is forgotten.
     #[error("the producer's batch {sequence} is too old: whether it was taken is no longer known")]
@@ -102,6 +107,7 @@ impl AppendError {
             AppendError::Batch(_) | AppendError::RecordTooLarge { .. } | AppendError::WrongShard { .. } => false,
             AppendError::OutOfOrder { .. } | AppendError::TooOld { .. } | AppendError::Closed => false,
             AppendError::NotLeader { .. } | AppendError::Throttled { .. } | AppendError::DiskFull => true,
+            AppendError::NotUpgraded(_) => true,
             AppendError::Unavailable { .. } | AppendError::Timeout { .. } | AppendError::OutcomeUnknown { .. } => true,
         }
     }

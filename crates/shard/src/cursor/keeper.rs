@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use thalweg_raft::Payload;
 
 use super::codec;
 use super::log_bytes::LogBytes;
@@ -143,7 +142,12 @@ impl Replica {
             self.collect();
             return Ok(replicated);
         }
-        self.replicate(vec![CursorChange::Set { group: key.group.clone(), cursor: newest }]).await?;
+        let outcome = self.replicate(vec![CursorChange::Set { group: key.group.clone(), cursor: newest }]).await;
+        if let Err(AppendError::NotUpgraded(_)) = outcome {
+            // If the leader kept this cursor, every later entry with it would be refused too, also for other groups.
+            self.cursor_keeper().newest.lock().remove(&key.group);
+        }
+        outcome?;
         self.cursor_of_owner(&key, token)
     }
 
@@ -213,8 +217,9 @@ impl Replica {
     async fn replicate(&self, changes: Vec<CursorChange>) -> Result<(), AppendError> {
         let replicated = async {
             for changes in codec::entries(changes) {
-                let head = ShardCommand::Cursors { changes, at: self.node().clock.now() }.encode();
-                let proposal = self.group().propose(Payload { head, body: Bytes::new() }).await;
+                let cursors = ShardCommand::Cursors { changes, at: self.node().clock.now() };
+                let proposal =
+                    self.group().propose(cursors.to_payload(Bytes::new(), self.node().feature_level())?).await;
                 let applied = proposal.map_err(to_append_error)?.outcome().await.map_err(to_append_error)?;
                 let _ = self.applied_changes().wait_for(|index| *index >= applied.index).await.is_ok();
             }

@@ -122,7 +122,7 @@ mod tests {
         batch.push(&Record::new("k", vec![0xff, 0])).unwrap();
         let body = batch.finish().expect("it has records").into_compressed().bytes().clone();
         let append = ShardCommand::Append { arrived: UnixMillis(7), record_count: 2, tag: None };
-        let payload = Payload { head: append.encode(), body };
+        let payload = append.to_payload(body, thalweg_catalog::FeatureLevel::CURRENT).unwrap();
         let text = ShardMachine(SharedState::new()).describe(5, &payload);
         let records: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         assert_eq!(

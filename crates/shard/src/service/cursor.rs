@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use thalweg_catalog::ReplicaSpec;
 use thalweg_proto::convert;
-use thalweg_proto::errors::{Reason, WireError, not_upgraded};
+use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::cursor_service_server::{CursorService, CursorServiceServer};
 use thalweg_proto::v1::{
     self, AdvanceCursorRequest, AdvanceCursorResponse, AdvanceCursorsRequest, AdvanceCursorsResponse,
@@ -67,14 +67,6 @@ impl CursorApi {
         self.leader(stream, shard)
     }
 
-    /// A replica of an earlier version would stop at the first entry with a cursor.
-    fn must_be_upgraded(&self) -> Result<(), WireError> {
-        match self.directory.is_upgraded() {
-            true => Ok(()),
-            false => Err(not_upgraded(Reason::Unavailable, "consumer groups")),
-        }
-    }
-
     fn read_error(&self, replica: &Replica, error: ReadError) -> WireError {
         ErrorMapper { directory: &*self.directory, spec: &replica.spec() }.read(error)
     }
@@ -92,7 +84,6 @@ impl CursorApi {
     }
 
     async fn claim(&self, request: ClaimCursorRequest) -> Result<ClaimCursorResponse, WireError> {
-        self.must_be_upgraded()?;
         let replica = self.replica(request.shard.as_ref())?;
         let start = number(&request.start_after, &replica.spec())?.map(DonePlace::from);
         let claim = Claim {

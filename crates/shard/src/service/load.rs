@@ -119,6 +119,7 @@ fn reason(error: &LoadError) -> Reason {
         LoadError::Batch { .. } => Reason::CorruptBatch,
         LoadError::Misplaced { .. } => Reason::InvalidArgument,
         LoadError::Log(LogError::DiskFull) => Reason::DiskFull,
+        LoadError::NotUpgraded(_) => Reason::Unavailable,
         LoadError::Log(LogError::Busy) => Reason::Throttled,
         // A repeated request writes nothing twice.
         LoadError::Log(LogError::Log(_)) | LoadError::Open(_) => Reason::Unavailable,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::Stream;
 use thalweg_proto::convert;
-use thalweg_proto::errors::{Reason, WireError, not_upgraded};
+use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::failure_log::FailureLog;
 use thalweg_proto::permit::{CallerPermit, RecordUse};
 use thalweg_proto::v1::record_service_server::RecordService;
@@ -14,7 +14,6 @@ use thalweg_proto::v1::{
     AppendRequest, AppendResponse, AppendStreamRequest, AppendStreamResponse, ChargeRequest, ChargeResponse,
     ReadRequest, ReadResponse, ShardLimits, TailRequest, TailResponse,
 };
-use thalweg_types::compression;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
@@ -83,15 +82,6 @@ impl RecordApi {
         request: AppendRequest,
     ) -> Result<CheckedAppend, WireError> {
         let tag = request.producer.as_ref().map(producer_tag).transpose()?;
-        // Replicas of an earlier version would stop at such a batch, or could not read it.
-        let needed_for = match tag {
-            Some(tag) if tag.is_rising() => Some("producers that leave gaps"),
-            _ if compression::is_compressed(&request.batch) => Some("compressed batches"),
-            _ => None,
-        };
-        if let Some(what) = needed_for.filter(|_| !self.directory.is_upgraded()) {
-            return Err(not_upgraded(Reason::Unavailable, what));
-        }
         let timeout = match request.timeout_ms {
             0 => APPEND_TIMEOUT,
             ms => Duration::from_millis(u64::from(ms)).min(APPEND_TIMEOUT_MAX),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use thalweg_catalog::ReplicaSpec;
-use thalweg_proto::errors::{META_LEADER, META_LEADER_ADDRESS, Reason, WireError};
+use thalweg_proto::errors::{META_LEADER, META_LEADER_ADDRESS, Reason, WireError, not_upgraded};
 use thalweg_types::{BatchError, NodeId, ShardId, StreamId};
 
 use super::{Directory, Located};
@@ -34,6 +34,7 @@ impl ErrorMapper<'_> {
                 let children: Vec<String> = self.spec.children.iter().map(|shard| shard.0.to_string()).collect();
                 wire.with(META_CHILDREN, children.join(","))
             }
+            AppendError::NotUpgraded(refused) => not_upgraded(wire.reason, refused.what),
             AppendError::OutOfOrder { expected, .. } => wire.with(META_EXPECTED, expected.to_string()),
             AppendError::WrongShard { range, .. } => wire.with(META_RANGE, range.to_string()),
             _ => wire,
@@ -104,7 +105,7 @@ fn append_reason(error: &AppendError) -> Reason {
         AppendError::OutOfOrder { .. } => Reason::OutOfOrder,
         AppendError::Throttled { .. } => Reason::Throttled,
         AppendError::DiskFull => Reason::DiskFull,
-        AppendError::Unavailable { .. } => Reason::Unavailable,
+        AppendError::Unavailable { .. } | AppendError::NotUpgraded(_) => Reason::Unavailable,
         AppendError::TooOld { .. } => Reason::TooOld,
         AppendError::Timeout { .. } => Reason::Timeout,
         AppendError::OutcomeUnknown { .. } => Reason::OutcomeUnknown,
@@ -145,10 +146,6 @@ mod tests {
 
         fn public_address(&self, node: NodeId) -> Option<String> {
             (node == NodeId(2)).then(|| "10.0.0.2:4567".to_owned())
-        }
-
-        fn is_upgraded(&self) -> bool {
-            true
         }
     }
 

@@ -11,7 +11,7 @@ use thalweg_raft::{RaftGroups, TcpConnector};
 use thalweg_shard::append::{AppendError, Appended};
 use thalweg_shard::command::ProducerTag;
 use thalweg_shard::read::{Page, ReadPlace};
-use thalweg_shard::{Directory, Located, Options, Replica, ShardHost, load_service, record_service};
+use thalweg_shard::{Directory, Located, Options, Replica, ShardHost, cursor_service, load_service, record_service};
 use thalweg_storage::{Driver, MemoryStore, NodeLog};
 use thalweg_types::{
     BatchBuilder, GroupId, HashRange, ManualClock, NodeId, ProducerId, Record, ShardId, StreamId, UnixMillis,
@@ -43,10 +43,6 @@ impl Directory for Addresses {
 
     fn public_address(&self, node: NodeId) -> Option<String> {
         self.0.get(node.0 as usize - 1).cloned()
-    }
-
-    fn is_upgraded(&self) -> bool {
-        true
     }
 }
 
@@ -119,6 +115,7 @@ impl Cluster {
         let connector = Arc::new(TcpConnector);
         let groups = RaftGroups::start(NodeId(id), thalweg_raft::Options::default(), log.clone(), connector);
         let host = ShardHost::new(groups.clone(), Arc::new(self.clock.clone()), options);
+        host.set_feature_level(thalweg_catalog::FeatureLevel::CURRENT);
         let (controller, told) = (self.controller.clone(), host.clone());
         host.keep_retention(move || {
             let (mut there, told) = (controller.subscribe(), told.clone());
@@ -137,6 +134,7 @@ impl Cluster {
             .layer(tonic::service::InterceptorLayer::new(allow))
             .add_service(groups.service())
             .add_service(record_service(host.clone(), directory.clone()))
+            .add_service(cursor_service(host.clone(), directory.clone()))
             .add_service(load_service(host.clone(), directory))
             .serve_with_incoming(TcpListenerStream::new(listener));
         let server = tokio::spawn(async move { serving.await.unwrap() });
