@@ -7,7 +7,7 @@
 //! Policies are written for AWS, and may contain elements that this cluster cannot evaluate. Holds: such a
 //! statement never grants access that it was meant to prevent. An Allow applies only if all of its elements
 //! certainly match. A Deny applies unless one of its elements certainly does not match: most such statements
-//! deny requests that do not come from a certain place or caller, and ignoring them would admit every caller.
+//! deny requests that do not come from a certain place or caller, and ignoring them would let in every caller.
 //!
 //! [`syntax`] parses policies. [`principal`], [`condition`] and [`pattern`] are the parts of a
 //! statement. [`facts`] has what is known about a request.

@@ -30,7 +30,7 @@ pub const NOTE_BYTES_MAX: usize = 16 * 1024;
 
 /// Up to where all records are done: a record, and everything before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct DonePlace {
+pub struct DonePosition {
     /// Index of the record's batch in the log.
     pub index: u64,
     /// The record in its batch, from 0.
@@ -39,9 +39,9 @@ pub struct DonePlace {
     pub arrived_secs: u64,
 }
 
-impl From<SequenceNumber> for DonePlace {
-    fn from(number: SequenceNumber) -> DonePlace {
-        DonePlace { index: number.raft_index(), record: number.record(), arrived_secs: number.record_secs() }
+impl From<SequenceNumber> for DonePosition {
+    fn from(number: SequenceNumber) -> DonePosition {
+        DonePosition { index: number.raft_index(), record: number.record(), arrived_secs: number.record_secs() }
     }
 }
 
@@ -57,7 +57,7 @@ pub struct Cursor {
     /// Whether the owner has given the shard back.
     pub released: bool,
     /// `None` until the first record is done.
-    pub done: Option<DonePlace>,
+    pub done: Option<DonePosition>,
     /// Whether the shard is closed and all its records are done.
     pub finished: bool,
     /// What the owner is about to do, in its own words.

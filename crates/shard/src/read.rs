@@ -1,7 +1,7 @@
 //! Reading a shard: positions, pages of whole batches, tails.
 //!
 //! ```text
-//! position ─► resolve ─► ReadPlace ─► data (log reads, repair) ─► page ─► caller
+//! position ─► resolve ─► ReadPosition ─► data (log reads, repair) ─► page ─► caller
 //!                          ▲                                     │
 //!                          └──────────── tail waits for events ◄───┘
 //! ```
@@ -25,7 +25,7 @@ mod unconfirmed;
 pub(crate) use data::{DataEntry, data_from};
 pub use error::ReadError;
 pub(crate) use page::read_page;
-pub use page::{Page, ReadBatch, ReadPlace};
+pub use page::{Page, ReadBatch, ReadPosition};
 pub(crate) use page_size::CompressedPart;
 pub use position::StartPosition;
 pub(crate) use position::resolve;

@@ -29,7 +29,7 @@ use crate::append::{AppendError, Appended, Appender, NodeLimits, SubmittedAppend
 use crate::command::{EntryFacts, ProducerTag, ShardCommand};
 use crate::cursor::keeper::CursorKeeper;
 use crate::read::subscriptions::{Rules, Subscriptions};
-use crate::read::{self, CompressedPart, EndSignal, Page, ReadError, ReadPlace, StartPosition, Subscription, Tail};
+use crate::read::{self, CompressedPart, EndSignal, Page, ReadError, ReadPosition, StartPosition, Subscription, Tail};
 use crate::state::ApplyOutcome;
 use allowance::{Allowance, Charge, Charged, Rates};
 use machine::SharedState;
@@ -141,16 +141,21 @@ impl Replica {
     }
 
     /// Finds the place of a position in the log.
-    pub async fn resolve(&self, position: StartPosition) -> Result<ReadPlace, ReadError> {
+    pub async fn resolve(&self, position: StartPosition) -> Result<ReadPosition, ReadError> {
         read::resolve(self, position).await
     }
 
     /// Reads one page, waiting at most `wait` for a first record.
-    pub async fn read(self: &Arc<Self>, from: ReadPlace, max_bytes: usize, wait: Duration) -> Result<Page, ReadError> {
+    pub async fn read(
+        self: &Arc<Self>,
+        from: ReadPosition,
+        max_bytes: usize,
+        wait: Duration,
+    ) -> Result<Page, ReadError> {
         self.tail(from, max_bytes).next_page(wait).await
     }
 
-    pub(crate) fn tail(self: &Arc<Self>, from: ReadPlace, max_bytes: usize) -> Tail {
+    pub(crate) fn tail(self: &Arc<Self>, from: ReadPosition, max_bytes: usize) -> Tail {
         Tail::new(self.clone(), from, max_bytes)
     }
 

@@ -50,7 +50,7 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(620);
 /// How long a node waits for the answers to requests that have arrived, before it closes their connections.
 const ANSWERS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Routes gRPC calls that are admitted to one router, and all other requests to the other.
+/// Routes gRPC calls that are authorized to one router, and all other requests to the other.
 pub(crate) fn by_content_type(grpc: Router, kinesis: Router, grpc_access: GrpcAccess) -> Router {
     let grpc_access = Arc::new(grpc_access);
     Router::new().fallback(move |request: Request| {

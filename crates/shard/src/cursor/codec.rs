@@ -10,7 +10,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use super::{Cursor, CursorChange, CursorTable, DonePlace, NAME_BYTES_MAX, NOTE_BYTES_MAX, Note};
+use super::{Cursor, CursorChange, CursorTable, DonePosition, NAME_BYTES_MAX, NOTE_BYTES_MAX, Note};
 
 const RELEASED: u8 = 1;
 const FINISHED: u8 = 2;
@@ -106,9 +106,9 @@ pub(crate) fn get(from: &mut &[u8]) -> Option<CursorChange> {
     Some(CursorChange::Set { group, cursor: Cursor { generation, token, owner, released, done, finished, note } })
 }
 
-fn get_done(from: &mut &[u8]) -> Option<DonePlace> {
+fn get_done(from: &mut &[u8]) -> Option<DonePosition> {
     let (index, record) = (from.try_get_u64_le().ok()?, from.try_get_u32_le().ok()?);
-    Some(DonePlace { index, record, arrived_secs: from.try_get_u64_le().ok()? })
+    Some(DonePosition { index, record, arrived_secs: from.try_get_u64_le().ok()? })
 }
 
 fn get_note(from: &mut &[u8]) -> Option<Note> {

@@ -9,7 +9,7 @@ use super::*;
 pub(crate) fn any_change() -> impl Strategy<Value = CursorChange> {
     let group = || (0u8..2).prop_map(|group| format!("group{group}"));
     let done = proptest::option::of((0u64..9, 0u32..3))
-        .prop_map(|done| done.map(|(index, record)| DonePlace { index, record, arrived_secs: index }));
+        .prop_map(|done| done.map(|(index, record)| DonePosition { index, record, arrived_secs: index }));
     let cursor = (0u64..3, 0u64..6, done, any::<bool>(), any::<bool>(), 0u64..5).prop_map(
         |(generation, token, done, released, finished, note)| {
             // A token has one owner and one generation, because a leader never gives it twice.

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 
 use super::codec;
 use super::log_bytes::LogBytes;
-use super::{Cursor, CursorChange, DonePlace, Note};
+use super::{Cursor, CursorChange, DonePosition, Note};
 use crate::append::{AppendError, to_append_error};
 use crate::command::ShardCommand;
 use crate::replica::Replica;
@@ -56,7 +56,7 @@ pub(crate) struct Claim {
     /// The highest token of the shard's parents.
     pub(crate) token_floor: u64,
     /// Up to where all records count as done if the group has done none in this generation.
-    pub(crate) start: Option<DonePlace>,
+    pub(crate) start: Option<DonePosition>,
     /// All groups of the stream at `revision` of the catalog.
     pub(crate) known: Vec<ConsumerGroupKey>,
     pub(crate) revision: u64,
@@ -67,7 +67,7 @@ pub(crate) struct Claim {
 pub(crate) struct Advance {
     pub(crate) key: ConsumerGroupKey,
     pub(crate) token: u64,
-    pub(crate) done: Option<DonePlace>,
+    pub(crate) done: Option<DonePosition>,
     pub(crate) release: bool,
     pub(crate) finish: bool,
     /// The new note, which is replicated together with `done`.

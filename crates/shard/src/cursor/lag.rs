@@ -4,7 +4,7 @@ use thalweg_catalog::GroupBacklog;
 use thalweg_types::compression::uncompressed_len;
 use thalweg_types::{SequenceNumber, UnixMillis};
 
-use super::{Cursor, DonePlace};
+use super::{Cursor, DonePosition};
 use crate::command::EntryFacts;
 use crate::read::{ReadError, data_from, first_since};
 use crate::replica::Replica;
@@ -37,7 +37,7 @@ pub struct CursorStart {
 impl CursorStart {
     /// The cursor of a group that begins after a certain record, and that no member has had.
     pub(crate) fn cursor(self) -> Option<Cursor> {
-        let done = Some(DonePlace::from(self.after?));
+        let done = Some(DonePosition::from(self.after?));
         Some(Cursor { done, released: true, ..Cursor::default() })
     }
 }

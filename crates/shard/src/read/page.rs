@@ -11,17 +11,17 @@ use crate::replica::Replica;
 
 /// Where to continue: an index in the log, and how many records of that entry to skip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ReadPlace {
+pub struct ReadPosition {
     /// The next entry to look at.
     pub index: u64,
     /// Records of it that were read already.
     pub skip_records: u32,
 }
 
-impl ReadPlace {
+impl ReadPosition {
     /// At the beginning of an entry.
-    pub fn at(index: u64) -> ReadPlace {
-        ReadPlace { index, skip_records: 0 }
+    pub fn at(index: u64) -> ReadPosition {
+        ReadPosition { index, skip_records: 0 }
     }
 }
 
@@ -42,7 +42,7 @@ pub struct Page {
     /// Batches in order.
     pub batches: Vec<ReadBatch>,
     /// Where to continue.
-    pub next: ReadPlace,
+    pub next: ReadPosition,
     /// Age of the newest record read, or of the oldest unread if none was; 0 when caught up.
     pub millis_behind_latest: u64,
     /// The children, when the shard is closed and all of it has been read.
@@ -57,7 +57,7 @@ impl Page {
 }
 
 /// Reads one page; does not wait.
-pub(crate) async fn read_page(replica: &Replica, from: ReadPlace, max_bytes: usize) -> Result<Page, ReadError> {
+pub(crate) async fn read_page(replica: &Replica, from: ReadPosition, max_bytes: usize) -> Result<Page, ReadError> {
     let (published, since) = (replica.applied(), Instant::now());
     let mut data = data_from(replica, from.index, max_bytes).await?;
     let is_read = |facts: &EntryFacts| facts.index == from.index && facts.record_count <= from.skip_records;
@@ -72,7 +72,7 @@ pub(crate) async fn read_page(replica: &Replica, from: ReadPlace, max_bytes: usi
         unread.then_some(ReadBatch { facts: entry.facts, skip_records, batch: entry.batch })
     });
     let batches: Vec<ReadBatch> = batches.collect();
-    let next = if data.next_index > from.index { ReadPlace::at(data.next_index) } else { from };
+    let next = if data.next_index > from.index { ReadPosition::at(data.next_index) } else { from };
     let metrics = &replica.node().metrics;
     metrics.read_pages.add(1);
     metrics.read_bytes.add(batches.iter().map(|batch| uncompressed_len(&batch.batch) as u64).sum());
@@ -87,7 +87,7 @@ pub(crate) async fn read_page(replica: &Replica, from: ReadPlace, max_bytes: usi
 /// How far behind a reader is that continues at `next`. This is 0 only if it has read everything that was
 /// `published` when the read began. The next record arrived no earlier than the last one that was read,
 /// so the age of the latter is never too small.
-fn millis_behind(replica: &Replica, next: ReadPlace, published: u64, newest_read: Option<UnixMillis>) -> u64 {
+fn millis_behind(replica: &Replica, next: ReadPosition, published: u64, newest_read: Option<UnixMillis>) -> u64 {
     let last = replica.state().with(|state| state.last());
     let unread = last.filter(|last| is_unread(last.index, next.index, published));
     let has_newest_entry = replica.has_newest_entry();
@@ -108,7 +108,7 @@ fn is_unread(last: u64, next: u64, published: u64) -> bool {
 }
 
 /// The children, when nothing is left to read and the catalog has opened them.
-fn end_at(replica: &Replica, next: ReadPlace) -> Option<Vec<ShardId>> {
+fn end_at(replica: &Replica, next: ReadPosition) -> Option<Vec<ShardId>> {
     let spec = replica.spec();
     let all_read = replica.state().with(|state| {
         let last = state.last().map_or(0, |last| last.index);

@@ -2,7 +2,7 @@
 
 use thalweg_types::{SequenceNumber, UnixMillis};
 
-use super::{ReadError, ReadPlace, search};
+use super::{ReadError, ReadPosition, search};
 use crate::replica::Replica;
 use crate::replica::spec::ReplicaRules;
 
@@ -24,18 +24,18 @@ pub enum StartPosition {
 }
 
 /// The place in the log. It is fixed at this moment, whatever is appended later.
-pub(crate) async fn resolve(replica: &Replica, position: StartPosition) -> Result<ReadPlace, ReadError> {
+pub(crate) async fn resolve(replica: &Replica, position: StartPosition) -> Result<ReadPosition, ReadError> {
     match position {
-        StartPosition::TrimHorizon => Ok(ReadPlace::at(replica.state().with(|state| state.horizon()))),
-        StartPosition::Latest => Ok(ReadPlace::at(replica.read_barrier().await? + 1)),
+        StartPosition::TrimHorizon => Ok(ReadPosition::at(replica.state().with(|state| state.horizon()))),
+        StartPosition::Latest => Ok(ReadPosition::at(replica.read_barrier().await? + 1)),
         StartPosition::At(number) => at_number(replica, number, 0).await,
         StartPosition::After(number) => at_number(replica, number, 1).await,
-        StartPosition::AtTime(time) => Ok(ReadPlace::at(search::first_since(replica, time).await?)),
-        StartPosition::AtIndex(index) => Ok(ReadPlace::at(index)),
+        StartPosition::AtTime(time) => Ok(ReadPosition::at(search::first_since(replica, time).await?)),
+        StartPosition::AtIndex(index) => Ok(ReadPosition::at(index)),
     }
 }
 
-async fn at_number(replica: &Replica, number: SequenceNumber, past: u32) -> Result<ReadPlace, ReadError> {
+async fn at_number(replica: &Replica, number: SequenceNumber, past: u32) -> Result<ReadPosition, ReadError> {
     let spec = replica.spec();
     if !spec.owns(number) {
         return Err(ReadError::ForeignNumber { number });
@@ -52,5 +52,5 @@ async fn at_number(replica: &Replica, number: SequenceNumber, past: u32) -> Resu
         return Err(ReadError::BeyondEnd { number });
     }
     // The shard's own start has index 0, where no record is.
-    Ok(ReadPlace { index, skip_records: number.record() + past })
+    Ok(ReadPosition { index, skip_records: number.record() + past })
 }

@@ -11,7 +11,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
 use super::ReadError;
-use crate::read::subscriptions::{Admitted, SubscriptionError, TailId};
+use crate::read::subscriptions::{Opened, SubscriptionError, TailId};
 use crate::replica::Replica;
 
 /// Ends a tail when another one has taken its place; dropped when its term is over.
@@ -35,7 +35,7 @@ impl Subscription {
         }
         replica.read_barrier().await?;
         let (end_signal, ended) = oneshot::channel();
-        let Admitted { tail_id, taken_over } = {
+        let Opened { tail_id, taken_over } = {
             let mut subscriptions = replica.subscriptions().lock();
             let now = replica.status();
             if !now.leading || now.term != before.term {

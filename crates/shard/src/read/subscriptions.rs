@@ -8,8 +8,8 @@
 //! Only the shard's leader keeps this, in memory, and for one term. If the same node led in an earlier
 //! term, the tails of that term have ended, even if a stalled reader does not know it yet.
 //!
-//! Holds: of the tails that one term has admitted under one name, only the newest continues. A
-//! subscription that was taken over is not admitted again while its name is held. Otherwise two readers
+//! Holds: of the tails that one term has opened under one name, only the newest continues. A
+//! subscription that was taken over is not opened again while its name is held. Otherwise two readers
 //! that reconnect would take the place from each other for ever.
 
 use std::collections::HashMap;
@@ -28,7 +28,7 @@ pub(crate) struct Rules {
     /// Names at the same time.
     pub(crate) names_max: usize,
     /// How long a subscription cannot be taken over by others of its name, counted from its first
-    /// admission.
+    /// opening.
     pub(crate) hold: Duration,
 }
 
@@ -60,13 +60,13 @@ pub enum SubscriptionError {
     },
 }
 
-/// Identifies one admitted tail, so that only its own end frees its place.
+/// Identifies one opened tail, so that only its own end frees its place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TailId(u64);
 
 /// A tail that may begin.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Admitted<H> {
+pub(crate) struct Opened<H> {
     pub(crate) tail_id: TailId,
     /// The tail that loses its place, and must be told to end.
     pub(crate) taken_over: Option<H>,
@@ -75,7 +75,7 @@ pub(crate) struct Admitted<H> {
 #[derive(Debug)]
 struct Holder<H> {
     id: u64,
-    /// When this id was first admitted.
+    /// When this id was first opened.
     since: Instant,
     tail_id: TailId,
     handle: H,
@@ -89,15 +89,15 @@ pub(crate) struct Subscriptions<H> {
     rules: Rules,
     term: u64,
     holders: HashMap<String, Holder<H>>,
-    admitted: u64,
+    opened: u64,
 }
 
 impl<H> Subscriptions<H> {
     pub(crate) fn new(rules: Rules) -> Subscriptions<H> {
-        Subscriptions { rules, term: 0, holders: HashMap::new(), admitted: 0 }
+        Subscriptions { rules, term: 0, holders: HashMap::new(), opened: 0 }
     }
 
-    /// Admits a tail, or returns why it may not begin. `term` is that in which this node leads; it never
+    /// Opens a tail, or returns why it may not begin. `term` is that in which this node leads; it never
     /// falls.
     pub(crate) fn open(
         &mut self,
@@ -106,26 +106,26 @@ impl<H> Subscriptions<H> {
         id: u64,
         handle: H,
         now: Instant,
-    ) -> Result<Admitted<H>, SubscriptionError> {
+    ) -> Result<Opened<H>, SubscriptionError> {
         self.enter(term);
         let (rules, names) = (self.rules, self.holders.len());
-        let tail_id = TailId(self.admitted);
+        let tail_id = TailId(self.opened);
         let Some(holder) = self.holders.get_mut(subscriber) else {
             if names >= rules.names_max {
                 return Err(SubscriptionError::TooMany { limit: rules.names_max });
             }
             let holder = Holder { id, since: now, tail_id, handle, taken_over: Vec::new() };
             self.holders.insert(subscriber.to_owned(), holder);
-            self.admitted += 1;
-            return Ok(Admitted { tail_id, taken_over: None });
+            self.opened += 1;
+            return Ok(Opened { tail_id, taken_over: None });
         };
         if id != holder.id {
             holder.take_over(id, rules.hold, now)?;
         }
         holder.tail_id = tail_id;
         let taken_over = std::mem::replace(&mut holder.handle, handle);
-        self.admitted += 1;
-        Ok(Admitted { tail_id, taken_over: Some(taken_over) })
+        self.opened += 1;
+        Ok(Opened { tail_id, taken_over: Some(taken_over) })
     }
 
     /// Forgets the tails of earlier terms.

@@ -32,7 +32,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..60)
 }
 
-/// One admitted tail. Its handle is its index in the list of all.
+/// One opened tail. Its handle is its index in the list of all.
 #[derive(Clone, Debug)]
 struct ModelTail {
     name: u8,
@@ -121,9 +121,9 @@ proptest! {
                     let expected = model.expected(name, id);
                     let handle = model.tails.len();
                     let opened = subscriptions.open(model.term, &name.to_string(), id, handle, model.now);
-                    let told = opened.as_ref().map(|admitted| admitted.taken_over).map_err(|error| *error);
+                    let told = opened.as_ref().map(|opened| opened.taken_over).map_err(|error| *error);
                     prop_assert_eq!(told, expected);
-                    if let Ok(Admitted { tail_id, taken_over }) = opened {
+                    if let Ok(Opened { tail_id, taken_over }) = opened {
                         model.subscribe(name, id, tail_id, taken_over);
                     }
                 }
@@ -138,8 +138,8 @@ fn a_flapping_reconnect_does_not_prolong_its_hold() {
     for second in 0..5 {
         subscriptions.open(1, "reader", 1, "first", start + Duration::from_secs(second)).unwrap();
     }
-    let admitted = subscriptions.open(1, "reader", 2, "second", start + Duration::from_secs(5)).unwrap();
-    assert_eq!(admitted.taken_over, Some("first"));
+    let opened = subscriptions.open(1, "reader", 2, "second", start + Duration::from_secs(5)).unwrap();
+    assert_eq!(opened.taken_over, Some("first"));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{Page, ReadError, ReadPlace, Subscription, read_page};
+use super::{Page, ReadError, ReadPosition, Subscription, read_page};
 use crate::replica::Replica;
 
 /// A reader that continues where its last page ended.
@@ -19,12 +19,12 @@ pub(crate) struct Tail {
 
 struct Pages {
     replica: Arc<Replica>,
-    next: ReadPlace,
+    next: ReadPosition,
     max_bytes: usize,
 }
 
 impl Tail {
-    pub(crate) fn new(replica: Arc<Replica>, from: ReadPlace, max_bytes: usize) -> Tail {
+    pub(crate) fn new(replica: Arc<Replica>, from: ReadPosition, max_bytes: usize) -> Tail {
         Tail { pages: Pages { replica, next: from, max_bytes }, subscription: None }
     }
 

@@ -73,14 +73,14 @@ impl Allowance {
         }
         allowance.read_bytes.take(charge.bytes_read as f64);
         let refused =
-            (0u32..).zip(&charge.records).filter(|(_, bytes)| !allowance.admits_record(f64::from(**bytes), now));
+            (0u32..).zip(&charge.records).filter(|(_, bytes)| !allowance.allows_record(f64::from(**bytes), now));
         Charged {
             refused_records: refused.map(|(place, _)| place).collect(),
-            read_refused: charge.reads && !allowance.admits_read(now),
+            read_refused: charge.reads && !allowance.allows_read(now),
         }
     }
 
-    fn admits_record(&mut self, bytes: f64, now: Instant) -> bool {
+    fn allows_record(&mut self, bytes: f64, now: Instant) -> bool {
         let fits = self.write_records.has(1.0, self.rates.write_records, now)
             && self.write_bytes.has(bytes, self.rates.write_bytes, now);
         if fits {
@@ -90,7 +90,7 @@ impl Allowance {
         fits
     }
 
-    fn admits_read(&mut self, now: Instant) -> bool {
+    fn allows_read(&mut self, now: Instant) -> bool {
         let fits = self.read_calls.has(1.0, self.rates.read_calls, now)
             && self.read_bytes.has(0.0, self.rates.read_bytes, now);
         if fits {

@@ -19,7 +19,7 @@ use super::{Directory, wire};
 use crate::append::AppendError;
 use crate::cursor::keeper::{Advance, Claim, ConsumerGroupKey, CursorError};
 use crate::cursor::lag::CursorStart;
-use crate::cursor::{Cursor, DonePlace, NAME_BYTES_MAX, NOTE_BYTES_MAX};
+use crate::cursor::{Cursor, DonePosition, NAME_BYTES_MAX, NOTE_BYTES_MAX};
 use crate::host::ShardHost;
 use crate::read::ReadError;
 use crate::replica::Replica;
@@ -85,7 +85,7 @@ impl CursorApi {
 
     async fn claim(&self, request: ClaimCursorRequest) -> Result<ClaimCursorResponse, WireError> {
         let replica = self.replica(request.shard.as_ref())?;
-        let start = number(&request.start_after, &replica.spec())?.map(DonePlace::from);
+        let start = number(&request.start_after, &replica.spec())?.map(DonePosition::from);
         let claim = Claim {
             key: consumer_group_key(request.group)?,
             member: name("member", request.member)?,
@@ -106,7 +106,7 @@ impl CursorApi {
 
     async fn advance(&self, request: AdvanceCursorRequest) -> Result<AdvanceCursorResponse, WireError> {
         let replica = self.replica(request.shard.as_ref())?;
-        let done = number(&request.done, &replica.spec())?.map(DonePlace::from);
+        let done = number(&request.done, &replica.spec())?.map(DonePosition::from);
         let (release, finish, note) = (request.release, request.finish, request.note);
         if let Some(bytes) = note.as_ref().map(|note| note.len()).filter(|bytes| *bytes > NOTE_BYTES_MAX) {
             let text = format!("`note` has {bytes} bytes; it may have {NOTE_BYTES_MAX}");
@@ -183,7 +183,7 @@ fn number(number: &str, spec: &ReplicaSpec) -> Result<Option<SequenceNumber>, Wi
 }
 
 pub(super) fn to_message(cursor: &Cursor, spec: &ReplicaSpec) -> v1::Cursor {
-    let number = |done: DonePlace| {
+    let number = |done: DonePosition| {
         let arrived = UnixMillis(done.arrived_secs * 1_000);
         SequenceNumber::new(spec.created_at, spec.shard, done.index, done.record, arrived).to_string()
     };

@@ -18,7 +18,7 @@ use super::cursor::{consumer_group_key, to_message};
 use super::wire::ErrorMapper;
 use super::{Directory, MESSAGE_BYTES_MAX, wire};
 use crate::cursor::keeper::ConsumerGroupKey;
-use crate::cursor::{Cursor, CursorChange, DonePlace};
+use crate::cursor::{Cursor, CursorChange, DonePosition};
 use crate::host::ShardHost;
 use crate::load::{LoadError, LoadedBatch, LoadedPage};
 use crate::read::DataEntry;
@@ -104,7 +104,11 @@ fn cursor(position: GroupPosition) -> Result<CursorChange, WireError> {
         "" => None,
         number => {
             let number = convert::sequence_number(number)?;
-            Some(DonePlace { index: number.raft_index(), record: number.record(), arrived_secs: number.record_secs() })
+            Some(DonePosition {
+                index: number.raft_index(),
+                record: number.record(),
+                arrived_secs: number.record_secs(),
+            })
         }
     };
     let GroupPosition { token, finished, .. } = position;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use thalweg_catalog::ReplicaSpec;
-use thalweg_shard::read::{ReadError, ReadPlace, StartPosition};
+use thalweg_shard::read::{ReadError, ReadPosition, StartPosition};
 use thalweg_types::{GroupId, SequenceNumber, ShardId, UnixMillis};
 
 use crate::support::*;
@@ -34,10 +34,10 @@ async fn a_number_above_all_records_of_an_entry_goes_on_with_the_next_entry() {
     let cluster = Cluster::start(1).await;
     cluster.apply(&[spec(1, &[1])]);
     let shard = cluster.leader(1).await;
-    let start = page(&shard, ReadPlace::at(0)).await.next;
+    let start = page(&shard, ReadPosition::at(0)).await.next;
     let first = append(&shard, &["a", "b"]).await.first;
     append(&shard, &["c"]).await;
-    let end = page(&shard, ReadPlace::at(0)).await.next;
+    let end = page(&shard, ReadPosition::at(0)).await.next;
     let above = |index| SequenceNumber::new(START, ShardId(1), index, u32::MAX, START);
     let cases = [(start.index - 1, &["a", "b", "c"][..]), (first.raft_index(), &["c"]), (end.index - 1, &[])];
     for (index, expected) in cases {
@@ -89,7 +89,7 @@ async fn a_time_after_all_records_begins_right_behind_the_newest_one() {
     let newest = append(&shard, &["a"]).await.first.raft_index();
     shard.seal(1).await.unwrap();
     let from = shard.resolve(StartPosition::AtTime(UnixMillis(START.0 + 1))).await.unwrap();
-    assert_eq!(from, ReadPlace::at(newest + 1));
+    assert_eq!(from, ReadPosition::at(newest + 1));
     assert!(payloads(&page(&shard, from).await).is_empty());
 }
 
@@ -102,7 +102,7 @@ async fn pages_hold_whole_batches_up_to_their_limit_and_tell_how_far_behind_they
         append(&shard, &[payload]).await;
     }
     cluster.clock.advance_ms(500);
-    let first = shard.read(ReadPlace::at(0), 1, Duration::ZERO).await.unwrap();
+    let first = shard.read(ReadPosition::at(0), 1, Duration::ZERO).await.unwrap();
     assert_eq!((payloads(&first), first.millis_behind_latest), (vec!["a".to_owned()], 500));
     let rest = shard.read(first.next, 1 << 20, Duration::ZERO).await.unwrap();
     assert_eq!((payloads(&rest).len(), rest.millis_behind_latest), (2, 0));
@@ -129,7 +129,7 @@ async fn an_empty_replica_that_has_not_heard_of_a_leader_does_not_say_it_has_cau
     cluster.apply(&[ReplicaSpec { bootstrap: false, ..spec(1, &[2, 3]) }]);
     let shard = cluster.replica(1, 1).await;
     cluster.clock.advance_ms(500);
-    let nothing = page(&shard, ReadPlace::at(0)).await;
+    let nothing = page(&shard, ReadPosition::at(0)).await;
     assert_eq!((nothing.batches.len(), nothing.millis_behind_latest), (0, 500));
 }
 
@@ -189,7 +189,7 @@ async fn damage_without_an_intact_copy_is_reported_and_never_served() {
     damage(cluster.node(1), damaged).await;
     let refused = async {
         loop {
-            match shard.read(ReadPlace::at(0), 1 << 20, Duration::ZERO).await {
+            match shard.read(ReadPosition::at(0), 1 << 20, Duration::ZERO).await {
                 Ok(page) => assert_eq!(payloads(&page), ["a"], "from memory, which is not damaged"),
                 Err(error) => return error,
             }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use thalweg_catalog::{ReplicaReport, ReplicaSpec};
 use thalweg_shard::Replica;
 use thalweg_shard::append::AppendError;
-use thalweg_shard::read::{ReadError, ReadPlace};
+use thalweg_shard::read::{ReadError, ReadPosition};
 use thalweg_types::{GroupId, NodeId, ShardId, StreamId};
 use tokio::sync::watch;
 
@@ -24,7 +24,7 @@ async fn followers_serve_what_they_have_applied_and_refuse_writes() {
     append(&leader, &["a"]).await;
     for node in 1..=3 {
         let replica = cluster.replica(node, 1).await;
-        let page = replica.read(ReadPlace::at(0), 1 << 20, PATIENCE).await.unwrap();
+        let page = replica.read(ReadPosition::at(0), 1 << 20, PATIENCE).await.unwrap();
         assert_eq!(payloads(&page), ["a"]);
         if !cluster.observed(node, 1, |seen| seen.leader.is_some()).await.is_leading() {
             let refused = replica.append(batch(&["b"]), None, PATIENCE).await;
@@ -100,7 +100,7 @@ async fn a_replica_moves_to_another_node_with_everything_it_held() {
     cluster.node(2).host.apply_specs(Vec::new());
     cluster.node(2).host.observe().wait_for(|all| all.is_empty()).await.unwrap();
     let arrived = cluster.replica(3, 1).await;
-    assert_eq!(payloads(&arrived.read(ReadPlace::at(0), 1 << 20, PATIENCE).await.unwrap()), ["a"]);
+    assert_eq!(payloads(&arrived.read(ReadPosition::at(0), 1 << 20, PATIENCE).await.unwrap()), ["a"]);
 }
 
 /// The replica that a placement left out may be deleted already, because the catalog trusted the first
@@ -195,7 +195,7 @@ async fn readers_of_a_replica_that_is_removed_get_an_error() {
     let cluster = Cluster::start(1).await;
     cluster.apply(&[spec(1, &[1])]);
     let shard = cluster.leader(1).await;
-    let waiting = tokio::spawn(async move { shard.read(ReadPlace::at(0), 1 << 20, PATIENCE).await });
+    let waiting = tokio::spawn(async move { shard.read(ReadPosition::at(0), 1 << 20, PATIENCE).await });
     cluster.node(1).host.apply_specs(Vec::new());
     assert_eq!(waiting.await.unwrap(), Err(ReadError::Gone));
     assert!(cluster.node(1).host.replica(StreamId(1), ShardId(1)).is_none());

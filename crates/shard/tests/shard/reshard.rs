@@ -6,7 +6,7 @@ use thalweg_catalog::{ReplicaSpec, ReshardId};
 use thalweg_shard::Options;
 use thalweg_shard::append::AppendError;
 use thalweg_shard::command::ProducerTag;
-use thalweg_shard::read::ReadPlace;
+use thalweg_shard::read::ReadPosition;
 use thalweg_types::{ProducerId, SequenceNumber, ShardId};
 
 use crate::support::*;
@@ -164,7 +164,7 @@ async fn readers_see_the_end_only_once_the_children_are_known() {
     append(&shard, &["a"]).await;
     cluster.apply(&[sealing(&open)]);
     cluster.observed(1, 1, |seen| seen.sealed_at.is_some()).await;
-    let read = page(&shard, ReadPlace::at(0)).await;
+    let read = page(&shard, ReadPosition::at(0)).await;
     assert_eq!((payloads(&read), &read.end), (vec!["a".to_owned()], &None));
     let waiting = tokio::spawn({
         let shard = shard.clone();
@@ -172,7 +172,7 @@ async fn readers_see_the_end_only_once_the_children_are_known() {
     });
     cluster.apply(&[closed(&open)]);
     assert_eq!(waiting.await.unwrap().end, Some(vec![ShardId(2), ShardId(3)]));
-    let whole = shard.read(ReadPlace::at(0), 1 << 20, Duration::ZERO).await.unwrap();
+    let whole = shard.read(ReadPosition::at(0), 1 << 20, Duration::ZERO).await.unwrap();
     assert_eq!((payloads(&whole), whole.end), (vec!["a".to_owned()], Some(vec![ShardId(2), ShardId(3)])));
 }
 
@@ -188,7 +188,7 @@ async fn no_page_before_its_last_record_tells_the_end() {
     cluster.apply(&[sealing(&open)]);
     cluster.observed(1, 1, |seen| seen.sealed_at.is_some()).await;
     cluster.apply(&[closed(&open)]);
-    let (mut from, mut told) = (ReadPlace::at(0), Vec::new());
+    let (mut from, mut told) = (ReadPosition::at(0), Vec::new());
     for _ in 0..3 {
         let page = shard.read(from, 1, PATIENCE).await.unwrap();
         told.push((payloads(&page).concat(), page.end.is_some()));

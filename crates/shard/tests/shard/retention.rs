@@ -2,7 +2,7 @@
 
 use thalweg_catalog::{ConsumerGroup, GroupStart, ReplicaSpec, ReshardId, RetentionHold};
 use thalweg_shard::append::AppendError;
-use thalweg_shard::read::{ReadPlace, StartPosition};
+use thalweg_shard::read::{ReadPosition, StartPosition};
 use thalweg_types::{NodeId, SequenceNumber, ShardId, UnixMillis};
 
 use crate::support::*;
@@ -37,7 +37,7 @@ async fn records_past_retention_go_on_every_replica_and_younger_ones_stay() {
         let from = shard.resolve(gone).await.unwrap();
         assert_eq!(payloads(&page(&shard, from).await), ["young"]);
     }
-    assert_eq!(payloads(&page(&shard, ReadPlace::at(1)).await), ["young"]);
+    assert_eq!(payloads(&page(&shard, ReadPosition::at(1)).await), ["young"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

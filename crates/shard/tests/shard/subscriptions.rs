@@ -105,7 +105,7 @@ async fn a_second_tail_of_a_name_takes_over_an_old_one_which_ends_while_no_recor
     let told = tokio::time::timeout(PATIENCE, end(&mut first)).await.expect("told at once");
     assert_eq!((told.reason, told.perhaps_applied()), (Reason::TakenOver, false));
     let back = tail(&cluster, 1, named("reader", 1)).await.unwrap_err();
-    assert_eq!(back.reason, Reason::TakenOver, "the first is not admitted again");
+    assert_eq!(back.reason, Reason::TakenOver, "the first is not opened again");
     assert!(page(&mut second).await.unwrap().batches.is_empty(), "the first page comes at once");
     append(&*cluster.leader(1).await, &["a"]).await;
     assert_eq!(next_batches(&mut second).await, 1);

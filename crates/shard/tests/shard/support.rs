@@ -10,7 +10,7 @@ use thalweg_proto::v1::record_service_client::RecordServiceClient;
 use thalweg_raft::{RaftGroups, TcpConnector};
 use thalweg_shard::append::{AppendError, Appended};
 use thalweg_shard::command::ProducerTag;
-use thalweg_shard::read::{Page, ReadPlace};
+use thalweg_shard::read::{Page, ReadPosition};
 use thalweg_shard::{Directory, Located, Options, Replica, ShardHost, cursor_service, load_service, record_service};
 use thalweg_storage::{Driver, MemoryStore, NodeLog};
 use thalweg_types::{
@@ -279,7 +279,7 @@ pub(crate) async fn append_tagged(replica: &Replica, payload: &str, sequence: u6
 }
 
 /// One page without waiting.
-pub(crate) async fn page(replica: &Arc<Replica>, from: ReadPlace) -> Page {
+pub(crate) async fn page(replica: &Arc<Replica>, from: ReadPosition) -> Page {
     replica.read(from, 1 << 20, Duration::ZERO).await.unwrap()
 }
 
@@ -295,7 +295,7 @@ pub(crate) fn payloads(page: &Page) -> Vec<String> {
 
 /// All records of the shard, as this replica has them.
 pub(crate) async fn all_payloads(replica: &Arc<Replica>) -> Vec<String> {
-    let mut from = ReadPlace::at(0);
+    let mut from = ReadPosition::at(0);
     let mut all = Vec::new();
     loop {
         let page = page(replica, from).await;
