@@ -72,7 +72,8 @@ impl Access {
         Resources { stream_name: Some(name.clone()), stream_arn: Some(arn.to_string()), consumer_arn, stream, consumer }
     }
 
-    /// Checks that the caller may perform an action of each group on the resources.
+    /// Checks that the caller may perform an action of each group on the resources, and the [`rule::prerequisites`] of
+    /// these actions.
     pub fn authorize(&self, caller: &Caller, actions: &[&[&str]], on: &Resources) -> Result<(), NotAuthorized> {
         let key = self.catalog.borrow().access_key(&caller.key).cloned();
         let (policies, now) = (self.policies_of(on), self.clock.now());
@@ -81,7 +82,8 @@ impl Access {
             let request = PolicyContext { account, access_key, action, resources: [None, None], peer, now };
             rule::decide(key.as_deref(), &request, on.stream_name.as_ref(), &policies)
         };
-        for group in actions {
+        let further = actions.iter().copied().flatten().flat_map(|action| rule::prerequisites(action));
+        for group in actions.iter().copied().chain(further.map(|group| &group[..])) {
             if let Some(denial) = denial(group.iter().map(|action| decide(action))) {
                 let (key, action, stream) = (caller.key.clone(), group[0].to_owned(), on.stream_name.clone());
                 return Err(NotAuthorized { key, action, stream, denial });
@@ -174,6 +176,18 @@ mod tests {
         assert!(!may(json!(null), "PutRecords", Some("audit")));
         assert!(!may(json!(null), "ListStreams", None) && may(json!(["List*"]), "ListStreams", None));
         assert!(!may(json!(["List*"]), "PutRecords", Some("orders")));
+    }
+
+    #[test]
+    fn a_key_sends_records_elsewhere_only_if_it_may_read_them() {
+        let missing = |allowed| {
+            let refused = authorize((&["orders"], allowed), "limited", rule::USE_PLACE, Some("orders")).err();
+            refused.map(|refused| refused.action)
+        };
+        assert_eq!(missing(json!(["Get*"])).as_deref(), Some("UsePlace"));
+        assert_eq!(missing(json!(["UsePlace"])).as_deref(), Some("GetShardIterator"));
+        assert_eq!(missing(json!(["UsePlace", "GetShardIterator"])).as_deref(), Some("GetRecords"));
+        assert_eq!(missing(json!(["UsePlace", "Get*"])), None);
     }
 
     #[test]

@@ -32,4 +32,4 @@ pub use call_token::key_of_token;
 pub use caller::{Caller, Peer, caller_name, is_from_page};
 pub use keys::secrets_of;
 pub use policy::{BadPolicy, Policy};
-pub use rule::ADMINISTER;
+pub use rule::{ADMINISTER, READ_RECORDS, USE_PLACE};

@@ -14,10 +14,23 @@ use thalweg_catalog::AccessKey;
 use thalweg_proto::credentials::is_derived;
 use thalweg_types::StreamName;
 
+use crate::OneOf;
 use crate::policy::{Policy, PolicyContext, PolicyDecision, matches};
 
 /// The action that stands for everything about nodes, access keys, events and the account's limits.
 pub const ADMINISTER: &str = "AdministerCluster";
+
+/// The action of choosing where the nodes send the records of a stream, with the credentials of the cluster.
+pub const USE_PLACE: &str = "UsePlace";
+
+/// The actions that reading the records of a stream needs, one of each group.
+pub const READ_RECORDS: &[OneOf] = &[&["GetShardIterator"], &["GetRecords"]];
+
+/// The actions that a caller needs in addition to this one.
+pub(crate) fn prerequisites(action: &str) -> &'static [OneOf] {
+    // A caller that chooses the destination of records can read them there.
+    if action == USE_PLACE { READ_RECORDS } else { &[] }
+}
 
 /// The policy of one resource.
 pub(crate) struct AttachedPolicy<'a> {

@@ -1,6 +1,7 @@
 //! Whole nodes in this process, one module a subject.
 
 mod browsers;
+mod delivery_rights;
 mod dev;
 mod given_key;
 mod operator;

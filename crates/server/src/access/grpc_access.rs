@@ -13,6 +13,7 @@
 //! [`Access::authorize`] decides what a key allows, as for all fronts.
 
 mod by_address;
+mod deliveries;
 mod message;
 mod methods;
 mod records;
@@ -31,7 +32,7 @@ use thalweg_access::{
     Access, AuditedCall, Auth, CallCounts, Caller, NotAuthorized, Peer, caller_name, is_from_page, key_of_token,
     request_id,
 };
-use thalweg_catalog::{Catalog, FeatureLevel, JobKind};
+use thalweg_catalog::{Catalog, FeatureLevel};
 use thalweg_controller::ClusterImage;
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::credentials::{CallToken, NODE_KEY, TOKEN_HEADER, is_derived};
@@ -150,8 +151,9 @@ impl GrpcAccess {
                 response
             }
             Err(refusal) => {
-                if matches!(refusal.reason, Reason::Unauthenticated | Reason::PermissionDenied) {
-                    let key = named.as_deref().filter(|_| refusal.reason == Reason::PermissionDenied);
+                let is_failed_change = is_change && refusal.reason == Reason::JobNotFound;
+                if is_failed_change || matches!(refusal.reason, Reason::Unauthenticated | Reason::PermissionDenied) {
+                    let key = named.as_deref().filter(|_| refusal.reason != Reason::Unauthenticated);
                     self.access.audit(&AuditedCall { key, peer, action, stream: None }, Err(&refusal.message));
                 }
                 if refusal.reason == Reason::Unauthenticated
@@ -175,7 +177,7 @@ impl GrpcAccess {
                 self.authorize(known.clone(), request).await
             }
             _ => {
-                let (mut request, stream) = changed_stream(request).await?;
+                let (mut request, stream) = changed_stream(request, &self.image).await?;
                 request.extensions_mut().insert(CallerPermit::everything());
                 Ok(Authorized { request, key, stream })
             }
@@ -201,16 +203,18 @@ impl GrpcAccess {
         let Some(required) = methods::required_permission(&method, &message)? else {
             return Err(WireError::new(Reason::InvalidArgument, format!("there is no method {method}")));
         };
-        // A stream without a valid name does not exist, and the service says what is wrong with the name.
-        let of_delivery = |name: &String| {
-            let catalog = self.image.borrow().catalog.clone();
-            catalog.find_job(JobKind::Deliver, name).map(|(stream, _)| stream.name.to_string())
+        let (named, unknown_delivery) = match &required.delivery {
+            None => (required.stream, None),
+            Some(delivery) => match deliveries::wait_for_stream_of(self.image.clone(), delivery).await {
+                Ok(stream) => (Some(stream), None),
+                Err(unknown) => (None, Some(unknown)),
+            },
         };
-        let named = required.stream.or_else(|| required.delivery.as_ref().and_then(of_delivery));
+        // A stream without a valid name does not exist, and the service says what is wrong with the name.
         let stream = named.as_deref().and_then(|name| stream_name(name).ok());
         let resources = self.access.resources(stream.as_ref(), required.consumer.as_deref());
         self.access.authorize(&caller, &required.actions, &resources).map_err(refused)?;
-        Ok(authorized(request, named))
+        unknown_delivery.map_or_else(|| Ok(authorized(request, named)), Err)
     }
 
     /// Returns the access key of a call, if it shows one and keys are checked, or the reason to refuse the call.
@@ -313,7 +317,10 @@ impl NodeKeyCheck {
 }
 
 /// The stream that a call changes, for the log of changes. The service refuses what cannot be read here.
-async fn changed_stream(request: Request) -> Result<(Request, Option<String>), WireError> {
+async fn changed_stream(
+    request: Request,
+    image: &watch::Receiver<Arc<ClusterImage>>,
+) -> Result<(Request, Option<String>), WireError> {
     let method = request.uri().path().to_owned();
     let has_one = methods::kind(&method) == methods::Kind::Change && !methods::is_administration(&method);
     if !has_one {
@@ -321,7 +328,8 @@ async fn changed_stream(request: Request) -> Result<(Request, Option<String>), W
     }
     let (message, request) = message::peek_if_readable(request).await?;
     let required = message.ok().and_then(|message| methods::required_permission(&method, &message).ok().flatten());
-    Ok((request, required.and_then(|required| required.stream)))
+    let of_delivery = |delivery: String| deliveries::stream_of(&image.borrow(), &delivery);
+    Ok((request, required.and_then(|required| required.stream.or_else(|| required.delivery.and_then(of_delivery)))))
 }
 
 /// The error with which a call was answered, unless its answer has begun already.
@@ -453,6 +461,17 @@ mod tests {
             let headers = HeaderMap::from_iter([(http::header::AUTHORIZATION, written.parse().unwrap())]);
             assert_eq!(access.identify(method, &headers, None).await.is_ok(), again, "{method}");
         }
+    }
+
+    /// The service would wait for the delivery, which may then belong to any stream.
+    #[tokio::test(start_paused = true)]
+    async fn a_call_about_an_unknown_delivery_does_not_reach_the_service() {
+        let access = access(Auth::Required, image_with("10.0.0.1:1"));
+        let message = thalweg_proto::encode(&thalweg_proto::v1::DeleteDeliveryRequest { name: "new".to_owned() });
+        let body = [&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat();
+        let request = Request::post("/thalweg.v1.DeliveryService/DeleteDelivery").body(body.into()).unwrap();
+        let refused = access.authorize(OPERATOR_KEY.to_owned(), request).await.err().unwrap();
+        assert_eq!(refused.reason, Reason::JobNotFound);
     }
 
     #[tokio::test]

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use thalweg_access::{ADMINISTER, OneOf};
+use thalweg_access::{ADMINISTER, OneOf, READ_RECORDS};
 use thalweg_proto::decode;
 use thalweg_proto::errors::WireError;
 use thalweg_proto::v1::*;
@@ -116,8 +116,8 @@ const ROUTING: OneOf = &[
     "DescribeStreamSummary",
 ];
 const DESCRIBE: OneOf = &["DescribeStreamSummary", "DescribeStream"];
-/// To let the nodes write somewhere with the credentials of the cluster.
-const USE_PLACE: OneOf = &["UsePlace"];
+/// To let the nodes write somewhere with the credentials of the cluster. It needs the right to read too.
+const USE_PLACE: OneOf = &[thalweg_access::USE_PLACE];
 const PUT_POLICY: OneOf = &["PutResourcePolicy"];
 const DELETE_POLICY: OneOf = &["DeleteResourcePolicy"];
 
@@ -250,7 +250,11 @@ const METHODS: &[Method] = &[
     change("thalweg.v1.DeliveryService/RetryDelivery", of_delivery!(RetryDeliveryRequest, "UpdateDelivery")),
     question(
         "thalweg.v1.DeliveryService/PreviewDelivery",
-        of_stream!(PreviewDeliveryRequest, stream_name, &["CreateDelivery"]),
+        Rule::Message(|message| {
+            // The names of objects and the problems show values from the records.
+            let actions = [&["CreateDelivery"] as OneOf].iter().chain(READ_RECORDS).copied().collect();
+            Ok(RequiredPermission::of_stream(actions, decode::<PreviewDeliveryRequest>(message)?.stream_name))
+        }),
     ),
     change("thalweg.v1.DeliveryService/DeleteDelivery", of_delivery!(DeleteDeliveryRequest, "DeleteDelivery")),
     change("thalweg.v1.DeliveryService/PutPlace", ADMINISTERS),

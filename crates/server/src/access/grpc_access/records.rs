@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use thalweg_access::{Access, AuditedCall, Caller, OneOf};
+use thalweg_access::{Access, AuditedCall, Caller, OneOf, READ_RECORDS};
 use thalweg_controller::ClusterImage;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::{Permit, RecordUse};
@@ -24,7 +24,6 @@ impl RecordPermit {
 }
 
 const APPEND: &[OneOf] = &[&["PutRecords"]];
-const READ: &[OneOf] = &[&["GetShardIterator"], &["GetRecords"]];
 const SUBSCRIBE: &[OneOf] = &[&["SubscribeToShard"]];
 
 impl Permit for RecordPermit {
@@ -42,7 +41,7 @@ impl Permit for RecordPermit {
         };
         let (actions, consumer) = match record_use {
             RecordUse::Append => (APPEND, None),
-            RecordUse::Read => (READ, None),
+            RecordUse::Read => (READ_RECORDS, None),
             RecordUse::Subscribe(subscriber) => (SUBSCRIBE, Some(consumer_of(subscriber))),
         };
         let resources = self.access.resources(Some(&stream.name), consumer);
