@@ -131,6 +131,9 @@ impl fmt::Display for NotAuthorized {
         let on = stream.as_ref().map_or_else(String::new, |stream| format!(" on stream `{stream}`"));
         match denial {
             Denial::ByPolicy { .. } => write!(f, "a resource policy denies {action}{on} to access key `{key}`"),
+            Denial::NotAllowed if action == rule::USE_PLACE => {
+                write!(f, "access key `{key}` does not allow {action}{on}: use a key that has it in `--allow`")
+            }
             Denial::NotAllowed => write!(
                 f,
                 "access key `{key}` does not allow {action}{on}: use a key that does, or allow it in the stream's policy"
@@ -184,6 +187,7 @@ mod tests {
             let refused = authorize((&["orders"], allowed), "limited", rule::USE_PLACE, Some("orders")).err();
             refused.map(|refused| refused.action)
         };
+        assert_eq!(missing(json!(null)).as_deref(), Some("UsePlace"), "it is limited to a stream, and places are not");
         assert_eq!(missing(json!(["Get*"])).as_deref(), Some("UsePlace"));
         assert_eq!(missing(json!(["UsePlace"])).as_deref(), Some("GetShardIterator"));
         assert_eq!(missing(json!(["UsePlace", "GetShardIterator"])).as_deref(), Some("GetRecords"));

@@ -7,6 +7,8 @@
 //! ```
 //! An action is the name of a Kinesis operation, or of a change that only the gRPC API has. Holds: administering the
 //! cluster is allowed only by its exact name, so that no pattern and no key of an earlier version includes it.
+//! Places belong to the whole cluster, so no right for a single stream includes [`USE_PLACE`]: neither a policy nor a
+//! key that is limited to streams and does not name the action.
 
 use std::sync::Arc;
 
@@ -67,7 +69,8 @@ pub(crate) fn decide<'a>(
         let context = PolicyContext { resources: attached.resources, ..*request };
         match attached.policy.as_ref().map_or(PolicyDecision::Denied, |policy| policy.evaluate(&context)) {
             PolicyDecision::Denied => return AccessDecision::DeniedByPolicy(attached.resources[0]),
-            PolicyDecision::Allowed => allowed = true,
+            // A key that may use a stream may also write its policy.
+            PolicyDecision::Allowed => allowed |= request.action != USE_PLACE,
             PolicyDecision::Silent => {}
         }
     }
@@ -79,6 +82,7 @@ fn key_allows(key: &AccessKey, action: &str, stream: Option<&StreamName>) -> boo
     if action == ADMINISTER {
         return key.allowed.iter().flatten().any(|allowed| allowed == ADMINISTER);
     }
+    let reaches_beyond_its_stream = action == USE_PLACE;
     let action = action.to_ascii_lowercase();
     let fits = |pattern: &String| matches(&pattern.to_ascii_lowercase(), &action);
     let names_action = key.allowed.as_ref().map(|patterns| patterns.iter().any(fits));
@@ -87,7 +91,8 @@ fn key_allows(key: &AccessKey, action: &str, stream: Option<&StreamName>) -> boo
         // Such an action may be about all streams, as ListStreams is.
         (Some(_), None) => names_action.unwrap_or(false),
         (Some(patterns), Some(stream)) => {
-            names_action.unwrap_or(true) && patterns.iter().any(|pattern| matches(pattern, &stream.to_string()))
+            names_action.unwrap_or(!reaches_beyond_its_stream)
+                && patterns.iter().any(|pattern| matches(pattern, &stream.to_string()))
         }
     }
 }

@@ -59,9 +59,16 @@ async fn only_a_key_that_may_read_a_stream_creates_redirects_or_previews_its_del
     assert_denied(blind.preview("mine", &orders, to("b")).await, "does not allow GetShardIterator");
     assert!(blind.pause("archive", true).await.unwrap().paused, "that sends no record elsewhere");
 
-    let policy = r#"{"Statement":{"Effect":"Deny","Principal":"*","Action":"kinesis:GetRecords"}}"#;
-    let patch = StreamPatch { policy: Edit::Set(policy.to_owned()), ..StreamPatch::default() };
-    operator.streams().update(&orders, &patch).await.unwrap();
+    let set_policy = async |effect: &str, action: &str| {
+        let policy = format!(r#"{{"Statement":{{"Effect":"{effect}","Principal":"*","Action":"kinesis:{action}"}}}}"#);
+        let patch = StreamPatch { policy: Edit::Set(policy), ..StreamPatch::default() };
+        operator.streams().update(&orders, &patch).await.unwrap();
+    };
+    set_policy("Allow", "*").await;
+    blind.preview("mine", &orders, to("b")).await.unwrap();
+    assert_denied(without_places.update("archive", to("b"), 0).await, "does not allow UsePlace");
+
+    set_policy("Deny", "GetRecords").await;
     assert_denied(reader.update("archive", to("b"), 0).await, "a resource policy denies GetRecords");
     assert_denied(reader.preview("mine", &orders, to("b")).await, "a resource policy denies GetRecords");
     cluster.shutdown().await;
