@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use thalweg_catalog::{Job, Stream};
 use thalweg_client::CallError;
 use thalweg_proto::errors::{Reason, WireError};
-use thalweg_proto::v1::{AdvanceCursorRequest, AdviseRequest, Cursor, DescribeCursorRequest, MemberState};
+use thalweg_proto::v1::{AdvanceCursorRequest, AdviseRequest, Cursor, CursorNote, DescribeCursorRequest, MemberState};
 use thalweg_types::{SequenceNumber, ShardId, StreamName, UnixMillis};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -36,6 +36,8 @@ pub struct HeldShard {
     /// What this node or the one before it is about to do.
     pub note: Bytes,
     token: u64,
+    /// The number of the newest note, or of the one that is being saved.
+    note_number: u64,
     /// Whether another node should have it.
     is_unwanted: bool,
 }
@@ -228,7 +230,11 @@ impl NodeMember {
     ) -> Result<(), MemberError> {
         let Progress { done, note, is_finished } = progress;
         let (request, stream) = {
-            let state = self.state.lock();
+            let mut state = self.state.lock();
+            let present = state.held.get_mut(&shard).filter(|present| present.token == held.token);
+            let present = present.ok_or(MemberError::Lost(shard))?;
+            present.note_number += 1;
+            let number = present.note_number;
             let request = AdvanceCursorRequest {
                 shard: Some(state.image.shard_ref(shard)),
                 group: Some(state.image.group_ref_in(shard)),
@@ -237,7 +243,7 @@ impl NodeMember {
                 release,
                 finish: is_finished,
                 // The note of a shard that is given back is for its next owner.
-                note: (!release).then(|| note.clone()),
+                note: (!release).then(|| CursorNote { number, text: note.clone() }),
             };
             (request, state.image.stream.name.clone())
         };
@@ -323,7 +329,7 @@ impl NodeMember {
 
 impl HeldShard {
     fn of(cursor: &Cursor) -> HeldShard {
-        let (done, note) = (cursor.done.parse().ok(), cursor.note.clone());
-        HeldShard { done, note, token: cursor.token, is_unwanted: false }
+        let CursorNote { number: note_number, text: note } = cursor.note.clone().unwrap_or_default();
+        HeldShard { done: cursor.done.parse().ok(), note, token: cursor.token, note_number, is_unwanted: false }
     }
 }

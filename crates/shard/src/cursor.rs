@@ -67,7 +67,7 @@ pub struct Cursor {
 /// What the owner of a cursor has written down for the next one, such as the object that it is writing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Note {
-    /// Rises with each change of the note.
+    /// The owner raises it with each new note, so that a request that arrives late cannot bring an older note back.
     pub number: u64,
     /// At most [`NOTE_BYTES_MAX`]; empty if there is nothing to tell.
     pub text: Bytes,

@@ -71,7 +71,7 @@ pub(crate) struct Advance {
     pub(crate) release: bool,
     pub(crate) finish: bool,
     /// The new note, which is replicated together with `done`.
-    pub(crate) note: Option<Bytes>,
+    pub(crate) note: Option<Note>,
 }
 
 /// Why a cursor did not change.
@@ -125,8 +125,7 @@ impl Replica {
         let newest = {
             let mut newest = self.cursor_keeper().newest.lock();
             let kept = newest.entry(key.group.clone()).or_insert_with(|| replicated.clone());
-            let next = |text| Note { number: kept.note.number.max(replicated.note.number) + 1, text };
-            let note = note.map_or_else(|| replicated.note.clone(), next);
+            let note = note.unwrap_or_else(|| replicated.note.clone());
             let change = Cursor { done, released: release, finished: finish, note, ..replicated.clone() };
             if !kept.accept(&change) {
                 // What was kept belongs to a later generation, which the log does not show to this leader.

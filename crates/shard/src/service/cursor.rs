@@ -19,7 +19,7 @@ use super::{Directory, wire};
 use crate::append::AppendError;
 use crate::cursor::keeper::{Advance, Claim, ConsumerGroupKey, CursorError};
 use crate::cursor::lag::CursorStart;
-use crate::cursor::{Cursor, DonePosition, NAME_BYTES_MAX, NOTE_BYTES_MAX};
+use crate::cursor::{Cursor, DonePosition, NAME_BYTES_MAX, NOTE_BYTES_MAX, Note};
 use crate::host::ShardHost;
 use crate::read::ReadError;
 use crate::replica::Replica;
@@ -107,8 +107,9 @@ impl CursorApi {
     async fn advance(&self, request: AdvanceCursorRequest) -> Result<AdvanceCursorResponse, WireError> {
         let replica = self.replica(request.shard.as_ref())?;
         let done = number(&request.done, &replica.spec())?.map(DonePosition::from);
-        let (release, finish, note) = (request.release, request.finish, request.note);
-        if let Some(bytes) = note.as_ref().map(|note| note.len()).filter(|bytes| *bytes > NOTE_BYTES_MAX) {
+        let (release, finish) = (request.release, request.finish);
+        let note = request.note.map(|note| Note { number: note.number, text: note.text });
+        if let Some(bytes) = note.as_ref().map(|note| note.text.len()).filter(|bytes| *bytes > NOTE_BYTES_MAX) {
             let text = format!("`note` has {bytes} bytes; it may have {NOTE_BYTES_MAX}");
             return Err(WireError::new(Reason::InvalidArgument, text));
         }
@@ -194,7 +195,8 @@ pub(super) fn to_message(cursor: &Cursor, spec: &ReplicaSpec) -> v1::Cursor {
         released: cursor.released,
         done: cursor.done.map(number).unwrap_or_default(),
         finished: cursor.finished,
-        note: cursor.note.text.clone(),
+        note: (cursor.note.number > 0)
+            .then(|| v1::CursorNote { number: cursor.note.number, text: cursor.note.text.clone() }),
     }
 }
 

@@ -3,7 +3,9 @@
 use thalweg_catalog::FeatureLevel;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::cursor_service_client::CursorServiceClient;
-use thalweg_proto::v1::{AdvanceCursorRequest, AppendRequest, ClaimCursorRequest, GroupRef, ProducerTag, ShardRef};
+use thalweg_proto::v1::{
+    AdvanceCursorRequest, AppendRequest, ClaimCursorRequest, CursorNote, GroupRef, ProducerTag, ShardRef,
+};
 use thalweg_types::{RecordBatch, compression};
 
 use crate::support::*;
@@ -50,11 +52,12 @@ async fn cursors_and_their_notes_each_wait_for_their_level_and_a_refused_note_bl
 
     cluster.node(1).host.set_feature_level(FeatureLevel::NAMED_PEERS);
     let token = cursors.claim_cursor(claim.clone()).await.unwrap().into_inner().cursor.unwrap().token;
-    let note = AdvanceCursorRequest { shard: SHARD, group, token, note: Some("next".into()), ..Default::default() };
+    let next = Some(CursorNote { number: 1, text: "next".into() });
+    let note = AdvanceCursorRequest { shard: SHARD, group, token, note: next.clone(), ..Default::default() };
     assert_not_upgraded(&cursors.advance_cursor(note.clone()).await.unwrap_err(), "notes of cursors");
     let token = cursors.claim_cursor(claim).await.unwrap().into_inner().cursor.unwrap().token;
 
     cluster.node(1).host.set_feature_level(FeatureLevel::JOBS);
     let noted = cursors.advance_cursor(AdvanceCursorRequest { token, ..note }).await.unwrap();
-    assert_eq!(noted.into_inner().cursor.unwrap().note, "next");
+    assert_eq!(noted.into_inner().cursor.unwrap().note, next);
 }
