@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
 
 use crate::jobs::Job;
-use crate::{Refusal, tags};
+use crate::{Refusal, Stream, tags};
 
 /// Most consumer groups of one stream.
 pub(crate) const GROUPS_MAX: usize = 100;
@@ -64,6 +64,11 @@ fn shard_starts(handled: &HandledRecords, generation: u64) -> BTreeMap<ShardId, 
 }
 
 impl ConsumerGroup {
+    /// For how long the records of `stream` stay if this group has not done them.
+    pub fn keeps_records_ms(&self, stream: &Stream) -> u64 {
+        stream.retention_ms() + self.job.as_ref().map_or(0, |job| job.hold_ms)
+    }
+
     /// A new group.
     pub(crate) fn created(
         name: &str,

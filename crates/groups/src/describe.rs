@@ -61,7 +61,7 @@ fn describe(
     } else {
         GroupShardState::Reading
     };
-    let (millis_behind, millis_to_loss) = times(&lag, image.stream.retention_ms(), now);
+    let (millis_behind, millis_to_loss) = times(&lag, image.group.keeps_records_ms(&image.stream), now);
     GroupShard {
         shard: shard.0,
         state: state.into(),

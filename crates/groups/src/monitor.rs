@@ -152,7 +152,7 @@ impl ConsumerGroupMonitor {
                     // Without an answer, the earlier value of another shard may be the largest.
                     let waiting = (parts.waiting)(stream.id, shard, group.clone(), begun).await;
                     let Some(waiting) = waiting else { continue };
-                    let lag = lag(&waiting, stream.retention_ms(), parts.clock.now());
+                    let lag = lag(&waiting, group.keeps_records_ms(stream), parts.clock.now());
                     lags.entry(name.clone()).and_modify(|sum| *sum = sum.with(lag)).or_insert(lag);
                     // If all that was not handled has expired, nothing waits any more, and yet records are lost.
                     if waiting.oldest.is_some() || waiting.has_lost {
