@@ -1,100 +1,21 @@
-//! Deliveries: each record is in exactly one object, while nodes are killed, shards split and merge, and the storage refuses,
-//! hangs, and loses answers. A small server on loopback stands for S3-compatible storage.
+//! Deliveries: each record is in exactly one object, while nodes are killed, shards split and merge, and the storage fails.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
-use axum::body::Bytes;
-use axum::extract::{Request, State};
-use axum::http::{Method, StatusCode};
-use axum::response::{IntoResponse, Response};
-use thalweg_client::deliveries::{DeliverySettings, Place};
+use thalweg_checker::{DeliveredObject, Hash, History, Outcome, Producer, Write, check_objects};
+use thalweg_client::deliveries::{DeliverySettings, GroupShardState, Place};
 use thalweg_client::{Client, GroupStart, ListShards, NodeId, Record, ShardFilter, ShardId, StreamName};
 use thalweg_test_cluster::{ClusterOptions, TestCluster, eventually};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use crate::delivery_storage::{KEY, SECRET, SeaweedFs, Storage};
+
 const PATIENCE: Duration = Duration::from_secs(120);
-const KEYS: usize = 7;
-
-/// What the storage has, and what it does wrong.
-#[derive(Default)]
-struct Storage {
-    objects: Mutex<BTreeMap<String, Bytes>>,
-    /// Objects that were written again with another content.
-    changed: Mutex<BTreeSet<String>>,
-    uploads: Mutex<u64>,
-    has_faults: bool,
-}
-
-impl Storage {
-    async fn serve(self: &Arc<Self>) -> String {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
-        let router = Router::new().fallback(answer).with_state(self.clone());
-        let router = router.layer(axum::extract::DefaultBodyLimit::disable());
-        tokio::spawn(async move { axum::serve(listener, router).await.unwrap() });
-        url
-    }
-
-    fn keep(&self, name: String, content: Bytes) {
-        let before = self.objects.lock().unwrap().insert(name.clone(), content.clone());
-        if before.is_some_and(|before| before != content) {
-            self.changed.lock().unwrap().insert(name);
-        }
-    }
-
-    fn count(&self) -> usize {
-        self.objects.lock().unwrap().len()
-    }
-
-    /// All lines of all objects.
-    fn lines(&self) -> Vec<(String, serde_json::Value)> {
-        let objects = self.objects.lock().unwrap().clone();
-        let lines = objects.into_iter().flat_map(|(name, content)| {
-            let lines = String::from_utf8(content.to_vec()).unwrap();
-            lines.lines().map(|line| (name.clone(), serde_json::from_str(line).unwrap())).collect::<Vec<_>>()
-        });
-        lines.collect()
-    }
-}
-
-async fn answer(State(storage): State<Arc<Storage>>, request: Request) -> Response {
-    if request.method() != Method::PUT {
-        return StatusCode::METHOD_NOT_ALLOWED.into_response();
-    }
-    let name = request.uri().path().to_owned();
-    let Ok(content) = axum::body::to_bytes(request.into_body(), usize::MAX).await else {
-        return StatusCode::BAD_REQUEST.into_response();
-    };
-    let upload = {
-        let mut uploads = storage.uploads.lock().unwrap();
-        *uploads += 1;
-        *uploads
-    };
-    match upload % 5 {
-        1 if storage.has_faults => {
-            (StatusCode::SERVICE_UNAVAILABLE, "<Error><Code>SlowDown</Code></Error>").into_response()
-        }
-        2 if storage.has_faults => {
-            // The object is there, and the client does not learn it.
-            storage.keep(name, content);
-            std::panic::resume_unwind(Box::new("cut off"));
-        }
-        3 if storage.has_faults => {
-            tokio::time::sleep(Duration::from_millis(700)).await;
-            storage.keep(name, content);
-            [("etag", "\"1\"")].into_response()
-        }
-        _ => {
-            storage.keep(name, content);
-            [("etag", "\"1\"")].into_response()
-        }
-    }
-}
+const KEYS: u64 = 7;
 
 async fn cluster() -> (TestCluster, Client, StreamName) {
     let options = ClusterOptions::new(env!("CARGO_BIN_EXE_test-node")).set("THALWEG_OUTGOING_HOSTS", "127.0.0.1");
@@ -104,27 +25,38 @@ async fn cluster() -> (TestCluster, Client, StreamName) {
     (cluster, client, stream)
 }
 
-/// Writes the numbers 0, 1, 2 … with each key until `stop` is true. Returns how many each key has.
-fn write(client: Client, stream: &StreamName, mut stop: watch::Receiver<bool>) -> JoinHandle<u64> {
+/// Writes a record with each key, again and again until `stop` is true.
+fn write(client: Client, stream: &StreamName, mut stop: watch::Receiver<bool>) -> JoinHandle<History> {
     let producer = client.producer(stream).build();
     tokio::spawn(async move {
-        for number in 0.. {
+        let mut history = History::default();
+        for serial in 0.. {
+            let send = async |key: u64| {
+                let (name, data) = (format!("key{key}"), format!("record {serial}"));
+                let hash = Hash::of(&name, data.as_bytes());
+                let at = producer.send(Record::new(name, data)).await.unwrap().await.unwrap();
+                let place =
+                    thalweg_checker::Place { shard: at.shard, position: at.sequence_number.into(), arrived_ms: 0 };
+                let (producer, outcome) = (Producer::Idempotent, Outcome::Ok(place));
+                Write { client: 0, key, serial, hash, hash_key: None, producer, attempts: 1, call: 0, done: 0, outcome }
+            };
+            history.writes.extend(futures::future::join_all((0..KEYS).map(send)).await);
             if *stop.borrow_and_update() {
-                return number;
-            }
-            let sends = (0..KEYS).map(|key| producer.send(Record::new(format!("key{key}"), number.to_string())));
-            for sent in futures::future::join_all(sends).await {
-                sent.unwrap();
+                break;
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        0
+        history
     })
 }
 
+async fn put_place(client: &Client, url: String) {
+    let place = Place { name: "default".to_owned(), endpoint: url, key_id: KEY.to_owned(), ..Place::default() };
+    client.deliveries().put_place(place, SECRET).await.unwrap();
+}
+
 async fn deliver(client: &Client, stream: &StreamName, url: String) {
-    let place = Place { name: "default".to_owned(), endpoint: url, key_id: "key".to_owned(), ..Place::default() };
-    client.deliveries().put_place(place, "secret").await.unwrap();
+    put_place(client, url).await;
     let settings = DeliverySettings {
         to: "s3://lake/orders/".to_owned(),
         format: "json_lines".to_owned(),
@@ -136,43 +68,32 @@ async fn deliver(client: &Client, stream: &StreamName, url: String) {
 }
 
 async fn all_delivered(client: &Client) {
-    let until = client.deliveries().flush("archive").await.unwrap();
+    client.deliveries().flush("archive").await.unwrap();
     let is_done = async || {
         let described = client.deliveries().describe("archive").await.unwrap();
         let problems: Vec<_> = described.nodes.iter().map(|node| node.problem.clone()).collect();
-        let is_done = described.oldest_waiting_ms.is_none_or(|oldest| oldest > until.0);
+        let is_known = described.shards.iter().all(|shard| shard.state() != GroupShardState::Unknown);
+        let is_done = is_known && described.oldest_waiting_ms.is_none();
         is_done.then_some(()).ok_or_else(|| eprintln!("waits: {problems:?}")).ok()
     };
     eventually("everything is delivered", PATIENCE, is_done).await.unwrap();
 }
 
-/// Checks that each of the records is in one object, and that those of a key are in order.
-fn check(storage: &Storage, each: u64) {
-    let changed = storage.changed.lock().unwrap().clone();
-    assert!(changed.is_empty(), "objects that were written again differ: {changed:?}");
-    let mut positions: BTreeMap<(String, String), String> = BTreeMap::new();
-    let mut keys: BTreeMap<String, BTreeMap<String, u64>> = BTreeMap::new();
-    for (object, line) in storage.lines() {
-        let text = |member: &str| line[member].as_str().unwrap().to_owned();
-        let position = (text("shard"), text("sequence_number"));
-        let other = positions.insert(position.clone(), object.clone());
-        assert_eq!(other, None, "{position:?} is also in {object}");
-        let number = line["data"].as_u64().unwrap();
-        keys.entry(text("partition_key")).or_default().insert(text("sequence_number"), number);
-    }
-    assert_eq!(keys.len(), KEYS);
-    for (key, numbers) in keys {
-        // A sequence number of a child is above those of its parents.
-        assert!(
-            numbers.values().copied().eq(0..each),
-            "{key} lacks records, or has them in another order: {numbers:?}"
-        );
-    }
+async fn check(storage: &Storage, history: &History) {
+    let read =
+        |(name, content): (&String, &axum::body::Bytes)| DeliveredObject::from_json_lines(name, content).unwrap();
+    let report = check_objects(history, &storage.objects().await.iter().map(read).collect::<Vec<_>>());
+    assert!(report.is_clean(), "{report:?}");
+    assert_eq!(report.figures.records_read, history.writes.len() as u64);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_record_is_in_one_object_while_nodes_die_and_the_storage_fails() {
-    let storage = Arc::new(Storage { has_faults: true, ..Storage::default() });
+    let server = SeaweedFs::start().await;
+    if server.is_none() {
+        eprintln!("without `weed` on the PATH, the small server of the tests keeps the objects");
+    }
+    let storage = Arc::new(Storage::with_faults(server));
     let (mut cluster, client, stream) = cluster().await;
     deliver(&client, &stream, storage.serve().await).await;
     let (stop, stopped) = watch::channel(false);
@@ -201,9 +122,9 @@ async fn each_record_is_in_one_object_while_nodes_die_and_the_storage_fails() {
         }
     }
     stop.send_replace(true);
-    let each = writing.await.unwrap();
+    let history = writing.await.unwrap();
     all_delivered(&client).await;
-    check(&storage, each);
+    check(&storage, &history).await;
 }
 
 /// The lines of all files below a folder, by the name of the file without its own part.
@@ -237,24 +158,27 @@ async fn records_are_sorted_into_folders_and_those_that_do_not_fit_are_delivered
         producer.send(Record::new(text, text)).await.unwrap();
     }
     let settings = |path: &str| DeliverySettings {
-        to: "s3://lake/from=!{partitionKeyFromQuery:from}/".to_owned(),
+        to: "file:///lake/from=!{partitionKeyFromQuery:from}/".to_owned(),
         partition_by: [("from".to_owned(), path.to_owned())].into(),
         ..DeliverySettings::default()
     };
     let deliveries = client.deliveries();
     let preview = deliveries.preview("archive", &stream, settings(".from")).await.unwrap();
-    let folders: BTreeSet<&str> = preview.objects.iter().filter_map(|name| name.split('/').next()).collect();
+    let folders: BTreeSet<&str> = preview.objects.iter().filter_map(|name| name.split('/').nth(1)).collect();
     assert_eq!((folders, preview.problems.len()), (["from=a", "from=b"].into(), 1));
     let created = deliveries.create("archive", &stream, settings(".from"), GroupStart::TrimHorizon).await.unwrap();
     all_delivered(&client).await;
-    let found = files(&lake.path().join("lake"));
-    assert_eq!((&found["from=a"][..], &found["from=b"][..]), (&[a, a].map(str::to_owned)[..], &[b.to_owned()][..]));
+    let found = files(lake.path());
+    assert_eq!(
+        (&found["lake/from=a"][..], &found["lake/from=b"][..]),
+        (&[a, a].map(str::to_owned)[..], &[b.to_owned()][..])
+    );
     assert_eq!(found.iter().filter(|(place, _)| place.starts_with("errors/archive/processing-failed")).count(), 1);
     deliveries.update("archive", settings(".from // \"nobody\""), created.version).await.unwrap();
-    let retried = deliveries.retry("archive").await.unwrap();
-    assert_eq!((retried.records, retried.refused, retried.has_more), (1, 0, false));
-    let found = files(&lake.path().join("lake"));
-    assert_eq!(found["from=nobody"], [none]);
+    let retried = deliveries.retry("archive", "").await.unwrap();
+    assert_eq!((retried.records, retried.refused, retried.next.as_str()), (1, 0, ""));
+    let found = files(lake.path());
+    assert_eq!(found["lake/from=nobody"], [none]);
     assert!(!found.keys().any(|place| place.starts_with("errors")));
 }
 
@@ -274,11 +198,21 @@ async fn a_delivery_goes_on_where_it_was_paused_and_says_what_it_waits_for() {
     eventually("the delivery says what it waits for", PATIENCE, tells).await.unwrap();
     client.deliveries().pause("archive", true).await.unwrap();
     stop.send_replace(true);
-    let each = writing.await.unwrap();
-    let url = storage.serve().await;
-    let place = Place { name: "default".to_owned(), endpoint: url, key_id: "key".to_owned(), ..Place::default() };
-    client.deliveries().put_place(place, "secret").await.unwrap();
+    let history = writing.await.unwrap();
+    put_place(&client, storage.serve().await).await;
     client.deliveries().pause("archive", false).await.unwrap();
     all_delivered(&client).await;
-    check(&storage, each);
+    check(&storage, &history).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bucket_without_a_place_is_refused_and_does_not_become_a_folder_of_the_node() {
+    let lake = tempfile::tempdir().unwrap();
+    let options = ClusterOptions::new(env!("CARGO_BIN_EXE_test-node")).nodes(1);
+    let cluster = TestCluster::start(options.set("THALWEG_OUTGOING_DIR", lake.path().to_str().unwrap())).await.unwrap();
+    let stream: StreamName = "orders".parse().unwrap();
+    cluster.create_stream(&stream, 1).await.unwrap();
+    let settings = DeliverySettings { to: "s3://lake/".to_owned(), ..DeliverySettings::default() };
+    let refused = cluster.client().deliveries().create("archive", &stream, settings, GroupStart::TrimHorizon).await;
+    assert!(refused.unwrap_err().to_string().contains("thalweg admin place put default"));
 }

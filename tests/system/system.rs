@@ -9,6 +9,7 @@ mod cluster_secret;
 mod compression;
 mod delivery;
 mod delivery_services;
+mod delivery_storage;
 mod durability;
 mod failover;
 mod faults;

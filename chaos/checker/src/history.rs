@@ -6,7 +6,6 @@
 //!
 //! Either all splits and merges are recorded or none. Without them the order of keys is judged only
 //! within shards. The shards belong to one stream; a run with several streams has a history for each.
-//! shards. Shards belong to one stream; a run with several streams has a history for each.
 
 use serde::{Deserialize, Serialize};
 use thalweg_types::{HashKey, HashRange, SequenceNumber, ShardId};

@@ -19,6 +19,7 @@
 //! observers). Then one file for each question: `records` (is each record there, once?), `order` (in which
 //! order?), `sessions` and `readers` (did each reader receive everything?), `lineage` and `images` (do the shards
 //! fit together?), `retention` (was nothing removed too early or kept too long?). [`json`] is the file format.
+//! [`check_objects`] compares the objects of a delivery with a history.
 
 mod anomaly;
 pub mod history;
@@ -26,6 +27,7 @@ mod images;
 pub mod json;
 mod lineage;
 mod log;
+mod objects;
 mod order;
 mod readers;
 mod records;
@@ -38,6 +40,7 @@ pub use history::{
     Hash, History, Image, ImageShard, Outcome, Parent, Place, Position, Producer, Read, Reshard, RetentionChange, Seen,
     Start, Trim, Write,
 };
+pub use objects::{DeliveredObject, check_objects};
 pub use validity::Malformed;
 
 use anomaly::Findings;

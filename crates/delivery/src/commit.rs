@@ -25,11 +25,14 @@ use thalweg_client::{Client, Position, ReadError};
 use thalweg_groups::{HeldShard, MemberError, NodeMember, Progress};
 use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
 
-use crate::contents::{Contents, Naming};
+use crate::contents::Contents;
 use crate::counts::DeliveryCounts;
 use crate::definition::{Definition, DefinitionError};
+use crate::naming::Naming;
 use crate::note::{Note, ObjectPlan, Part};
-use crate::read::Reader;
+use crate::read::{Reader, Until};
+use crate::room::Room;
+use crate::storage::Existing;
 use crate::target::{Target, TargetError};
 
 /// Calls to shards and to the storage at the same time.
@@ -49,6 +52,13 @@ pub(crate) enum CommitError {
     Definition(#[from] DefinitionError),
 }
 
+impl CommitError {
+    /// Whether it concerns all shards, and not only those of one object.
+    pub(crate) fn is_of_destination(&self) -> bool {
+        matches!(self, CommitError::Target(_) | CommitError::Definition(_))
+    }
+}
+
 /// The shards of this node as they were when an object was begun. All its steps are for these owners: a shard that was lost
 /// and claimed again in between has other notes and positions.
 pub(crate) type Held = BTreeMap<ShardId, HeldShard>;
@@ -63,6 +73,7 @@ pub(crate) struct Committer<'a> {
     /// The present version of the settings.
     pub(crate) newest: (u64, &'a Definition),
     pub(crate) counts: &'a DeliveryCounts,
+    pub(crate) room: &'a Room,
     /// Whether records that the destination has refused for a long time go to the error output.
     pub(crate) gives_up: bool,
 }
@@ -133,8 +144,8 @@ impl Committer<'_> {
         }
         let held = self.member.held();
         if !is_written {
-            let contents = self.read_again(&held, &plan).await?;
-            self.put(&plan, contents, &open(&plan)?).await?;
+            let target = open(&plan)?;
+            self.put(&plan, self.read_again(&held, &plan).await?, &target).await?;
         }
         self.move_past(&held, &plan).await
     }
@@ -154,10 +165,10 @@ impl Committer<'_> {
 
     async fn read_again(&self, held: &Held, plan: &ObjectPlan) -> Result<Contents, CommitError> {
         let reader = Reader { client: self.client, stream: self.stream };
-        let mut contents = Contents::new(&plan.definition);
+        let mut contents = Contents::new(&plan.definition).within(self.room.reserve_again(plan.memory_bytes).await);
         for part in &plan.parts {
             let (Some(held), Some(last)) = (held.get(&part.shard()), part.last(self.stream)) else { continue };
-            let read = reader.read(part.shard(), self.position(held), Some(last), u64::MAX, contents).await?;
+            let read = reader.read(part.shard(), self.position(held), Until::Record(last), contents).await?;
             contents = read.0;
         }
         Ok(contents)
@@ -172,7 +183,10 @@ impl Committer<'_> {
             time: UnixMillis(plan.time),
         });
         let (records, bytes) = (contents.records(), contents.bytes());
-        let refused = target.put(naming, contents, self.gives_up).await?;
+        // If records have expired since the plan was made, the storage may have their last copy. Storage that cannot keep
+        // an object refuses the request, and must not stop the delivery for ever.
+        let existing = if records < plan.records && !self.gives_up { Existing::Keep } else { Existing::Replace };
+        let refused = target.put(naming, contents, existing, self.gives_up).await?;
         self.counts.count(&plan.delivery, |delivered| {
             delivered.records += records;
             delivered.bytes += bytes;

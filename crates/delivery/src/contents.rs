@@ -1,60 +1,101 @@
-//! Collects the records of an object, or of a few requests, in memory.
+//! Collects the records of a plan in memory, sorted into the objects that they will make.
 //!
-//! Holds: the same records and settings make the same objects under the same names.
+//! ```text
+//!   record ──► period: the prefix at its arrival time ──► values: what `partition_by` finds ──► the object of this folder
+//! ```
+//! Holds: the same records and settings make the same objects under the same names. Each record is in the folder that the
+//! prefix gives for its own time and values, however long it has waited.
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
-use thalweg_client::{ConsumedRecord, HashRange, UserRecord};
-use thalweg_objects::{Format, NameFacts, ObjectRecord, ObjectWriter, Selector, object_name};
+use thalweg_client::{ConsumedRecord, HashRange, SequenceNumber, UserRecord};
+use thalweg_objects::{Format, ObjectRecord, ObjectWriter, Selector};
 use thalweg_types::UnixMillis;
 
 use crate::definition::{Definition, Names};
 use crate::failed::{Cause, Failed};
-use crate::layout::{self, Layout};
+use crate::layout;
+use crate::naming::{Naming, Values};
+use crate::room::Reserved;
+use crate::storage::Object;
 
-/// A finished object.
-pub(crate) struct Object {
-    pub(crate) name: String,
-    pub(crate) content: Vec<Bytes>,
-}
+/// A plan ends when it has so many objects. The next plan takes the following records.
+const OBJECTS_MAX: usize = 5_000;
+/// So many objects of a plan are compressed as their records come. The others keep their records until the end, because a
+/// compressor takes more memory than the records of a small folder.
+const COMPRESSORS_MAX: usize = 4;
+/// The memory of a compressor.
+pub(crate) const COMPRESSOR_BYTES: u64 = 1024 * 1024;
+/// The memory of a record that is kept, or of its line in the error output, besides its key and data.
+const RECORD_BYTES: u64 = 512;
 
 /// The records of one plan.
 pub(crate) struct Contents {
     definition: Definition,
-    collected: Collected,
+    /// `None` if the records go to a service.
+    folders: Option<Folders>,
+    /// The records for a service.
+    unsorted: Vec<UserRecord>,
+    failed: Vec<Failed>,
     bytes: u64,
     records: u64,
     oldest: Option<UnixMillis>,
-    /// Finds the values by which records are divided.
-    selector: Option<Selector>,
-    failed: Vec<Failed>,
+    memory_bytes: u64,
+    room: Option<Reserved>,
 }
 
-/// Most objects of one plan.
-const PARTITIONS_MAX: usize = 500;
+/// The objects that are being filled.
+struct Folders {
+    names: Names,
+    /// Finds the values by which records are divided.
+    selector: Option<Selector>,
+    /// The second in which the last record arrived, and its period.
+    period: (Option<u64>, String),
+    objects: BTreeMap<String, BTreeMap<Values, Filling>>,
+    count: usize,
+}
 
-enum Collected {
-    /// Objects that are being filled, one for each value by which records are divided.
-    Objects(BTreeMap<BTreeMap<String, String>, ObjectWriter>),
-    /// The rows of tables, likewise. Their columns follow from all of them.
-    Tables(BTreeMap<BTreeMap<String, String>, Vec<UserRecord>>),
-    /// Records for a service, which are few enough.
-    Records(Vec<UserRecord>),
+/// One object.
+struct Filling {
+    oldest: UnixMillis,
+    writer: Option<ObjectWriter>,
+    /// Its records, if it has no writer yet.
+    kept: Vec<UserRecord>,
 }
 
 impl Contents {
+    /// No records yet. The settings have been checked.
     pub(crate) fn new(definition: &Definition) -> Contents {
         let is_service = definition.destination().is_ok_and(|destination| destination.is_service());
-        let collected = match definition.format {
-            _ if is_service => Collected::Records(Vec::new()),
-            Layout::Parquet => Collected::Tables(BTreeMap::new()),
-            _ => Collected::Objects(BTreeMap::new()),
-        };
-        // It was checked with the settings.
-        let selector = if is_service { None } else { definition.selector().ok().flatten() };
-        let (definition, failed) = (definition.clone(), Vec::new());
-        Contents { definition, collected, bytes: 0, records: 0, oldest: None, selector, failed }
+        let folders = definition.names("").ok().filter(|_| !is_service).map(|names| Folders {
+            names,
+            selector: definition.selector().ok().flatten(),
+            period: (None, String::new()),
+            objects: BTreeMap::new(),
+            count: 0,
+        });
+        let (definition, unsorted, failed) = (definition.clone(), Vec::new(), Vec::new());
+        Contents {
+            definition,
+            folders,
+            unsorted,
+            failed,
+            bytes: 0,
+            records: 0,
+            oldest: None,
+            memory_bytes: 0,
+            room: None,
+        }
+    }
+
+    /// The contents are full when they outgrow this memory and no more is free.
+    pub(crate) fn within(self, room: Reserved) -> Contents {
+        Contents { room: Some(room), ..self }
+    }
+
+    /// The memory, for a caller that keeps it until the objects are written.
+    pub(crate) fn take_room(&mut self) -> Option<Reserved> {
+        self.room.take()
     }
 
     /// Bytes of records, before compression.
@@ -71,139 +112,151 @@ impl Contents {
         self.oldest
     }
 
-    /// Adds records of the shard that has, or had, this range. Those that are packed in others are taken apart.
-    pub(crate) fn add(&mut self, records: Vec<ConsumedRecord>, range: &HashRange) {
+    /// An upper estimate of the memory that the records need until they are written.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        self.memory_bytes
+    }
+
+    /// Whether the next record belongs to the next plan. The first one always fits.
+    pub(crate) fn is_full(&mut self, bytes_max: u64) -> bool {
+        let has_room = self.room.as_mut().is_none_or(|room| room.grow_to(self.memory_bytes));
+        let objects = self.folders.as_ref().map_or(0, |folders| folders.count);
+        self.oldest.is_some() && (self.bytes >= bytes_max || objects >= OBJECTS_MAX || !has_room)
+    }
+
+    /// Adds records of the shard that has, or had, this range, and returns the last one that it has added. With `bytes_max`,
+    /// it stops when the contents are [full](Self::is_full). Records that are packed in others are taken apart.
+    pub(crate) fn add(
+        &mut self,
+        records: Vec<ConsumedRecord>,
+        range: &HashRange,
+        bytes_max: Option<u64>,
+    ) -> Option<SequenceNumber> {
+        let mut last = None;
         for record in records {
+            if bytes_max.is_some_and(|bytes_max| self.is_full(bytes_max)) {
+                break;
+            }
+            last = Some(record.sequence_number);
             self.oldest = Some(self.oldest.map_or(record.arrived, |oldest| oldest.min(record.arrived)));
             match UserRecord::packed_in(&record, range) {
                 Some(packed) => packed.records.into_iter().for_each(|record| self.add_one(record)),
                 None => self.add_one(record.into()),
             }
         }
+        last
     }
 
     /// Adds a record as it is.
     pub(crate) fn add_one(&mut self, record: UserRecord) {
         self.bytes += record.data.len() as u64;
         self.records += 1;
-        if let Collected::Records(records) = &mut self.collected {
-            return records.push(record);
-        }
-        let keys = match self.selector.as_ref().map(|selector| selector.select(&record.data)) {
-            None => BTreeMap::new(),
-            Some(Ok(keys)) => keys,
-            Some(Err(error)) => {
-                let message = error.to_string();
+        // The record itself, and what is made of it: a row, a request or a line of the error output.
+        let kept_bytes = RECORD_BYTES + 2 * (record.data.len() + record.partition_key.len()) as u64;
+        let Some(folders) = &mut self.folders else {
+            self.memory_bytes += kept_bytes;
+            return self.unsorted.push(record);
+        };
+        let format = self.definition.format.format();
+        let may_compress = folders.count < COMPRESSORS_MAX;
+        let filling = match folders.object_of(&record) {
+            Ok(filling) => filling,
+            Err(message) => {
+                self.memory_bytes += kept_bytes;
                 return self.failed.push(Failed { record, cause: Cause::PartitionKey, message });
             }
         };
-        let (count, is_known) = match &self.collected {
-            Collected::Objects(writers) => (writers.len(), writers.contains_key(&keys)),
-            Collected::Tables(tables) => (tables.len(), tables.contains_key(&keys)),
-            Collected::Records(_) => (0, true),
-        };
-        if count >= PARTITIONS_MAX && !is_known {
-            let message =
-                format!("records that are written together are divided into {PARTITIONS_MAX} objects at most");
-            return self.failed.push(Failed { record, cause: Cause::Partitions, message });
+        if let Some(format) = format.filter(|_| may_compress && filling.writer.is_none() && filling.kept.is_empty()) {
+            filling.writer = Some(ObjectWriter::new(format, self.definition.compression));
+            self.memory_bytes += COMPRESSOR_BYTES;
         }
-        match &mut self.collected {
-            Collected::Records(_) => {}
-            Collected::Tables(tables) => tables.entry(keys).or_default().push(record),
-            Collected::Objects(writers) => {
-                let (format, compression) =
-                    (self.definition.format.format().unwrap_or_default(), self.definition.compression);
-                let writer = writers.entry(keys).or_insert_with(|| ObjectWriter::new(format, compression));
-                // Only this format contains it, and to write it out costs more than to copy a small record.
-                let number =
-                    if format == Format::JsonLines { record.sequence_number.to_string() } else { String::new() };
-                writer.add(&ObjectRecord {
-                    sequence_number: &number,
-                    sub_sequence_number: record.sub_sequence_number,
-                    shard: record.shard,
-                    arrived: record.arrived,
-                    partition_key: &record.partition_key,
-                    data: &record.data,
-                });
+        filling.oldest = filling.oldest.min(record.arrived);
+        match (&mut filling.writer, format) {
+            (Some(writer), Some(format)) => self.memory_bytes += write(writer, format, &record),
+            _ => {
+                self.memory_bytes += kept_bytes;
+                filling.kept.push(record);
             }
         }
     }
 
     /// The records, if they are for a service.
     pub(crate) fn take_records(&mut self) -> Option<Vec<UserRecord>> {
-        match &mut self.collected {
-            Collected::Records(records) => Some(std::mem::take(records)),
-            Collected::Objects(_) | Collected::Tables(_) => None,
-        }
+        self.folders.is_none().then(|| std::mem::take(&mut self.unsorted))
     }
 
     /// The finished objects, and the records that belong into none.
     pub(crate) fn into_objects(self, naming: &Naming) -> (Vec<Object>, Vec<Failed>) {
-        let mut failed = self.failed;
-        let objects = match self.collected {
-            Collected::Records(_) => Vec::new(),
-            Collected::Objects(writers) => {
-                writers.into_iter().map(|(keys, writer)| naming.object(&keys, writer.finish())).collect()
-            }
-            Collected::Tables(tables) => {
-                // It was checked with the settings.
-                let columns = self.definition.table_columns().unwrap_or_default();
-                let table = |(keys, records): (BTreeMap<String, String>, Vec<UserRecord>)| {
-                    let (content, unfit) = layout::table(records, &columns, self.definition.compression);
-                    failed.extend(unfit);
-                    (!content.is_empty()).then(|| naming.object(&keys, content))
+        let (definition, mut objects, mut failed) = (self.definition, Vec::new(), self.failed);
+        let columns = definition.table_columns().unwrap_or_default();
+        for (period, fillings) in self.folders.map(|folders| folders.objects).unwrap_or_default() {
+            for (values, Filling { oldest, writer, kept }) in fillings {
+                let content = match definition.format.format() {
+                    Some(format) => {
+                        let mut writer = writer.unwrap_or_else(|| ObjectWriter::new(format, definition.compression));
+                        for record in kept {
+                            write(&mut writer, format, &record);
+                        }
+                        writer.finish()
+                    }
+                    None => {
+                        let (content, unfit) = layout::table(kept, &columns, definition.compression);
+                        failed.extend(unfit);
+                        if content.is_empty() {
+                            continue;
+                        }
+                        content
+                    }
                 };
-                tables.into_iter().filter_map(table).collect()
+                objects.push(Object { name: naming.object(&period, &values, oldest), content });
             }
-        };
+        }
         (objects, failed)
     }
 }
 
-/// From what the names of the objects of one plan are made.
-pub(crate) struct Naming {
-    pub(crate) names: Names,
-    pub(crate) delivery: String,
-    pub(crate) version: u64,
-    /// Makes the names unique.
-    pub(crate) number: u64,
-    /// When the oldest record arrived.
-    pub(crate) time: UnixMillis,
+impl Folders {
+    /// The object to which a record belongs, or why it belongs to none.
+    fn object_of(&mut self, record: &UserRecord) -> Result<&mut Filling, String> {
+        let selected = self.selector.as_ref().map(|selector| selector.select(&record.data));
+        let mut values = selected.transpose().map_err(|error| error.to_string())?.unwrap_or_default();
+        values.retain(|name, _| self.names.records.partition_keys().any(|used| used == name));
+        let second = Some(record.arrived.0 / 1_000);
+        if self.period.0 != second {
+            self.period = (second, self.names.period(record.arrived));
+            self.objects.entry(self.period.1.clone()).or_default();
+        }
+        let objects = self.objects.get_mut(&self.period.1).expect("it was added with its period");
+        if !objects.contains_key(&values) {
+            if !values.is_empty() && !self.names.fits(&values, record.arrived) {
+                return Err(
+                    "its values make the name of the object too long: storage takes 1024 bytes, and 255 between \
+                            two slashes"
+                        .to_owned(),
+                );
+            }
+            self.count += 1;
+        }
+        Ok(objects.entry(values).or_insert_with(|| Filling { oldest: record.arrived, writer: None, kept: Vec::new() }))
+    }
 }
 
-impl Naming {
-    fn facts<'a>(&'a self, partition_keys: &'a BTreeMap<String, String>, error_type: &'a str) -> NameFacts<'a> {
-        NameFacts { time: self.time, zone: &self.names.zone, random: self.number, partition_keys, error_type }
-    }
-
-    fn object(&self, keys: &BTreeMap<String, String>, content: Vec<Bytes>) -> Object {
-        let facts = self.facts(keys, "");
-        let prefix = self.names.records.evaluate(&facts);
-        let name = object_name(&prefix, &self.delivery, self.version, &facts, &self.names.extension);
-        Object { name, content }
-    }
-
-    /// The index of a search cluster. Without an expression, its name is the text itself.
-    pub(crate) fn index(&self) -> String {
-        let none = BTreeMap::new();
-        match self.names.records.has_expressions() {
-            true => self.names.records.evaluate(&self.facts(&none, "")),
-            false => self.names.plain.clone(),
-        }
-    }
-
-    /// The objects with records that cannot be delivered, one for each cause.
-    pub(crate) fn errors(&self, failed: &[Failed]) -> Vec<Object> {
-        let mut by_cause: BTreeMap<Cause, String> = BTreeMap::new();
-        for failed in failed {
-            by_cause.entry(failed.cause).or_default().push_str(&failed.line());
-        }
-        let none = BTreeMap::new();
-        let object = |(cause, lines): (Cause, String)| {
-            let facts = self.facts(&none, cause.error_type());
-            let prefix = self.names.errors.evaluate(&facts);
-            Object { name: object_name(&prefix, &self.delivery, self.version, &facts, ""), content: vec![lines.into()] }
-        };
-        by_cause.into_iter().map(object).collect()
-    }
+/// Returns by how many bytes the object has grown, before compression.
+fn write(writer: &mut ObjectWriter, format: Format, record: &UserRecord) -> u64 {
+    let before = writer.raw_bytes();
+    // Only this format contains it, and to write it out costs more than to copy a small record.
+    let number = if format == Format::JsonLines { record.sequence_number.to_string() } else { String::new() };
+    writer.add(&ObjectRecord {
+        sequence_number: &number,
+        sub_sequence_number: record.sub_sequence_number,
+        shard: record.shard,
+        arrived: record.arrived,
+        partition_key: &record.partition_key,
+        data: &record.data,
+    });
+    (writer.raw_bytes() - before) as u64
 }
+
+#[cfg(test)]
+#[path = "contents/contents_test.rs"]
+mod contents_test;

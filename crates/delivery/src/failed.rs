@@ -6,10 +6,8 @@ use thalweg_objects::FailedRecord;
 /// Why a record cannot be delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Cause {
-    /// It lacks a value by which records are divided.
+    /// It has no usable value by which records are divided.
     PartitionKey,
-    /// There are too many such values in one object.
-    Partitions,
     /// The destination takes JSON objects only.
     Format,
     /// The destination refuses it for good.
@@ -17,10 +15,12 @@ pub(crate) enum Cause {
 }
 
 impl Cause {
+    pub(crate) const ALL: [Cause; 3] = [Cause::PartitionKey, Cause::Format, Cause::Refused];
+
     /// Stands in the names of error objects.
     pub(crate) fn error_type(self) -> &'static str {
         match self {
-            Cause::PartitionKey | Cause::Partitions => "processing-failed",
+            Cause::PartitionKey => "processing-failed",
             Cause::Format => "format-conversion-failed",
             Cause::Refused => "delivery-failed",
         }
@@ -29,7 +29,6 @@ impl Cause {
     fn code(self) -> &'static str {
         match self {
             Cause::PartitionKey => "DynamicPartitioning.MetadataExtractionFailed",
-            Cause::Partitions => "DynamicPartitioning.ActivePartitionLimitExceeded",
             Cause::Format => "DataFormatConversion.ParseError",
             Cause::Refused => "Delivery.Refused",
         }

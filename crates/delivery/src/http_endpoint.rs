@@ -7,8 +7,8 @@ use serde::Deserialize;
 use thalweg_client::UserRecord;
 use thalweg_types::visible;
 
-use crate::contents::Naming;
 use crate::failed::{Cause, Failed};
+use crate::naming::Naming;
 
 /// Most records and bytes of one request.
 const RECORDS_MAX: usize = 10_000;

@@ -8,27 +8,35 @@
 //! records in it stand in a note in the shard's log. The next node finds the note, makes the same object again under the same
 //! name, and only then moves the position: see [`commit`].
 //!
-//! Read in this order: [`definition`], [`plan`], [`read`], [`contents`], [`commit`], [`work`], [`service`].
+//! Read in this order: [`definition`], [`plan`], [`read`], [`contents`], [`naming`], [`commit`], [`work`], [`service`].
 
 mod commit;
+mod compute;
 mod contents;
 mod counts;
 mod definition;
 mod failed;
 mod http_endpoint;
 mod layout;
+mod naming;
 mod note;
 mod plan;
 mod read;
 mod retry;
+mod room;
 mod search;
 mod service;
+mod storage;
 mod target;
+#[cfg(test)]
+mod testing;
 mod work;
 
 pub use counts::{Delivered, DeliveryCounts};
 pub use definition::{Definition, DefinitionError, Destination};
 pub use layout::Layout;
 pub use service::{DeliveryApi, delivery_service};
-pub use target::Outside;
+pub use storage::{Existing, Object, Storage};
+pub use target::{Outside, PlacelessBuckets};
+pub use thalweg_places::PlaceError;
 pub use work::Deliver;

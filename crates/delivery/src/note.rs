@@ -46,6 +46,12 @@ pub(crate) struct ObjectPlan {
     /// When the oldest record in it arrived.
     #[serde(rename = "t")]
     pub(crate) time: u64,
+    /// How many records it has. If fewer are read again, some have expired.
+    #[serde(rename = "r")]
+    pub(crate) records: u64,
+    /// The memory that they need.
+    #[serde(rename = "m")]
+    pub(crate) memory_bytes: u64,
     /// The records in it: for each shard, those up to a certain one that are not done. The first shard is the home.
     #[serde(rename = "p")]
     pub(crate) parts: Vec<Part>,
@@ -78,6 +84,14 @@ impl Part {
 }
 
 impl Note {
+    /// The object that it is about.
+    pub(crate) fn object(&self) -> u64 {
+        match self {
+            Note::Object(plan) => plan.id,
+            Note::Part { object, .. } => *object,
+        }
+    }
+
     pub(crate) fn encode(&self) -> Bytes {
         serde_json::to_vec(self).unwrap_or_default().into()
     }
@@ -107,6 +121,8 @@ mod tests {
             version: 99_999,
             definition,
             time: 1 << 42,
+            records: 1 << 30,
+            memory_bytes: 1 << 30,
             parts: vec![Part::new(ShardId(99_999), last, true); PARTS_MAX],
         };
         let note = Note::Object(Box::new(plan));

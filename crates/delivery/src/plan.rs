@@ -22,34 +22,34 @@ pub(crate) struct Rules {
     pub(crate) flush_until: UnixMillis,
 }
 
-/// The shards of each object that is due now.
-pub(crate) fn due(waiting: &BTreeMap<ShardId, WaitingRecords>, rules: &Rules, now: UnixMillis) -> Vec<Vec<ShardId>> {
-    let (mut objects, mut common): (Vec<Vec<ShardId>>, Vec<(ShardId, u64)>) = Default::default();
-    let (mut common_bytes, mut oldest) = (0_u64, UnixMillis(u64::MAX));
-    for (shard, waiting) in waiting {
-        let Some(arrived) = waiting.oldest else { continue };
-        if waiting.bytes >= rules.size_bytes {
-            objects.push(vec![*shard]);
-        } else {
-            common.push((*shard, waiting.bytes));
-            common_bytes += waiting.bytes;
-            oldest = oldest.min(arrived);
+/// An object that is due.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Due {
+    /// The shards whose records it gets. The last one may have more than fit.
+    pub(crate) shards: Vec<ShardId>,
+    /// About how many bytes wait in them.
+    pub(crate) bytes: u64,
+}
+
+/// The objects that are due now.
+pub(crate) fn due(waiting: &BTreeMap<ShardId, WaitingRecords>, rules: &Rules, now: UnixMillis) -> Vec<Due> {
+    let mut shards: Vec<(UnixMillis, ShardId, u64)> =
+        waiting.iter().filter_map(|(shard, waiting)| Some((waiting.oldest?, *shard, waiting.bytes))).collect();
+    shards.sort_unstable();
+    let (busy, quiet): (Vec<_>, Vec<_>) = shards.into_iter().partition(|(_, _, bytes)| *bytes >= rules.size_bytes);
+    let mut objects: Vec<Due> = busy.into_iter().map(|(_, shard, bytes)| Due { shards: vec![shard], bytes }).collect();
+    let mut quiet = quiet.into_iter().peekable();
+    while let Some(&(oldest, _, _)) = quiet.peek() {
+        let mut shared = Due::default();
+        while shared.bytes < rules.size_bytes
+            && shared.shards.len() < PARTS_MAX
+            && let Some((_, shard, bytes)) = quiet.next()
+        {
+            shared.shards.push(shard);
+            shared.bytes += bytes;
         }
-    }
-    let is_due =
-        common_bytes >= rules.size_bytes || oldest <= rules.flush_until || age_ms(oldest, now) >= rules.every_ms;
-    if common.is_empty() || !is_due {
-        return objects;
-    }
-    let mut bytes = u64::MAX;
-    for (shard, more) in common {
-        bytes = bytes.saturating_add(more);
-        match objects.last_mut().filter(|object| bytes <= rules.size_bytes && object.len() < PARTS_MAX) {
-            Some(object) => object.push(shard),
-            None => {
-                objects.push(vec![shard]);
-                bytes = more;
-            }
+        if shared.bytes >= rules.size_bytes || oldest <= rules.flush_until || age_ms(oldest, now) >= rules.every_ms {
+            objects.push(shared);
         }
     }
     objects
@@ -91,14 +91,18 @@ mod tests {
 
     fn objects(shards: &[(u64, u64)], now: u64) -> Vec<Vec<u32>> {
         let due = due(&waiting(shards), &rules(), UnixMillis(now));
-        due.into_iter().map(|object| object.into_iter().map(|shard| shard.0).collect()).collect()
+        due.into_iter().map(|object| object.shards.into_iter().map(|shard| shard.0).collect()).collect()
     }
 
     #[test]
     fn quiet_shards_share_an_object_when_the_oldest_record_has_waited_long_enough() {
         assert_eq!(objects(&[(10, 500), (0, 0), (20, 100)], 1_099), Vec::<Vec<u32>>::new());
-        assert_eq!(objects(&[(10, 500), (0, 0), (20, 100)], 1_100), [[0, 2]]);
-        assert_eq!(objects(&[(60, 500), (30, 500), (20, 500)], 501), [vec![0, 1], vec![2]], "there is enough");
+        assert_eq!(objects(&[(10, 500), (0, 0), (20, 100)], 1_100), [[2, 0]]);
+    }
+
+    #[test]
+    fn what_is_left_after_a_full_object_makes_no_small_one() {
+        assert_eq!(objects(&[(20, 503), (60, 500), (50, 501)], 504), [[1, 2]]);
     }
 
     #[test]

@@ -6,10 +6,11 @@ use thalweg_catalog::Stream;
 use thalweg_client::{Client, HashRange, Position, ReadError, ReadOptions, ReadPage};
 use thalweg_types::{SequenceNumber, ShardId};
 
+use crate::compute::compute;
 use crate::contents::Contents;
 
 /// Bytes of batches in one read.
-const PAGE_BYTES: u32 = 2 * 1024 * 1024;
+const PAGE_BYTES: std::ops::RangeInclusive<u64> = 64 * 1024..=2 * 1024 * 1024;
 /// How long to wait for records that a replica does not have yet.
 const PAGE_WAIT: Duration = Duration::from_secs(1);
 
@@ -19,64 +20,75 @@ pub(crate) struct Reader<'a> {
     pub(crate) stream: &'a Stream,
 }
 
+/// Where reading ends.
+#[derive(Clone, Copy)]
+pub(crate) enum Until {
+    /// After this record.
+    Record(SequenceNumber),
+    /// At the newest record, or when the contents are [full](Contents::is_full) with so many bytes.
+    Full(u64),
+}
+
 /// How far a shard was read.
 pub(crate) struct ReadPart {
     /// The last record that was read.
     pub(crate) last: Option<SequenceNumber>,
-    /// Whether the shard is closed and has no more records.
+    /// Whether the shard is closed and has no more records. Only a replica that has applied the seal says so.
     pub(crate) is_end: bool,
 }
 
 impl Reader<'_> {
-    /// Adds the records of a shard from `position` on, up to and including `last`, or until there are none left or the
-    /// contents have `bytes_max`.
+    /// Adds the records of a shard from `position` on. The next page is read while one is compressed.
     pub(crate) async fn read(
         &self,
         shard: ShardId,
-        mut position: Position,
-        last: Option<SequenceNumber>,
-        bytes_max: u64,
+        position: Position,
+        until: Until,
         mut contents: Contents,
     ) -> Result<(Contents, ReadPart), ReadError> {
         let range = self.stream.visible_shard(shard).map_or(HashRange::FULL, |shard| shard.range);
+        let (last, bytes_max) = match until {
+            Until::Record(last) => (Some(last), None),
+            Until::Full(bytes_max) => (None, Some(bytes_max)),
+        };
+        let left = |bytes: u64| bytes_max.unwrap_or(u64::MAX).saturating_sub(bytes);
         let mut part = ReadPart { last: None, is_end: false };
-        let mut page = self.page(shard, position, Duration::ZERO).await?;
+        let mut page = self.page(shard, position, left(contents.bytes()), Duration::ZERO).await?;
         loop {
-            position = Position::Index(page.next_index);
             let mut records = std::mem::take(&mut page.records);
-            let read = records.len();
+            let newest = records.last().map(|record| record.sequence_number);
             records.retain(|record| last.is_none_or(|last| record.sequence_number <= last));
-            part.last = records.last().map(|record| record.sequence_number).or(part.last);
-            part.is_end = page.end.is_some() && records.len() == read;
-            let bytes = contents.bytes() + records.iter().map(|record| record.data.len() as u64).sum::<u64>();
+            let left = left(contents.bytes() + records.iter().map(|record| record.data.len() as u64).sum::<u64>());
             let has_more = match last {
                 // Another replica may not have it yet.
                 Some(last) => page.next_index <= last.raft_index(),
-                None => bytes < bytes_max && read > 0 && page.millis_behind_latest > 0,
+                None => left > 0 && newest.is_some() && page.millis_behind_latest > 0,
             };
-            // Compressing takes milliseconds, for which no other task of this thread should wait.
-            let adding = tokio::task::spawn_blocking(move || {
-                contents.add(records, &range);
-                contents
-            });
-            let wait = if read == 0 { PAGE_WAIT } else { Duration::ZERO };
+            let adding = compute(move || (contents.add(records, &range, bytes_max), contents));
+            let wait = if newest.is_none() { PAGE_WAIT } else { Duration::ZERO };
             let next = async {
                 match has_more && page.end.is_none() {
-                    true => self.page(shard, position, wait).await.map(Some),
+                    true => self.page(shard, Position::Index(page.next_index), left, wait).await.map(Some),
                     false => Ok(None),
                 }
             };
-            let (added, next) = tokio::join!(adding, next);
-            contents = added.map_err(|error| ReadError::BadAnswer { shard, what: error.to_string() })?;
-            match next? {
-                Some(next) => page = next,
-                None => return Ok((contents, part)),
-            }
+            let ((added, filled), next) = tokio::join!(adding, next);
+            contents = filled;
+            part = ReadPart { last: added.or(part.last), is_end: page.end.is_some() && added == newest };
+            let Some(next) = next?.filter(|_| added == newest) else { return Ok((contents, part)) };
+            page = next;
         }
     }
 
-    async fn page(&self, shard: ShardId, position: Position, wait: Duration) -> Result<ReadPage, ReadError> {
-        let options = ReadOptions { incarnation: Some(self.stream.id), max_bytes: PAGE_BYTES, wait };
+    async fn page(
+        &self,
+        shard: ShardId,
+        position: Position,
+        bytes: u64,
+        wait: Duration,
+    ) -> Result<ReadPage, ReadError> {
+        let max_bytes = bytes.clamp(*PAGE_BYTES.start(), *PAGE_BYTES.end()) as u32;
+        let options = ReadOptions { incarnation: Some(self.stream.id), max_bytes, wait };
         self.client.read_page(&self.stream.name, shard, position, options).await
     }
 }

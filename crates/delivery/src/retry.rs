@@ -1,65 +1,128 @@
 //! Delivers again what stands in the error output.
 //!
-//! Holds: an object of the error output is deleted only when its records are written, under names that follow from its own.
-//! So a call that is repeated, here or at another node, writes nothing twice.
+//! Holds: an object of the error output is deleted, or cut down to what is refused again, only when its other records are
+//! written, under names that follow from its own name and content. So a call that is repeated, here or at another node,
+//! writes nothing twice. Objects of other deliveries and programs in the same folder are left alone.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use futures::TryStreamExt;
 use thalweg_client::{ConsumedRecord, SequenceNumber, UserRecord};
 use thalweg_objects::FailedRecord;
 use thalweg_types::{HashKey, ShardId, UnixMillis};
 
-use crate::contents::{Contents, Naming};
+use crate::compute::compute;
+use crate::contents::Contents;
 use crate::definition::Definition;
+use crate::failed::{Cause, Failed};
+use crate::naming::{Naming, is_error_of};
+use crate::storage::{Existing, Object, Storage};
 use crate::target::{Target, TargetError};
 
-/// Objects of the error output that one call reads.
+/// Objects of the error output that one call reads, and the bytes after which it reads no further one.
 const OBJECTS_MAX: usize = 50;
+const BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// What was delivered again.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Retried {
     pub(crate) records: u64,
     /// Those that are in the error output again.
     pub(crate) refused: u64,
-    /// Whether there are more.
-    pub(crate) has_more: bool,
+    /// The object after which the next call goes on; `None` if there are no more.
+    pub(crate) next: Option<String>,
 }
 
-/// Delivers some objects of the error output again.
+/// Delivers some objects of the error output again: those whose names follow `after`.
 pub(crate) async fn retry(
     (delivery, version): (&str, u64),
     definition: &Definition,
     target: &Target,
+    after: &str,
 ) -> Result<Retried, TargetError> {
-    let prefix = definition.errors(delivery)?.map(|(_, prefix)| prefix).unwrap_or_default();
-    // What follows from the first expression on is different for each object.
-    let folder = prefix.split("!{").next().unwrap_or_default();
-    let found = target.errors_below(folder, OBJECTS_MAX + 1).await?;
-    let mut retried = Retried { has_more: found.len() > OBJECTS_MAX, ..Retried::default() };
-    for name in found.into_iter().take(OBJECTS_MAX) {
-        let Some(content) = target.error_object(&name).await? else { continue };
-        let lines = content.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-        let failed: Vec<FailedRecord> = lines
-            .map(FailedRecord::from_line)
-            .collect::<Result<_, _>>()
-            .map_err(|error| TargetError::Service(format!("`{name}` in the error output cannot be read: {error}")))?;
-        let time = failed.iter().map(|failed| failed.arrived).min().unwrap_or_default();
-        let mut contents = Contents::new(definition);
-        let count = failed.len() as u64;
-        failed.into_iter().for_each(|failed| contents.add_one(record(failed)));
-        let naming = Arc::new(Naming {
-            names: definition.names(delivery)?,
-            delivery: delivery.to_owned(),
-            version,
-            number: HashKey::of_partition_key(&name).0 as u64,
-            time,
-        });
-        retried.refused += target.put(naming, contents, true).await?;
-        retried.records += count;
-        target.delete_error(&name).await?;
+    let (Some(errors), Some((_, prefix))) = (&target.errors, definition.errors(delivery)?) else {
+        return Ok(Retried::default());
+    };
+    let mut names = first_names(&**errors, &prefix, delivery, after).await?;
+    let (mut retried, mut bytes) = (Retried::default(), 0);
+    for _ in 0..OBJECTS_MAX {
+        let Some(name) = names.pop_first() else { break };
+        if let Some(lines) = errors.get(&name).await? {
+            bytes += lines.len();
+            let (source, settings) = (name.clone(), definition.clone());
+            let (contents, number, time) = compute(move || read(&source, &lines, &settings)).await?;
+            let naming =
+                Naming { names: definition.names(delivery)?, delivery: delivery.to_owned(), version, number, time };
+            retried.records += contents.records();
+            let refused = target.send(Arc::new(naming), contents, Existing::Replace, true).await?;
+            retried.refused += refused.len() as u64;
+            keep_only(&**errors, name.clone(), &refused).await?;
+        }
+        retried.next = Some(name).filter(|_| !names.is_empty());
+        if bytes >= BYTES_MAX {
+            break;
+        }
     }
     Ok(retried)
+}
+
+/// The names of the delivery's next objects, and one more if it has more.
+async fn first_names(
+    errors: &dyn Storage,
+    prefix: &str,
+    delivery: &str,
+    after: &str,
+) -> Result<BTreeSet<String>, TargetError> {
+    let mut first = BTreeSet::new();
+    for folder in folders(prefix) {
+        let mut names = errors.names(&folder);
+        while let Some(name) = names.try_next().await? {
+            if name.as_str() > after
+                && is_error_of(delivery, &name)
+                && first.insert(name)
+                && first.len() > OBJECTS_MAX + 1
+            {
+                first.pop_last();
+            }
+        }
+    }
+    Ok(first)
+}
+
+/// The smallest folders that contain all objects with this prefix. A bucket may have millions of others.
+fn folders(prefix: &str) -> BTreeSet<String> {
+    let folder = |cause: Cause| {
+        let prefix = match prefix.contains("!{") {
+            true => prefix.replace("!{firehose:error-output-type}", cause.error_type()),
+            false => format!("{prefix}{}/", cause.error_type()),
+        };
+        let fixed = prefix.split("!{").next().unwrap_or_default();
+        fixed.rsplit_once('/').map_or("", |(folder, _)| folder).to_owned()
+    };
+    Cause::ALL.map(folder).into()
+}
+
+/// The records of an object, with the number and the time for the names of their new objects.
+fn read(name: &str, lines: &[u8], definition: &Definition) -> Result<(Contents, u64, UnixMillis), TargetError> {
+    let (mut contents, mut oldest) = (Contents::new(definition), None);
+    for line in lines.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty()) {
+        let failed = FailedRecord::from_line(line);
+        let failed = failed.map_err(|error| TargetError::Damaged(name.to_owned(), error.to_string()))?;
+        oldest = Some(failed.arrived.min(oldest.unwrap_or(failed.arrived)));
+        contents.add_one(record(failed));
+    }
+    // The object keeps its name when some of its records are delivered, and those that are left need other names.
+    let number = HashKey::of_partition_key(&format!("{name}/{}", contents.records())).0 as u64;
+    Ok((contents, number, oldest.unwrap_or_default()))
+}
+
+async fn keep_only(errors: &dyn Storage, name: String, refused: &[Failed]) -> Result<(), TargetError> {
+    if refused.is_empty() {
+        return Ok(errors.delete(&name).await?);
+    }
+    let lines: String = refused.iter().map(Failed::line).collect();
+    Ok(errors.put(Object { name, content: vec![lines.into()] }, Existing::Replace).await?)
 }
 
 fn record(failed: FailedRecord) -> UserRecord {
@@ -77,3 +140,7 @@ fn record(failed: FailedRecord) -> UserRecord {
     record.sub_sequence_number = failed.sub_sequence_number;
     record
 }
+
+#[cfg(test)]
+#[path = "retry/retry_test.rs"]
+mod retry_test;

@@ -19,9 +19,10 @@ use thalweg_types::{Clock, StreamName, UnixMillis, visible};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
-use crate::contents::{Contents, Naming};
+use crate::contents::Contents;
 use crate::definition::{Definition, Destination};
-use crate::read::Reader;
+use crate::naming::Naming;
+use crate::read::{Reader, Until};
 use crate::retry::{self, Retried};
 use crate::target::{Outside, Target, TargetError};
 
@@ -45,6 +46,8 @@ pub struct DeliveryApi {
     client: Client,
     outside: Outside,
     clock: Arc<dyn Clock>,
+    /// One object of an error output is in memory at a time.
+    retries: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// The public service for deliveries.
@@ -52,7 +55,7 @@ pub fn delivery_service(parts: thalweg_groups::Parts, outside: Outside) -> Deliv
     let (catalog, change, clock) = (parts.catalog.clone(), parts.change.clone(), parts.clock.clone());
     let client = parts.client.clone();
     let groups = Arc::new(ConsumerGroupApi::new(parts));
-    DeliveryServiceServer::new(DeliveryApi { groups, catalog, change, client, outside, clock })
+    DeliveryServiceServer::new(DeliveryApi { groups, catalog, change, client, outside, clock, retries: Arc::default() })
 }
 
 /// A delivery in the catalog.
@@ -187,15 +190,16 @@ impl DeliveryApi {
         Ok(to_message(&self.find(&request.name)?))
     }
 
-    async fn retry(&self, name: &str) -> Result<RetryDeliveryResponse, WireError> {
+    async fn retry(&self, name: &str, after: &str) -> Result<RetryDeliveryResponse, WireError> {
+        let _turn = self.retries.lock().await;
         let found = self.find_soon(name).await?;
         let definition: Definition = serde_json::from_str(&found.job.definition)
             .map_err(|error| WireError::new(Reason::Internal, error.to_string()))?;
         let failed = |error: TargetError| WireError::new(Reason::Unavailable, error.to_string());
         let target = Target::of(&definition, &self.catalog.borrow().clone(), &self.outside, None).map_err(failed)?;
-        let retried = retry::retry((name, found.job.version), &definition, &target).await.map_err(failed)?;
-        let Retried { records, refused, has_more } = retried;
-        Ok(RetryDeliveryResponse { records, refused, has_more })
+        let retried = retry::retry((name, found.job.version), &definition, &target, after).await.map_err(failed)?;
+        let Retried { records, refused, next } = retried;
+        Ok(RetryDeliveryResponse { records, refused, next: next.unwrap_or_default() })
     }
 
     async fn preview(&self, request: PreviewDeliveryRequest) -> Result<PreviewDeliveryResponse, WireError> {
@@ -208,7 +212,8 @@ impl DeliveryApi {
         let mut contents = Contents::new(&definition);
         for position in [Position::AtTime(now.minus_ms(PREVIEWED_MS)), Position::TrimHorizon] {
             for shard in stream.visible_shards().filter(|shard| shard.is_open()).take(PREVIEWED_SHARDS) {
-                let read = reader.read(shard.id, position, None, PREVIEWED_BYTES, contents).await;
+                let read =
+                    reader.read(shard.id, position, Until::Full(contents.bytes() + PREVIEWED_BYTES), contents).await;
                 contents = read.map_err(unread)?.0;
             }
             if contents.records() > 0 {
@@ -225,7 +230,7 @@ impl DeliveryApi {
         let mut problems = Vec::new();
         let objects = match definition.destination() {
             Ok(Destination::Endpoint { url }) => vec![url],
-            Ok(Destination::Search { url, .. }) => vec![format!("{url}/{}", naming.index())],
+            Ok(Destination::Search { url, .. }) => vec![format!("{url}/{}", naming.names.index(naming.time))],
             _ => {
                 let (objects, failed) = contents.into_objects(&naming);
                 problems = failed.into_iter().map(|failed| failed.message).collect();
@@ -376,7 +381,8 @@ impl DeliveryService for DeliveryApi {
     }
 
     async fn retry_delivery(&self, request: Request<RetryDeliveryRequest>) -> Answer<RetryDeliveryResponse> {
-        Ok(Response::new(self.retry(&request.into_inner().name).await?))
+        let RetryDeliveryRequest { name, after } = request.into_inner();
+        Ok(Response::new(self.retry(&name, &after).await?))
     }
 
     async fn preview_delivery(&self, request: Request<PreviewDeliveryRequest>) -> Answer<PreviewDeliveryResponse> {

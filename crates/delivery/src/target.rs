@@ -1,23 +1,23 @@
 //! The destination of a delivery: storage, or a service.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
-use object_store::local::LocalFileSystem;
-use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload};
 use thalweg_catalog::{Catalog, Place};
-use thalweg_places::{Outgoing, PlaceError, Refused, S3Access, bucket, folder};
+use thalweg_places::{Outgoing, PlaceError, Refused, S3Access};
 
-use crate::contents::{Contents, Naming, Object};
+use crate::compute::compute;
+use crate::contents::Contents;
 use crate::definition::{DEFAULT_PLACE, Definition, DefinitionError, Destination};
+use crate::failed::Failed;
 use crate::http_endpoint::HttpEndpoint;
+use crate::naming::Naming;
 use crate::search::Search;
+use crate::storage::{self, Existing, Object, Storage};
 
-/// How long storage may be silent.
-const PATIENCE: Duration = Duration::from_secs(30);
 /// How long a service may take for a request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(180);
 /// Objects that are uploaded at the same time for one plan.
@@ -28,8 +28,22 @@ const PUTS_MAX: usize = 16;
 pub struct Outside {
     /// The hosts that it may call.
     pub outgoing: Outgoing,
-    /// The folder for deliveries to `file:///`. It also has the buckets, as long as the cluster has no place for them.
+    /// The folder for deliveries to `file:///`.
     pub folder: Option<PathBuf>,
+    /// What a bucket is as long as the cluster has no default place.
+    pub placeless: PlacelessBuckets,
+}
+
+/// What a bucket is without a place.
+#[derive(Clone, Debug, Default)]
+pub enum PlacelessBuckets {
+    /// An error. A delivery waits for the place.
+    #[default]
+    Refused,
+    /// A folder of its name in the folder for deliveries.
+    Folders,
+    /// This storage, for all of them.
+    Given(Arc<dyn Storage>),
 }
 
 /// Why a delivery does not reach its destination.
@@ -47,6 +61,8 @@ pub(crate) enum TargetError {
     Service(String),
     #[error("records are refused, and there is no place for them: set `errors` to s3://BUCKET/PREFIX. {0}")]
     NoErrors(String),
+    #[error("`{0}` in the error output cannot be read: {1}; mend it or delete it")]
+    Damaged(String, String),
     #[error("this node has no folder for deliveries: set `outgoing_dir`")]
     NoFolder,
     #[error("this version cannot read the settings of the delivery: {0}; upgrade the node")]
@@ -59,16 +75,9 @@ pub(crate) enum TargetError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Meaning {
     Bucket { bucket: String, place: Arc<Place> },
-    Folder(PathBuf),
+    Placeless { bucket: String },
+    Folder,
     Service { destination: Destination, place: Option<Arc<Place>> },
-}
-
-/// Storage for objects.
-#[derive(Clone)]
-struct Storage {
-    objects: Arc<dyn ObjectStore>,
-    /// Set if the objects are files.
-    folder: Option<PathBuf>,
 }
 
 #[derive(Clone)]
@@ -82,10 +91,13 @@ enum Service {
 pub(crate) struct Target {
     meanings: (Meaning, Option<Meaning>),
     /// For the records themselves; `None` if they go to a service.
-    storage: Option<Storage>,
+    storage: Option<Arc<dyn Storage>>,
     service: Option<Service>,
     /// For records that cannot be delivered.
-    errors: Option<Storage>,
+    pub(crate) errors: Option<Arc<dyn Storage>>,
+    /// Whether the service has taken records of the last plan. Then the settings are right, and a record that it refuses is
+    /// at fault itself.
+    has_taken: Arc<AtomicBool>,
 }
 
 impl Meaning {
@@ -95,16 +107,16 @@ impl Meaning {
         catalog: &Catalog,
         outside: &Outside,
     ) -> Result<Meaning, TargetError> {
-        let folder = || outside.folder.clone().ok_or(TargetError::NoFolder);
         let named = |name: &str| catalog.place(name).cloned().ok_or_else(|| TargetError::NoPlace(name.to_owned()));
         match destination {
-            Destination::Folder { .. } => folder().map(Meaning::Folder),
+            Destination::Folder { .. } => Ok(Meaning::Folder),
             Destination::Bucket { bucket, .. } => {
                 let is_default = place.is_empty();
+                let needs_place = !is_default || matches!(outside.placeless, PlacelessBuckets::Refused);
                 match named(if is_default { DEFAULT_PLACE } else { place }) {
                     Ok(place) => Ok(Meaning::Bucket { bucket: bucket.clone(), place }),
-                    Err(_) if is_default && outside.folder.is_some() => Ok(Meaning::Folder(folder()?.join(bucket))),
-                    Err(error) => Err(error),
+                    Err(error) if needs_place => Err(error),
+                    Err(_) => Ok(Meaning::Placeless { bucket: bucket.clone() }),
                 }
             }
             Destination::Endpoint { .. } | Destination::Search { .. } => {
@@ -114,28 +126,24 @@ impl Meaning {
         }
     }
 
-    fn storage(&self, outside: &Outside) -> Result<Option<Storage>, PlaceError> {
-        match self {
-            Meaning::Service { .. } => Ok(None),
-            Meaning::Bucket { bucket, place } => {
+    fn storage(&self, outside: &Outside) -> Result<Option<Arc<dyn Storage>>, TargetError> {
+        let folder = || outside.folder.as_ref().ok_or(TargetError::NoFolder);
+        Ok(Some(match (self, &outside.placeless) {
+            (Meaning::Service { .. }, _) => return Ok(None),
+            (Meaning::Bucket { bucket, place }, _) => {
                 let access = S3Access {
                     key_id: place.key_id.clone(),
                     secret: secret(place),
                     region: place.region.clone(),
                     endpoint: place.endpoint.clone(),
-                    timeout: Some(PATIENCE),
                     ..S3Access::default()
                 };
-                let objects = Arc::new(bucket::open(bucket, &access, Some(&outside.outgoing))?);
-                Ok(Some(Storage { objects, folder: None }))
+                storage::bucket(bucket, access, &outside.outgoing)?
             }
-            Meaning::Folder(folder) => {
-                let made = std::fs::create_dir_all(folder);
-                made.map_err(|source| PlaceError::File { path: folder.clone(), source })?;
-                let objects = Arc::new(LocalFileSystem::new_with_prefix(folder)?);
-                Ok(Some(Storage { objects, folder: Some(folder.clone()) }))
-            }
-        }
+            (Meaning::Placeless { .. }, PlacelessBuckets::Given(storage)) => storage.clone(),
+            (Meaning::Placeless { bucket }, _) => storage::folder(&folder()?.join(bucket))?,
+            (Meaning::Folder, _) => storage::folder(folder()?)?,
+        }))
     }
 
     fn service(&self, outside: &Outside) -> Result<Option<Service>, TargetError> {
@@ -157,32 +165,9 @@ fn secret(place: &Place) -> Option<String> {
     place.secret.as_ref().map(|secret| secret.reveal().to_owned())
 }
 
-impl Storage {
-    /// Writes an object, or replaces the same one. It is durable when this returns.
-    async fn put(&self, object: Object) -> Result<(), PlaceError> {
-        let (path, payload) = (bucket::as_typed(&object.name), PutPayload::from_iter(object.content));
-        let patience = PATIENCE + bucket::transfer_time(payload.content_length());
-        bucket::in_time(Some(patience), self.objects.put(&path, payload)).await?;
-        if let Some(folder) = self.folder.clone() {
-            let file = folder.join(Path::new(path.as_ref()));
-            let syncing = tokio::task::spawn_blocking({
-                let file = file.clone();
-                move || folder::publish(&folder, &file).and_then(|()| folder::sync(&folder, &file))
-            });
-            let synced = syncing.await.unwrap_or_else(|error| Err(std::io::Error::other(error)));
-            synced.map_err(|source| PlaceError::File { path: file, source })?;
-        }
-        Ok(())
-    }
-
-    async fn put_all(&self, objects: Vec<Object>) -> Result<(), PlaceError> {
-        let mut puts =
-            futures::stream::iter(objects.into_iter().map(|object| self.put(object))).buffer_unordered(PUTS_MAX);
-        while let Some(put) = puts.next().await {
-            put?;
-        }
-        Ok(())
-    }
+async fn put_all(storage: &dyn Storage, objects: Vec<Object>, existing: Existing) -> Result<(), PlaceError> {
+    let puts: Vec<_> = objects.into_iter().map(|object| storage.put(object, existing)).collect();
+    futures::stream::iter(puts).buffer_unordered(PUTS_MAX).try_collect().await
 }
 
 impl Target {
@@ -211,72 +196,47 @@ impl Target {
             Some(errors) => errors.storage(outside)?,
             None => None,
         };
-        Ok(Target { meanings, storage, service, errors })
+        Ok(Target { meanings, storage, service, errors, has_taken: Arc::default() })
     }
 
-    /// Names of objects in the error output that begin with `prefix`, at most so many.
-    pub(crate) async fn errors_below(&self, prefix: &str, count: usize) -> Result<Vec<String>, TargetError> {
-        let Some(errors) = &self.errors else { return Ok(Vec::new()) };
-        // Storage lists whole folders.
-        let folder = prefix.rsplit_once('/').map_or("", |(folder, _)| folder);
-        let listed = errors.objects.list(Some(&bucket::as_typed(folder))).take(count);
-        let listed: Vec<_> = bucket::in_time(Some(PATIENCE), listed.try_collect()).await.map_err(PlaceError::from)?;
-        let names = listed.into_iter().map(|object: ObjectMeta| object.location.to_string());
-        Ok(names.filter(|name| name.starts_with(prefix)).collect())
-    }
-
-    /// An object of the error output; `None` if another call has deleted it.
-    pub(crate) async fn error_object(&self, name: &str) -> Result<Option<Bytes>, TargetError> {
-        let Some(errors) = &self.errors else { return Ok(None) };
-        let (path, patience) = (bucket::as_typed(name), Some(PATIENCE));
-        let content = async { errors.objects.get(&path).await?.bytes().await };
-        match bucket::in_time(patience, content).await {
-            Err(object_store::Error::NotFound { .. }) => Ok(None),
-            content => Ok(Some(content.map_err(PlaceError::from)?)),
-        }
-    }
-
-    /// Deletes an object of the error output.
-    pub(crate) async fn delete_error(&self, name: &str) -> Result<(), TargetError> {
-        let Some(errors) = &self.errors else { return Ok(()) };
-        match bucket::in_time(Some(PATIENCE), errors.objects.delete(&bucket::as_typed(name))).await {
-            Err(object_store::Error::NotFound { .. }) => Ok(()),
-            deleted => Ok(deleted.map_err(PlaceError::from)?),
-        }
-    }
-
-    /// Delivers the records of a plan, and returns how many went to the error output. If the destination takes none of them,
-    /// they count as refused for good only if it must `give_up`.
+    /// Delivers the records of a plan, and returns how many went to the error output.
     pub(crate) async fn put(
         &self,
         naming: Arc<Naming>,
         mut contents: Contents,
+        existing: Existing,
         give_up: bool,
     ) -> Result<u64, TargetError> {
-        let failed = match (contents.take_records(), &self.service) {
-            (Some(records), Some(Service::Endpoint(endpoint))) => {
-                endpoint.send(&naming, records, give_up).await.map_err(TargetError::Service)?
-            }
-            (Some(records), Some(Service::Search(search))) => {
-                search.send(&naming.index(), records).await.map_err(TargetError::Service)?
-            }
-            (None, _) => {
-                let naming = naming.clone();
-                let finishing = tokio::task::spawn_blocking(move || contents.into_objects(&naming));
-                let (objects, failed) = finishing.await.map_err(|error| PlaceError::Storage(error.to_string()))?;
-                let storage = self.storage.as_ref().ok_or(TargetError::NoFolder)?;
-                storage.put_all(objects).await?;
-                failed
-            }
-            (Some(_), None) => return Err(TargetError::NoFolder),
+        let _room = contents.take_room();
+        let failed = self.send(naming.clone(), contents, existing, give_up).await?;
+        let (Some(first), count) = (failed.first(), failed.len() as u64) else { return Ok(0) };
+        let errors = self.errors.as_deref().ok_or_else(|| TargetError::NoErrors(first.message.clone()))?;
+        put_all(errors, compute(move || naming.errors(failed)).await, existing).await?;
+        Ok(count)
+    }
+
+    /// Delivers records, and returns those that cannot be delivered. If a service takes none of them, and none of the plan
+    /// before, they count as refused for good only if it must `give_up`.
+    pub(crate) async fn send(
+        &self,
+        naming: Arc<Naming>,
+        mut contents: Contents,
+        existing: Existing,
+        give_up: bool,
+    ) -> Result<Vec<Failed>, TargetError> {
+        let Some(service) = &self.service else {
+            let (objects, failed) = compute(move || contents.into_objects(&naming)).await;
+            put_all(self.storage.as_deref().ok_or(TargetError::NoFolder)?, objects, existing).await?;
+            return Ok(failed);
         };
-        let Some(first) = failed.first() else { return Ok(0) };
-        match &self.errors {
-            Some(errors) => {
-                errors.put_all(naming.errors(&failed)).await?;
-                Ok(failed.len() as u64)
-            }
-            None => Err(TargetError::NoErrors(first.message.clone())),
-        }
+        let records = contents.take_records().unwrap_or_default();
+        let (count, give_up) = (records.len(), give_up || self.has_taken.load(Ordering::Relaxed));
+        let failed = match service {
+            Service::Endpoint(endpoint) => endpoint.send(&naming, records, give_up).await,
+            Service::Search(search) => search.send(&naming, records).await,
+        };
+        let failed = failed.map_err(TargetError::Service)?;
+        self.has_taken.store(failed.len() < count, Ordering::Relaxed);
+        Ok(failed)
     }
 }

@@ -1,37 +1,37 @@
 //! The work of one node on one delivery.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
 use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use thalweg_catalog::{Catalog, Job, JobKind, Stream};
 use thalweg_client::Client;
-use thalweg_groups::{HeldShard, MemberError, NodeMember, Progress, WaitingRecords};
+use thalweg_groups::{HeldShard, NodeMember, Progress};
 use thalweg_jobs::Work;
 use thalweg_types::{Clock, ShardId, UnixMillis};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::commit::{CommitError, Committer};
-use crate::contents::Contents;
+use crate::contents::{COMPRESSOR_BYTES, Contents};
 use crate::counts::DeliveryCounts;
 use crate::definition::Definition;
 use crate::note::{Note, ObjectPlan, Part};
-use crate::plan::{self, Rules};
-use crate::read::Reader;
+use crate::plan::{self, Due, Rules};
+use crate::read::{Reader, Until};
+use crate::room::Room;
 use crate::target::{Outside, Target, TargetError};
 
 /// Objects of one delivery that are made at the same time.
 const OBJECTS_MAX: usize = 4;
 /// Bytes of records that go to a service together. They are in memory as they are.
 const SERVICE_BYTES_MAX: u64 = 8 * 1024 * 1024;
-/// Room for objects is given out in parts of so many bytes.
-const ROOM_UNIT: u64 = 64 * 1024;
 /// How long a service may refuse all records before they go to the error output.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(300);
 /// How often a node looks whether it has got another shard.
@@ -39,6 +39,8 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(300);
 /// The pauses after a failure.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// The pause after the failure of a shard, for which all other shards wait.
+const SHARD_PAUSE: Duration = Duration::from_secs(1);
 
 /// Delivers the records of streams.
 pub struct Deliver(Arc<Parts>);
@@ -50,9 +52,7 @@ struct Parts {
     outside: Outside,
     random: Mutex<StdRng>,
     counts: Arc<DeliveryCounts>,
-    /// Room for the objects that are being made, of all deliveries.
-    room: Semaphore,
-    room_units: u32,
+    room: Room,
 }
 
 impl Deliver {
@@ -64,9 +64,8 @@ impl Deliver {
         outside: Outside,
         (room_bytes, seed): (u64, u64),
     ) -> Deliver {
-        let room_units = (room_bytes / ROOM_UNIT).clamp(1, u64::from(u32::MAX >> 4)) as u32;
-        let (random, room) = (Mutex::new(StdRng::seed_from_u64(seed)), Semaphore::new(room_units as usize));
-        Deliver(Arc::new(Parts { client, catalog, clock, outside, random, counts: Arc::default(), room, room_units }))
+        let (random, room) = (Mutex::new(StdRng::seed_from_u64(seed)), Room::new(room_bytes));
+        Deliver(Arc::new(Parts { client, catalog, clock, outside, random, counts: Arc::default(), room }))
     }
 
     /// What this node has delivered.
@@ -103,6 +102,29 @@ struct Round {
     definition: Definition,
 }
 
+/// The worst failure of a round. One of the destination ends the round; one of a shard leaves the other shards to go on.
+#[derive(Default)]
+struct Failure(Option<CommitError>);
+
+impl Failure {
+    fn note<T>(&mut self, result: Result<T, CommitError>) -> Option<T> {
+        let keep = |error| {
+            if !self.ends_round() {
+                self.0 = Some(error);
+            }
+        };
+        result.map_err(keep).ok()
+    }
+
+    fn ends_round(&self) -> bool {
+        self.0.as_ref().is_some_and(CommitError::is_of_destination)
+    }
+
+    fn or<T>(self, success: T) -> Result<T, CommitError> {
+        self.0.map_or(Ok(success), Err)
+    }
+}
+
 impl Delivering {
     async fn run(&self) {
         let (mut catalog, mut failure_pause) = (self.parts.catalog.clone(), PAUSE_MIN);
@@ -119,10 +141,14 @@ impl Delivering {
                     tracing::warn!(delivery = self.member.job_name(), %error, "a delivery waits");
                     self.member.set_problem(error.to_string());
                     self.parts.counts.count(&self.member.job_name(), |delivered| delivered.failures += 1);
-                    self.fails_since.lock().get_or_insert_with(Instant::now);
-                    failure_pause = (failure_pause * 2).min(PAUSE_MAX);
+                    let mut pause = SHARD_PAUSE;
+                    if error.is_of_destination() {
+                        self.fails_since.lock().get_or_insert_with(Instant::now);
+                        failure_pause = (failure_pause * 2).min(PAUSE_MAX);
+                        pause = failure_pause;
+                    }
                     // Two nodes that complete the same object must not disturb each other again and again.
-                    failure_pause.mul_f64(self.parts.random.lock().random_range(0.5..1.0))
+                    pause.mul_f64(self.parts.random.lock().random_range(0.5..1.0))
                 }
             };
             let held = self.member.held().into_keys().collect();
@@ -163,25 +189,39 @@ impl Delivering {
             .map_err(|error| TargetError::Unreadable(error.to_string()))
             .map(|definition: Definition| Definition { aws: None, ..definition })?;
         let round = Round { stream, job, name: self.member.job_name(), definition };
-        self.complete_notes(&round).await?;
+        let mut failure = Failure::default();
+        self.complete_notes(&round, &mut failure).await;
         self.member.give_back().await;
+        if failure.ends_round() {
+            return failure.or(Duration::ZERO);
+        }
         let now = self.parts.clock.now();
-        let waiting = self.member.waiting(self.member.held().into_keys().collect()).await;
-        self.finish_empty(&round, &waiting).await?;
-        let is_service = round.definition.destination()?.is_service();
-        let size_max = if is_service { SERVICE_BYTES_MAX } else { u64::from(self.parts.room_units) * ROOM_UNIT };
+        let free = self.member.held().into_iter().filter(|(_, held)| held.note.is_empty());
+        let waiting = self.member.waiting(free.map(|(shard, _)| shard).collect()).await;
+        for (shard, _) in waiting.iter().filter(|(_, waiting)| waiting.oldest.is_none()) {
+            failure.note(self.finish_if_read(&round, *shard).await);
+        }
+        let size_max = if round.definition.destination()?.is_service() { SERVICE_BYTES_MAX } else { u64::MAX };
         let size_bytes = round.definition.size_bytes.min(size_max);
         let flush_until = round.job.flush_until.unwrap_or(UnixMillis(0));
         let rules = Rules { every_ms: round.definition.every_ms, size_bytes, flush_until };
-        let due = plan::due(&waiting, &rules, now);
-        if due.is_empty() {
-            return Ok(plan::pause(&waiting, &rules, now));
+        let has_written = self.write_all(&round, plan::due(&waiting, &rules, now), size_bytes, &mut failure).await;
+        failure.or(if has_written { Duration::ZERO } else { plan::pause(&waiting, &rules, now) })
+    }
+
+    /// Writes these objects, a few at a time. Returns whether it has written any.
+    async fn write_all(&self, round: &Round, due: Vec<Due>, size_bytes: u64, failure: &mut Failure) -> bool {
+        let (mut due, mut writing, mut has_written) = (due.into_iter(), FuturesUnordered::new(), false);
+        loop {
+            while writing.len() < OBJECTS_MAX
+                && !failure.ends_round()
+                && let Some(object) = due.next()
+            {
+                writing.push(self.write(round, object, size_bytes));
+            }
+            let Some(written) = writing.next().await else { return has_written };
+            has_written |= failure.note(written) == Some(true);
         }
-        let target = self.target_of(&round.definition)?;
-        let writes = due.into_iter().map(|shards| self.write(&round, shards, size_bytes, &target));
-        let written: Vec<_> = futures::stream::iter(writes).buffer_unordered(OBJECTS_MAX).collect().await;
-        written.into_iter().collect::<Result<(), _>>()?;
-        Ok(Duration::ZERO)
     }
 
     fn target_of(&self, definition: &Definition) -> Result<Target, TargetError> {
@@ -201,69 +241,76 @@ impl Delivering {
             newest,
             since: self.member.since(),
             counts: &self.parts.counts,
+            room: &self.parts.room,
             gives_up,
         }
     }
 
     /// Completes the objects that this node or another one has begun.
-    async fn complete_notes(&self, round: &Round) -> Result<(), CommitError> {
-        let noted = |(shard, held): (ShardId, HeldShard)| (!held.note.is_empty()).then_some((shard, held));
-        for (shard, _) in self.member.held().into_iter().filter_map(noted) {
+    async fn complete_notes(&self, round: &Round, failure: &mut Failure) {
+        let mut failed = BTreeSet::new();
+        for (shard, _) in self.member.held().into_iter().filter(|(_, held)| !held.note.is_empty()) {
             // An object of several shards may have been completed with the one before.
-            let Some(text) = self.member.held().get(&shard).map(|held| held.note.clone()) else { continue };
-            if text.is_empty() {
-                continue;
+            let Some(held) = self.member.held().remove(&shard).filter(|held| !held.note.is_empty()) else { continue };
+            let note = Note::decode(&held.note).ok_or(TargetError::UnknownNote(shard).into());
+            let Some(note) = failure.note(note).filter(|note| !failed.contains(&note.object())) else { continue };
+            let (object, open) = (note.object(), |plan: &ObjectPlan| self.target_of(&plan.definition));
+            if failure.note(self.committer(round).complete(shard, note, open).await).is_none() {
+                failed.insert(object);
             }
-            let note = Note::decode(&text).ok_or(TargetError::UnknownNote(shard))?;
-            self.committer(round).complete(shard, note, |plan| self.target_of(&plan.definition)).await?;
+            if failure.ends_round() {
+                return;
+            }
+        }
+    }
+
+    /// Finishes a closed shard that has no more records, because its children wait for that. Only a read tells: a leader that
+    /// was deposed may report that nothing waits.
+    async fn finish_if_read(&self, round: &Round, shard: ShardId) -> Result<(), CommitError> {
+        let is_closed = round.stream.visible_shard(shard).is_some_and(|shard| !shard.is_open());
+        let Some(held) = is_closed.then(|| self.member.held().remove(&shard)).flatten() else { return Ok(()) };
+        let (position, contents) = (self.committer(round).position(&held), Contents::new(&round.definition));
+        let (_, rest) = self.reader(round).read(shard, position, Until::Full(0), contents).await?;
+        if rest.is_end && rest.last.is_none() && held.note.is_empty() {
+            let finished = Progress { done: held.done, is_finished: true, ..Progress::default() };
+            self.member.save(shard, &held, finished).await?;
         }
         Ok(())
     }
 
-    /// Finishes closed shards without records, for which their children wait.
-    async fn finish_empty(
-        &self,
-        round: &Round,
-        waiting: &BTreeMap<ShardId, WaitingRecords>,
-    ) -> Result<(), MemberError> {
-        for (shard, held) in self.member.held() {
-            let is_closed = round.stream.visible_shard(shard).is_some_and(|shard| !shard.is_open());
-            let is_empty = waiting.get(&shard).is_some_and(|waiting| waiting.oldest.is_none());
-            if is_closed && is_empty {
-                let progress = Progress { done: held.done, note: held.note.clone(), is_finished: true };
-                self.member.save(shard, &held, progress).await?;
-            }
-        }
-        Ok(())
+    fn reader<'a>(&'a self, round: &'a Round) -> Reader<'a> {
+        Reader { client: &self.parts.client, stream: &round.stream }
     }
 
-    /// Writes one object with records of these shards.
-    async fn write(&self, round: &Round, shards: Vec<ShardId>, size: u64, target: &Target) -> Result<(), CommitError> {
-        let units = size.div_ceil(ROOM_UNIT).clamp(1, u64::from(self.parts.room_units)) as u32;
-        let Ok(_room) = self.parts.room.acquire_many(units).await else { return Ok(()) };
+    /// Writes the records of these shards as one plan. Returns whether they had any.
+    async fn write(&self, round: &Round, due: Due, size_bytes: u64) -> Result<bool, CommitError> {
+        let target = self.target_of(&round.definition)?;
+        let room = self.parts.room.reserve(due.bytes.min(size_bytes) + COMPRESSOR_BYTES).await;
         let (committer, held) = (self.committer(round), self.member.held());
-        let reader = Reader { client: &self.parts.client, stream: &round.stream };
-        let (mut contents, mut parts) = (Contents::new(&round.definition), Vec::with_capacity(shards.len()));
-        for shard in shards {
+        let (mut contents, mut parts) = (Contents::new(&round.definition).within(room), Vec::new());
+        for shard in due.shards {
             // A shard with a note has come from another node a moment ago, and that comes first.
-            let is_free = |held: &&HeldShard| held.note.is_empty() && contents.bytes() < size;
+            let is_free = |held: &&HeldShard| held.note.is_empty() && !contents.is_full(size_bytes);
             let Some(held) = held.get(&shard).filter(is_free) else { continue };
-            let (read, part) = reader.read(shard, committer.position(held), None, size, contents).await?;
+            let (position, until) = (committer.position(held), Until::Full(size_bytes));
+            let (read, part) = self.reader(round).read(shard, position, until, contents).await?;
             contents = read;
             parts.extend(part.last.map(|last| Part::new(shard, last, part.is_end)));
         }
-        let Some(oldest) = contents.oldest() else { return Ok(()) };
+        let Some(oldest) = contents.oldest() else { return Ok(false) };
+        let (records, bytes) = (contents.records(), contents.bytes());
         let plan = ObjectPlan {
             id: self.parts.random.lock().random(),
             delivery: round.name.clone(),
             version: round.job.version,
             definition: round.definition.clone(),
             time: oldest.0,
+            records,
+            memory_bytes: contents.memory_bytes(),
             parts,
         };
-        let (records, bytes) = (contents.records(), contents.bytes());
-        committer.write(plan, &held, contents, target).await?;
+        committer.write(plan, &held, contents, &target).await?;
         tracing::debug!(delivery = round.name, records, bytes, "an object is written");
-        Ok(())
+        Ok(true)
     }
 }

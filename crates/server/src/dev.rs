@@ -143,6 +143,7 @@ impl DevCluster {
                 account: options.account.clone(),
                 outgoing_hosts: DEV_HOSTS.map(str::to_owned).to_vec(),
                 outgoing_dir: Some(data_dir.join("delivered")),
+                buckets_as_folders: true,
                 memory_bytes: Some(available_memory_bytes() / u64::from(options.nodes.max(1))),
                 ..Config::default()
             };

@@ -95,9 +95,11 @@ impl Deliveries {
         known(call!(self, NotIdempotent, seek_delivery, request)?.delivery)
     }
 
-    /// Delivers records again that are in the error output, some of them with each call.
-    pub async fn retry(&self, name: &str) -> Result<RetriedDelivery, CallError> {
-        call!(self, Idempotent, retry_delivery, v1::RetryDeliveryRequest { name: name.to_owned() })
+    /// Delivers records again that are in the error output, some of them with each call. `after` is `next` of the
+    /// previous answer, or empty for the first call.
+    pub async fn retry(&self, name: &str, after: &str) -> Result<RetriedDelivery, CallError> {
+        let request = v1::RetryDeliveryRequest { name: name.to_owned(), after: after.to_owned() };
+        call!(self, IdempotentAndSlow, retry_delivery, request)
     }
 
     /// The names that objects would get.

@@ -175,6 +175,8 @@ settings! {
     outgoing_hosts: Vec<String> as "HOST,..." = Vec::new();
     /// A folder to which the nodes deliver records. All of them need the same one, such as a shared file system.
     outgoing_dir: Option<PathBuf> as "FOLDER" = None;
+    /// For tests: as long as the cluster has no default place, a bucket is a folder in `outgoing_dir`.
+    buckets_as_folders: bool = false;
     /// File with a token. With it, the admin port answers requests for anything but health only if they have the
     /// header `Authorization: Bearer TOKEN`.
     metrics_token_file: Option<PathBuf> as "FILE" = None;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use thalweg_access::AccessConfig;
 use thalweg_client::Client;
 use thalweg_controller::{Advertised, Identity};
-use thalweg_delivery::Outside;
+use thalweg_delivery::{Outside, PlacelessBuckets};
 use thalweg_gateway::Regions;
 use thalweg_places::Outgoing;
 use thalweg_storage::{Driver, RocksOptions};
@@ -54,7 +54,8 @@ pub(super) fn load_tls(config: &Config) -> Result<Option<Tls>, StartError> {
 fn outside(config: &Config, listeners: &Listeners) -> Result<Outside, StartError> {
     let rules = config.outgoing_hosts.iter().map(|rule| rule.parse()).collect::<Result<_, _>>()?;
     let own_ports = [listeners.public(), listeners.peer(), listeners.admin()].map(|address| address.port());
-    Ok(Outside { outgoing: Outgoing::new(rules, own_ports.to_vec()), folder: config.outgoing_dir.clone() })
+    let placeless = if config.buckets_as_folders { PlacelessBuckets::Folders } else { PlacelessBuckets::Refused };
+    Ok(Outside { outgoing: Outgoing::new(rules, own_ports.to_vec()), folder: config.outgoing_dir.clone(), placeless })
 }
 
 /// The token of `metrics_token_file`, without the line break at its end.

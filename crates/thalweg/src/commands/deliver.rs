@@ -357,13 +357,13 @@ async fn change(args: ChangeArgs) -> anyhow::Result<()> {
 async fn retry(args: NameArgs) -> anyhow::Result<()> {
     let cluster = args.connect.open()?;
     let deliveries = cluster.client().deliveries();
-    let (mut records, mut refused) = (0, 0);
+    let (mut records, mut refused, mut after) = (0, 0, String::new());
     loop {
-        let retrying = deliveries.retry(&args.name);
+        let retrying = deliveries.retry(&args.name, &after);
         let retried = cluster.change(format!("delivering records of `{}` again", args.name), LOOK, retrying).await?;
         (records, refused) = (records + retried.records, refused + retried.refused);
-        // What is refused again would come again and again.
-        if !retried.has_more || retried.refused > 0 {
+        after = retried.next;
+        if after.is_empty() {
             break;
         }
     }

@@ -1,0 +1,95 @@
+//! Into which objects records are sorted, and when a plan is full.
+
+use std::collections::BTreeSet;
+
+use proptest::prelude::*;
+use thalweg_places::bucket::as_typed;
+
+use super::*;
+use crate::room::Room;
+use crate::testing::{naming, record};
+
+const HOUR_MS: u64 = 3_600_000;
+
+fn to(to: &str) -> Definition {
+    let partition_by = ["a", "b"].map(|name| (name.to_owned(), format!(".{name}"))).into();
+    Definition { to: to.to_owned(), partition_by, ..Definition::default() }
+}
+
+fn json(a: &str, b: &str) -> String {
+    serde_json::json!({"a": a, "b": b}).to_string()
+}
+
+/// The objects as storage has them, and the number of records in the error output.
+fn stored(definition: &Definition, records: Vec<ConsumedRecord>) -> (BTreeMap<String, String>, usize) {
+    let mut contents = Contents::new(definition);
+    contents.add(records, &HashRange::FULL, None);
+    let (objects, failed) = contents.into_objects(&naming(definition));
+    let text =
+        |object: Object| (as_typed(&object.name).to_string(), String::from_utf8(object.content.concat()).unwrap());
+    (objects.into_iter().map(text).collect(), failed.len())
+}
+
+#[test]
+fn a_backlog_is_sorted_into_the_folders_of_the_times_at_which_it_arrived() {
+    let definition = Definition { to: "s3://lake/orders/".to_owned(), ..Definition::default() };
+    let records = vec![record(1, 0, "a"), record(2, HOUR_MS - 1, "b"), record(3, 25 * HOUR_MS, "c"), record(4, 5, "d")];
+    let objects = stored(&definition, records).0;
+    let folders: Vec<_> =
+        objects.iter().map(|(name, text)| (name.rsplit_once('/').unwrap().0, text.as_str())).collect();
+    assert_eq!(folders, [("orders/1970/01/01/00", "a\nb\nd\n"), ("orders/1970/01/02/01", "c\n")]);
+}
+
+#[test]
+fn a_value_that_the_prefix_does_not_use_divides_nothing() {
+    let records = vec![record(1, 0, &json("x", "1")), record(2, 0, &json("x", "2"))];
+    let objects = stored(&to("s3://lake/!{partitionKeyFromQuery:a}/"), records).0;
+    assert_eq!(objects.values().map(|text| text.lines().count()).collect::<Vec<_>>(), [2]);
+}
+
+#[test]
+fn a_value_that_no_storage_takes_as_a_folder_sends_only_its_record_to_the_error_output() {
+    let records = vec![record(1, 0, &json(&"x".repeat(256), "1")), record(2, 0, &json(&"x".repeat(255), "1"))];
+    let (objects, failed) = stored(&to("s3://lake/!{partitionKeyFromQuery:a}/"), records);
+    assert_eq!((objects.len(), failed), (1, 1));
+}
+
+#[test]
+fn a_plan_ends_at_the_record_that_reaches_its_size() {
+    let records = || (1..=9).map(|index| record(index, 0, "ten bytes.")).collect();
+    let definition = Definition { to: "s3://lake".to_owned(), ..Definition::default() };
+    let last = |bytes_max| Contents::new(&definition).add(records(), &HashRange::FULL, bytes_max).unwrap().raft_index();
+    assert_eq!([Some(0), Some(30), Some(31), None].map(last), [1, 3, 4, 9]);
+}
+
+#[test]
+fn too_many_folders_end_the_plan_and_fail_no_record() {
+    let records = (0..OBJECTS_MAX as u64 + 9).map(|index| record(index, 0, &json(&index.to_string(), "1"))).collect();
+    let mut contents = Contents::new(&to("s3://lake/!{partitionKeyFromQuery:a}/"));
+    contents.add(records, &HashRange::FULL, Some(u64::MAX));
+    assert_eq!((contents.records(), contents.failed.len()), (OBJECTS_MAX as u64, 0));
+}
+
+#[tokio::test]
+async fn empty_records_fill_the_memory_too() {
+    let definition = Definition { to: "https://logs.example".to_owned(), ..Definition::default() };
+    let mut contents = Contents::new(&definition).within(Room::new(COMPRESSOR_BYTES).reserve(0).await);
+    contents.add((0..10_000).map(|index| record(index, 0, "")).collect(), &HashRange::FULL, Some(u64::MAX));
+    assert!((1_000..3_000).contains(&contents.records()), "{}", contents.records());
+}
+
+proptest! {
+    /// `a/` and `a`, or `a/b` + `c` and `a` + `b/c`, are one folder to the storage.
+    #[test]
+    fn each_record_is_in_one_object_and_in_order_whatever_its_values_are(
+        values in prop::collection::vec(("[a/]{1,3}", "[a/]{1,3}", 0..3 * HOUR_MS), 1..60),
+    ) {
+        let line = |index: u64, a: &str, b: &str| format!(r#"{{"n":{index:2},"a":"{a}","b":"{b}"}}"#);
+        let records = (0..).zip(&values).map(|(index, (a, b, time))| record(index, *time, &line(index, a, b)));
+        let definition = to("s3://lake/!{partitionKeyFromQuery:a}/!{partitionKeyFromQuery:b}/!{timestamp:HH}/");
+        let objects = stored(&definition, records.collect()).0;
+        prop_assert!(objects.values().all(|text| text.lines().is_sorted()));
+        let lines: Vec<&str> = objects.values().flat_map(|text| text.lines()).collect();
+        prop_assert_eq!((lines.len(), lines.iter().collect::<BTreeSet<_>>().len()), (values.len(), values.len()));
+    }
+}
