@@ -18,6 +18,7 @@ from types import FrameType
 from typing import TypeVar
 
 import clients
+import delivery
 import versions
 from figures import Turn, table
 from servers import cpu_seconds, device_counters, written_bytes
@@ -58,6 +59,7 @@ def arguments() -> argparse.Namespace:
     add = parser.add_argument
     add("--only", type=one_or_more_of(systems), default=systems, metavar=",".join(systems))
     add("--clients", action="store_true", help="measure the client libraries of Thalweg and Kafka, not the servers")
+    add("--delivery", action="store_true", help="measure only Thalweg: its deliveries to SeaweedFS")
     add("--before", type=Path, metavar="THALWEG", help="measure only Thalweg, beside the servers of this earlier build")
     add("--durability", type=one_or_more_of(durabilities), default=durabilities, metavar=",".join(durabilities))
     add("--rounds", type=int, default=3, help="turns of each system (default: %(default)s)")
@@ -170,6 +172,8 @@ def main() -> int:
     if shutil.disk_usage(options.dir).free < FREE_BYTES_MIN:
         say(f"{options.dir} has less than {FREE_BYTES_MIN / 1e9:.0f} GB free; --dir names another folder")
         return 2
+    if options.delivery:
+        return delivery.measure(options, say)
     if options.before:
         both = list(built([Thalweg(str(options.before)), Thalweg()]))
         return versions.compare(both[0], both[1], options, say) if len(both) == 2 else 2

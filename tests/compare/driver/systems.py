@@ -150,8 +150,9 @@ class Thalweg(System):
 
     name = "thalweg"
 
-    def __init__(self, servers: str | None = None) -> None:
-        """With the binary that is to be measured; the servers may have another one."""
+    def __init__(self, servers: str | None = None, flags: tuple[str, ...] = ()) -> None:
+        """With the binary that is to be measured; the servers may have another one, and further flags."""
+        self.flags = flags
         self.binary = os.environ.get("THALWEG_BIN", "thalweg")
         self.server_binary = servers or self.binary
         self.tools = tuple(dict.fromkeys((self.binary, self.server_binary)))
@@ -179,8 +180,9 @@ class Thalweg(System):
             command = [self.server_binary, "server", "--node-id", str(node), "--data-dir", str(folder / f"data-{node}")]
             command += ["--public-address", f"{HOST}:{public[i]}", "--peer-address", f"{HOST}:{peer[i]}"]
             command += ["--admin-address", f"{HOST}:{admin[i]}", "--seeds", seeds, "--ready-file", str(ready[i])]
-            self.servers.start(f"server-{node}", command)
+            self.servers.start(f"server-{node}", [*command, *self.flags])
         self.endpoint = f"{HOST}:{public[0]}"
+        self.admin_addresses = [f"{HOST}:{port}" for port in admin]
         wait_until("all nodes are ready", lambda: all(path.exists() for path in ready))
 
     def create(self, stream: str) -> None:
