@@ -1,14 +1,15 @@
 //! Additional kinds of events and clients for higher seeds, drawn from random streams of their own.
 //!
 //! Holds: a seed below [`FIRST_SEED`], [`LATER_SEED`], [`SIZES_SEED`], [`IDENTITY_SEED`], [`THIN_SEED`],
-//! [`RESERVE_SEED`] or [`OPERATOR_SEED`] does not depend on what was added above that limit. The main random stream is the same for all
-//! seeds. So a seed that once failed always repeats the same run.
+//! [`RESERVE_SEED`], [`OPERATOR_SEED`] or [`DELIVERY_SEED`] does not depend on what was added above that limit. The main
+//! random stream is the same for all seeds. So a seed that once failed always repeats the same run.
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use crate::faults::{Event, FaultKind};
 use crate::plan::Plan;
+use crate::workload::delivery::DeliveryPlan;
 
 /// Seeds from here on have the first additions.
 pub const FIRST_SEED: u64 = 1_000;
@@ -26,6 +27,8 @@ pub const RESERVE_SEED: u64 = 4_000_000;
 /// Seeds from here on also do what operators do by accident: they start a copy of the whole cluster, lose the small files
 /// that prove the end of a log, and put back an old disk while no node runs that could tell.
 pub const OPERATOR_SEED: u64 = 5_000_000;
+/// Seeds from here on also deliver the stream to storage that fails.
+pub const DELIVERY_SEED: u64 = 6_000_000;
 /// First event numbers of the additions, so that all other events keep their numbers.
 const FIRST_EVENT: u32 = 10_000;
 const LATER_EVENT: u32 = 20_000;
@@ -43,6 +46,8 @@ pub struct Extras {
     pub workers: u32,
     /// Producers of plain records.
     pub plain_producers: u32,
+    /// A delivery.
+    pub delivery: Option<DeliveryPlan>,
 }
 
 /// Adds the additional events and clients of a plan's seed. If `only` is not empty, only these kinds are added.
@@ -95,9 +100,21 @@ pub(crate) fn add(plan: &mut Plan, only: &[FaultKind]) {
         // The usual reserve is the smallest that a log accepts, so zero must have the same effect.
         plan.tuning.reserve_bytes *= [1, 0, 4, 64][random.random_range(0..4)];
     }
+    if plan.seed >= DELIVERY_SEED {
+        plan.extras.delivery = Some(draw_delivery(plan.seed));
+    }
     let wanted = |event: &Event| event.at_ms < plan.load_ms && (only.is_empty() || only.contains(&event.kind));
     plan.events.extend(drawing.events.into_iter().filter(wanted));
     plan.events.sort_by_key(|event| event.at_ms);
+}
+
+fn draw_delivery(seed: u64) -> DeliveryPlan {
+    let mut random = StdRng::seed_from_u64(seed ^ 0x6578_7472_6173_3038);
+    DeliveryPlan {
+        every_ms: [300, 2_000, 10_000][random.random_range(0..3)],
+        size_bytes: [16 << 10, 64 << 10, 64 << 20][random.random_range(0..3)],
+        faults_percent: [0, 10, 40][random.random_range(0..3)],
+    }
 }
 
 /// Each size of the nodes' logs is the usual one, zero or unlimited.

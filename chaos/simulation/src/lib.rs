@@ -19,6 +19,7 @@
 //! runs), [`director`] (the loop), [`faults`], [`extras`], [`workload`], [`invariants`], [`seed_result`].
 //! Then [`sweep`] and [`shrink`], which run many seeds.
 
+pub mod bucket;
 pub mod clock;
 pub mod director;
 pub mod extras;

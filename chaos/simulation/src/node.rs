@@ -8,11 +8,13 @@ use std::time::Duration;
 
 use thalweg_client::{Client, Options};
 use thalweg_controller::Advertised;
+use thalweg_delivery::{Outside, PlacelessBuckets};
 use thalweg_server::core::{Core, CoreOptions, CoreParts};
 use thalweg_server::{Calling, Data, serve, without_access_control};
 use thalweg_storage::{Driver, RecordStore};
 use thalweg_types::{Clock, Incarnation};
 
+use crate::bucket::BucketAccess;
 use crate::invariants;
 use crate::machine::{Machine, View};
 use crate::network::{Dialler, PEER_PORT, PUBLIC_PORT, listen};
@@ -25,6 +27,9 @@ pub const DATA_DIR: &str = "/data";
 
 /// Interval of the scrub, short enough that stored entries are verified several times in a run.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(20);
+
+/// Memory for the objects of deliveries: the least that a server has.
+const DELIVERY_BYTES: u64 = 16 * 1024 * 1024;
 
 /// Runs a node until the machine's runtime is dropped. If the node ends by itself, this stores the reason
 /// and waits until the director cleans up.
@@ -90,16 +95,27 @@ async fn start(world: &Arc<World>, machine: &Arc<Machine>) -> Result<Core, Strin
         address: format!("{}:{PUBLIC_PORT}", machine.name),
         seed: u64::from_le_bytes(entropy[8..16].try_into().expect("eight bytes")),
         plain_bytes: thalweg_server::PLAIN_BYTES,
-        outside: Default::default(),
-        delivery_bytes: 0,
+        outside: outside(world, machine),
+        delivery_bytes: DELIVERY_BYTES,
     };
-    let public_routes = without_access_control(core.public_services(&calling).routes);
+    let services = core.public_services(&calling);
+    if world.plan.extras.delivery.is_some() {
+        core.add_task(tokio::spawn(services.jobs.run()));
+    }
+    let public_routes = without_access_control(services.routes);
     let peer_routes = core.peer_routes();
     core.serve_clients(tokio::spawn(serve(public, public_routes, core.stopping())));
     core.add_task(tokio::spawn(serve(peer, peer_routes, core.ending())));
     let view = View { groups: core.groups().clone(), log, host: core.host().clone(), image: core.image() };
     *machine.view.lock() = Some(view);
     Ok(core)
+}
+
+/// A copy of a node has no storage, as the documentation demands: it would deliver the same records again.
+fn outside(world: &Arc<World>, machine: &Arc<Machine>) -> Outside {
+    let is_original = world.machines.iter().any(|original| Arc::ptr_eq(original, machine));
+    let bucket = is_original.then(|| PlacelessBuckets::Given(Arc::new(BucketAccess(world.clone()))));
+    Outside { placeless: bucket.unwrap_or_default(), ..Outside::default() }
 }
 
 /// Calls the other nodes for the clients of this one.

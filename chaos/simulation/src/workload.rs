@@ -5,6 +5,7 @@
 //!   every outcome awaited; each open shard takes a fresh record; everything is read ─► Done
 //! ```
 
+pub mod delivery;
 pub mod finale;
 pub mod operations;
 pub mod plain;
@@ -80,6 +81,9 @@ pub async fn run(world: Arc<World>) -> turmoil::Result {
     }
     if world.plan.extras.workers > 0 {
         tokio::spawn(workers::work(world.clone()));
+    }
+    if let Some(plan) = world.plan.extras.delivery {
+        tokio::spawn(delivery::deliver(world.clone(), plan));
     }
     tokio::spawn(readers::observe(world.clone()));
     tokio::spawn(operations::operate(world.clone(), ops.clone()));

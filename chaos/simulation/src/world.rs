@@ -10,6 +10,7 @@ use thalweg_controller::ClusterImage;
 use thalweg_types::{GroupId, NodeId, ShardId, StreamName, UnixMillis};
 use tokio::sync::{mpsc, watch};
 
+use crate::bucket::Bucket;
 use crate::clock::{SimClock, SimTime};
 use crate::machine::Machine;
 use crate::network::Connections;
@@ -62,6 +63,8 @@ pub struct World {
     pub recorder: Recorder,
     /// What the workers of the consumer group have handled.
     pub handling: Handling,
+    /// What the nodes have delivered.
+    pub bucket: Bucket,
     /// Phase of the run.
     pub phase: watch::Sender<Phase>,
     /// Sends operations to the clients.
@@ -94,6 +97,7 @@ impl World {
             machines: (1..=plan.nodes + plan.spares).map(machine).collect(),
             recorder: Recorder::default(),
             handling: Handling::default(),
+            bucket: Bucket::new(plan.seed),
             phase: watch::Sender::new(Phase::Forming),
             operations,
             to_do: Mutex::new(Some(to_do)),

@@ -3,6 +3,7 @@
 use super::Director;
 use crate::plan::Request;
 use crate::seed_result::{SeedResult, cpu_ms};
+use crate::workload::delivery;
 
 impl Director {
     /// Checks the invariants for the last time.
@@ -15,6 +16,7 @@ impl Director {
     pub(super) fn judge(self, request: &Request) -> SeedResult {
         let world = self.world;
         let simulated_ms = world.time.now_ms();
+        delivery::judge(&world);
         let history = world.recorder.take();
         if let Some(path) = &request.history {
             let mut bytes = Vec::new();

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use parking_lot::Mutex;
 use thalweg_checker::{
-    Hash, History, Image, ImageShard, Outcome, Parent, Place, Position, Producer, Read, Reshard, RetentionChange, Seen,
-    Start, Trim, Write,
+    DeliveredObject, Hash, History, Image, ImageShard, Outcome, Parent, Place, Position, Producer, Read, Report,
+    Reshard, RetentionChange, Seen, Start, Trim, Write,
 };
 use thalweg_client::{ConsumedRecord, ShardDescription, ShardId};
 use thalweg_types::{HashKey, HashRange};
@@ -215,6 +215,11 @@ impl Recorder {
         });
         let exists = |(shard, position): &(ShardId, Position)| kept_from.get(shard).is_none_or(|from| position >= from);
         written.filter(exists).find(|place| !places.contains(place))
+    }
+
+    /// Compares the objects of a delivery with the history so far.
+    pub fn check_objects(&self, objects: &[DeliveredObject]) -> Report {
+        thalweg_checker::check_objects(&self.history.lock(), objects)
     }
 
     /// Takes the whole history.
