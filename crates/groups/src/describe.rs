@@ -67,7 +67,8 @@ fn describe(
         state: state.into(),
         member: cursor.owner,
         token: cursor.token,
-        position: cursor.done,
+        // The cursor takes over the record after which the group starts only when a member claims the shard.
+        position: if cursor.done.is_empty() { image.start_after(shard) } else { cursor.done },
         waits_for: waits_for.into_iter().map(|parent| parent.0).collect(),
         records_behind: lag.records,
         has_more_records: lag.has_more,
