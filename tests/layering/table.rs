@@ -28,6 +28,7 @@ pub(crate) const TABLE: &[Row] = &[
     Row { name: "catalog", floor: Floor::Shipped(1), uses: &["types"] },
     Row { name: "proto", floor: Floor::Shipped(1), uses: &["types", "catalog"] },
     Row { name: "kinesis", floor: Floor::Shipped(1), uses: &["types"] },
+    Row { name: "lanes", floor: Floor::Shipped(1), uses: &[] },
     Row { name: "wal", floor: Floor::Shipped(1), uses: &["types"] },
     Row { name: "storage", floor: Floor::Shipped(1), uses: &["types", "wal"] },
     Row { name: "places", floor: Floor::Shipped(1), uses: &["types"] },
@@ -36,7 +37,7 @@ pub(crate) const TABLE: &[Row] = &[
     Row { name: "raft", floor: Floor::Shipped(2), uses: &["types", "storage"] },
     Row { name: "lake", floor: Floor::Shipped(2), uses: &["types", "objects"] },
     Row { name: "access", floor: Floor::Shipped(2), uses: &["types", "catalog", "proto", "kinesis"] },
-    Row { name: "client", floor: Floor::Shipped(2), uses: &["types", "input", "proto", "catalog", "tls"] },
+    Row { name: "client", floor: Floor::Shipped(2), uses: &["types", "input", "proto", "catalog", "lanes", "tls"] },
     Row { name: "backup", floor: Floor::Shipped(3), uses: &["types", "places", "client"] },
     Row { name: "shard", floor: Floor::Shipped(3), uses: &["types", "catalog", "proto", "raft"] },
     Row { name: "controller", floor: Floor::Shipped(3), uses: &["types", "proto", "catalog", "raft"] },
@@ -59,7 +60,7 @@ pub(crate) const TABLE: &[Row] = &[
 ];
 
 /// The crates behind the commands.
-const BINARY_BUILDS: &[&str] = &["types", "input", "kinesis", "tls", "client", "backup", "server"];
+const BINARY_BUILDS: &[&str] = &["types", "input", "kinesis", "lanes", "tls", "client", "backup", "server"];
 
 /// The server builds all parts, so it may use them all.
 const SERVER_BUILDS: &[&str] = &[

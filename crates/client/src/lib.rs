@@ -9,6 +9,7 @@
 //!            ├─ raw_appender() packed batches to chosen shards
 //!            ├─ Consumer    all shards of a stream, parents before children
 //!            ├─ Worker      some of them: a member of a consumer group
+//!            ├─ dead_letters() records that workers have given up
 //!            ├─ groups()    consumer groups                            any node answers
 //!            ├─ deliveries() to storage outside the cluster            any node answers
 //!            ├─ backups()   batches as they are stored, and restoring streams
@@ -40,6 +41,7 @@
 //! | folder | contains |
 //! |---|---|
 //! | [`producer`], [`consumer`], [`worker`] | writing and reading whole streams |
+//! | [`dead_letters`] | the format of dead letters; writing, reading and putting them back |
 //! | [`shard`] | writing and reading single shards |
 //! | [`admin`] | creating, describing and changing streams, consumer groups and the cluster |
 //! | [`fronts`] | what nodes need to call the cluster for other clients |
@@ -49,6 +51,7 @@
 mod admin;
 pub mod client;
 pub mod consumer;
+pub mod dead_letters;
 pub mod environment;
 mod fronts;
 pub mod options;
@@ -80,6 +83,7 @@ pub use consumer::{
     BatchStart, Checkpoint, ConsumeError, ConsumedBatch, ConsumedRecord, Consumer, ConsumerBuilder, EndPosition,
     ShardProgress, StartPosition, UserRecordBatch, UserRecordConsumer,
 };
+pub use dead_letters::{DeadLetter, DeadLetters};
 pub use environment::EnvironmentError;
 pub use fronts::charge::{Charge, Charged};
 pub use fronts::cursors::Cursors;
@@ -97,7 +101,9 @@ pub use transport::connect::{Connector, TcpConnector};
 pub use transport::credentials::Credentials;
 pub use transport::inner_domain::in_domain;
 pub use user_record::{UserRecord, UserRecords};
-pub use worker::{GroupBatch, GroupRecord, LeaseId, RecordPlace, RunError, WorkError, Worker, WorkerBuilder};
+pub use worker::{
+    GroupBatch, GroupRecord, LeaseId, RecordPlace, Retries, RunError, Unhandled, WorkError, Worker, WorkerBuilder,
+};
 
 pub use thalweg_catalog::{
     AccessKey, AccountPatch, AccountSettings, Commitment, CommitmentStatus, ConsumerGroup, ConsumerPatch, ConsumerRef,

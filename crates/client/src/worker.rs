@@ -26,8 +26,8 @@
 
 mod call;
 mod inbox;
-mod lanes;
 mod leases;
+mod retries;
 mod run;
 
 use std::collections::VecDeque;
@@ -36,12 +36,13 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use thalweg_proto::errors::WireError;
 use thalweg_proto::v1::Join;
-use thalweg_types::{SequenceNumber, ShardId};
+use thalweg_types::{SequenceNumber, ShardId, StreamName};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use self::inbox::Inbox;
 use self::leases::Leases;
+pub use self::retries::{Retries, Unhandled};
 pub use self::run::{GroupRecord, RunError};
 use crate::client::Client;
 use crate::shard::read::ConsumedRecord;
@@ -51,14 +52,15 @@ use crate::user_record::UserRecord;
 #[derive(Clone, Debug)]
 pub struct WorkerBuilder {
     client: Client,
+    stream: StreamName,
     /// Without a name until the worker starts, if the application gives none.
     join: Join,
     records_max: usize,
 }
 
 impl WorkerBuilder {
-    pub(crate) fn new(client: Client, join: Join) -> WorkerBuilder {
-        WorkerBuilder { client, join, records_max: usize::MAX }
+    pub(crate) fn new(client: Client, stream: StreamName, join: Join) -> WorkerBuilder {
+        WorkerBuilder { client, stream, join, records_max: usize::MAX }
     }
 
     /// The worker's name, such as that of its host or pod. If it keeps the name when it restarts, it gets its shards
@@ -112,9 +114,10 @@ impl WorkerBuilder {
             self.join.member = format!("worker-{:016x}", self.client.random().seed());
             self.join.one_process = true;
         }
+        let (client, stream, group) = (self.client.clone(), self.stream, self.join.group.clone());
         let task = tokio::spawn(call::run(self.client, self.join, received, inbox.clone(), leases.clone()));
         let (records_max, waiting) = (self.records_max, VecDeque::new());
-        Worker { inbox, records_max, waiting, answers: Some(answers), leases, task }
+        Worker { client, stream, group, inbox, records_max, waiting, answers: Some(answers), leases, task }
     }
 }
 
@@ -223,6 +226,9 @@ struct Acknowledgement {
 /// A member of a consumer group. Dropped, it leaves its shards to a successor of the same name for ten seconds, or for one
 /// if the application gave it no name.
 pub struct Worker {
+    client: Client,
+    stream: StreamName,
+    group: String,
     inbox: Arc<Inbox>,
     records_max: usize,
     /// The parts of a batch that was larger.
@@ -263,6 +269,11 @@ impl Worker {
         let done = Acknowledgement { lease, up_to: up_to.into() };
         // The receiver is gone if the worker has ended.
         let _ = self.answers.as_ref().map(|answers| answers.send(done));
+    }
+
+    /// Whether the worker still has this lease. If not, the records of it that are not done are delivered again.
+    pub fn holds(&self, lease: LeaseId) -> bool {
+        self.leases.lock().holds(lease)
     }
 
     /// Leaves the group, so that other members get the shards at once. What is done is replicated before.

@@ -6,7 +6,8 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use thalweg_input::duration;
 
 use crate::commands::{
-    admin, backup, bench, certs, completions, deliver, dev, doctor, group, put, server, stream, tail, work,
+    admin, backup, bench, certs, completions, dead_letters, deliver, dev, doctor, group, put, server, stream, tail,
+    work,
 };
 
 const ABOUT: &str = "A durable, replicated stream service: the Kinesis you run yourself";
@@ -63,6 +64,9 @@ pub(crate) enum Command {
     Deliver(deliver::DeliverCommand),
     /// Run a program as a worker of a consumer group
     Work(work::WorkArgs),
+    /// Show, count and put back the records that handlers could not take
+    #[command(subcommand)]
+    DeadLetters(dead_letters::DeadLettersCommand),
     /// Back up streams to a folder or to S3-compatible storage, and restore them
     #[command(subcommand)]
     Backup(backup::BackupCommand),

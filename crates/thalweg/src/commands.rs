@@ -5,6 +5,7 @@ pub(crate) mod backup;
 pub(crate) mod bench;
 pub(crate) mod certs;
 pub(crate) mod completions;
+pub(crate) mod dead_letters;
 pub(crate) mod deliver;
 pub(crate) mod dev;
 pub(crate) mod doctor;
@@ -38,6 +39,7 @@ pub(crate) async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Group(command) => interruptible(group::run(command)).await,
         Command::Deliver(command) => interruptible(deliver::run(command)).await,
         Command::Work(args) => work::run(args).await,
+        Command::DeadLetters(command) => interruptible(dead_letters::run(command)).await,
         Command::Tail(args) => interruptible(tail::run(args)).await,
         Command::Admin(command) => interruptible(admin::run(command)).await,
     }

@@ -2,6 +2,7 @@
 
 mod backups;
 mod command_line;
+mod dead_letters;
 mod released;
 mod typed_and_saved;
 mod with_cluster;

@@ -145,7 +145,7 @@ impl ConsumerBuilder {
             whole_records: self.whole_records,
             ..Join::default()
         };
-        WorkerBuilder::new(self.client, join)
+        WorkerBuilder::new(self.client, self.stream, join)
     }
 
     /// Starts reading. Every record that is written after this returns will be read.

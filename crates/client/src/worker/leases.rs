@@ -50,6 +50,10 @@ impl Leases {
         self.leases.get(&lease).map(|lease| (lease.shard, lease.token))
     }
 
+    pub(super) fn holds(&self, id: LeaseId) -> bool {
+        id.call == self.call && self.leases.contains_key(&id.lease)
+    }
+
     /// Notes that the application gets the record, or records up to it. Returns false if it must not. Of a revoked shard it
     /// gets those before the last one that it has.
     pub(super) fn hand_out(&mut self, id: LeaseId, up_to: RecordPlace) -> bool {

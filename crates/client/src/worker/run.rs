@@ -1,13 +1,25 @@
-//! Hands the records of a worker to a handler, several at a time.
+//! Hands the records of a worker to a handler, several at a time. [`Lanes`] decides the order and the retries.
+//!
+//! Holds: a dead letter is durable before the position passes its record.
 
+use std::fmt::Display;
 use std::pin::pin;
+use std::time::Duration;
 
-use futures::StreamExt;
+use futures::future::Either;
 use futures::stream::FuturesUnordered;
+use futures::{StreamExt, TryFutureExt};
+use thalweg_lanes::{Answer, GivenUp, Incoming, Lanes, Task, Work};
+use thalweg_proto::errors::{Reason, WireError};
+use thalweg_types::{Clock, SystemClock};
+use tokio::time::Instant;
 
-use super::lanes::Lanes;
-use super::{WorkError, Worker};
+use super::{GroupBatch, LeaseId, RecordPlace, Retries, Unhandled, WorkError, Worker};
+use crate::dead_letters::{DeadLetter, DeadLetters, is_permanent};
 use crate::user_record::UserRecord;
+
+/// The longest sleep. A handler may ask for a pause that no clock can count.
+const SLEEP_MAX: Duration = Duration::from_secs(3_600);
 
 /// A record that a [`Worker`] hands to its handler.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,50 +52,159 @@ impl Worker {
     /// leaves the group. Without a reason to
     /// stop, give [`std::future::pending`]. After an error of a handler it does the same, and returns the error.
     pub async fn run<E, F: Future<Output = Result<(), E>>>(
+        self,
+        at_once: usize,
+        stop: impl Future<Output = ()>,
+        handle: impl Fn(GroupRecord) -> F,
+    ) -> Result<(), RunError<E>> {
+        let handle = move |record| handle(record).map_err(Unhandled::Failed);
+        Run::new(self, Retries::at_most(0), |_| String::new()).run(at_once, stop, handle).await
+    }
+
+    /// As [`Worker::run`], with retries and dead letters. While a record waits for its next attempt, the later records of
+    /// its key wait too, and other keys go on. Attempts are counted in this worker: the next one begins at zero.
+    pub async fn run_with<E: Display, F: Future<Output = Result<(), Unhandled<E>>>>(
+        self,
+        retries: Retries,
+        at_once: usize,
+        stop: impl Future<Output = ()>,
+        handle: impl Fn(GroupRecord) -> F,
+    ) -> Result<(), RunError<E>> {
+        if let Some(problem) = retries.problem(&self.stream) {
+            self.leave().await;
+            return Err(RunError::Work(WorkError::Refused(WireError::new(Reason::InvalidArgument, problem))));
+        }
+        Run::new(self, retries, E::to_string).run(at_once, stop, handle).await
+    }
+}
+
+/// How a task has ended.
+enum Ended<E> {
+    Handled(Result<(), Unhandled<E>>),
+    Written(Result<(), WireError>),
+}
+
+/// A worker with the records that it has not finished, in a lane for each partition key.
+struct Run<E> {
+    worker: Worker,
+    lanes: Lanes<String, LeaseId, RecordPlace, GroupRecord>,
+    letters: Option<DeadLetters>,
+    began: Instant,
+    /// Makes the reason for a dead letter.
+    describe: fn(&E) -> String,
+    /// The first error that ends the run.
+    error: Option<RunError<E>>,
+}
+
+impl<E> Run<E> {
+    fn new(worker: Worker, retries: Retries, describe: fn(&E) -> String) -> Run<E> {
+        let letters = retries.dead_letters.map(|stream| worker.client.dead_letters(&stream));
+        Run { worker, lanes: Lanes::new(retries.rules), letters, began: Instant::now(), describe, error: None }
+    }
+
+    async fn run<F: Future<Output = Result<(), Unhandled<E>>>>(
         mut self,
         at_once: usize,
         stop: impl Future<Output = ()>,
         handle: impl Fn(GroupRecord) -> F,
     ) -> Result<(), RunError<E>> {
-        let (mut lanes, mut running, mut stop) = (Lanes::default(), FuturesUnordered::new(), pin!(stop));
-        let (mut is_stopping, mut result) = (false, Ok(()));
-        std::mem::take(&mut self.waiting).into_iter().for_each(|batch| lanes.add(batch));
+        let (mut running, mut stop, mut is_stopping) = (FuturesUnordered::new(), pin!(stop), false);
+        std::mem::take(&mut self.worker.waiting).into_iter().for_each(|batch| self.add(batch));
         loop {
-            while result.is_ok()
+            while self.error.is_none()
                 && running.len() < at_once.max(1)
-                && let Some((id, record)) = lanes.start(|lease, place| self.leases.lock().hand_out(lease, place))
+                && let Some(Task { lane, work, .. }) = self.start()
             {
-                let key = record.record.partition_key.clone();
-                let handled = handle(record);
-                running.push(async move { (id, key, handled.await) });
+                let ended = match work {
+                    Work::Handle(mut records) => Either::Left(handle(records.swap_remove(0))),
+                    Work::GiveUp(records) => Either::Right(self.write(records)),
+                };
+                running.push(async move {
+                    match ended {
+                        Either::Left(handled) => (lane, Ended::Handled(handled.await)),
+                        Either::Right(written) => (lane, Ended::Written(written.await)),
+                    }
+                });
             }
+            is_stopping |= self.error.is_some();
             if is_stopping && running.is_empty() {
                 break;
             }
+            let due_at = self.lanes.due_at().filter(|_| !is_stopping && running.len() < at_once.max(1));
+            let pause = due_at.map(|at| at.saturating_sub(self.began.elapsed()).min(SLEEP_MAX));
             tokio::select! {
-                Some((id, key, handled)) = running.next() => match handled {
-                    Ok(()) => {
-                        if let Some(done) = lanes.finish(id, &key) {
-                            self.done_up_to(id.lease(), done);
-                        }
-                    }
-                    Err(error) => {
-                        (is_stopping, result) = (true, result.and(Err(RunError::Handler(error))));
-                    }
-                },
-                next = self.inbox.next(), if !is_stopping => match next {
-                    Some(Ok(batch)) => lanes.add(batch),
-                    Some(Err(error)) => (is_stopping, result) = (true, Err(RunError::Work(error))),
+                Some((lane, ended)) = running.next() => self.finish(&lane, ended),
+                next = self.worker.inbox.next(), if !is_stopping => match next {
+                    Some(Ok(batch)) => self.add(batch),
+                    Some(Err(error)) => self.error = Some(RunError::Work(error)),
                     None => is_stopping = true,
                 },
+                () = tokio::time::sleep(pause.unwrap_or_default()), if pause.is_some() => {}
                 () = &mut stop, if !is_stopping => {
                     is_stopping = true;
                     // Of each shard, the records before the last one that was begun are still handled.
-                    self.leases.lock().revoke_all();
+                    self.worker.leases.lock().revoke_all();
                 }
             }
         }
-        self.leave().await;
-        result
+        self.worker.leave().await;
+        self.error.map_or(Ok(()), Err)
+    }
+
+    fn add(&mut self, batch: GroupBatch) {
+        let (source, token, millis_behind_latest) = (batch.lease, batch.token, batch.millis_behind_latest);
+        let (now, time) = (self.began.elapsed(), SystemClock.now());
+        for record in batch.into_user_records() {
+            let (lane, position, bytes) = (record.partition_key.clone(), RecordPlace::from(&record), record.data.len());
+            let age = Duration::from_millis(time.0.saturating_sub(record.arrived.0));
+            let record = GroupRecord { record, token, millis_behind_latest };
+            self.lanes.add(Incoming { lane, source, position, bytes, age, record }, now);
+        }
+    }
+
+    /// The next task, which has one record. Records that other workers get are left out.
+    fn start(&mut self) -> Option<Task<String, LeaseId, GroupRecord>> {
+        loop {
+            let task = self.lanes.start(self.began.elapsed())?;
+            let record = match &task.work {
+                Work::Handle(records) => &records[0].record,
+                Work::GiveUp(records) => &records[0].record.record,
+            };
+            if self.worker.leases.lock().hand_out(task.source, record.into()) {
+                return Some(task);
+            }
+            self.lanes.abandon(&task.lane);
+        }
+    }
+
+    fn write(&self, records: Vec<GivenUp<GroupRecord>>) -> impl Future<Output = Result<(), WireError>> + use<E> {
+        let Worker { stream, group, .. } = &self.worker;
+        let letter = |given_up: GivenUp<GroupRecord>| DeadLetter::new(stream, group, given_up.map(|held| held.record));
+        let (letters, to) = (records.into_iter().map(letter).collect(), self.letters.clone());
+        async move { to.expect("without dead letters, the run ends before it gives a record up").write(letters).await }
+    }
+
+    fn finish(&mut self, lane: &String, ended: Ended<E>) {
+        let later = |pause| Answer::Later { reason: String::new(), pause };
+        let (answer, failure) = match ended {
+            Ended::Handled(Ok(())) | Ended::Written(Ok(())) => (Answer::Done, None),
+            Ended::Handled(Err(Unhandled::Later(pause))) => (later(pause), None),
+            Ended::Handled(Err(Unhandled::Failed(error))) => (Answer::Failed((self.describe)(&error)), Some(error)),
+            Ended::Handled(Err(Unhandled::Refused(error))) => (Answer::Refused((self.describe)(&error)), Some(error)),
+            Ended::Written(Err(error)) => {
+                tracing::warn!(%error, "a dead letter is not written");
+                if is_permanent(&error) {
+                    self.error.get_or_insert(RunError::Work(WorkError::Refused(error)));
+                }
+                (later(Duration::ZERO), None)
+            }
+        };
+        let finished = self.lanes.finish(lane, answer, self.began.elapsed());
+        if let Some((lease, place)) = finished.position {
+            self.worker.done_up_to(lease, place);
+        }
+        if let Some(error) = failure.filter(|_| finished.gives_up && self.letters.is_none()) {
+            self.error.get_or_insert(RunError::Handler(error));
+        }
     }
 }

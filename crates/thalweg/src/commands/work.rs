@@ -7,11 +7,12 @@
 //! ```
 //! Holds: a record is done only when the handler has answered it. After a failure it is delivered again. The handler gets
 //! records when it has read all before them, so that other workers get the rest when this one stops or loses a shard.
+//! With retries, a handler that has ended without an answer is started again.
 
+mod backlog;
 mod input;
 mod pace;
 
-use std::collections::VecDeque;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{ExitCode, ExitStatus, Stdio};
 use std::time::Duration;
@@ -20,17 +21,20 @@ use clap::Args;
 use futures::FutureExt;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use thalweg_client::{GroupBatch, LeaseId, Reason, RecordPlace, WorkError, Worker};
+use thalweg_client::{GroupBatch, Reason, WorkError, Worker};
+use thalweg_input::duration;
+use thalweg_lanes::Rules;
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::signal::unix::SignalKind;
 use tokio::time::Instant;
 
+use self::backlog::{Backlog, Letters};
 use self::input::Input;
 use self::pace::Pace;
+use super::dead_letters;
 use super::group::group_start;
 use super::signals::Signals;
-use super::tail;
 use crate::cli::ConnectArgs;
 use crate::connection::Connection;
 use crate::exit::{Exit, Failure};
@@ -45,6 +49,8 @@ const SILENCE: Duration = Duration::from_secs(30);
 /// Ctrl-C and some supervisors interrupt the handler too. If it ends first, the command's own signal comes within this
 /// time.
 const SIGNALS_APART: Duration = Duration::from_millis(200);
+/// Retries of a record if there is a stream for dead letters, and no number is given.
+const RETRIES_DEFAULT: u32 = 5;
 
 /// Arguments of `thalweg work`.
 #[derive(Args, Debug)]
@@ -54,11 +60,15 @@ same order, it writes a line to its standard output when it has handled it; the 
 its standard error. Many languages keep the lines in a buffer unless the output is a terminal: let the handler flush \
 them, such as with `python3 -u`.
 
+If the handler ends without an answer, so does this command. With --retries or --dead-letters it starts the handler \
+again, and gives it the unanswered records one by one.
+
 SIGTERM ends the handler's input. It finishes the records that it has begun, and other workers get the rest. A second \
 signal ends it at once. Ctrl-C in a terminal interrupts the handler too.
 
 Examples:
   thalweg work orders --group billing -- ./handler
+  thalweg work orders --group billing --retries 3 --dead-letters orders.dead -- ./handler
   thalweg work orders --group audit -- sh -c 'while read -r r; do echo \"$r\" >> audit.log; echo; done'")]
 pub(crate) struct WorkArgs {
     /// The stream
@@ -80,6 +90,17 @@ pub(crate) struct WorkArgs {
     /// Do not unpack records that the Kinesis Producer Library has aggregated
     #[arg(long)]
     aggregated: bool,
+    /// How often a record is tried again after the handler has ended at it, with pauses from 0.5s to 30s
+    /// [default: 5 with --dead-letters, otherwise 0]
+    #[arg(long, value_name = "N")]
+    retries: Option<u32>,
+    /// The stream for records that have no retry left, which is created if it does not exist. Without it, the command
+    /// ends at such a record
+    #[arg(long, value_name = "STREAM")]
+    dead_letters: Option<StreamArg>,
+    /// Records that arrived longer ago become dead letters, such as 6h
+    #[arg(long, value_name = "TIME", value_parser = duration::parse, requires = "dead_letters")]
+    max_age: Option<Duration>,
     /// The handler and its arguments
     #[arg(last = true, required = true, value_name = "COMMAND")]
     handler: Vec<String>,
@@ -93,8 +114,6 @@ struct Handler {
     /// `None` when it has ended.
     input: Option<Input>,
     answers: Lines<BufReader<ChildStdout>>,
-    /// The records that it has, in the order in which it got them.
-    records: VecDeque<(LeaseId, RecordPlace)>,
 }
 
 /// What a worker returns.
@@ -112,6 +131,7 @@ pub(crate) async fn run(args: WorkArgs) -> anyhow::Result<ExitCode> {
     let connection = args.connect.open_for(&args.stream).await?;
     let mut handler = Handler::start(&args.handler)?;
     // Not earlier: a mistake in the command must leave no group.
+    let mut backlog = backlog(&connection, &args).await?;
     create_group(&connection, &args).await?;
     let member = args.member.clone().unwrap_or_else(|| made_up_member(&mut StdRng::from_os_rng()));
     let consumer = connection.watcher().consumer(&args.stream);
@@ -122,8 +142,8 @@ pub(crate) async fn run(args: WorkArgs) -> anyhow::Result<ExitCode> {
     tell(&format!("working on `{}` in the consumer group `{}` as `{member}`", args.stream, args.group));
     let doing = format!("working on `{}`", args.stream);
     let work = async {
-        let end = handler.serve(&mut worker, args.in_flight as usize, &mut signals).await?;
-        let is_in_order = matches!(end, End::Interrupted) && handler.finish(&worker, &mut signals).await;
+        let end = serve(&args, &mut handler, (&mut worker, &mut backlog), &mut signals).await?;
+        let is_in_order = matches!(end, End::Interrupted) && handler.finish(&worker, &mut backlog, &mut signals).await;
         anyhow::Ok((end, is_in_order))
     };
     let ended = connection.attend(doing, work).await;
@@ -138,16 +158,14 @@ pub(crate) async fn run(args: WorkArgs) -> anyhow::Result<ExitCode> {
     }
     match end {
         End::Interrupted => Ok(Exit::Interrupted.into()),
-        End::Handler(status) if status.signal() == Some(SignalKind::interrupt().as_raw_value()) => {
-            Ok(Exit::Interrupted.into())
-        }
-        End::Handler(status) if status.success() && handler.records.is_empty() => Ok(ExitCode::SUCCESS),
+        End::Handler(status) if is_interrupt(status) => Ok(Exit::Interrupted.into()),
+        End::Handler(status) if status.success() && backlog.unanswered() == 0 => Ok(ExitCode::SUCCESS),
         End::Handler(status) => {
-            let left = handler.records.len();
+            let left = backlog.unanswered();
             let mut text =
                 format!("the handler ended ({status}) without an answer to {left} records; they are delivered again");
-            if let Some((_, first)) = handler.records.front() {
-                let (number, WorkArgs { stream, group, .. }) = (first.sequence_number(), &args);
+            if let Some(number) = backlog.oldest_unanswered() {
+                let WorkArgs { stream, group, .. } = &args;
                 text.push_str(&format!(
                     ". The first of them is record {number} of {}: if no handler can take it, `thalweg group seek \
                      {stream} {group} --after {number}` continues after it",
@@ -157,6 +175,43 @@ pub(crate) async fn run(args: WorkArgs) -> anyhow::Result<ExitCode> {
             Err(Failure::new(Exit::Generic, text).into())
         }
     }
+}
+
+fn is_interrupt(status: ExitStatus) -> bool {
+    status.signal() == Some(SignalKind::interrupt().as_raw_value())
+}
+
+/// Gives the handler records, and starts it again after a failure as long as the options allow it.
+async fn serve(
+    args: &WorkArgs,
+    handler: &mut Handler,
+    (worker, backlog): (&mut Worker, &mut Backlog),
+    signals: &mut Signals,
+) -> anyhow::Result<End> {
+    let may_go_on = args.retries.is_some_and(|retries| retries > 0) || args.dead_letters.is_some();
+    loop {
+        let end = handler.serve(worker, backlog, args.in_flight as usize, signals).await?;
+        let (End::Handler(status), Some(number)) = (&end, backlog.oldest_unanswered()) else { return Ok(end) };
+        let reason = format!("the handler ended ({status})");
+        if !may_go_on || is_interrupt(*status) || !backlog.fail(reason.clone()) {
+            return Ok(end);
+        }
+        tell(&format!("{reason} without an answer to record {number}; it is started again"));
+        *handler = Handler::start(&args.handler)?;
+    }
+}
+
+async fn backlog(connection: &Connection, args: &WorkArgs) -> anyhow::Result<Backlog> {
+    let letters = match &args.dead_letters {
+        Some(letters) => {
+            let to = dead_letters::prepare(connection, letters, &args.stream).await?;
+            Some(Letters { to, stream: (*args.stream).clone(), group: args.group.clone() })
+        }
+        None => None,
+    };
+    let retries = Some(args.retries.unwrap_or(if letters.is_some() { RETRIES_DEFAULT } else { 0 }));
+    let rules = Rules { pipeline: args.in_flight as usize, retries, age_max: args.max_age, ..Rules::default() };
+    Ok(Backlog::new(rules, letters))
 }
 
 async fn create_group(connection: &Connection, args: &WorkArgs) -> anyhow::Result<()> {
@@ -187,41 +242,52 @@ impl Handler {
         let mut process = started.map_err(|error| Failure::usage(format!("cannot start `{}`: {error}", words[0])))?;
         let Some(output) = process.stdout.take() else { anyhow::bail!("the handler has no output") };
         let answers = BufReader::new(output).lines();
-        Ok(Handler { process, input: Some(input), answers, records: VecDeque::new() })
+        Ok(Handler { process, input: Some(input), answers })
     }
 
     /// Gives the handler records, until it ends or the command is interrupted.
-    async fn serve(&mut self, worker: &mut Worker, in_flight: usize, signals: &mut Signals) -> anyhow::Result<End> {
+    async fn serve(
+        &mut self,
+        worker: &mut Worker,
+        backlog: &mut Backlog,
+        in_flight: usize,
+        signals: &mut Signals,
+    ) -> anyhow::Result<End> {
         let (mut wants_more, mut is_told, mut answered_at) = (false, false, Instant::now());
         let mut pace = Pace::new(answered_at);
         loop {
             let Some(input) = &mut self.input else { anyhow::bail!("the handler has no input") };
-            let is_full = self.records.len() >= in_flight;
-            tokio::select! {
-                () = input.is_read(), if !wants_more => wants_more = true,
-                batch = worker.next(), if wants_more && !is_full => {
-                    let now = Instant::now();
-                    if self.records.is_empty() {
-                        answered_at = now;
-                    }
-                    let count = pace.next(now).min(in_flight - self.records.len());
-                    self.hand(batch, worker, count)?;
+            if wants_more {
+                let was_idle = backlog.unanswered() == 0;
+                let lines = backlog.due_lines(worker).await?;
+                if was_idle {
+                    answered_at = Instant::now();
+                }
+                if !lines.is_empty() {
+                    input.write(lines.into_bytes());
                     wants_more = false;
                 }
+            }
+            let (unanswered, is_full) = (backlog.unanswered(), backlog.unanswered() >= in_flight);
+            tokio::select! {
+                () = input.is_read(), if !wants_more => wants_more = true,
+                batch = worker.next(), if wants_more && !is_full && !backlog.holds_back() => {
+                    take(batch, worker, backlog, pace.next(Instant::now()).min(in_flight - unanswered))?;
+                }
+                () = backlog.due(), if wants_more => {}
                 answer = self.answers.next_line() => match answer? {
                     Some(_) => {
-                        self.acknowledge(worker)?;
+                        backlog.acknowledge(worker)?;
                         answered_at = Instant::now();
                     }
-                    None => return self.ended(signals).await,
+                    None => return self.ended(backlog, signals).await,
                 },
                 () = signals.next() => return Ok(End::Interrupted),
-                () = tokio::time::sleep_until(answered_at + SILENCE), if !self.records.is_empty() && !is_told => {
+                () = tokio::time::sleep_until(answered_at + SILENCE), if unanswered > 0 && !is_told => {
                     let more = if is_full { ", or set --in-flight higher if it waits for more" } else { "" };
                     tell(&format!(
-                        "the handler has {} records and answered none for {} s: if it has handled them, let it flush its \
-                         output, such as with `python3 -u`{more}",
-                        self.records.len(),
+                        "the handler has {unanswered} records and answered none for {} s: if it has handled them, let it \
+                         flush its output, such as with `python3 -u`{more}",
                         SILENCE.as_secs()
                     ));
                     is_told = true;
@@ -230,38 +296,9 @@ impl Handler {
         }
     }
 
-    /// Gives the handler the `first` batch, and others that are here already, up to `count`. Each has one record.
-    fn hand(&mut self, first: Option<NextBatch>, worker: &mut Worker, count: usize) -> anyhow::Result<()> {
-        let (mut next, mut lines) = (Some(first), String::new());
-        for left in (0..count).rev() {
-            let Some(batch) = next else { break };
-            let batch = batch.ok_or_else(|| anyhow::anyhow!("the worker ended"))??;
-            let lease = batch.lease;
-            for record in batch.into_user_records() {
-                self.records.push_back((lease, RecordPlace::from(&record)));
-                lines.push_str(&format!("{}\n", tail::object(&record)));
-            }
-            next = if left > 0 { worker.next().now_or_never() } else { None };
-        }
-        if let Some(input) = &mut self.input {
-            input.write(lines.into_bytes());
-        }
-        Ok(())
-    }
-
-    /// Takes an answer for the oldest record.
-    fn acknowledge(&mut self, worker: &Worker) -> Result<(), Failure> {
-        let Some((lease, up_to)) = self.records.pop_front() else {
-            let text = "the handler wrote more lines than it got records: messages belong on its standard error";
-            return Err(Failure::new(Exit::Generic, text));
-        };
-        worker.done_up_to(lease, up_to);
-        Ok(())
-    }
-
     /// Waits for a handler that answers no more. It may still read, and sees the end of its input.
-    async fn ended(&mut self, signals: &mut Signals) -> anyhow::Result<End> {
-        self.take_back();
+    async fn ended(&mut self, backlog: &mut Backlog, signals: &mut Signals) -> anyhow::Result<End> {
+        self.take_back(backlog);
         let status = loop {
             tokio::select! {
                 status = self.process.wait() => break status?,
@@ -275,25 +312,24 @@ impl Handler {
     }
 
     /// Takes the records back that the handler has not begun to read.
-    fn take_back(&mut self) {
-        let taken = self.input.as_mut().map_or(0, Input::take_back);
-        self.records.truncate(self.records.len().saturating_sub(taken));
+    fn take_back(&mut self, backlog: &mut Backlog) {
+        backlog.take_back(self.input.as_mut().map_or(0, Input::take_back));
     }
 
     /// Lets the handler finish the records that it has begun. Returns false if it is to end at once.
-    async fn finish(&mut self, worker: &Worker, signals: &mut Signals) -> bool {
-        self.take_back();
-        if !self.records.is_empty() {
-            let left = self.records.len();
+    async fn finish(&mut self, worker: &Worker, backlog: &mut Backlog, signals: &mut Signals) -> bool {
+        self.take_back(backlog);
+        if backlog.unanswered() > 0 {
+            let left = backlog.unanswered();
             tell(&format!(
                 "waiting until the handler has finished what it has begun ({left} unanswered); interrupt again to end it"
             ));
         }
-        while !self.records.is_empty() {
+        while backlog.unanswered() > 0 {
             tokio::select! {
                 () = is_read(&mut self.input) => self.input = None,
                 answer = self.answers.next_line() => match answer {
-                    Ok(Some(_)) if self.acknowledge(worker).is_ok() => {}
+                    Ok(Some(_)) if backlog.acknowledge(worker).is_ok() => {}
                     _ => return false,
                 },
                 () = signals.next() => return false,
@@ -310,6 +346,17 @@ impl Handler {
             () = signals.next() => {}
         }
     }
+}
+
+/// Adds the `first` batch to the backlog, and others that are here already, up to `count`. Each has one record.
+fn take(first: Option<NextBatch>, worker: &mut Worker, backlog: &mut Backlog, count: usize) -> anyhow::Result<()> {
+    let mut next = Some(first);
+    for left in (0..count).rev() {
+        let Some(batch) = next else { break };
+        backlog.add(batch.ok_or_else(|| anyhow::anyhow!("the worker ended"))??);
+        next = if left > 0 { worker.next().now_or_never() } else { None };
+    }
+    Ok(())
 }
 
 /// Returns when the handler has read all lines. Never, if its input has ended.

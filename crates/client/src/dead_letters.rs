@@ -1,0 +1,239 @@
+//! Dead letters: records that a handler could not take, kept in an ordinary stream.
+//!
+//! ```text
+//!   stream ──► worker ── given up ──► write ──► dead-letter stream ──► waiting, put_back ──► a stream
+//! ```
+//! The positions of the consumer group [`PUT_BACK_GROUP`] of a dead-letter stream say which letters were put back.
+//!
+//! Holds: a letter counts as put back only after its record is durable. So after a failure a record may be put back
+//! twice, and none is passed over.
+
+mod letter;
+
+use std::collections::{BTreeMap, VecDeque};
+
+pub use thalweg_lanes::Cause;
+use thalweg_proto::errors::{Reason, WireError};
+use thalweg_types::limits::RECORD_BYTES_MAX;
+use thalweg_types::{HashRange, Record, SequenceNumber, ShardId, StreamName};
+
+pub use self::letter::DeadLetter;
+use crate::{
+    AppendError, CallError, Client, ConsumeError, ConsumedRecord, Consumer, CreateStream, EndPosition, GroupStart,
+    Position, ProduceError, ReadError, ReadOptions, ShardStart, StartPosition, UserRecord,
+};
+
+/// The consumer group of a dead-letter stream whose positions are behind the letters that were put back.
+pub const PUT_BACK_GROUP: &str = "put-back";
+/// The retention of a stream that [`DeadLetters::create`] makes.
+const RETENTION_HOURS: u32 = 14 * 24;
+/// Most letters, and about the most bytes, that are put back before the position is saved.
+const STEP_LETTERS: usize = 1_000;
+const STEP_BYTES: usize = 8 * 1024 * 1024;
+
+/// A stream of dead letters. Made by [`Client::dead_letters`].
+#[derive(Clone, Debug)]
+pub struct DeadLetters {
+    client: Client,
+    stream: StreamName,
+}
+
+/// Why letters could not be read or put back.
+#[derive(Clone, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum DeadLetterError {
+    /// A call about the stream or its positions failed.
+    #[error("cannot read or save which letters were put back")]
+    Call(#[from] CallError),
+    /// The letters cannot be read.
+    #[error("cannot read the letters")]
+    Consume(#[from] ConsumeError),
+    /// The record of a letter without data cannot be read.
+    #[error("cannot read the record of a letter that was too large for its data")]
+    Read(#[from] ReadError),
+    /// The records cannot be written.
+    #[error("cannot write records to `{0}`")]
+    Append(StreamName, #[source] AppendError),
+}
+
+/// What [`DeadLetters::put_back`] has done.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PutBack {
+    /// Records that were written.
+    pub records: u64,
+    /// Letters without data whose records have expired.
+    pub expired: u64,
+    /// Records of the stream that are no dead letters, and were passed over.
+    pub others: u64,
+}
+
+/// The letters that existed when reading began, and were not put back. Made by [`DeadLetters::waiting`].
+#[derive(Debug)]
+pub struct WaitingLetters {
+    consumer: Consumer,
+    put_back: BTreeMap<ShardId, SequenceNumber>,
+    records: VecDeque<ConsumedRecord>,
+    others: u64,
+}
+
+impl Client {
+    /// The dead letters in a stream.
+    pub fn dead_letters(&self, stream: &StreamName) -> DeadLetters {
+        DeadLetters { client: self.clone(), stream: stream.clone() }
+    }
+}
+
+impl DeadLetters {
+    /// The name of the stream.
+    pub fn stream(&self) -> &StreamName {
+        &self.stream
+    }
+
+    /// Creates the stream unless it exists: with one shard, 14 days of retention, and room for the largest records.
+    /// Returns whether it is new.
+    pub async fn create(&self) -> Result<bool, CallError> {
+        let streams = self.client.streams();
+        if streams.exists(&self.stream).await? {
+            return Ok(false);
+        }
+        let settings = CreateStream {
+            shard_count: Some(1),
+            retention_hours: Some(RETENTION_HOURS),
+            record_bytes_max: Some(RECORD_BYTES_MAX as u32),
+            ..CreateStream::default()
+        };
+        match streams.create(&self.stream, settings).await {
+            Err(error) if error.reason() == Some(Reason::AlreadyExists) => Ok(false),
+            created => created.map(|_| true),
+        }
+    }
+
+    /// Writes letters, and returns when all are durable. A letter that is too large for the stream is written without
+    /// its data. After an error some of the letters may be written.
+    pub async fn write(&self, letters: Vec<DeadLetter>) -> Result<(), WireError> {
+        let failed = |error: &ProduceError| {
+            WireError::new(error.reason(), format!("cannot write dead letters to `{}`: {error}", self.stream))
+        };
+        let records = letters.iter().map(DeadLetter::encode).collect();
+        let Err(error) = self.client.append(&self.stream, records).await else { return Ok(()) };
+        let mut shortened = Vec::new();
+        for (letter, outcome) in letters.into_iter().zip(error.outcomes) {
+            match outcome {
+                Ok(_) => {}
+                Err(ProduceError::TooLarge { .. }) => shortened.push(DeadLetter { has_data: false, ..letter }.encode()),
+                Err(error) => return Err(failed(&error)),
+            }
+        }
+        self.client.append(&self.stream, shortened).await.map(drop).map_err(|error| failed(error.first()))
+    }
+
+    /// Reads the letters that were not put back, those of one key in order.
+    pub async fn waiting(&self) -> Result<WaitingLetters, DeadLetterError> {
+        let groups = self.client.groups();
+        let has_group = groups.list(&self.stream).await?.iter().any(|group| group.name == PUT_BACK_GROUP);
+        let put_back = match has_group {
+            true => groups.describe(&self.stream, PUT_BACK_GROUP).await?.shards,
+            false => Vec::new(),
+        };
+        if let Some(unknown) = put_back.iter().find(|shard| shard.state == crate::GroupShardState::Unknown) {
+            let text = format!("the leader of {} does not answer; try again", unknown.shard);
+            return Err(CallError::Refused(WireError::new(Reason::Unavailable, text)).into());
+        }
+        let put_back = put_back.into_iter().filter_map(|shard| Some((shard.shard, shard.position?))).collect();
+        let consumer = self.client.consumer(&self.stream).from(StartPosition::TrimHorizon).until(EndPosition::Now);
+        let consumer = consumer.whole_records().start().await?;
+        Ok(WaitingLetters { consumer, put_back, records: VecDeque::new(), others: 0 })
+    }
+
+    /// Writes the records of the waiting letters to the stream `to`, or else to the streams that they came from. They are
+    /// new records there, which **every** reader of that stream gets.
+    pub async fn put_back(&self, to: Option<&StreamName>) -> Result<PutBack, DeadLetterError> {
+        let (mut waiting, mut report) = (self.waiting().await?, PutBack::default());
+        loop {
+            let mut records: BTreeMap<StreamName, Vec<Record>> = BTreeMap::new();
+            let (mut positions, mut letters, mut bytes) = (BTreeMap::new(), 0, 0);
+            while letters < STEP_LETTERS
+                && bytes < STEP_BYTES
+                && let Some((number, letter)) = waiting.next().await.transpose()?
+            {
+                positions.insert(number.shard(), number);
+                letters += 1;
+                let stream = to.unwrap_or(&letter.stream).clone();
+                let Some(UserRecord { partition_key, explicit_hash_key, data, .. }) = self.record_of(letter).await?
+                else {
+                    report.expired += 1;
+                    continue;
+                };
+                (bytes, report.records) = (bytes + data.len(), report.records + 1);
+                records.entry(stream).or_default().push(Record { partition_key, explicit_hash_key, data });
+            }
+            if letters == 0 {
+                return Ok(PutBack { others: waiting.others, ..report });
+            }
+            // Before the records, so that a caller without the right to keep positions writes nothing.
+            self.client.groups().create(&self.stream, PUT_BACK_GROUP, GroupStart::TrimHorizon).await?;
+            for (stream, records) in records {
+                self.client.append(&stream, records).await.map_err(|error| DeadLetterError::Append(stream, error))?;
+            }
+            for (shard, number) in positions {
+                self.client.groups().seek_shard(&self.stream, PUT_BACK_GROUP, shard, ShardStart::After(number)).await?;
+            }
+        }
+    }
+
+    /// The record of a letter; `None` if the letter has no data and the record has expired.
+    async fn record_of(&self, letter: DeadLetter) -> Result<Option<UserRecord>, ReadError> {
+        if letter.has_data {
+            return Ok(Some(letter.record));
+        }
+        let UserRecord { shard, sequence_number, sub_sequence_number, .. } = letter.record;
+        let options = ReadOptions { max_bytes: 1, ..ReadOptions::default() };
+        let page = match self.client.read_page(&letter.stream, shard, Position::At(sequence_number), options).await {
+            Err(ReadError::Refused { error, .. }) if error.reason == Reason::ShardNotFound => return Ok(None),
+            page => page?,
+        };
+        let found = page.records.into_iter().find(|record| record.sequence_number == sequence_number);
+        Ok(found.and_then(|found| match sub_sequence_number {
+            None => Some(found.into()),
+            Some(_) => {
+                let mut packed = UserRecord::of(found, &HashRange::FULL).records.into_iter();
+                packed.find(|record| record.sub_sequence_number == sub_sequence_number)
+            }
+        }))
+    }
+}
+
+impl WaitingLetters {
+    /// The next letter, with its sequence number in the dead-letter stream; `None` after the last one.
+    pub async fn next(&mut self) -> Option<Result<(SequenceNumber, DeadLetter), ConsumeError>> {
+        loop {
+            while let Some(ConsumedRecord { shard, sequence_number, data, .. }) = self.records.pop_front() {
+                if self.put_back.get(&shard).is_some_and(|last| sequence_number <= *last) {
+                    continue;
+                }
+                match DeadLetter::decode(&data) {
+                    Some(letter) => return Some(Ok((sequence_number, letter))),
+                    None => self.others += 1,
+                }
+            }
+            match self.consumer.next().await? {
+                Ok(batch) => self.records = batch.records.into(),
+                Err(error) => return Some(Err(error)),
+            }
+        }
+    }
+
+    /// How many records were passed over so far, because they are no dead letters.
+    pub fn others(&self) -> u64 {
+        self.others
+    }
+}
+
+/// Whether [`DeadLetters::write`] fails again with this error until an operator changes something.
+pub fn is_permanent(error: &WireError) -> bool {
+    matches!(
+        error.reason,
+        Reason::StreamNotFound | Reason::PermissionDenied | Reason::Unauthenticated | Reason::InvalidArgument
+    )
+}

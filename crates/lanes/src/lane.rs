@@ -1,0 +1,240 @@
+//! One lane: records that are finished one after the other, with their batches, failures and pauses.
+//!
+//! Holds: the open tasks cover the first records of the lane, without a gap. After a failure, the records that were
+//! out keep their batches, and these go out one at a time, so that the next failure belongs to one batch.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::{Answer, Cause, GivenUp, Rules, Work};
+
+/// An unfinished record.
+#[derive(Debug)]
+pub(crate) struct Entry<S, R> {
+    pub(crate) number: u64,
+    pub(crate) source: S,
+    pub(crate) bytes: usize,
+    record: R,
+    added_at: Duration,
+    /// Its age when it was added.
+    age: Duration,
+    /// Whether it was in a batch that has to go out again, and whether it is the last record of that batch.
+    is_repeated: bool,
+    ends_batch: bool,
+    attempts: u32,
+    reason: Option<Arc<str>>,
+    given_up: Option<Cause>,
+}
+
+impl<S, R> Entry<S, R> {
+    pub(crate) fn new(number: u64, source: S, (record, bytes): (R, usize), age: Duration, now: Duration) -> Self {
+        let (is_repeated, ends_batch, attempts, reason, given_up) = Default::default();
+        Entry { number, source, bytes, record, added_at: now, age, is_repeated, ends_batch, attempts, reason, given_up }
+    }
+
+    /// When the record has this age; not before it was added.
+    fn reaches(&self, age: Duration) -> Duration {
+        self.added_at.saturating_add(age.saturating_sub(self.age))
+    }
+
+    fn expires_at(&self, rules: &Rules) -> Duration {
+        rules.age_max.map_or(Duration::MAX, |age| self.reaches(age))
+    }
+}
+
+/// A pause that grows with each failure in a row.
+#[derive(Debug, Default)]
+struct Pause {
+    failures: u32,
+    until: Duration,
+}
+
+impl Pause {
+    fn begin(&mut self, at_least: Duration, rules: &Rules, now: Duration) {
+        self.until = now.saturating_add(rules.pause(self.failures).max(at_least));
+        self.failures = self.failures.saturating_add(1);
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Lane<S, R> {
+    entries: VecDeque<Entry<S, R>>,
+    /// The number of records in each open task, oldest first.
+    open: VecDeque<usize>,
+    /// Their sum.
+    out: usize,
+    /// Bytes of the entries that are not out.
+    waiting_bytes: usize,
+    handler_pause: Pause,
+    /// The pause after dead letters could not be written.
+    letters_pause: Pause,
+    /// The lane's key in the schedule, if it is in there.
+    pub(crate) slot: Option<(Duration, u64)>,
+}
+
+impl<S: Clone + PartialEq, R: Clone> Lane<S, R> {
+    pub(crate) fn new() -> Self {
+        let (entries, open, out, waiting_bytes, handler_pause, letters_pause, slot) = Default::default();
+        Lane { entries, open, out, waiting_bytes, handler_pause, letters_pause, slot }
+    }
+
+    pub(crate) fn push(&mut self, entry: Entry<S, R>) {
+        self.waiting_bytes += entry.bytes;
+        self.entries.push_back(entry);
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    pub(crate) fn gives_up(&self) -> bool {
+        self.entries.front().is_some_and(|first| first.given_up.is_some())
+    }
+
+    /// When the next task is due, and the number of its first record; `None` if it has to wait for an answer.
+    pub(crate) fn due(&self, rules: &Rules) -> Option<(Duration, u64)> {
+        let (first, next) = (self.entries.front()?, self.entries.get(self.out)?);
+        let goes_alone = |entry: &Entry<S, R>| entry.is_repeated || entry.given_up.is_some();
+        if self.out > 0 && (self.open.len() >= rules.pipeline || goes_alone(first) || goes_alone(next)) {
+            return None;
+        }
+        if next.given_up.is_some() {
+            return Some((next.added_at.max(self.letters_pause.until), next.number));
+        }
+        let is_full = self.entries.len() - self.out >= rules.batch_records || self.waiting_bytes >= rules.batch_bytes;
+        let ready_at = if is_full || next.is_repeated { next.added_at } else { next.reaches(rules.window) };
+        Some((ready_at.max(self.handler_pause.until).min(next.expires_at(rules)), next.number))
+    }
+
+    /// Opens the task that is due. `None` if its records turn out too old, and have to wait for the open tasks.
+    pub(crate) fn start(&mut self, rules: &Rules, now: Duration) -> Option<(S, Work<R>)> {
+        let batch = self.next_batch(rules);
+        let is_over = |entry: &&mut Entry<S, R>| entry.given_up.is_some() || entry.expires_at(rules) <= now;
+        let mut given_up = Vec::new();
+        for entry in self.entries.range_mut(batch.clone()).take_while(is_over) {
+            let cause = *entry.given_up.get_or_insert(Cause::TooOld);
+            let (record, reason) = (entry.record.clone(), entry.reason.clone().unwrap_or_default());
+            given_up.push(GivenUp { record, cause, reason, attempts: entry.attempts });
+        }
+        let (count, work) = match given_up.len() {
+            0 => (batch.len(), Work::Handle(self.entries.range(batch).map(|entry| entry.record.clone()).collect())),
+            _ if self.out > 0 => return None,
+            count => (count, Work::GiveUp(given_up)),
+        };
+        let source = self.entries.get(self.out)?.source.clone();
+        self.waiting_bytes -= self.bytes_of(self.out..self.out + count);
+        self.open.push_back(count);
+        self.out += count;
+        Some((source, work))
+    }
+
+    fn next_batch(&self, rules: &Rules) -> Range<usize> {
+        let (mut end, mut bytes) = (self.out, 0_usize);
+        for entry in self.entries.range(self.out..).take(rules.batch_records.max(1)) {
+            bytes = bytes.saturating_add(entry.bytes);
+            if end > self.out && (bytes > rules.batch_bytes || entry.source != self.entries[self.out].source) {
+                break;
+            }
+            end += 1;
+            if entry.ends_batch {
+                break;
+            }
+        }
+        self.out..end
+    }
+
+    fn bytes_of(&self, range: Range<usize>) -> usize {
+        self.entries.range(range).map(|entry| entry.bytes).sum()
+    }
+
+    /// Ends the oldest open task, and returns the records that are finished. Any answer but `Done` ends the others too.
+    pub(crate) fn finish(&mut self, answer: Answer, rules: &Rules, now: Duration) -> Vec<Entry<S, R>> {
+        let Some(&count) = self.open.front() else { return Vec::new() };
+        let (was_alone, were_letters) = (self.open.len() == 1, self.gives_up());
+        if answer == Answer::Done {
+            *(if were_letters { &mut self.letters_pause } else { &mut self.handler_pause }) = Pause::default();
+            self.open.pop_front();
+            self.out -= count;
+            return self.entries.drain(..count).collect();
+        }
+        self.repeat_open_tasks();
+        match answer {
+            Answer::Done => {}
+            _ if were_letters => self.letters_pause.begin(Duration::ZERO, rules, now),
+            Answer::Later { reason, pause } => {
+                self.note_reason(count, reason);
+                self.handler_pause.begin(pause, rules, now);
+            }
+            // With other batches out, the handler may have failed at one of those.
+            Answer::Failed(reason) if !was_alone => self.note_reason(count, reason),
+            Answer::Failed(reason) if rules.halves && count > 1 => {
+                self.note_reason(count, reason);
+                self.entries[count / 2 - 1].ends_batch = true;
+            }
+            Answer::Failed(reason) => self.fail(count, reason, rules, now),
+            Answer::FailedAt(index, reason) => {
+                let index = index.min(count - 1);
+                self.waiting_bytes -= self.bytes_of(0..index);
+                let done = self.entries.drain(..index).collect();
+                if index > 0 {
+                    self.handler_pause = Pause::default();
+                }
+                self.fail(1, reason, rules, now);
+                return done;
+            }
+            Answer::Refused(reason) => {
+                self.note_reason(count, reason);
+                for entry in self.entries.range_mut(..count) {
+                    (entry.attempts, entry.given_up) = (entry.attempts.saturating_add(1), Some(Cause::Refused));
+                }
+                self.handler_pause = Pause::default();
+            }
+        }
+        Vec::new()
+    }
+
+    fn repeat_open_tasks(&mut self) {
+        self.entries.range_mut(..self.out).for_each(|entry| entry.is_repeated = true);
+        while let Some(last) = self.out.checked_sub(1) {
+            self.entries[last].ends_batch = true;
+            self.take_back();
+        }
+    }
+
+    fn note_reason(&mut self, count: usize, reason: String) {
+        let reason: Arc<str> = reason.into();
+        self.entries.range_mut(..count).for_each(|entry| entry.reason = Some(reason.clone()));
+    }
+
+    /// Counts a failure against the first records.
+    fn fail(&mut self, count: usize, reason: String, rules: &Rules, now: Duration) {
+        self.note_reason(count, reason);
+        for entry in self.entries.range_mut(..count) {
+            entry.attempts = entry.attempts.saturating_add(1);
+            if rules.retries.is_some_and(|retries| entry.attempts > retries) {
+                entry.given_up = Some(Cause::Failed);
+            }
+        }
+        match self.gives_up() {
+            true => self.handler_pause = Pause::default(),
+            false => self.handler_pause.begin(Duration::ZERO, rules, now),
+        }
+    }
+
+    /// Closes the newest open task as if it had not begun. Returns where its records are.
+    pub(crate) fn take_back(&mut self) -> Range<usize> {
+        let end = self.out;
+        self.out -= self.open.pop_back().unwrap_or(0);
+        self.waiting_bytes += self.bytes_of(self.out..end);
+        self.out..end
+    }
+
+    /// Removes the records of the newest open task.
+    pub(crate) fn abandon(&mut self) -> Vec<Entry<S, R>> {
+        let records = self.take_back();
+        self.waiting_bytes -= self.bytes_of(records.clone());
+        self.entries.drain(records).collect()
+    }
+}

@@ -1,0 +1,151 @@
+//! Single rules of the core, each as a story. A record is its own position.
+
+use super::*;
+use crate::{Cause, Work};
+
+type Numbers = Lanes<u8, u8, u32, u32>;
+
+fn secs(seconds: u64) -> Duration {
+    Duration::from_secs(seconds)
+}
+
+fn rules(batch_records: usize) -> Rules {
+    Rules { batch_records, pause_min: secs(1), pause_max: secs(4), ..Rules::default() }
+}
+
+fn add(lanes: &mut Numbers, (lane, source): (u8, u8), records: impl IntoIterator<Item = u32>) {
+    for record in records {
+        lanes.add(Incoming { lane, source, position: record, bytes: 10, age: secs(0), record }, secs(0));
+    }
+}
+
+fn with(rules: Rules, records: u32) -> Numbers {
+    let mut lanes = Lanes::new(rules);
+    add(&mut lanes, (0, 0), 1..=records);
+    lanes
+}
+
+fn batch(lanes: &mut Numbers, now: u64) -> Vec<u32> {
+    match lanes.start(secs(now)).map(|task| task.work) {
+        Some(Work::Handle(records)) => records,
+        None => Vec::new(),
+        Some(other) => panic!("{other:?}"),
+    }
+}
+
+fn letters(lanes: &mut Numbers, now: u64) -> Vec<(u32, Cause, u32)> {
+    let Some(Work::GiveUp(letters)) = lanes.start(secs(now)).map(|task| task.work) else { panic!("no letters") };
+    letters.into_iter().map(|letter| (letter.record, letter.cause, letter.attempts)).collect()
+}
+
+fn finish(lanes: &mut Numbers, answer: Answer, now: u64) -> Option<u32> {
+    lanes.finish(&0, answer, secs(now)).position.map(|(_, position)| position)
+}
+
+fn failed() -> Answer {
+    Answer::Failed("no".to_owned())
+}
+
+fn later(seconds: u64) -> Answer {
+    Answer::Later { reason: "down".to_owned(), pause: secs(seconds) }
+}
+
+#[test]
+fn a_batch_goes_out_when_it_is_full_or_its_first_record_has_waited_for_the_window() {
+    let mut lanes = with(Rules { window: secs(5), ..rules(3) }, 4);
+    assert_eq!(batch(&mut lanes, 0), [1, 2, 3]);
+    assert_eq!(finish(&mut lanes, Answer::Done, 1), Some(3));
+    assert_eq!((batch(&mut lanes, 4), lanes.due_at()), (vec![], Some(secs(5))));
+    assert_eq!(batch(&mut lanes, 5), [4]);
+    assert_eq!(batch(&mut with(Rules { window: secs(5), batch_bytes: 25, ..rules(9) }, 4), 0), [1, 2]);
+    assert_eq!(batch(&mut with(Rules { batch_bytes: 1, ..rules(9) }, 4), 0), [1], "a large record comes alone");
+}
+
+#[test]
+fn a_retry_has_the_same_records_and_waits_longer_each_time() {
+    let (mut lanes, mut now) = (with(rules(9), 2), 0);
+    for (more, pause) in (3..).zip([1, 2, 4, 4]) {
+        assert_eq!(batch(&mut lanes, now), [1, 2]);
+        add(&mut lanes, (0, 0), [more]);
+        finish(&mut lanes, failed(), now);
+        now += pause;
+        assert_eq!(lanes.due_at(), Some(secs(now)));
+    }
+}
+
+#[test]
+fn a_handler_that_is_down_uses_up_no_retry_and_gets_the_pause_that_it_asks_for() {
+    let mut lanes = with(Rules { retries: Some(0), ..rules(9) }, 2);
+    for now in [0, 60, 120] {
+        assert_eq!(batch(&mut lanes, now), [1, 2]);
+        finish(&mut lanes, later(60), now);
+        assert_eq!(lanes.due_at(), Some(secs(now + 60)));
+    }
+}
+
+#[test]
+fn halving_gives_up_only_the_failing_record() {
+    let mut lanes = with(Rules { retries: Some(0), halves: true, ..rules(4) }, 4);
+    for (records, answer) in [(&[1, 2, 3, 4][..], failed()), (&[1, 2], Answer::Done), (&[3, 4], failed())] {
+        assert_eq!(batch(&mut lanes, 0), records);
+        finish(&mut lanes, answer, 0);
+    }
+    assert_eq!(batch(&mut lanes, 0), [3]);
+    assert!(lanes.finish(&0, failed(), secs(0)).gives_up);
+    assert_eq!(letters(&mut lanes, 0), [(3, Cause::Failed, 1)]);
+    assert_eq!(finish(&mut lanes, later(0), 0), None, "the letter is not written");
+    assert_eq!(letters(&mut lanes, 1), [(3, Cause::Failed, 1)]);
+    assert_eq!(finish(&mut lanes, Answer::Done, 1), Some(3));
+    assert_eq!(batch(&mut lanes, 1), [4]);
+}
+
+#[test]
+fn a_partial_answer_moves_the_position_and_blames_one_record() {
+    let mut lanes = with(Rules { retries: Some(1), ..rules(4) }, 4);
+    batch(&mut lanes, 0);
+    assert_eq!(finish(&mut lanes, Answer::FailedAt(2, "no".to_owned()), 0), Some(2));
+    assert_eq!(batch(&mut lanes, 1), [3, 4]);
+    finish(&mut lanes, Answer::FailedAt(0, "no".to_owned()), 1);
+    assert_eq!(letters(&mut lanes, 1), [(3, Cause::Failed, 2)]);
+    finish(&mut lanes, Answer::Done, 1);
+    assert_eq!(batch(&mut lanes, 1), [4]);
+}
+
+#[test]
+fn a_record_that_gets_too_old_during_a_pause_is_given_up_at_once() {
+    let mut lanes = with(Rules { age_max: Some(secs(10)), ..rules(9) }, 1);
+    batch(&mut lanes, 0);
+    finish(&mut lanes, later(60), 0);
+    lanes.add(Incoming { lane: 0, source: 0, position: 2, bytes: 1, age: secs(0), record: 2 }, secs(9));
+    assert_eq!(letters(&mut lanes, 10), [(1, Cause::TooOld, 0)]);
+    finish(&mut lanes, Answer::Done, 10);
+    assert_eq!(lanes.due_at(), Some(secs(19)), "the handler's pause goes on");
+}
+
+#[test]
+fn a_failure_in_a_pipeline_counts_only_when_its_record_was_out_alone() {
+    let mut lanes = with(Rules { retries: Some(0), pipeline: 2, ..rules(1) }, 4);
+    assert_eq!([0; 3].map(|now| batch(&mut lanes, now)), [vec![1], vec![2], vec![]]);
+    finish(&mut lanes, failed(), 0);
+    assert_eq!([0; 2].map(|now| batch(&mut lanes, now)), [vec![1], vec![]]);
+    finish(&mut lanes, Answer::Done, 0);
+    assert_eq!([0; 2].map(|now| batch(&mut lanes, now)), [vec![2], vec![]]);
+    finish(&mut lanes, failed(), 0);
+    assert_eq!(letters(&mut lanes, 0), [(2, Cause::Failed, 1)]);
+    finish(&mut lanes, Answer::Done, 0);
+    assert_eq!([0; 2].map(|now| batch(&mut lanes, now)), [vec![3], vec![4]]);
+}
+
+#[test]
+fn records_of_a_lost_lease_are_left_out_and_come_again_with_the_next() {
+    let mut lanes = Numbers::new(rules(1));
+    [(0, 1), (1, 2), (2, 3)].into_iter().for_each(|(lane, record)| add(&mut lanes, (lane, 1), [record]));
+    add(&mut lanes, (1, 2), [2]);
+    assert_eq!([0; 3].map(|now| batch(&mut lanes, now)), [[1], [2], [3]]);
+    lanes.abandon(&1);
+    assert_eq!(lanes.finish(&2, Answer::Done, secs(0)).position, None);
+    assert_eq!(lanes.finish(&0, Answer::Done, secs(0)).position, Some((1, 1)), "not past the abandoned one");
+    assert_eq!(lanes.start(secs(0)).map(|task| task.source), Some(2));
+    assert_eq!(lanes.finish(&1, Answer::Done, secs(0)).position, Some((2, 2)));
+    assert_eq!(lanes.positions.entries(), 0);
+}

@@ -1,0 +1,103 @@
+//! What goes into the core and comes out of it: records, tasks and answers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A record, with what the core has to know of it.
+#[derive(Clone, Debug)]
+pub struct Incoming<K, S, P, R> {
+    /// The lane in which it keeps its order.
+    pub lane: K,
+    /// The shard, or the lease of a shard, that it comes from.
+    pub source: S,
+    /// The position of the source when this record and all before it are finished.
+    pub position: P,
+    /// Its size, for [`Rules::batch_bytes`](crate::Rules::batch_bytes).
+    pub bytes: usize,
+    /// How long ago it was written.
+    pub age: Duration,
+    /// The record.
+    pub record: R,
+}
+
+/// Something for the caller to do. It ends with [`Lanes::finish`](crate::Lanes::finish) or
+/// [`Lanes::abandon`](crate::Lanes::abandon).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Task<K, S, R> {
+    /// The lane of its records.
+    pub lane: K,
+    /// Their source.
+    pub source: S,
+    /// What to do with them.
+    pub work: Work<R>,
+}
+
+/// What to do with some consecutive records of a lane; at least one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Work<R> {
+    /// Hand them to the handler. A batch that is tried again has the same records, unless it was halved or a part of it
+    /// is finished.
+    Handle(Vec<R>),
+    /// Write them as dead letters, and answer [`Answer::Done`]. After any other answer they come again.
+    GiveUp(Vec<GivenUp<R>>),
+}
+
+/// A record that is not tried again.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GivenUp<R> {
+    /// The record.
+    pub record: R,
+    /// Which rule gave it up.
+    pub cause: Cause,
+    /// The reason of its last failure; empty if it had none.
+    pub reason: Arc<str>,
+    /// The failures that counted against its retries.
+    pub attempts: u32,
+}
+
+impl<R> GivenUp<R> {
+    /// The same, with the record in another form.
+    pub fn map<T>(self, convert: impl FnOnce(R) -> T) -> GivenUp<T> {
+        GivenUp { record: convert(self.record), cause: self.cause, reason: self.reason, attempts: self.attempts }
+    }
+}
+
+/// Why a record is given up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// It has failed, and has no retry left.
+    Failed,
+    /// The handler has refused it for good.
+    Refused,
+    /// It has reached [`Rules::age_max`](crate::Rules::age_max).
+    TooOld,
+}
+
+/// How a task ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Answer {
+    /// All records are done.
+    Done,
+    /// The handler cannot work now, whatever the records are. They come again, and no retry is used up.
+    Later {
+        /// What it waits for.
+        reason: String,
+        /// The shortest pause.
+        pause: Duration,
+    },
+    /// The batch has failed, and it is unknown at which record.
+    Failed(String),
+    /// The record at this index has failed, and those before it are done. Only that record uses up a retry.
+    FailedAt(usize, String),
+    /// All records become dead letters without a retry.
+    Refused(String),
+}
+
+/// The effects of an answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finished<S, P> {
+    /// The new position of a source, if it has moved.
+    pub position: Option<(S, P)>,
+    /// Whether the lane's next task is to give records up.
+    pub gives_up: bool,
+}

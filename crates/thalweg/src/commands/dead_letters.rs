@@ -1,0 +1,183 @@
+//! `thalweg dead-letters`: showing, counting and putting back the records that handlers could not take.
+
+use std::collections::BTreeMap;
+
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+use thalweg_client::dead_letters::WaitingLetters;
+use thalweg_client::{DeadLetter, DeadLetters, Reason, StreamName};
+use thalweg_types::visible;
+
+use super::stream::confirm;
+use crate::cli::{ConnectArgs, OutputArgs};
+use crate::connection::Connection;
+use crate::exit::Failure;
+use crate::human;
+use crate::names::StreamArg;
+use crate::output::{Listing, print_facts, tell};
+
+/// Most characters of a reason in a table.
+const REASON_CHARS_MAX: usize = 80;
+
+/// What to do with dead letters.
+#[derive(Debug, Subcommand)]
+pub(crate) enum DeadLettersCommand {
+    /// List the letters that were not put back, oldest first
+    #[command(visible_alias = "list")]
+    Ls(LsArgs),
+    /// Count the letters that were not put back, by origin and cause
+    Count(StreamArgs),
+    /// Write their records to a stream again; every reader of that stream gets them
+    PutBack(PutBackArgs),
+}
+
+/// Names a dead-letter stream.
+#[derive(Args, Debug)]
+pub(crate) struct StreamArgs {
+    /// The dead-letter stream
+    stream: StreamArg,
+    #[command(flatten)]
+    connect: ConnectArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// Arguments of `thalweg dead-letters ls`.
+#[derive(Args, Debug)]
+pub(crate) struct LsArgs {
+    #[command(flatten)]
+    letters: StreamArgs,
+    /// Most letters to list
+    #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
+    limit: u32,
+}
+
+/// Arguments of `thalweg dead-letters put-back`.
+#[derive(Args, Debug)]
+pub(crate) struct PutBackArgs {
+    #[command(flatten)]
+    letters: StreamArgs,
+    /// The stream for the records [default: the one that each came from]
+    #[arg(long, value_name = "STREAM")]
+    to: Option<StreamArg>,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    yes: bool,
+}
+
+/// Runs the command.
+pub(crate) async fn run(command: DeadLettersCommand) -> anyhow::Result<()> {
+    match command {
+        DeadLettersCommand::Ls(args) => list(args).await,
+        DeadLettersCommand::Count(args) => count(args).await,
+        DeadLettersCommand::PutBack(args) => put_back(args).await,
+    }
+}
+
+/// The dead letters for a handler of `source`. Creates their stream if it does not exist.
+pub(super) async fn prepare(
+    cluster: &Connection,
+    stream: &StreamName,
+    source: &StreamName,
+) -> anyhow::Result<DeadLetters> {
+    if stream == source {
+        let text = format!("dead letters in `{stream}` would be handled again: give them another stream");
+        return Err(Failure::usage(text).into());
+    }
+    let (letters, streams) = (cluster.watcher().dead_letters(stream), cluster.streams());
+    // A mistake in the name of the source must leave no stream.
+    let creating = async {
+        streams.describe(source).await?;
+        letters.create().await
+    };
+    match cluster.wait(format!("looking for the stream `{stream}`"), creating).await {
+        Ok(true) => tell(&format!("created the stream `{stream}` for dead letters")),
+        Ok(false) => {}
+        // This access key may only read the one and write the other.
+        Err(error) if error.reason() == Some(Reason::PermissionDenied) => {}
+        Err(error) => return Err(error.into()),
+    }
+    Ok(letters)
+}
+
+async fn open(args: &StreamArgs) -> anyhow::Result<(Connection, WaitingLetters)> {
+    let cluster = args.connect.open_for(&args.stream).await?;
+    let letters = cluster.watcher().dead_letters(&args.stream);
+    let waiting = cluster.wait(reading(&args.stream), letters.waiting()).await?;
+    Ok((cluster, waiting))
+}
+
+fn reading(stream: &StreamName) -> String {
+    format!("reading the dead letters in `{stream}`")
+}
+
+fn tell_others(others: u64, stream: &StreamName) {
+    if others > 0 {
+        tell(&format!("{others} records of `{stream}` are no dead letters, and were passed over"));
+    }
+}
+
+async fn list(LsArgs { letters: args, limit }: LsArgs) -> anyhow::Result<()> {
+    let (cluster, mut waiting) = open(&args).await?;
+    let mut listing = Listing::new(&["ARRIVED", "GROUP", "KEY", "CAUSE", "ATTEMPTS", "REASON"]);
+    for listed in 0.. {
+        let Some((_, letter)) = cluster.attend(reading(&args.stream), waiting.next()).await.transpose()? else { break };
+        if listed == limit {
+            tell(&format!("there are more than {limit} letters: raise --limit to see them"));
+            break;
+        }
+        let object: Value = serde_json::from_slice(&letter.encode().data)?;
+        listing.push(cells(&letter), object);
+    }
+    tell_others(waiting.others(), &args.stream);
+    Ok(listing.print(args.output.format())?)
+}
+
+fn cells(letter: &DeadLetter) -> Vec<String> {
+    let reason: String = letter.reason.chars().take(REASON_CHARS_MAX).collect();
+    vec![
+        human::instant(letter.record.arrived),
+        visible(&letter.group).to_string(),
+        visible(&letter.record.partition_key).to_string(),
+        letter.cause_name().to_owned(),
+        letter.attempts.to_string(),
+        visible(&reason).to_string(),
+    ]
+}
+
+async fn count(args: StreamArgs) -> anyhow::Result<()> {
+    let (cluster, mut waiting) = open(&args).await?;
+    let mut counts: BTreeMap<_, u64> = BTreeMap::new();
+    let counting = async {
+        while let Some((_, letter)) = waiting.next().await.transpose()? {
+            let cause = letter.cause_name();
+            *counts.entry((letter.stream, letter.group, cause)).or_default() += 1;
+        }
+        anyhow::Ok(())
+    };
+    cluster.wait(reading(&args.stream), counting).await?;
+    tell_others(waiting.others(), &args.stream);
+    let letters: u64 = counts.values().sum();
+    let (mut facts, mut origins) = (vec![("letters", letters.to_string())], Vec::new());
+    for ((stream, group, cause), letters) in counts {
+        facts.push((cause, format!("{letters} of `{stream}`, from `{}`", visible(&group))));
+        origins.push(json!({"stream": stream.to_string(), "group": group, "cause": cause, "letters": letters}));
+    }
+    Ok(print_facts(args.output.format(), &facts, &json!({"letters": letters, "origins": origins}))?)
+}
+
+async fn put_back(PutBackArgs { letters: args, to, yes }: PutBackArgs) -> anyhow::Result<()> {
+    if to.as_deref() == Some(&*args.stream) {
+        return Err(Failure::usage("--to names the dead-letter stream itself: give another stream").into());
+    }
+    let effect = "every reader of the streams that they came from gets the records again, not only the one that gave \
+                  them up (--to writes them to another stream)";
+    confirm::by_typing("put back the letters of", &args.stream.to_string(), effect, yes || to.is_some())?;
+    let cluster = args.connect.open_for(&args.stream).await?;
+    let letters = cluster.watcher().dead_letters(&args.stream);
+    let done = cluster.wait("putting records back", letters.put_back(to.as_deref())).await?;
+    tell_others(done.others, &args.stream);
+    let mut facts = vec![("put back", done.records.to_string())];
+    facts.extend((done.expired > 0).then(|| ("expired", format!("{}, whose letters had no data", done.expired))));
+    Ok(print_facts(args.output.format(), &facts, &json!({"records": done.records, "expired": done.expired}))?)
+}
