@@ -20,6 +20,7 @@ use crate::settings::fan_out::Retired;
 use crate::streams::index::Streams;
 use crate::{
     AccessKey, AccountSettings, Demands, FeatureLevel, FormerSecret, Node, Place, Reshard, ReshardId, Shard, Stream,
+    TableSchema,
 };
 
 /// Default limit of open shards in all streams together.
@@ -44,6 +45,8 @@ pub struct Catalog {
     pub(crate) access_keys: OrdMap<String, Arc<AccessKey>>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub(crate) places: OrdMap<String, Arc<Place>>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub(crate) schemas: OrdMap<String, Arc<TableSchema>>,
     #[serde(default, skip_serializing_if = "Retired::is_empty")]
     pub(crate) retired_consumers: Retired,
     #[serde(default, skip_serializing_if = "FeatureLevel::is_first")]
@@ -105,6 +108,7 @@ impl Default for Catalog {
             account: AccountSettings::default(),
             access_keys: OrdMap::new(),
             places: OrdMap::new(),
+            schemas: OrdMap::new(),
             retired_consumers: Retired::default(),
             feature_level: FeatureLevel::FIRST,
             demands: Demands::default(),

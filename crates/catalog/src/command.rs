@@ -18,7 +18,7 @@ use crate::on_demand::ScalingReason;
 use crate::{
     AccessKey, AccountPatch, ConsumerPatch, ConsumerRef, Demands, Durability, FeatureLevel, GroupStart, Incident,
     JobChange, NodeChange, NodeRegistration, Place, ReshardId, Rules, Secret, StreamDefinition, StreamPatch,
-    StreamSettings,
+    StreamSettings, TableSchema,
 };
 
 /// A change of the catalog. It is applied completely or refused.
@@ -280,6 +280,16 @@ pub enum Command {
     /// Deletes a place.
     DeletePlace {
         /// Which place.
+        name: String,
+    },
+    /// Creates a schema, or replaces the one of the same name.
+    PutSchema {
+        /// The schema.
+        schema: Box<TableSchema>,
+    },
+    /// Deletes a schema, if it exists.
+    DeleteSchema {
+        /// Which schema.
         name: String,
     },
 

@@ -78,6 +78,7 @@ pub use settings::fan_out::{ConsumerPatch, ConsumerRef, FanOutConsumer};
 pub use settings::limits_profile::{LimitsProfile, ShardLimits};
 pub use settings::metric::{ShardMetric, ShardMetricError};
 pub use settings::places::Place;
+pub use settings::schemas::TableSchema;
 pub use settings::stream_settings::{Distribution, Edit, Rules, StreamMode, StreamPatch, StreamSettings};
 pub(crate) use settings::tags;
 pub use settings::tags::is_reserved_tag;

@@ -12,7 +12,7 @@ use thalweg_types::{HashKey, NodeId, SequenceNumber, ShardId, StreamId, StreamNa
 use crate::{
     AccessKey, AccountPatch, Catalog, Command, ConsumerPatch, ConsumerRef, GroupStart, GroupTrouble, HandledRecords,
     Incident, JobChange, NewStream, NodeChange, Place, Refusal, ReshardCause, ReshardKind, RetentionChange, Rules,
-    Secret, StreamDefinition, StreamPatch, placement, scale,
+    Secret, StreamDefinition, StreamPatch, TableSchema, placement, scale,
 };
 
 /// A user's request, without time and placement.
@@ -102,6 +102,10 @@ pub enum CatalogOperation {
     PutPlace { place: Box<Place> },
     /// Deletes a place.
     DeletePlace { name: String },
+    /// Creates a schema, or replaces the one of the same name.
+    PutSchema { schema: Box<TableSchema> },
+    /// Deletes a schema, if it exists.
+    DeleteSchema { name: String },
     /// Records in the event log what operators should know of a consumer group.
     NoteGroup { stream: StreamName, group: String, trouble: GroupTrouble },
     /// Records an incident in the event log.
@@ -163,6 +167,8 @@ impl CatalogOperation {
             | CatalogOperation::CreateGroup { .. }
             | CatalogOperation::NoteGroup { .. }
             | CatalogOperation::PutPlace { .. }
+            | CatalogOperation::PutSchema { .. }
+            | CatalogOperation::DeleteSchema { .. }
             | CatalogOperation::CreateAccessKey { .. }
             | CatalogOperation::ReplaceSecret { .. }
             | CatalogOperation::RestoreStream { .. }
@@ -275,6 +281,10 @@ impl CatalogOperation {
                 Command::PutPlace { place: Box::new(Place { changed_at: now, ..*place }) }
             }
             CatalogOperation::DeletePlace { name } => Command::DeletePlace { name },
+            CatalogOperation::PutSchema { schema } => {
+                Command::PutSchema { schema: Box::new(TableSchema { changed_at: now, ..*schema }) }
+            }
+            CatalogOperation::DeleteSchema { name } => Command::DeleteSchema { name },
             CatalogOperation::NoteGroup { stream, group, trouble } => Command::NoteGroup { stream, group, trouble },
             CatalogOperation::NoteIncident { incident } => Command::NoteIncident { incident },
             CatalogOperation::CreateAccessKey { id, secret, description, allowed, streams } => {

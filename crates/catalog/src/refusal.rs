@@ -17,6 +17,7 @@ use crate::settings::access::{
 };
 use crate::settings::fan_out::CONSUMER_NAME_CHARS_MAX;
 use crate::settings::places::{PLACE_BYTES_MAX, PLACE_NAME_CHARS_MAX, PLACES_MAX};
+use crate::settings::schemas::{SCHEMA_BYTES_MAX, SCHEMA_NAME_CHARS_MAX, SCHEMAS_MAX};
 use crate::settings::stream_settings::{
     ENCRYPTION_KEY_CHARS_MAX, MODE_CHANGES_PER_DAY_MAX, POLICY_BYTES_MAX, WARM_MIBPS_MAX,
 };
@@ -180,6 +181,20 @@ pub enum Refusal {
     #[error("the cluster already has the maximum of {PLACES_MAX} places; delete one that is not needed")]
     PlaceLimit,
 
+    // Schemas.
+    #[error(
+        "`{name}` is not a name for a schema: use DATABASE/TABLE, each with 1 to {SCHEMA_NAME_CHARS_MAX} characters of \
+         a-z 0-9 _ . -"
+    )]
+    SchemaName { name: String },
+    #[error(
+        "the names and types of the columns have {bytes} bytes, and may have {SCHEMA_BYTES_MAX}: leave columns out, or \
+         use string for nested ones, which then contain JSON"
+    )]
+    SchemaBytes { bytes: usize },
+    #[error("the cluster already has the maximum of {SCHEMAS_MAX} schemas; delete one that is not needed")]
+    SchemaLimit,
+
     // Access keys.
     #[error(
         "`{id}` is not the id of an access key: use 1 to {ACCESS_KEY_ID_CHARS_MAX} characters of a-z A-Z 0-9 _ . -"
@@ -318,6 +333,8 @@ impl Refusal {
             JobVersion { .. } => RefusalKind::InUse,
             JobLimit { .. } | PlaceLimit => RefusalKind::LimitExceeded,
             JobName { .. } | JobDefinition { .. } | PlaceName { .. } | PlaceBytes { .. } => RefusalKind::Invalid,
+            SchemaName { .. } | SchemaBytes { .. } => RefusalKind::Invalid,
+            SchemaLimit => RefusalKind::LimitExceeded,
             GroupName { .. } => RefusalKind::Invalid,
             GroupLimit { .. } => RefusalKind::LimitExceeded,
             StreamHasConsumers { .. } => RefusalKind::InUse,

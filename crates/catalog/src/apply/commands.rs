@@ -69,6 +69,8 @@ impl Command {
             Command::DeleteGroup { .. } => (NAMED_PEERS, CatalogGrowth::Nothing),
             Command::ChangeJob { change, .. } if !change.needs_room() => (FeatureLevel::JOBS, CatalogGrowth::Nothing),
             Command::ChangeJob { .. } | Command::PutPlace { .. } => (FeatureLevel::JOBS, CatalogGrowth::Content),
+            Command::PutSchema { .. } => (FeatureLevel::JOBS, CatalogGrowth::Content),
+            Command::DeleteSchema { .. } => (FeatureLevel::JOBS, CatalogGrowth::Nothing),
             Command::DeletePlace { .. } => (FeatureLevel::JOBS, CatalogGrowth::Nothing),
             Command::CreateAccessKey { key } if key.streams.is_some() => (NAMED_PEERS, CatalogGrowth::Content),
             Command::CreateAccessKey { .. } => (FIRST, CatalogGrowth::Content),
@@ -197,6 +199,8 @@ impl Command {
             | Command::ChangeJob { .. }
             | Command::PutPlace { .. }
             | Command::DeletePlace { .. }
+            | Command::PutSchema { .. }
+            | Command::DeleteSchema { .. }
             | Command::PlanReshard { .. }
             | Command::SealParents { .. }
             | Command::SetReplicas { .. }
@@ -268,6 +272,8 @@ impl Catalog {
             Command::ChangeJob { stream, group, change, now } => self.change_job(stream, group, change, *now),
             Command::PutPlace { place } => self.put_place(place),
             Command::DeletePlace { name } => self.delete_place(name),
+            Command::PutSchema { schema } => self.put_schema(schema),
+            Command::DeleteSchema { name } => Ok(self.delete_schema(name)),
             Command::CreateAccessKey { key } => self.create_access_key(key),
             Command::DeleteAccessKey { id } => self.delete_access_key(id),
             Command::UpdateAccount { patch, now } => self.update_account(patch, *now),

@@ -47,6 +47,7 @@ struct Gone {
     reshards: Vec<ReshardId>,
     access_keys: Vec<String>,
     places: Vec<String>,
+    schemas: Vec<String>,
     retired_consumers: Vec<StreamName>,
 }
 
@@ -88,16 +89,25 @@ impl Catalog {
                 (_, None) => gone.streams.push(name.clone()),
             }
         }
-        let (nodes, reshards, access_keys, places, last);
+        let (nodes, reshards, access_keys, places, schemas, last);
         (nodes, gone.nodes) = difference(&older.nodes, &self.nodes);
         (reshards, gone.reshards) = difference(&older.reshards, &self.reshards);
         (access_keys, gone.access_keys) = difference(&older.access_keys, &self.access_keys);
         (places, gone.places) = difference(&older.places, &self.places);
+        (schemas, gone.schemas) = difference(&older.schemas, &self.schemas);
         (last, gone.retired_consumers) = difference(&older.retired_consumers.last, &self.retired_consumers.last);
         let rest = self.without_entries();
         let retired_consumers = Retired { last, ..rest.retired_consumers };
-        let catalog =
-            Catalog { nodes, streams: streams.into(), reshards, access_keys, places, retired_consumers, ..rest };
+        let catalog = Catalog {
+            nodes,
+            streams: streams.into(),
+            reshards,
+            access_keys,
+            places,
+            schemas,
+            retired_consumers,
+            ..rest
+        };
         Changes { since: older.revision, digest: self.digest(), catalog, gone }
     }
 
@@ -122,6 +132,7 @@ impl Catalog {
             reshards: merged(&self.reshards, next.reshards, &gone.reshards),
             access_keys: merged(&self.access_keys, next.access_keys, &gone.access_keys),
             places: merged(&self.places, next.places, &gone.places),
+            schemas: merged(&self.schemas, next.schemas, &gone.schemas),
             retired_consumers: Retired { last, ..next.retired_consumers },
             ..next
         };

@@ -21,6 +21,8 @@ use crate::{Catalog, Shard, Shards, Stream, StreamStatus};
 
 /// The JSON around the entries of `places`. Without entries, the field is left out.
 const PLACES_SHELL: &str = r#","places":{}"#;
+/// The same for `schemas`.
+const SCHEMAS_SHELL: &str = r#","schemas":{}"#;
 /// The JSON around the entries of `retired_consumers`, if the field contains nothing else.
 const RETIRED_SHELL: &str = r#","retired_consumers":{"last":{},"forgotten":0}"#;
 
@@ -109,6 +111,7 @@ impl Summary {
         summary.count_entries(&before.reshards, &after.reshards);
         summary.count_entries(&before.access_keys, &after.access_keys);
         summary.count_entries(&before.places, &after.places);
+        summary.count_entries(&before.schemas, &after.schemas);
         summary.count_entries(&before.retired_consumers.last, &after.retired_consumers.last);
         for (_, old, new) in changed(before.streams.by_name(), after.streams.by_name()) {
             let (old, new) = (old.map(AsRef::as_ref), new.map(AsRef::as_ref));
@@ -240,12 +243,14 @@ impl Catalog {
         let retired = &self.retired_consumers;
         let shell = if rest.retired_consumers.is_empty() && !retired.is_empty() { RETIRED_SHELL.len() } else { 0 };
         let shell = shell + if self.places.is_empty() { 0 } else { PLACES_SHELL.len() };
+        let shell = shell + if self.schemas.is_empty() { 0 } else { SCHEMAS_SHELL.len() };
         // The last entry of a map has no comma after it.
         let maps = [
             self.nodes.is_empty(),
             self.reshards.is_empty(),
             self.access_keys.is_empty(),
             self.places.is_empty(),
+            self.schemas.is_empty(),
             retired.last.is_empty(),
             self.streams.by_name().is_empty(),
         ];
@@ -261,6 +266,7 @@ impl Catalog {
             reshards: OrdMap::new(),
             access_keys: OrdMap::new(),
             places: OrdMap::new(),
+            schemas: OrdMap::new(),
             retired_consumers: Retired { last: OrdMap::new(), forgotten: self.retired_consumers.forgotten },
             summary: Summary::default(),
             ..self.clone()

@@ -11,5 +11,6 @@ pub(crate) mod fan_out;
 pub(crate) mod limits_profile;
 pub(crate) mod metric;
 pub(crate) mod places;
+pub(crate) mod schemas;
 pub(crate) mod stream_settings;
 pub(crate) mod tags;

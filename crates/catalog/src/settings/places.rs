@@ -9,16 +9,16 @@ use crate::settings::access::Secret;
 use crate::{Refusal, tags};
 
 /// Most places of one cluster.
-pub(crate) const PLACES_MAX: usize = 100;
+pub(crate) const PLACES_MAX: usize = 1_000;
 /// Most characters of a place's name; at least one.
-pub(crate) const PLACE_NAME_CHARS_MAX: usize = 64;
+pub(crate) const PLACE_NAME_CHARS_MAX: usize = 128;
 /// Most bytes of all its texts together.
 pub(crate) const PLACE_BYTES_MAX: usize = 8 * 1024;
 
 /// A place outside the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Place {
-    /// 1 to 64 characters of `[a-zA-Z0-9_.-]`.
+    /// 1 to 128 characters of `[a-zA-Z0-9_.-]`.
     pub name: String,
     /// Where it is. Without one, buckets are those of AWS.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -15,6 +15,7 @@ mod refusals;
 mod reshards;
 mod restores;
 mod scaling;
+mod schemas;
 mod settings;
 mod support;
 mod wishes;
