@@ -11,6 +11,6 @@ mod rows;
 mod schema;
 mod writer;
 
-pub use rows::Unfit;
-pub use schema::{Column, ColumnType, RecordColumn, Schema, SchemaError, infer};
-pub use writer::{ParquetCompression, ParquetWriter};
+pub use rows::{Matching, Unfit};
+pub use schema::{Column, ColumnType, RecordColumn, Schema, SchemaError, format_columns, infer, parse_columns};
+pub use writer::{ParquetCompression, ParquetOptions, ParquetWriter};

@@ -2,11 +2,14 @@
 
 mod cell;
 mod leaf;
+mod matching;
 mod node;
 mod unfit;
 
+pub use matching::Matching;
 pub use unfit::Unfit;
 
 pub(crate) use cell::Cell;
 pub(crate) use leaf::Leaf;
+pub(crate) use matching::Member;
 pub(crate) use node::Node;

@@ -5,12 +5,14 @@ mod error;
 mod hive;
 mod infer;
 mod parquet_type;
+mod text;
 
 use std::collections::BTreeSet;
 
 pub use column::{Column, ColumnType, RecordColumn};
 pub use error::SchemaError;
 pub use infer::infer;
+pub use text::{format_columns, parse_columns};
 
 pub(crate) use parquet_type::{SHORT_DECIMAL_DIGITS, message};
 

@@ -4,17 +4,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parquet::basic::{Compression, ZstdLevel};
-use parquet::file::properties::WriterProperties;
+use parquet::file::properties::{WriterProperties, WriterVersion};
 use parquet::file::writer::SerializedFileWriter;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use thalweg_objects::ObjectRecord;
 
-use crate::rows::{Cell, Leaf, Node, Unfit};
+use crate::rows::{Cell, Leaf, Matching, Member, Node, Unfit};
 use crate::schema::{RecordColumn, Schema, message};
 
 /// Records of this length together form a row group, which a reader can skip as a whole.
 const GROUP_BYTES: usize = 64 * 1024 * 1024;
+
+const PAGE_BYTES: usize = 1024 * 1024;
 
 const IN_MEMORY: &str = "a file in memory takes the columns of its own schema";
 
@@ -27,17 +29,43 @@ pub enum ParquetCompression {
     Snappy,
     /// Smaller files.
     Zstd,
+    /// Larger files.
+    None,
+}
+
+/// How a file is written.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ParquetOptions {
+    /// The compression of its pages.
+    pub compression: ParquetCompression,
+    /// Which members of records fill its columns.
+    pub matching: Matching,
+    /// Repeated values are not kept in a dictionary.
+    pub no_dictionary: bool,
+    /// Pages of version 2 of the format.
+    pub version_2: bool,
+    /// Bytes of a page; by default 1 MiB.
+    pub page_bytes: Option<usize>,
+    /// Bytes of the records of a row group; by default 64 MiB.
+    pub row_group_bytes: Option<usize>,
+}
+
+impl From<ParquetCompression> for ParquetOptions {
+    fn from(compression: ParquetCompression) -> ParquetOptions {
+        ParquetOptions { compression, ..ParquetOptions::default() }
+    }
 }
 
 /// Writes records into one Parquet file. The caller decides when the object is large enough.
 pub struct ParquetWriter {
-    columns: Vec<(String, Node)>,
+    columns: Vec<(Member, Node)>,
     record_columns: Vec<(RecordColumn, Leaf)>,
     file: SerializedFileWriter<Vec<u8>>,
     raw_bytes: usize,
     records: u64,
     /// Length of the records that are not in the file yet.
     group_bytes: usize,
+    group_bytes_max: usize,
 }
 
 impl ParquetWriter {
@@ -45,21 +73,29 @@ impl ParquetWriter {
     pub const EXTENSION: &'static str = ".parquet";
 
     /// A file without records.
-    pub fn new(schema: &Schema, compression: ParquetCompression) -> Self {
-        let compression = match compression {
+    pub fn new(schema: &Schema, options: impl Into<ParquetOptions>) -> Self {
+        let options = options.into();
+        let compression = match options.compression {
+            ParquetCompression::None => Compression::UNCOMPRESSED,
             ParquetCompression::Snappy => Compression::SNAPPY,
             ParquetCompression::Zstd => Compression::ZSTD(ZstdLevel::default()),
         };
-        let properties = WriterProperties::builder().set_compression(compression).build();
+        let properties = WriterProperties::builder()
+            .set_compression(compression)
+            .set_writer_version(if options.version_2 { WriterVersion::PARQUET_2_0 } else { WriterVersion::PARQUET_1_0 })
+            .set_dictionary_enabled(!options.no_dictionary)
+            .set_data_page_size_limit(options.page_bytes.unwrap_or(PAGE_BYTES))
+            .build();
         let message = message(schema).expect("the schema has been checked");
         let leaf = |column: &RecordColumn| (*column, Leaf::new(&column.kind()));
         ParquetWriter {
-            columns: Node::columns(schema.columns()),
+            columns: Node::columns(schema.columns(), &options.matching),
             record_columns: schema.record_columns().iter().map(leaf).collect(),
             file: SerializedFileWriter::new(Vec::new(), message, Arc::new(properties)).expect(IN_MEMORY),
             raw_bytes: 0,
             records: 0,
             group_bytes: 0,
+            group_bytes_max: options.row_group_bytes.unwrap_or(GROUP_BYTES),
         }
     }
 
@@ -71,7 +107,7 @@ impl ParquetWriter {
         self.records += 1;
         self.raw_bytes += record.data.len();
         self.group_bytes += record.data.len();
-        if self.group_bytes >= GROUP_BYTES {
+        if self.group_bytes >= self.group_bytes_max {
             self.write_group();
         }
         Ok(())

@@ -36,6 +36,15 @@ fn rows(file: Bytes) -> Vec<String> {
 }
 
 #[test]
+fn objects_become_maps_whose_keys_have_a_type() {
+    let records = [r#"{"m":{"a":[1,2],"b":null},"n":{"1":"x"}}"#, r#"{"n":{"one":"x"}}"#, r#"{"m":{}}"#];
+    let schema = schema("m:map<string,array<int>>,n:map<int,string>", &[]);
+    let (file, failures) = file(&schema, ParquetCompression::None, &records);
+    assert_eq!(rows(file), [r#"{m: {"a" -> [1, 2], "b" -> null}, n: {1 -> "x"}}"#, "{m: {}, n: null}"]);
+    assert_eq!(failures.len(), 1);
+}
+
+#[test]
 fn records_become_rows_with_all_types() {
     let columns = "s:string,b:boolean,i:int,l:bigint,d:double,m:decimal(10,2),t:timestamp,day:date,\
         tags:array<string>,o:struct<a:int,list:array<struct<x:int>>>";

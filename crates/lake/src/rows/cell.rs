@@ -56,7 +56,7 @@ impl Cell {
             ColumnType::Date => Cell::Int32(time(value)?.as_second().div_euclid(DAY_SECONDS).try_into().ok()?),
             ColumnType::Timestamp => Cell::Int64(time(value)?.as_microsecond()),
             ColumnType::Decimal { precision, scale } => decimal(value, *precision, *scale)?,
-            ColumnType::Array(_) | ColumnType::Struct(_) => return None,
+            ColumnType::Array(_) | ColumnType::Map(..) | ColumnType::Struct(_) => return None,
         })
     }
 }
@@ -172,6 +172,7 @@ mod tests {
         for time in [
             json!("2019-08-09T20:20:27.5Z"),
             json!("2019-08-09T22:20:27.500+02:00"),
+            json!("2019-08-09T22:20:27.500+0200"),
             json!("2019-08-09 20:20:27.5"),
             json!("2019-8-9 20:20:27.5"),
             json!(1_565_382_027.5),

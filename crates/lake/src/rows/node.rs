@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 
 use super::leaf::{Levels, unfit};
-use super::{Leaf, Unfit};
+use super::{Leaf, Matching, Member, Unfit};
 use crate::schema::{Column, ColumnType};
 
 /// A column with all columns within it.
@@ -12,24 +12,27 @@ pub(crate) enum Node {
     Leaf(Leaf),
     /// The element, and the type of the whole, for errors.
     Array(Box<Node>, ColumnType),
-    Struct(Vec<(String, Node)>, ColumnType),
+    /// The keys, the values, and the type of the whole.
+    Map(Box<(Leaf, Node)>, ColumnType),
+    Struct(Vec<(Member, Node)>, ColumnType),
 }
 
 impl Node {
-    pub(crate) fn new(kind: &ColumnType) -> Node {
+    fn new(kind: &ColumnType, matching: &Matching) -> Node {
         match kind {
-            ColumnType::Array(element) => Node::Array(Node::new(element).into(), kind.clone()),
-            ColumnType::Struct(columns) => Node::Struct(Node::columns(columns), kind.clone()),
+            ColumnType::Array(element) => Node::Array(Node::new(element, matching).into(), kind.clone()),
+            ColumnType::Map(key, value) => Node::Map((Leaf::new(key), Node::new(value, matching)).into(), kind.clone()),
+            ColumnType::Struct(columns) => Node::Struct(Node::columns(columns, matching), kind.clone()),
             _ => Node::Leaf(Leaf::new(kind)),
         }
     }
 
-    pub(crate) fn columns(columns: &[Column]) -> Vec<(String, Node)> {
-        columns.iter().map(|column| (column.name.clone(), Node::new(&column.kind))).collect()
+    pub(crate) fn columns(columns: &[Column], matching: &Matching) -> Vec<(Member, Node)> {
+        columns.iter().map(|column| (matching.member(&column.name), Node::new(&column.kind, matching))).collect()
     }
 
     /// Adds one row to columns.
-    pub(crate) fn add_row(columns: &mut [(String, Node)], record: &Map<String, Value>) -> Result<(), Unfit> {
+    pub(crate) fn add_row(columns: &mut [(Member, Node)], record: &Map<String, Value>) -> Result<(), Unfit> {
         Node::add_members(columns, record, Levels::default(), 0)
     }
 
@@ -38,6 +41,10 @@ impl Node {
         match self {
             Node::Leaf(leaf) => each(leaf),
             Node::Array(element, _) => element.for_each_leaf(each),
+            Node::Map(pairs, _) => {
+                each(&mut pairs.0);
+                pairs.1.for_each_leaf(each);
+            }
             Node::Struct(columns, _) => columns.iter_mut().for_each(|(_, column)| column.for_each_leaf(each)),
         }
     }
@@ -63,25 +70,35 @@ impl Node {
                 }
                 Ok(())
             }
-            (Node::Struct(_, kind) | Node::Array(_, kind), value) => Err(unfit(value, kind)),
+            (Node::Map(pairs, _), Value::Object(members)) => {
+                let (keys, values) = &mut **pairs;
+                if members.is_empty() {
+                    keys.push_null(inner);
+                    values.for_each_leaf(&mut |leaf| leaf.push_null(inner));
+                }
+                let mut place = inner;
+                for (key, value) in members {
+                    // A key is never null, so it has no level of its own.
+                    keys.add(&Value::String(key.clone()), place)?;
+                    values.add(value, Levels { definition: inner.definition + 1, ..place }, lists + 1)?;
+                    place.repetition = lists + 1;
+                }
+                Ok(())
+            }
+            (Node::Struct(_, kind) | Node::Array(_, kind) | Node::Map(_, kind), value) => Err(unfit(value, kind)),
         }
     }
 
     fn add_members(
-        columns: &mut [(String, Node)],
+        columns: &mut [(Member, Node)],
         members: &Map<String, Value>,
         levels: Levels,
         lists: i16,
     ) -> Result<(), Unfit> {
-        for (name, column) in columns {
-            let value = members.get(name).or_else(|| in_other_case(members, name)).unwrap_or(&Value::Null);
-            column.add(value, levels, lists).map_err(|error| error.within(name))?;
+        for (member, column) in columns {
+            let value = member.in_record(members).unwrap_or(&Value::Null);
+            column.add(value, levels, lists).map_err(|error| error.within(&member.column))?;
         }
         Ok(())
     }
-}
-
-/// Columns of Glue have names in lower case, whatever the records have.
-fn in_other_case<'m>(members: &'m Map<String, Value>, name: &str) -> Option<&'m Value> {
-    members.iter().find(|(member, _)| member.eq_ignore_ascii_case(name)).map(|(_, value)| value)
 }

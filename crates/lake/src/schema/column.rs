@@ -48,16 +48,18 @@ pub enum ColumnType {
     },
     /// Any number of values.
     Array(Box<ColumnType>),
+    /// Values by keys, which are the names of the members of an object. A key is neither nested nor null.
+    Map(Box<ColumnType>, Box<ColumnType>),
     /// Columns within a column.
     Struct(Vec<Column>),
 }
 
 impl ColumnType {
-    /// The columns within it, also those within the values of an array.
+    /// The columns within it, also those within the values of an array or a map.
     pub(crate) fn members(&self) -> Option<&[Column]> {
         match self {
             ColumnType::Struct(columns) => Some(columns),
-            ColumnType::Array(element) => element.members(),
+            ColumnType::Array(element) | ColumnType::Map(_, element) => element.members(),
             _ => None,
         }
     }

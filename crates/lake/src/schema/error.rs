@@ -8,7 +8,7 @@ pub enum SchemaError {
     /// The text is no type, or Thalweg lacks it.
     #[error(
         "`{}` is not a type of a column: use string, int, bigint, double, float, boolean, timestamp, date, \
-         decimal(10,2), binary, smallint, tinyint, array<…> or struct<name:type,…>", visible(.given)
+         decimal(10,2), binary, smallint, tinyint, array<…>, map<string,…> or struct<name:type,…>", visible(.given)
     )]
     Type {
         /// The part of the text that is not understood, cut to 64 characters.
@@ -28,12 +28,60 @@ pub enum SchemaError {
         /// The bound.
         depth_max: usize,
     },
+    /// The type of one column is refused.
+    #[error("column `{}`: {error}", visible(.name))]
+    Column {
+        /// The name of the column, cut to 64 characters.
+        name: String,
+        /// Why.
+        error: Box<SchemaError>,
+    },
+    /// A list of columns is malformed.
+    #[error(
+        "line {line}: `{}` is no column: write a name and a type, such as `total decimal(10,2)`, with commas or line \
+         breaks between columns", visible(.given)
+    )]
+    Syntax {
+        /// The line, from 1.
+        line: usize,
+        /// The text there, cut to 64 characters.
+        given: String,
+    },
+    /// A statement ends within its columns.
+    #[error("the bracket around the columns is not closed")]
+    Unclosed,
+    /// The text begins as JSON and is none.
+    #[error("the JSON is malformed: {reason}")]
+    Json {
+        /// Where reading it failed.
+        reason: String,
+    },
+    /// The JSON describes no table.
+    #[error(
+        "the JSON has no columns: use the output of `aws glue get-table`, or a list such as \
+         [{{\"Name\": \"total\", \"Type\": \"double\"}}]"
+    )]
+    NoTable,
     /// There is no column.
     #[error("a schema needs a column")]
     Empty,
     /// A column has no name.
     #[error("a column has no name")]
     NoName,
+    /// The name of a column is no text that people type.
+    #[error("the name of the column `{}` has a control character: remove it", visible(.name))]
+    Control {
+        /// The name.
+        name: String,
+    },
+    /// A column in JSON is incomplete.
+    #[error("column {number} has no `{member}`: give it as a text")]
+    Incomplete {
+        /// Which column, from 1.
+        number: usize,
+        /// What it lacks.
+        member: &'static str,
+    },
     /// Two columns have the same name.
     #[error("two columns are called `{}`, if case is ignored: rename one", visible(.name))]
     Repeated {

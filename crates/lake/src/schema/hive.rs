@@ -47,6 +47,7 @@ impl fmt::Display for ColumnType {
             ColumnType::Timestamp => "timestamp",
             ColumnType::Decimal { precision, scale } => return write!(f, "decimal({precision},{scale})"),
             ColumnType::Array(element) => return write!(f, "array<{element}>"),
+            ColumnType::Map(key, value) => return write!(f, "map<{key},{value}>"),
             ColumnType::Struct(columns) => {
                 let columns: Vec<_> = columns.iter().map(|column| format!("{}:{}", column.name, column.kind)).collect();
                 return write!(f, "struct<{}>", columns.join(","));
@@ -91,6 +92,15 @@ fn read(rest: &mut &str, depth: usize) -> Result<ColumnType, SchemaError> {
             close(rest)?;
             ColumnType::Array(element.into())
         }
+        "map" if skip(rest, '<') => {
+            let key = read(rest, depth + 1)?;
+            if matches!(key, ColumnType::Array(_) | ColumnType::Map(..) | ColumnType::Struct(_)) || !skip(rest, ',') {
+                return Err(refused(begin));
+            }
+            let value = read(rest, depth + 1)?;
+            close(rest)?;
+            ColumnType::Map(key.into(), value.into())
+        }
         "struct" if skip(rest, '<') => {
             let mut columns = vec![column(rest, depth)?];
             while skip(rest, ',') {
@@ -105,7 +115,9 @@ fn read(rest: &mut &str, depth: usize) -> Result<ColumnType, SchemaError> {
 
 fn column(rest: &mut &str, depth: usize) -> Result<Column, SchemaError> {
     let begin = *rest;
-    let name = until(rest, &[':', '<', '>', ',']).to_owned();
+    let name = until(rest, &[':', '<', '>', ','])
+        .trim_matches(|letter: char| letter == '`' || letter.is_whitespace())
+        .to_owned();
     if name.is_empty() || !skip(rest, ':') {
         return Err(refused(begin));
     }
@@ -150,7 +162,9 @@ mod tests {
 
     #[test]
     fn types_of_hive_read_back() {
-        for text in ["string", "decimal(10,2)", "array<int>", "struct<a:int,b c:array<struct<d:timestamp>>>"] {
+        for text in
+            ["string", "decimal(10,2)", "array<int>", "map<string,int>", "struct<a:int,b c:array<struct<d:timestamp>>>"]
+        {
             assert_eq!(text.parse::<ColumnType>().unwrap().to_string(), text);
         }
         for (text, same) in [
@@ -167,7 +181,7 @@ mod tests {
     fn a_refusal_names_the_part_that_is_no_type() {
         let refused = |text: &str| text.parse::<ColumnType>().unwrap_err().to_string();
         assert!(refused("array<text>").starts_with("`text>` is not a type"));
-        assert!(refused("map<string,int>").starts_with("`map<string,int>` is not a type"));
+        assert!(refused("map<array<int>,int>").starts_with("`map<array<int>,int>` is not a type"));
         assert!(refused("int int").starts_with("`int int` is not a type"));
         assert!(refused("array<int").starts_with("`` is not a type"));
         assert!(refused("decimal(39,2)").contains("1 to 38 digits"));
@@ -176,7 +190,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_text_is_refused_or_reads_back(text in r"(int|array|struct|decimal|[<>(),: a1]){0,12}") {
+        fn every_text_is_refused_or_reads_back(text in r"(int|array|map|struct|decimal|[<>(),: a1]){0,12}") {
             if let Ok(kind) = text.parse::<ColumnType>() {
                 prop_assert_eq!(kind.to_string().parse(), Ok(kind));
             }

@@ -1,6 +1,7 @@
 //! The same schema in the terms of Parquet.
 //!
 //! Every column may be null. A list is a group with a repeated group `list`, which has an `element`, as the format asks.
+//! A map has a repeated group `key_value` instead, whose `key` is never null.
 
 use std::sync::Arc;
 
@@ -24,6 +25,10 @@ pub(crate) fn message(schema: &Schema) -> Result<TypePtr, ParquetError> {
 }
 
 fn field(name: &str, kind: &ColumnType) -> Result<TypePtr, ParquetError> {
+    field_with(name, kind, Repetition::OPTIONAL)
+}
+
+fn field_with(name: &str, kind: &ColumnType, repetition: Repetition) -> Result<TypePtr, ParquetError> {
     let (physical, logical) = match kind {
         ColumnType::Struct(columns) => {
             let fields = columns.iter().map(|column| field(&column.name, &column.kind)).collect::<Result<_, _>>()?;
@@ -31,6 +36,7 @@ fn field(name: &str, kind: &ColumnType) -> Result<TypePtr, ParquetError> {
             return group.build().map(Arc::new);
         }
         ColumnType::Array(element) => return list(name, element),
+        ColumnType::Map(key, value) => return map(name, key, value),
         ColumnType::String => (Physical::BYTE_ARRAY, Some(LogicalType::String)),
         ColumnType::Binary => (Physical::BYTE_ARRAY, None),
         ColumnType::Boolean => (Physical::BOOLEAN, None),
@@ -49,7 +55,7 @@ fn field(name: &str, kind: &ColumnType) -> Result<TypePtr, ParquetError> {
         }
     };
     let mut column =
-        Type::primitive_type_builder(name, physical).with_repetition(Repetition::OPTIONAL).with_logical_type(logical);
+        Type::primitive_type_builder(name, physical).with_repetition(repetition).with_logical_type(logical);
     if let ColumnType::Decimal { precision, scale } = kind {
         column = column.with_precision(i32::from(*precision)).with_scale(i32::from(*scale));
     }
@@ -70,4 +76,17 @@ fn list(name: &str, element: &ColumnType) -> Result<TypePtr, ParquetError> {
         .with_converted_type(ConvertedType::LIST)
         .with_fields(vec![Arc::new(values)]);
     list.build().map(Arc::new)
+}
+
+fn map(name: &str, key: &ColumnType, value: &ColumnType) -> Result<TypePtr, ParquetError> {
+    let pairs = Type::group_type_builder("key_value")
+        .with_repetition(Repetition::REPEATED)
+        .with_fields(vec![field_with("key", key, Repetition::REQUIRED)?, field("value", value)?])
+        .build()?;
+    let map = Type::group_type_builder(name)
+        .with_repetition(Repetition::OPTIONAL)
+        .with_logical_type(Some(LogicalType::Map))
+        .with_converted_type(ConvertedType::MAP)
+        .with_fields(vec![Arc::new(pairs)]);
+    map.build().map(Arc::new)
 }
