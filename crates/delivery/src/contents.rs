@@ -157,6 +157,10 @@ impl Contents {
             self.memory_bytes += kept_bytes;
             return self.unsorted.push(record);
         };
+        if let Err(message) = self.definition.accepts.check(&record.data) {
+            self.memory_bytes += kept_bytes;
+            return self.failed.push(Failed { record, cause: Cause::Format, message });
+        }
         let format = self.definition.format.format();
         let may_compress = folders.count < COMPRESSORS_MAX;
         let filling = match folders.object_of(&record) {
@@ -200,7 +204,7 @@ impl Contents {
                         writer.finish()
                     }
                     None => {
-                        let (content, unfit) = layout::table(kept, &columns, definition.compression);
+                        let (content, unfit) = layout::table(kept, &columns, &definition);
                         failed.extend(unfit);
                         if content.is_empty() {
                             continue;

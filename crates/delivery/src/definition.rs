@@ -8,7 +8,8 @@ use thalweg_lake::{Column, ParquetWriter, SchemaError};
 use thalweg_objects::{Compression, Prefix, PrefixError, PrefixKind, Selector, SelectorError};
 use thalweg_types::{trim_invisible, visible};
 
-use crate::layout::{self, Layout};
+use crate::http_endpoint::RequestOptions;
+use crate::layout::{Accepts, Layout, TableOptions};
 
 /// How long a record waits for others by default, in milliseconds.
 const EVERY_MS_DEFAULT: u64 = 300_000;
@@ -22,8 +23,8 @@ const SIZE_BYTES_DEFAULT: u64 = 64 * 1024 * 1024;
 pub(crate) const SIZE_BYTES_MAX: u64 = 128 * 1024 * 1024;
 /// The least of them.
 const SIZE_BYTES_MIN: u64 = 1024;
-/// Most bytes of all texts together, because they are part of the note of each object.
-const TEXT_BYTES_MAX: usize = 4 * 1024;
+/// Most bytes of the JSON without `aws`, because it is part of the note of each object.
+const TEXT_BYTES_MAX: usize = 7 * 1024;
 /// The place of deliveries that name none.
 pub(crate) const DEFAULT_PLACE: &str = "default";
 
@@ -39,6 +40,24 @@ pub struct Definition {
     pub format: Layout,
     /// The columns of tables, such as `customer string, total bigint`; empty for those that the records have.
     pub columns: String,
+    /// The schema of which `columns` are a copy; empty if they were given.
+    #[serde(skip_serializing_if = "is_default")]
+    pub schema: String,
+    /// How tables are made.
+    #[serde(skip_serializing_if = "is_default")]
+    pub table: TableOptions,
+    /// What requests to an HTTP endpoint have beside their records.
+    #[serde(skip_serializing_if = "is_default")]
+    pub request: RequestOptions,
+    /// The records that objects take.
+    #[serde(skip_serializing_if = "is_default")]
+    pub accepts: Accepts,
+    /// Only a unique suffix and the extension follow the prefix in names.
+    #[serde(skip_serializing_if = "is_default")]
+    pub short_names: bool,
+    /// The place for `errors`, if the destination is a service.
+    #[serde(skip_serializing_if = "is_default")]
+    pub errors_place: String,
     /// How objects are compressed.
     pub compression: Compression,
     /// How long a record may wait for others of its object.
@@ -60,6 +79,10 @@ pub struct Definition {
     pub aws: Option<serde_json::Value>,
 }
 
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
 impl Default for Definition {
     fn default() -> Definition {
         Definition {
@@ -67,6 +90,12 @@ impl Default for Definition {
             place: String::new(),
             format: Layout::default(),
             columns: String::new(),
+            schema: String::new(),
+            table: TableOptions::default(),
+            request: RequestOptions::default(),
+            accepts: Accepts::default(),
+            short_names: false,
+            errors_place: String::new(),
             compression: Compression::default(),
             every_ms: EVERY_MS_DEFAULT,
             size_bytes: SIZE_BYTES_DEFAULT,
@@ -117,7 +146,7 @@ impl Destination {
 
     fn parse(given: &str) -> Result<Destination, DefinitionError> {
         let text = trim_invisible(given);
-        let unknown = || DefinitionError::Destination(given.to_owned());
+        let unknown = || DefinitionError::Destination(without_secrets(given));
         let (scheme, rest) = text.split_once("://").ok_or_else(unknown)?;
         let scheme = scheme.to_ascii_lowercase();
         match scheme.as_str() {
@@ -187,8 +216,14 @@ pub enum DefinitionError {
     /// The prefix names a value that the records do not give.
     #[error("the prefix uses `{0}`, and `partition_by` does not say where it stands in a record")]
     PartitionKey(String),
+    /// The source of requests cannot stand in a header.
+    #[error("`source_arn` may only have printable characters of ASCII")]
+    SourceArn,
     /// Too much text.
-    #[error("its texts have {0} bytes in all; they may have {TEXT_BYTES_MAX}")]
+    #[error(
+        "the settings have {0} bytes in all, and may have {TEXT_BYTES_MAX}: use fewer columns or attributes, or shorter \
+         prefixes"
+    )]
     Text(usize),
 }
 
@@ -224,15 +259,19 @@ impl Definition {
         bound("every_ms", self.every_ms, 0, EVERY_MS_MAX)?;
         bound("hold_ms", self.hold_ms, 0, HOLD_MS_MAX)?;
         bound("size_bytes", self.size_bytes, SIZE_BYTES_MIN, SIZE_BYTES_MAX)?;
-        let pairs = self.partition_by.iter().flat_map(|(name, value)| [name, value]);
-        self.table_columns()?;
-        if self.format == Layout::Parquet && !matches!(self.compression, Compression::None | Compression::Zstd) {
-            return Err(DefinitionError::ParquetCompression);
-        }
-        let texts = [&self.columns, &self.to, &self.place, &self.errors, &self.time_zone, &self.extension];
-        let bytes = texts.into_iter().chain(pairs).map(String::len).sum();
+        let bytes = serde_json::to_vec(&Definition { aws: None, ..self.clone() }).map_or(usize::MAX, |json| json.len());
         if bytes > TEXT_BYTES_MAX {
             return Err(DefinitionError::Text(bytes));
+        }
+        let columns = self.table_columns()?;
+        if !columns.is_empty() {
+            self.table.schema(columns)?;
+        }
+        if !self.request.source_arn.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Err(DefinitionError::SourceArn);
+        }
+        if self.format == Layout::Parquet && !matches!(self.compression, Compression::None | Compression::Zstd) {
+            return Err(DefinitionError::ParquetCompression);
         }
         self.selector()?;
         self.names("x").map(drop)
@@ -240,7 +279,7 @@ impl Definition {
 
     /// The columns of tables; none if the records tell them.
     pub(crate) fn table_columns(&self) -> Result<Vec<Column>, DefinitionError> {
-        Ok(layout::columns(&self.columns)?)
+        Ok(thalweg_lake::parse_columns(&self.columns)?)
     }
 
     /// Finds the values by which records are divided; `None` if they are not.
@@ -260,7 +299,10 @@ impl Definition {
             Destination::Search { index, .. } => index,
             Destination::Endpoint { .. } => String::new(),
         };
-        let records = Prefix::parse(&prefix, PrefixKind::Records)?;
+        let records = match self.short_names {
+            true => Prefix::parse_whole(&prefix)?,
+            false => Prefix::parse(&prefix, PrefixKind::Records)?,
+        };
         let errors = self.errors(delivery)?.map(|(_, prefix)| prefix).unwrap_or_default();
         let errors = Prefix::parse(&errors, PrefixKind::Errors)?;
         if let Some(key) = records.partition_keys().find(|key| !self.partition_by.contains_key(*key)) {
@@ -275,11 +317,19 @@ impl Definition {
             "" => self.compression.extension().to_owned(),
             given => given.to_owned(),
         };
-        Ok(Names { records, plain: prefix, errors, zone, extension })
+        Ok(Names {
+            records,
+            plain: prefix,
+            errors,
+            zone,
+            extension,
+            is_short: self.short_names,
+            request: self.request.clone(),
+        })
     }
 }
 
-/// How the objects of a delivery are called.
+/// How the objects of a delivery are called, and how its requests name their source.
 pub(crate) struct Names {
     pub(crate) records: Prefix,
     /// The template for records as it was written.
@@ -287,6 +337,16 @@ pub(crate) struct Names {
     pub(crate) errors: Prefix,
     pub(crate) zone: TimeZone,
     pub(crate) extension: String,
+    /// Whether names lack the delivery and the time.
+    pub(crate) is_short: bool,
+    pub(crate) request: RequestOptions,
+}
+
+/// An address without the user, the password and the query, for errors.
+fn without_secrets(address: &str) -> String {
+    let address = address.split('?').next().unwrap_or_default();
+    let (scheme, rest) = address.split_at(address.find("://").map_or(0, |end| end + "://".len()));
+    format!("{scheme}{}", rest.rsplit('@').next().unwrap_or_default())
 }
 
 fn bound(name: &'static str, given: u64, min: u64, max: u64) -> Result<(), DefinitionError> {
@@ -320,6 +380,20 @@ mod tests {
         for given in ["", "orders", "/var/lake", "s3://", "s3://../x", "gs://lake", "opensearch+http://x"] {
             assert!(matches!(to(given).check(), Err(DefinitionError::Destination(_))), "{given}");
         }
+    }
+
+    #[test]
+    fn a_refusal_repeats_no_password() {
+        let error = to("htps://user:hush@logs.example/in?token=hush").check().unwrap_err().to_string();
+        assert!(error.starts_with("`htps://logs.example/in` is no destination"), "{error}");
+    }
+
+    #[test]
+    fn columns_that_make_no_table_are_refused_before_a_record_is() {
+        let table = |columns: &str| Definition { columns: columns.to_owned(), ..to("s3://lake") };
+        assert!(table("id int, ID int").check().is_err() && table("_time timestamp").check().is_err());
+        let only_columns = TableOptions { only_columns: true, ..TableOptions::default() };
+        assert_eq!(Definition { table: only_columns, ..table("_time timestamp") }.check(), Ok(()));
     }
 
     #[test]

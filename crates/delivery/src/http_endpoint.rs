@@ -1,9 +1,14 @@
 //! The protocol in which Amazon Data Firehose calls HTTP endpoints. Log collectors and databases speak it.
 //!
 //! Holds: a request has the same id whenever it is repeated, so that a receiver that remembers ids takes its records once.
+//! No error has the access key, or more of the address than its host.
+
+use std::collections::BTreeMap;
 
 use base64_simd::STANDARD;
-use serde::Deserialize;
+use reqwest::header::HeaderValue;
+use reqwest::{Response, Url};
+use serde::{Deserialize, Serialize};
 use thalweg_client::UserRecord;
 use thalweg_types::visible;
 
@@ -15,9 +20,44 @@ const RECORDS_MAX: usize = 10_000;
 const BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Most characters of an answer that operators see.
 const SHOWN_CHARS_MAX: usize = 300;
+/// Most bytes of an answer, as the protocol says.
+const ANSWER_BYTES_MAX: usize = 1024 * 1024;
+/// Shorter parts of an address are taken for words, which an answer may have for other reasons.
+const SECRET_BYTES_MIN: usize = 8;
+
+/// What requests have beside their records.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RequestOptions {
+    /// The ARN of the delivery stream; empty for other deliveries.
+    pub source_arn: String,
+    /// The same for all records.
+    pub attributes: BTreeMap<String, String>,
+    /// Whether the body is compressed.
+    pub gzip: bool,
+}
+
+impl RequestOptions {
+    /// Receivers take region, account and name from the ARN, so every delivery has one of this form.
+    fn source_arn(&self, delivery: &str) -> String {
+        match self.source_arn.as_str() {
+            "" => format!("arn:aws:firehose:us-east-1:000000000000:deliverystream/{delivery}"),
+            given => given.to_owned(),
+        }
+    }
+
+    /// The attributes as JSON in printable ASCII, which passes every proxy; `None` if there are none.
+    fn attributes_header(&self) -> Option<String> {
+        let json = serde_json::json!({"commonAttributes": self.attributes}).to_string();
+        let escaped = json.encode_utf16().map(|unit| match u8::try_from(unit) {
+            Ok(byte @ b' '..=b'~') => char::from(byte).to_string(),
+            _ => format!("\\u{unit:04x}"),
+        });
+        (!self.attributes.is_empty()).then(|| escaped.collect())
+    }
+}
 
 /// A service that takes records.
-#[derive(Debug)]
 pub(crate) struct HttpEndpoint {
     pub(crate) client: reqwest::Client,
     pub(crate) url: String,
@@ -76,23 +116,35 @@ impl HttpEndpoint {
     }
 
     async fn post(&self, id: &str, naming: &Naming, records: &[UserRecord]) -> Result<(), Refusal> {
-        let request = self
+        let options = &naming.names.request;
+        let mut request = self
             .client
             .post(&self.url)
             .header("Content-Type", "application/json")
             .header("X-Amz-Firehose-Protocol-Version", "1.0")
             .header("X-Amz-Firehose-Request-Id", id)
-            .header("X-Amz-Firehose-Source-Arn", format!("arn:thalweg:deliver:::{}", naming.delivery));
-        let request = match &self.access_key {
-            Some(key) => request.header("X-Amz-Firehose-Access-Key", key),
-            None => request,
-        };
-        let later = |error: reqwest::Error| Refusal::Later(told(&error));
-        let answer = request.body(body(id, naming.time.0, records)).send().await.map_err(later)?;
+            .header("X-Amz-Firehose-Source-Arn", options.source_arn(&naming.delivery));
+        if let Some(attributes) = options.attributes_header() {
+            request = request.header("X-Amz-Firehose-Common-Attributes", attributes);
+        }
+        if let Some(key) = &self.access_key {
+            let unfit = "the access key has a line break or another control character: give it again without";
+            let mut key = HeaderValue::from_bytes(key.as_bytes()).map_err(|_| Refusal::Later(unfit.to_owned()))?;
+            key.set_sensitive(true);
+            request = request.header("X-Amz-Firehose-Access-Key", key);
+        }
+        let mut body = body(id, naming.time.0, records).into_bytes();
+        if options.gzip {
+            let compressing = tokio::task::spawn_blocking(move || thalweg_objects::gzip(&body));
+            body = compressing.await.map_err(|error| Refusal::Later(error.to_string()))?;
+            request = request.header("Content-Encoding", "gzip");
+        }
+        let answer = request.body(body).send().await.map_err(|error| Refusal::Later(told(&error)))?;
         let status = answer.status();
-        let text = answer.text().await.map_err(later)?;
-        let said = || format!("{} answers {status}: {}", self.url, shown(&text));
+        let (text, is_whole) = read_answer(answer, ANSWER_BYTES_MAX).await.map_err(Refusal::Later)?;
+        let said = || format!("{} answers {status}: {}", origin(&self.url), shown(&self.without_secrets(&text)));
         match status.as_u16() {
+            200 if !is_whole => Err(Refusal::Later(format!("{}, which is longer than 1 MiB", said()))),
             200 => match serde_json::from_str::<Answer>(&text) {
                 Ok(answer) if answer.request_id == id => Ok(()),
                 _ => Err(Refusal::Later(format!("{}, which is not the answer of this protocol", said()))),
@@ -101,6 +153,36 @@ impl HttpEndpoint {
             _ => Err(Refusal::Later(said())),
         }
     }
+
+    /// An answer without what it repeats of the access key and of the address.
+    fn without_secrets(&self, answer: &str) -> String {
+        let mut secrets: Vec<String> = self.access_key.iter().cloned().collect();
+        if let Ok(url) = Url::parse(&self.url) {
+            secrets.extend(url.password().into_iter().chain(url.query()).map(str::to_owned));
+            let values = url.query_pairs().map(|(_, value)| value.into_owned());
+            let parts = url.path().split('/').chain([url.username()]).map(str::to_owned).chain(values);
+            secrets.extend(parts.filter(|part| part.len() >= SECRET_BYTES_MIN));
+        }
+        secrets.retain(|secret| !secret.is_empty());
+        secrets.iter().fold(answer.to_owned(), |text, secret| text.replace(secret, "…"))
+    }
+}
+
+/// Reads at most so many bytes of an answer. Returns whether that is all of it too.
+async fn read_answer(mut answer: Response, bytes_max: usize) -> Result<(String, bool), String> {
+    let mut body = Vec::new();
+    while body.len() <= bytes_max {
+        let Some(chunk) = answer.chunk().await.map_err(|error| told(&error))? else { break };
+        body.extend_from_slice(&chunk);
+    }
+    let is_whole = body.len() <= bytes_max;
+    body.truncate(bytes_max);
+    Ok((String::from_utf8_lossy(&body).into_owned(), is_whole))
+}
+
+/// Scheme, host and port of an address. Services have their tokens in any other part.
+pub(crate) fn origin(url: &str) -> String {
+    Url::parse(url).map_or_else(|_| "the service".to_owned(), |url| url.origin().ascii_serialization())
 }
 
 /// The records of each request.
@@ -136,10 +218,14 @@ fn body(id: &str, time_ms: u64, records: &[UserRecord]) -> String {
     body
 }
 
-/// An error of the HTTP client with its cause, which the library leaves out.
+/// An error of the HTTP client with its cause, which the library leaves out, and with only the host of its address.
 pub(crate) fn told(error: &reqwest::Error) -> String {
     let sources = std::iter::successors(std::error::Error::source(error), |&inner| inner.source());
-    sources.fold(error.to_string(), |text, source| {
+    let text = match error.url() {
+        Some(url) => error.to_string().replace(url.as_str(), &origin(url.as_str())),
+        None => error.to_string(),
+    };
+    sources.fold(text, |text, source| {
         let source = source.to_string();
         if text.contains(&source) { text } else { format!("{text}: {source}") }
     })
@@ -148,4 +234,22 @@ pub(crate) fn told(error: &reqwest::Error) -> String {
 pub(crate) fn shown(text: &str) -> String {
     let end = text.char_indices().nth(SHOWN_CHARS_MAX).map_or(text.len(), |(end, _)| end);
     visible(text[..end].trim()).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn any_attributes_fit_into_a_header(attributes in prop::collection::btree_map("(?s).{1,4}", "(?s).{0,4}", 1..4)) {
+            let options = RequestOptions { attributes: attributes.clone(), ..RequestOptions::default() };
+            let header = options.attributes_header().unwrap();
+            prop_assert!(header.is_ascii() && HeaderValue::from_str(&header).is_ok());
+            let read: BTreeMap<String, BTreeMap<String, String>> = serde_json::from_str(&header).unwrap();
+            prop_assert_eq!(&read["commonAttributes"], &attributes);
+        }
+    }
 }

@@ -4,12 +4,20 @@ use std::fmt;
 use std::str::FromStr;
 
 use bytes::Bytes;
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use thalweg_client::UserRecord;
-use thalweg_lake::{Column, ColumnType, ParquetCompression, ParquetWriter, RecordColumn, Schema, SchemaError, infer};
+use thalweg_lake::{
+    Column, Matching, ParquetCompression, ParquetOptions, ParquetWriter, RecordColumn, Schema, SchemaError, infer,
+};
 use thalweg_objects::{ChoiceError, Compression, Format, ObjectRecord};
 
+use crate::definition::{Definition, SIZE_BYTES_MAX};
 use crate::failed::{Cause, Failed};
+
+/// The least bytes of a page and of a row group. Each of them has a header, and a file has at most 32,767 row groups.
+const PAGE_BYTES_MIN: u64 = 64 * 1024;
+const ROW_GROUP_BYTES_MIN: u64 = 1024 * 1024;
 
 /// How records stand in an object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,49 +72,105 @@ impl FromStr for Layout {
     }
 }
 
-/// The columns of a table as users write them: `customer string, total decimal(10,2)`.
-pub(crate) fn columns(text: &str) -> Result<Vec<Column>, SchemaError> {
-    if text.trim().is_empty() {
-        return Ok(Vec::new());
-    }
-    // Hive's DDL has a space where its types have a colon.
-    let fields = divided(text).map(|field| {
-        let field = field.trim();
-        match field.find([' ', ':']) {
-            Some(end) => format!("{}:{}", &field[..end], field[end..].trim_start_matches([' ', ':'])),
-            None => field.to_owned(),
+/// The records that objects take. Others go to the error output.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Accepts {
+    /// Any bytes.
+    #[default]
+    Any,
+    /// UTF-8.
+    Text,
+    /// One value of JSON.
+    Json,
+}
+
+impl Accepts {
+    /// The word for it in settings.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Accepts::Any => "",
+            Accepts::Text => "text",
+            Accepts::Json => "json",
         }
-    });
-    match format!("struct<{}>", fields.collect::<Vec<_>>().join(",")).parse()? {
-        ColumnType::Struct(columns) => Ok(columns),
-        _ => Err(SchemaError::Empty),
+    }
+
+    pub(crate) fn parse(given: &str) -> Result<Accepts, ChoiceError> {
+        let found = [Accepts::Any, Accepts::Text, Accepts::Json].into_iter().find(|known| known.name() == given);
+        found.ok_or_else(|| ChoiceError {
+            setting: "accepts",
+            given: given.chars().take(64).collect(),
+            words: vec![Accepts::Json.name(), Accepts::Text.name()],
+        })
+    }
+
+    /// Says why a record is not taken.
+    pub(crate) fn check(self, data: &[u8]) -> Result<(), String> {
+        let text = || std::str::from_utf8(data).map_err(|error| format!("the record is not UTF-8: {error}"));
+        match self {
+            Accepts::Any => Ok(()),
+            Accepts::Text => text().map(drop),
+            Accepts::Json => match serde_json::from_str::<IgnoredAny>(text()?) {
+                Ok(_) => Ok(()),
+                Err(error) => Err(format!("the record is not JSON: {error}")),
+            },
+        }
     }
 }
 
-/// The parts between commas that are in no brackets.
-fn divided(text: &str) -> impl Iterator<Item = &str> {
-    let mut depth = 0_i32;
-    text.split(move |letter| {
-        match letter {
-            '<' | '(' => depth += 1,
-            '>' | ')' => depth -= 1,
-            _ => {}
+/// How records of JSON become a table.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TableOptions {
+    /// Leaves out the columns with the time, the key and the position of a record.
+    pub only_columns: bool,
+    /// Which members of records fill the columns.
+    pub matching: Matching,
+    /// Without another compression, pages are not compressed with Snappy either.
+    pub uncompressed: bool,
+    /// Repeated values are not kept in a dictionary.
+    pub no_dictionary: bool,
+    /// Pages of version 2 of the format.
+    pub version_2: bool,
+    /// Bytes of a page; 0 for the default.
+    pub page_bytes: u64,
+    /// Bytes of the records of a row group; 0 for the default.
+    pub row_group_bytes: u64,
+}
+
+impl TableOptions {
+    pub(crate) fn schema(&self, columns: Vec<Column>) -> Result<Schema, SchemaError> {
+        Schema::new(columns, if self.only_columns { &[] } else { &RecordColumn::ALL })
+    }
+
+    fn parquet(&self, compression: Compression) -> ParquetOptions {
+        let given = |bytes: u64, min| (bytes > 0).then(|| bytes.clamp(min, SIZE_BYTES_MAX) as usize);
+        ParquetOptions {
+            compression: match compression {
+                Compression::Zstd => ParquetCompression::Zstd,
+                _ if self.uncompressed => ParquetCompression::None,
+                _ => ParquetCompression::Snappy,
+            },
+            matching: self.matching.clone(),
+            no_dictionary: self.no_dictionary,
+            version_2: self.version_2,
+            page_bytes: given(self.page_bytes, PAGE_BYTES_MIN),
+            row_group_bytes: given(self.row_group_bytes, ROW_GROUP_BYTES_MIN),
         }
-        letter == ',' && depth <= 0
-    })
+    }
 }
 
 /// Makes a table of records. Without columns, they are those that the records have. Returns the records that do not fit too.
 pub(crate) fn table(
     records: Vec<UserRecord>,
     columns: &[Column],
-    compression: Compression,
+    definition: &Definition,
 ) -> (Vec<Bytes>, Vec<Failed>) {
     let columns = match columns {
         [] => infer(records.iter().map(|record| record.data.as_ref())),
         given => given.to_vec(),
     };
-    let schema = match Schema::new(columns, &RecordColumn::ALL) {
+    let schema = match definition.table.schema(columns) {
         Ok(schema) => schema,
         Err(error) => {
             let message = error.to_string();
@@ -114,9 +178,8 @@ pub(crate) fn table(
             return (Vec::new(), records.into_iter().map(failed).collect());
         }
     };
-    let compression =
-        if compression == Compression::Zstd { ParquetCompression::Zstd } else { ParquetCompression::Snappy };
-    let (mut writer, mut failed) = (ParquetWriter::new(&schema, compression), Vec::new());
+    let options = definition.table.parquet(definition.compression);
+    let (mut writer, mut failed) = (ParquetWriter::new(&schema, options), Vec::new());
     for record in records {
         let added = writer.add(&ObjectRecord {
             sequence_number: &record.sequence_number.to_string(),
@@ -139,14 +202,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_are_taken_as_in_a_table_definition() {
-        let names = |text| columns(text).unwrap().into_iter().map(|column| column.name).collect::<Vec<_>>();
-        assert_eq!(
-            names("customer string, total decimal(10,2),items array<struct<sku:string,n:int>>"),
-            ["customer", "total", "items"]
-        );
-        assert_eq!(names("a:int , b : bigint"), ["a", "b"]);
-        assert_eq!(names(" "), [""; 0]);
-        assert!(columns("customer").is_err() && columns("a nonsense").is_err());
+    fn a_record_is_taken_only_in_the_form_that_was_named() {
+        let records: [&[u8]; 4] = [b"{\"a\": 1}\n", b"{} {}", b"hello", b"\"\xff\""];
+        let taken = |accepts: Accepts| records.map(|data| accepts.check(data).is_ok());
+        assert_eq!(taken(Accepts::Any), [true; 4]);
+        assert_eq!(taken(Accepts::Text), [true, true, true, false]);
+        assert_eq!(taken(Accepts::Json), [true, false, false, false]);
     }
 }

@@ -34,7 +34,8 @@ mod work;
 
 pub use counts::{Delivered, DeliveryCounts};
 pub use definition::{Definition, DefinitionError, Destination};
-pub use layout::Layout;
+pub use http_endpoint::RequestOptions;
+pub use layout::{Accepts, Layout, TableOptions};
 pub use service::{DeliveryApi, delivery_service};
 pub use storage::{Existing, Object, Storage};
 pub use target::{Outside, PlacelessBuckets};

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use thalweg_catalog::JOB_NAME_CHARS_MAX;
-use thalweg_objects::{NameFacts, object_name};
+use thalweg_objects::{NameFacts, object_name, short_object_name};
 use thalweg_types::{HashKey, UnixMillis};
 
 use crate::definition::Names;
@@ -54,7 +54,10 @@ impl Names {
     }
 
     fn object(&self, delivery: &str, version: u64, facts: &NameFacts<'_>) -> String {
-        object_name(&self.records.evaluate(facts), delivery, version, facts, &self.extension)
+        match self.is_short {
+            true => short_object_name(&self.records.evaluate(facts), facts, &self.extension),
+            false => object_name(&self.records.evaluate(facts), delivery, version, facts, &self.extension),
+        }
     }
 }
 

@@ -114,7 +114,7 @@ mod tests {
     #[test]
     fn the_note_of_the_largest_object_fits() {
         let last = SequenceNumber::new(UnixMillis(1 << 42), ShardId(99_999), 1 << 40, 99_999, UnixMillis(1 << 42));
-        let definition = Definition { to: "x".repeat(4_000), ..Definition::default() };
+        let definition = Definition { to: "x".repeat(7_000), ..Definition::default() };
         let plan = ObjectPlan {
             id: u64::MAX,
             delivery: "d".repeat(64),
@@ -127,7 +127,7 @@ mod tests {
         };
         let note = Note::Object(Box::new(plan));
         let encoded = note.encode();
-        assert!(encoded.len() < 15 * 1024, "{}", encoded.len());
+        assert!(encoded.len() < 16 * 1024, "{}", encoded.len());
         assert_eq!(Note::decode(&encoded), Some(note));
     }
 }

@@ -1,12 +1,16 @@
-//! The DeliveryService: creates, changes, describes and deletes deliveries, and keeps the places outside the cluster.
+//! The DeliveryService: creates, changes, describes and deletes deliveries.
+//!
+//! [`places`] and [`schemas`] keep what deliveries refer to, and [`messages`] converts their settings.
 
-use std::collections::BTreeMap;
+mod messages;
+mod places;
+mod schemas;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_catalog::{
-    Catalog, CatalogOperation, ConsumerGroup, FeatureLevel, HandledRecords, Job, JobChange, JobKind, Place, Secret,
-    Stream,
+    Catalog, CatalogOperation, ConsumerGroup, FeatureLevel, HandledRecords, Job, JobChange, JobKind, Stream,
 };
 use thalweg_client::{Client, Position};
 use thalweg_groups::{ChangeCatalog, ConsumerGroupApi};
@@ -15,7 +19,7 @@ use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_proto::v1::delivery_service_server::{DeliveryService, DeliveryServiceServer};
 use thalweg_proto::v1::*;
 use thalweg_proto::wire;
-use thalweg_types::{Clock, StreamName, UnixMillis, visible};
+use thalweg_types::{Clock, StreamName, visible};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
@@ -25,6 +29,7 @@ use crate::naming::Naming;
 use crate::read::{Reader, Until};
 use crate::retry::{self, Retried};
 use crate::target::{Outside, Target, TargetError};
+use messages::{from_message, to_json, to_message};
 
 /// How long a new cluster may take to find out that all its nodes know deliveries.
 const UPGRADE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -102,8 +107,8 @@ impl DeliveryApi {
     }
 
     /// The settings as they are kept. Everything is checked that can be checked without a call to the destination.
-    fn definition(&self, settings: Option<DeliverySettings>) -> Result<Definition, WireError> {
-        let definition = from_message(settings.unwrap_or_default())?;
+    async fn definition(&self, settings: Option<DeliverySettings>) -> Result<Definition, WireError> {
+        let definition = self.with_columns(from_message(settings.unwrap_or_default())?).await?;
         definition.check().map_err(|error| invalid(error.to_string()))?;
         let target = Target::of(&definition, &self.catalog.borrow().clone(), &self.outside, None);
         target.map_err(|error| invalid(error.to_string()))?;
@@ -113,7 +118,7 @@ impl DeliveryApi {
     async fn create(&self, request: CreateDeliveryRequest) -> Result<Delivery, WireError> {
         let (stream, name) = (stream_name(&request.stream_name)?, request.name);
         self.must_be_upgraded().await?;
-        let definition = self.definition(request.settings)?;
+        let definition = self.definition(request.settings).await?;
         let (hold_ms, definition) = (definition.hold_ms, to_json(&definition)?);
         let start = wire::group_start(request.start);
         let is_new = self.find(&name).is_err();
@@ -128,7 +133,7 @@ impl DeliveryApi {
         let stream = &found.stream.name;
         if request.settings.is_some() {
             // What a client of Amazon's API has said belongs to the settings before.
-            let definition = self.definition(request.settings)?;
+            let definition = self.definition(request.settings).await?;
             let (hold_ms, definition) = (definition.hold_ms, to_json(&definition)?);
             let version = if request.version == 0 { found.job.version } else { request.version };
             if definition != found.job.definition {
@@ -203,7 +208,7 @@ impl DeliveryApi {
     }
 
     async fn preview(&self, request: PreviewDeliveryRequest) -> Result<PreviewDeliveryResponse, WireError> {
-        let (definition, name) = (self.definition(request.settings)?, stream_name(&request.stream_name)?);
+        let (definition, name) = (self.definition(request.settings).await?, stream_name(&request.stream_name)?);
         let catalog = self.catalog.borrow().clone();
         let unknown = || WireError::new(Reason::StreamNotFound, format!("stream `{name}` does not exist"));
         let stream = catalog.stream(&name).cloned().ok_or_else(unknown)?;
@@ -246,100 +251,10 @@ impl DeliveryApi {
         let Found { stream, group, .. } = self.find_soon(name).await?;
         (self.change)(CatalogOperation::DeleteGroup { stream: stream.name.clone(), group: group.name }).await.map(drop)
     }
-
-    async fn put_place(&self, request: PutPlaceRequest) -> Result<thalweg_proto::v1::Place, WireError> {
-        self.must_be_upgraded().await?;
-        let place = request.place.unwrap_or_default();
-        let given = |text: String| (!text.is_empty()).then_some(text);
-        if let Some(endpoint) = given(place.endpoint.clone()) {
-            self.outside.outgoing.check(&endpoint).map_err(|refused| invalid(refused.to_string()))?;
-        }
-        let kept = Place {
-            name: place.name.clone(),
-            endpoint: given(place.endpoint),
-            region: given(place.region),
-            key_id: given(place.key_id),
-            secret: given(request.secret).map(Secret::new),
-            changed_at: UnixMillis(0),
-        };
-        (self.change)(CatalogOperation::PutPlace { place: Box::new(kept) }).await?;
-        let catalog = self.catalog.borrow().clone();
-        Ok(catalog.place(&place.name).map(|place| place_message(place)).unwrap_or_default())
-    }
 }
 
 fn invalid(text: String) -> WireError {
     WireError::new(Reason::InvalidArgument, text)
-}
-
-fn to_json(definition: &Definition) -> Result<String, WireError> {
-    serde_json::to_string(definition).map_err(|error| WireError::new(Reason::Internal, error.to_string()))
-}
-
-fn from_message(settings: DeliverySettings) -> Result<Definition, WireError> {
-    let default = Definition::default();
-    let aws = (!settings.aws.is_empty()).then(|| serde_json::from_str(&settings.aws)).transpose();
-    let choice = |error: thalweg_objects::ChoiceError| invalid(error.to_string());
-    Ok(Definition {
-        to: settings.to,
-        place: settings.place,
-        format: if settings.format.is_empty() { default.format } else { settings.format.parse().map_err(choice)? },
-        columns: settings.columns,
-        compression: match settings.compression.as_str() {
-            "" => default.compression,
-            given => given.parse().map_err(choice)?,
-        },
-        every_ms: settings.every_ms.unwrap_or(default.every_ms),
-        size_bytes: settings.size_bytes.unwrap_or(default.size_bytes),
-        errors: settings.errors,
-        time_zone: settings.time_zone,
-        partition_by: settings.partition_by.into_iter().collect::<BTreeMap<_, _>>(),
-        extension: settings.extension,
-        hold_ms: settings.hold_ms,
-        aws: aws.map_err(|error| invalid(format!("`aws` is no JSON: {error}")))?,
-    })
-}
-
-fn to_settings(definition: Definition) -> DeliverySettings {
-    DeliverySettings {
-        to: definition.to,
-        place: definition.place,
-        format: definition.format.to_string(),
-        columns: definition.columns,
-        compression: definition.compression.to_string(),
-        every_ms: Some(definition.every_ms),
-        size_bytes: Some(definition.size_bytes),
-        errors: definition.errors,
-        time_zone: definition.time_zone,
-        partition_by: definition.partition_by.into_iter().collect(),
-        extension: definition.extension,
-        hold_ms: definition.hold_ms,
-        // A client that changes these settings and sends them back would keep a description that no longer fits them.
-        aws: String::new(),
-    }
-}
-
-fn to_message(Found { stream, group, job }: &Found) -> Delivery {
-    Delivery {
-        name: group.job_name().unwrap_or_default().to_owned(),
-        stream_name: stream.name.to_string(),
-        settings: serde_json::from_str(&job.definition).ok().map(to_settings),
-        version: job.version,
-        paused: job.is_paused,
-        created_ms: group.created_at.0,
-        changed_ms: job.changed_at.0,
-        start: Some(wire::to_group_start(group.start)),
-    }
-}
-
-fn place_message(place: &Place) -> thalweg_proto::v1::Place {
-    thalweg_proto::v1::Place {
-        name: place.name.clone(),
-        endpoint: place.endpoint.clone().unwrap_or_default(),
-        region: place.region.clone().unwrap_or_default(),
-        key_id: place.key_id.clone().unwrap_or_default(),
-        changed_ms: place.changed_at.0,
-    }
 }
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -390,18 +305,29 @@ impl DeliveryService for DeliveryApi {
     }
 
     async fn put_place(&self, request: Request<PutPlaceRequest>) -> Answer<PutPlaceResponse> {
-        let place = Some(DeliveryApi::put_place(self, request.into_inner()).await?);
+        let place = Some(self.store_place(request.into_inner()).await?);
         Ok(Response::new(PutPlaceResponse { place }))
     }
 
     async fn list_places(&self, _: Request<ListPlacesRequest>) -> Answer<ListPlacesResponse> {
-        let catalog = self.catalog.borrow().clone();
-        let places = catalog.places().map(|place| place_message(place)).collect();
-        Ok(Response::new(ListPlacesResponse { places }))
+        Ok(Response::new(ListPlacesResponse { places: self.places() }))
     }
 
     async fn delete_place(&self, request: Request<DeletePlaceRequest>) -> Answer<DeletePlaceResponse> {
         (self.change)(CatalogOperation::DeletePlace { name: request.into_inner().name }).await?;
         Ok(Response::new(DeletePlaceResponse {}))
+    }
+
+    async fn put_schema(&self, request: Request<PutSchemaRequest>) -> Answer<PutSchemaResponse> {
+        Ok(Response::new(PutSchemaResponse { schema: Some(self.store_schema(request.into_inner()).await?) }))
+    }
+
+    async fn list_schemas(&self, _: Request<ListSchemasRequest>) -> Answer<ListSchemasResponse> {
+        Ok(Response::new(ListSchemasResponse { schemas: self.schemas() }))
+    }
+
+    async fn delete_schema(&self, request: Request<DeleteSchemaRequest>) -> Answer<DeleteSchemaResponse> {
+        self.remove_schema(&request.into_inner().name).await?;
+        Ok(Response::new(DeleteSchemaResponse {}))
     }
 }

@@ -183,7 +183,7 @@ impl Target {
         // The place of a service has no key for a bucket.
         let is_service = matches!(records, Meaning::Service { .. });
         let errors = errors.map(|(errors, _)| match is_service {
-            true => Meaning::of(&errors, "", catalog, outside),
+            true => Meaning::of(&errors, &definition.errors_place, catalog, outside),
             false => mean(&errors),
         });
         let meanings = (records, errors.transpose()?);

@@ -12,4 +12,4 @@ mod zip;
 pub use compression::Compression;
 pub use decode::{DecodeError, decompress};
 pub use format::Format;
-pub use writer::{ObjectRecord, ObjectWriter};
+pub use writer::{ObjectRecord, ObjectWriter, gzip};

@@ -8,6 +8,6 @@ mod random;
 mod zone;
 
 pub use error::PrefixError;
-pub use object::object_name;
+pub use object::{object_name, short_object_name};
 pub use prefix::{NameFacts, Prefix, PrefixKind};
 pub use zone::{TimeZoneError, time_zone};

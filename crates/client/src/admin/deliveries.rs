@@ -1,9 +1,10 @@
-//! Deliveries, and the places outside the cluster to which they go.
+//! Deliveries, the places outside the cluster to which they go, and the schemas of their tables.
 
 use thalweg_proto::v1;
 pub use thalweg_proto::v1::{
     Delivery, DeliveryNode, DeliverySettings, DescribeDeliveryResponse as DeliveryDescription, GroupShard,
-    GroupShardState, Place, PreviewDeliveryResponse as DeliveryPreview, RetryDeliveryResponse as RetriedDelivery,
+    GroupShardState, Place, PreviewDeliveryResponse as DeliveryPreview, RequestSettings,
+    RetryDeliveryResponse as RetriedDelivery, Schema, SchemaColumn, TableSettings,
 };
 use thalweg_types::{StreamName, UnixMillis};
 
@@ -135,5 +136,23 @@ impl Deliveries {
     pub async fn delete_place(&self, name: &str) -> Result<(), CallError> {
         let request = v1::DeletePlaceRequest { name: name.to_owned() };
         call!(self, NotIdempotent, delete_place, request).map(drop)
+    }
+
+    /// Creates the schema `DATABASE/TABLE`, or replaces it, also in the deliveries that name it. `text` has columns with
+    /// the types of Hive, a `CREATE TABLE` statement, or the JSON of a table of AWS Glue.
+    pub async fn put_schema(&self, name: &str, text: &str) -> Result<Schema, CallError> {
+        let request = v1::PutSchemaRequest { name: name.to_owned(), text: text.to_owned() };
+        Ok(call!(self, Idempotent, put_schema, request)?.schema.unwrap_or_default())
+    }
+
+    /// All schemas by name.
+    pub async fn schemas(&self) -> Result<Vec<Schema>, CallError> {
+        Ok(call!(self, Idempotent, list_schemas, v1::ListSchemasRequest {})?.schemas)
+    }
+
+    /// Deletes a schema that no delivery names. Repeating the call changes nothing.
+    pub async fn delete_schema(&self, name: &str) -> Result<(), CallError> {
+        let request = v1::DeleteSchemaRequest { name: name.to_owned() };
+        call!(self, Idempotent, delete_schema, request).map(drop)
     }
 }

@@ -89,3 +89,10 @@ impl ObjectWriter {
         self.raw_bytes += bytes.len();
     }
 }
+
+/// Compresses bytes that are no object, such as the body of a request.
+pub fn gzip(bytes: &[u8]) -> Vec<u8> {
+    let mut encoder = Encoder::new(Compression::Gzip);
+    encoder.write_all(bytes).expect(IN_MEMORY);
+    encoder.finish().concat()
+}

@@ -10,3 +10,9 @@ pub fn object_name(prefix: &str, delivery: &str, version: u64, facts: &NameFacts
     let time = Pattern::parse("yyyy-MM-dd-HH-mm-ss").expect("the pattern is one").format(facts.local_time());
     format!("{prefix}{delivery}-{version}-{time}-{}{extension}", random::uuid(facts.random))
 }
+
+/// The name of an object of a channel of Kinesis: the evaluated prefix, a UUID, and the extension.
+pub fn short_object_name(prefix: &str, facts: &NameFacts<'_>, extension: &str) -> String {
+    let separator = if prefix.is_empty() || prefix.ends_with('/') { "" } else { "-" };
+    format!("{prefix}{separator}{}{extension}", random::uuid(facts.random))
+}

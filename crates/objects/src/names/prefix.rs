@@ -111,6 +111,12 @@ impl Prefix {
         Ok(Prefix { parts, has_expressions })
     }
 
+    /// Reads a template for records to which nothing is added, also if it has no expression.
+    pub fn parse_whole(text: &str) -> Result<Prefix, PrefixError> {
+        let parsed = Prefix::parse(text, PrefixKind::Records)?;
+        Ok(if parsed.has_expressions { parsed } else { Prefix { parts: vec![Part::Text(text.to_owned())], ..parsed } })
+    }
+
     /// Reads the two templates of a destination by the rules of Amazon Data Firehose: if that for records has an
     /// expression, there must be one for errors. Otherwise errors without a template go below that of the records.
     pub fn parse_pair(records: &str, errors: &str) -> Result<(Prefix, Prefix), PrefixError> {

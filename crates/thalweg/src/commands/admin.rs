@@ -8,6 +8,7 @@ mod drain;
 mod events;
 mod place;
 mod recover;
+mod schema;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
@@ -47,6 +48,9 @@ pub(crate) enum AdminCommand {
     /// Create, list and delete places outside the cluster, with the credentials for them
     #[command(subcommand)]
     Place(place::PlaceCommand),
+    /// Store, list and delete the columns of tables, for delivery streams that convert records to Parquet
+    #[command(subcommand)]
+    Schema(schema::SchemaCommand),
     /// Replace the cluster's own secret after a leak, and with it the operator's key
     ReplaceSecret(ReplaceSecretArgs),
 }
@@ -109,6 +113,7 @@ pub(crate) async fn run(command: AdminCommand) -> anyhow::Result<()> {
         AdminCommand::TransferLeader(args) => transfer(args).await,
         AdminCommand::Events(args) => events::run(args).await,
         AdminCommand::Place(command) => place::run(command).await,
+        AdminCommand::Schema(command) => schema::run(command).await,
         AdminCommand::AccessKey(command) => access_key::run(command).await,
         AdminCommand::ReplaceSecret(args) => replace_secret(args).await,
     }

@@ -126,7 +126,7 @@ impl SettingsArgs {
             },
             extension: or(&self.extension, settings.extension),
             hold_ms: self.hold.map_or(settings.hold_ms, |hold| hold.as_millis() as u64),
-            aws: settings.aws,
+            ..settings
         }
     }
 }

@@ -260,6 +260,9 @@ const METHODS: &[Method] = &[
     change("thalweg.v1.DeliveryService/PutPlace", ADMINISTERS),
     question("thalweg.v1.DeliveryService/ListPlaces", ADMINISTERS),
     change("thalweg.v1.DeliveryService/DeletePlace", ADMINISTERS),
+    change("thalweg.v1.DeliveryService/PutSchema", ADMINISTERS),
+    question("thalweg.v1.DeliveryService/ListSchemas", ADMINISTERS),
+    change("thalweg.v1.DeliveryService/DeleteSchema", ADMINISTERS),
     // A worker of a consumer group names its stream in its first message.
     records("thalweg.v1.GroupService/Work", Rule::Permit),
     // These describe the services and not the cluster.

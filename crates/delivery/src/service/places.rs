@@ -1,0 +1,47 @@
+//! Keeps the places outside the cluster.
+//!
+//! Holds: no answer has the secret of a place.
+
+use thalweg_catalog::{CatalogOperation, Place, Secret};
+use thalweg_proto::errors::WireError;
+use thalweg_proto::v1::{self, PutPlaceRequest};
+use thalweg_types::UnixMillis;
+
+use super::{DeliveryApi, invalid};
+
+impl DeliveryApi {
+    pub(super) async fn store_place(&self, request: PutPlaceRequest) -> Result<v1::Place, WireError> {
+        self.must_be_upgraded().await?;
+        let place = request.place.unwrap_or_default();
+        let given = |text: String| (!text.is_empty()).then_some(text);
+        if let Some(endpoint) = given(place.endpoint.clone()) {
+            self.outside.outgoing.check(&endpoint).map_err(|refused| invalid(refused.to_string()))?;
+        }
+        let kept = Place {
+            name: place.name.clone(),
+            endpoint: given(place.endpoint),
+            region: given(place.region),
+            key_id: given(place.key_id),
+            secret: given(request.secret).map(Secret::new),
+            changed_at: UnixMillis(0),
+        };
+        (self.change)(CatalogOperation::PutPlace { place: Box::new(kept) }).await?;
+        let catalog = self.catalog.borrow().clone();
+        Ok(catalog.place(&place.name).map(|place| place_message(place)).unwrap_or_default())
+    }
+
+    pub(super) fn places(&self) -> Vec<v1::Place> {
+        let catalog = self.catalog.borrow().clone();
+        catalog.places().map(|place| place_message(place)).collect()
+    }
+}
+
+fn place_message(place: &Place) -> v1::Place {
+    v1::Place {
+        name: place.name.clone(),
+        endpoint: place.endpoint.clone().unwrap_or_default(),
+        region: place.region.clone().unwrap_or_default(),
+        key_id: place.key_id.clone().unwrap_or_default(),
+        changed_ms: place.changed_at.0,
+    }
+}

@@ -1,0 +1,168 @@
+//! `thalweg admin schema`: the columns of tables, in the place of those of AWS Glue.
+
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use serde_json::json;
+use thalweg_client::deliveries::Schema;
+use thalweg_types::{UnixMillis, trim_invisible, visible};
+
+use crate::cli::{ConnectArgs, Format, OutputArgs};
+use crate::exit::{Exit, Failure};
+use crate::human;
+use crate::output::{Listing, tell};
+
+/// The command that lists the schemas, for error messages.
+const LOOK: &str = "thalweg admin schema ls";
+/// Most bytes of a file.
+const FILE_BYTES_MAX: u64 = 1024 * 1024;
+
+/// What to do with schemas.
+#[derive(Debug, Subcommand)]
+pub(crate) enum SchemaCommand {
+    /// Store a schema, or replace it; deliveries that use it get the new columns for their next objects
+    Put(PutArgs),
+    /// List the schemas, with the deliveries that use them
+    #[command(visible_alias = "list")]
+    Ls(LsArgs),
+    /// Show the columns of a schema
+    Show(ShowArgs),
+    /// Delete a schema that no delivery uses
+    #[command(visible_alias = "rm")]
+    Delete(DeleteArgs),
+}
+
+/// Arguments of `thalweg admin schema put`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  echo 'customer string, total decimal(10,2)' | thalweg admin schema put shop/orders -
+  aws glue get-table --database-name shop --name orders > orders.json
+  thalweg admin schema put shop/orders orders.json")]
+pub(crate) struct PutArgs {
+    /// Its name
+    #[arg(value_name = "DB/TABLE", value_parser = name)]
+    name: String,
+    /// Columns with the types of Hive, a CREATE TABLE statement, or the JSON of a table of Glue; `-` for standard input
+    file: PathBuf,
+    #[command(flatten)]
+    connect: ConnectArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// Arguments of `thalweg admin schema ls`.
+#[derive(Args, Debug)]
+pub(crate) struct LsArgs {
+    #[command(flatten)]
+    connect: ConnectArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// Arguments of `thalweg admin schema show`.
+#[derive(Args, Debug)]
+pub(crate) struct ShowArgs {
+    /// The schema
+    #[arg(value_name = "DB/TABLE", value_parser = name)]
+    name: String,
+    #[command(flatten)]
+    connect: ConnectArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// Arguments of `thalweg admin schema delete`.
+#[derive(Args, Debug)]
+pub(crate) struct DeleteArgs {
+    /// The schema
+    #[arg(value_name = "DB/TABLE", value_parser = name)]
+    name: String,
+    #[command(flatten)]
+    connect: ConnectArgs,
+}
+
+/// Runs the command.
+pub(super) async fn run(command: SchemaCommand) -> anyhow::Result<()> {
+    match command {
+        SchemaCommand::Put(args) => {
+            let text = read(&args.file)?;
+            let cluster = args.connect.open()?;
+            let (deliveries, doing) = (cluster.client().deliveries(), format!("storing the schema `{}`", args.name));
+            let schema = cluster.change(doing, LOOK, deliveries.put_schema(&args.name, &text)).await?;
+            show(&schema, args.output.format())?;
+            if !schema.deliveries.is_empty() {
+                tell(&format!(
+                    "the next objects of these deliveries have the columns: {}",
+                    schema.deliveries.join(", ")
+                ));
+            }
+            Ok(())
+        }
+        SchemaCommand::Ls(args) => {
+            let cluster = args.connect.open()?;
+            list(
+                &cluster.wait("listing the schemas", cluster.client().deliveries().schemas()).await?,
+                args.output.format(),
+            )
+        }
+        SchemaCommand::Show(args) => {
+            let cluster = args.connect.open()?;
+            let schemas = cluster.wait("listing the schemas", cluster.client().deliveries().schemas()).await?;
+            show(find(&schemas, &args.name)?, args.output.format())
+        }
+        SchemaCommand::Delete(args) => {
+            let cluster = args.connect.open()?;
+            let (deliveries, doing) = (cluster.client().deliveries(), format!("deleting the schema `{}`", args.name));
+            find(&cluster.wait("listing the schemas", deliveries.schemas()).await?, &args.name)?;
+            cluster.change(doing, LOOK, deliveries.delete_schema(&args.name)).await?;
+            tell(&format!("the schema `{}` is deleted", args.name));
+            Ok(())
+        }
+    }
+}
+
+/// The name as the cluster keeps it. The cluster checks its characters.
+fn name(given: &str) -> Result<String, &'static str> {
+    let name = trim_invisible(given).to_ascii_lowercase();
+    if name.contains('/') { Ok(name) } else { Err("name the database and the table, such as shop/orders") }
+}
+
+fn read(file: &Path) -> Result<String, Failure> {
+    let mut bytes = Vec::new();
+    let unread = |why: String| Failure::usage(format!("cannot read `{}`: {why}", visible(&file.to_string_lossy())));
+    let source: Box<dyn Read> = match file == Path::new("-") {
+        true => Box::new(std::io::stdin()),
+        false => Box::new(std::fs::File::open(file).map_err(|error| unread(error.to_string()))?),
+    };
+    source.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(|error| unread(error.to_string()))?;
+    if bytes.len() as u64 > FILE_BYTES_MAX {
+        return Err(unread("it is larger than 1 MiB; give the columns of one table".to_owned()));
+    }
+    thalweg_input::text::decode(&bytes).map_err(|error| unread(error.to_string()))
+}
+
+fn find<'s>(schemas: &'s [Schema], name: &str) -> Result<&'s Schema, Failure> {
+    let unknown = || format!("there is no schema `{}`; `{LOOK}` lists the schemas", visible(name));
+    schemas.iter().find(|schema| schema.name == name).ok_or_else(|| Failure::new(Exit::NotFound, unknown()))
+}
+
+fn list(schemas: &[Schema], format: Format) -> anyhow::Result<()> {
+    let mut listing = Listing::new(&["SCHEMA", "COLUMNS", "CHANGED", "DELIVERIES"]);
+    for Schema { name, columns, changed_ms, deliveries, fields } in schemas {
+        let changed = human::instant(UnixMillis(*changed_ms));
+        let object = json!({"schema": name, "columns": columns, "changed": changed, "deliveries": deliveries});
+        listing.push(vec![name.clone(), fields.len().to_string(), changed, deliveries.join(", ")], object);
+    }
+    Ok(listing.print(format)?)
+}
+
+fn show(schema: &Schema, format: Format) -> anyhow::Result<()> {
+    let mut listing = Listing::new(&["COLUMN", "TYPE"]);
+    for field in &schema.fields {
+        let cells = [&field.name, &field.r#type].map(|text| visible(text).to_string());
+        listing.push(cells.to_vec(), json!({"name": field.name, "type": field.r#type}));
+    }
+    Ok(listing.print(format)?)
+}
