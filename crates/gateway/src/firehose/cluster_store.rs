@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use thalweg_access::Caller;
 use thalweg_catalog::{Catalog, ConsumerGroup, Job, JobKind, Stream};
-use thalweg_client::deliveries::{DeliverySettings, Place};
+use thalweg_client::deliveries::DeliverySettings;
 use thalweg_client::{CreateStream, GroupStart, Refusal, StreamMode, StreamSettings};
 use thalweg_kinesis::firehose::{DeliverySource, DeliveryStream, texts};
 use thalweg_kinesis::{ApiError, ErrorKind, FirehoseOperation};
@@ -20,14 +20,12 @@ use thalweg_types::{HashKey, Record, StreamName};
 
 use super::settings::settings;
 use super::store::DeliveryStreams;
+use super::{OWN_PREFIX, arn, endpoint_keys};
 use crate::actions::put::NO_PARTITION_KEY;
 use crate::actions::{create_stream, put_records, started};
 use crate::call::Call;
 use crate::resources::{freshness, target};
 use crate::{Gateway, failure};
-
-/// How the names of streams and places begin that belong to a delivery stream.
-const OWN_PREFIX: &str = "firehose.";
 
 /// The delivery streams of the cluster, for one request.
 pub(super) struct ClusterStore<'a> {
@@ -42,6 +40,9 @@ struct Found {
     delivery: DeliveryStream,
     /// Rises with each change, also of tags.
     revision: u64,
+    /// The places of its destination and of its error output.
+    place: String,
+    errors_place: String,
 }
 
 impl<'a> ClusterStore<'a> {
@@ -53,7 +54,9 @@ impl<'a> ClusterStore<'a> {
         let is_ours = job.kind == JobKind::Deliver && self.call.scope.has(&stream.name);
         let definition: serde_json::Value = serde_json::from_str(&job.definition).ok().filter(|_| is_ours)?;
         let delivery = DeliveryStream::from_json(definition.get("aws")?, group.created_at)?;
-        Some(Found { stream: stream.clone(), delivery, revision: job.version })
+        let [place, errors_place] =
+            ["place", "errors_place"].map(|name| definition[name].as_str().unwrap_or("").to_owned());
+        Some(Found { stream: stream.clone(), delivery, revision: job.version, place, errors_place })
     }
 
     fn lookup(&self, catalog: &Catalog, name: &str) -> Option<Found> {
@@ -83,39 +86,27 @@ impl<'a> ClusterStore<'a> {
 
     /// Checks that the caller may do to a stream what this operation does.
     fn permit(&self, stream: Option<&StreamName>) -> Result<(), ApiError> {
-        let Some(key) = self.call.principal.clone() else { return Ok(()) };
-        let (access, caller) = (self.gateway.access(), Caller { key, peer: self.call.peer });
-        let permitted = access.authorize(&caller, actions(self.operation), &access.resources(stream, None));
-        permitted.map_err(|refused| ApiError::new(ErrorKind::AccessDenied, refused.to_string()))
+        permit(self.gateway, self.call, actions(self.operation), stream)
     }
 
-    /// The settings of the delivery, with what the client has said. The access key of an endpoint is kept in a place; the
-    /// one of the delivery stream `before` stays for the same address.
-    async fn settings(
-        &self,
-        stream: &DeliveryStream,
-        before: Option<&DeliveryStream>,
-    ) -> Result<DeliverySettings, ApiError> {
-        let (catalog, place, mut kept) = (self.gateway.catalog(), own_place(&stream.name), stream.clone());
+    /// The settings of the delivery, with what the client has said, and the access key of its endpoint if one is given.
+    /// Otherwise the place that the delivery has `before` stays for the same address.
+    fn settings(&self, stream: &DeliveryStream, before: &str) -> Result<(DeliverySettings, Option<String>), ApiError> {
+        let (catalog, mut kept) = (self.gateway.catalog(), stream.clone());
         let key = kept.destination.take_access_key();
-        let mut settings = settings(&kept, |place| catalog.place(place).is_some())?;
-        let has_key = match key {
-            Some(key) if !key.is_empty() => {
-                let place = Place { name: place.clone(), ..Place::default() };
-                let put = self.gateway.client().deliveries().put_place(place, &key).await;
-                put.map(|_| true).map_err(|error| failure::of_call(self.call, &error))?
-            }
-            Some(_) => false,
-            None => {
-                let url = stream.destination.endpoint_url();
-                let is_same = before.is_some_and(|before| before.destination.endpoint_url() == url);
-                url.is_some() && is_same && catalog.place(&place).is_some()
-            }
-        };
-        if has_key {
+        key.as_deref().map_or(Ok(()), endpoint_keys::check)?;
+        let mut settings = settings(&kept, arn(self.call, &kept.name), |place| catalog.place(place).is_some())?;
+        let has_key = |place: &String| key.as_ref().map_or(place == before, |key| !key.is_empty());
+        if let Some(place) = endpoint_keys::place(&kept).filter(has_key) {
             settings.place = place;
         }
-        Ok(DeliverySettings { aws: kept.to_json().to_string(), ..settings })
+        Ok((DeliverySettings { aws: kept.to_json().to_string(), ..settings }, key.filter(|key| !key.is_empty())))
+    }
+
+    /// Stores the access key of an endpoint, if there is one.
+    async fn put_key(&self, place: &str, key: Option<&str>) -> Result<(), ApiError> {
+        let Some(key) = key else { return Ok(()) };
+        endpoint_keys::put(self.gateway, place, key).await.map_err(|error| failure::of_call(self.call, &error))
     }
 
     /// Creates the stream that clients write to. Returns whether it is new.
@@ -135,9 +126,17 @@ impl<'a> ClusterStore<'a> {
     }
 }
 
-/// The place with the access key of an HTTP endpoint.
-fn own_place(delivery: &str) -> String {
-    format!("{OWN_PREFIX}{delivery}")
+/// Checks that the caller may perform an action of each group on a stream, or on the cluster.
+pub(crate) fn permit(
+    gateway: &Gateway,
+    call: &Call,
+    actions: &[&[&str]],
+    stream: Option<&StreamName>,
+) -> Result<(), ApiError> {
+    let Some(key) = call.principal.clone() else { return Ok(()) };
+    let (access, caller) = (gateway.access(), Caller { key, peer: call.peer });
+    let permitted = access.authorize(&caller, actions, &access.resources(stream, None));
+    permitted.map_err(|refused| ApiError::new(ErrorKind::AccessDenied, refused.to_string()))
 }
 
 /// The actions that an operation needs on the stream of its delivery, one of each group.
@@ -193,7 +192,8 @@ impl DeliveryStreams for ClusterStore<'_> {
         if self.gateway.catalog().find_job(JobKind::Deliver, &stream.name).is_some() {
             return Err(texts::exists(&stream.name, &self.call.account));
         }
-        let settings = self.settings(stream, None).await?;
+        let (settings, key) = self.settings(stream, "")?;
+        self.put_key(&settings.place, key.as_deref()).await?;
         let (start, has_new_stream) = match stream.source {
             DeliverySource::DirectPut { .. } => (GroupStart::TrimHorizon, self.create_own_stream(&source).await?),
             DeliverySource::KinesisStream { .. } => (GroupStart::Latest, false),
@@ -204,6 +204,9 @@ impl DeliveryStreams for ClusterStore<'_> {
         };
         if matches!(error.refusal(), Some(Refusal::JobExists { .. })) {
             return Err(texts::exists(&stream.name, &self.call.account));
+        }
+        if !error.perhaps_applied() {
+            endpoint_keys::delete_others(self.gateway, &stream.name, &[]).await;
         }
         if has_new_stream && !error.perhaps_applied() {
             // If this fails, the next delivery stream of that name uses it.
@@ -218,23 +221,30 @@ impl DeliveryStreams for ClusterStore<'_> {
             let text = format!("Firehose {} was changed by another request at the same time; try again.", before.name);
             ApiError::new(ErrorKind::ConcurrentModification, text)
         };
-        let revision = found.ok_or_else(changed)?.revision;
-        let settings = self.settings(after, Some(before)).await?;
+        let Found { revision, place: former, errors_place, .. } = found.ok_or_else(changed)?;
+        let (mut settings, key) = self.settings(after, &former)?;
+        if after.destination == before.destination {
+            // Tags and encryption do not choose a place, which would need another permission.
+            (settings.place, settings.errors_place) = (former.clone(), errors_place);
+        }
+        let place = settings.place.clone();
+        // A delivery needs its place, and a key that is in use is replaced only by a change that is accepted.
+        let (new_key, replacing_key) = if place == former { (None, key) } else { (key, None) };
+        self.put_key(&place, new_key.as_deref()).await?;
         let replaced = self.gateway.client().deliveries().update(&after.name, settings, revision).await;
-        replaced.map(drop).map_err(|error| match error.refusal() {
+        replaced.map_err(|error| match error.refusal() {
             Some(Refusal::JobVersion { .. }) => changed(),
             _ => failure::of_call(self.call, &error),
-        })
+        })?;
+        self.put_key(&place, replacing_key.as_deref()).await?;
+        endpoint_keys::delete_others(self.gateway, &after.name, &[&place, &former]).await;
+        Ok(())
     }
 
     async fn delete(&self, stream: &DeliveryStream) -> Result<(), ApiError> {
         let refused = |error| failure::of_call(self.call, &error);
-        let deliveries = self.gateway.client().deliveries();
-        deliveries.delete(&stream.name).await.map_err(refused)?;
-        let place = own_place(&stream.name);
-        if self.gateway.catalog().place(&place).is_some() {
-            deliveries.delete_place(&place).await.map_err(refused)?;
-        }
+        self.gateway.client().deliveries().delete(&stream.name).await.map_err(refused)?;
+        endpoint_keys::delete_others(self.gateway, &stream.name, &[]).await;
         if let DeliverySource::DirectPut { .. } = stream.source {
             let own = self.own_stream(&stream.name)?;
             self.gateway.client().streams().delete_with_consumers(&own).await.map_err(refused)?;

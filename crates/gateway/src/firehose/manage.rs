@@ -5,16 +5,12 @@ use std::ops::Bound;
 use thalweg_kinesis::firehose::{DeliveryStream, rules};
 use thalweg_kinesis::{ApiError, Struct, Value};
 
-use super::named;
 use super::store::DeliveryStreams;
+use super::{arn, named};
 use crate::call::Call;
 
 /// Default number of names on a page.
 const NAMES_MAX: usize = 10;
-
-fn arn(call: &Call, name: &str) -> String {
-    format!("arn:aws:firehose:{}:{}:deliverystream/{name}", call.region, call.account)
-}
 
 pub(super) async fn create(store: &impl DeliveryStreams, call: &Call, input: Struct) -> Result<Struct, ApiError> {
     let stream = DeliveryStream::requested(input, call.now)?;

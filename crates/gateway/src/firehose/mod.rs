@@ -12,6 +12,7 @@
 //! way around access keys and policies.
 
 mod cluster_store;
+mod endpoint_keys;
 #[cfg(test)]
 mod handlers_test;
 mod manage;
@@ -29,8 +30,12 @@ use crate::Gateway;
 use crate::call::Call;
 use crate::output::HandlerOutput;
 use cluster_store::ClusterStore;
+pub(crate) use cluster_store::permit;
+pub(crate) use settings::{bucket_address, place_of_role};
 use store::DeliveryStreams;
 
+/// How the names of streams and places begin that belong to a delivery stream.
+const OWN_PREFIX: &str = "firehose.";
 /// Most bytes of a request without records. It bounds what lists without a limit take once they are read.
 const REQUEST_BYTES_MAX: usize = 256 * 1024;
 
@@ -75,6 +80,10 @@ async fn answer(
         FirehoseOperation::UntagDeliveryStream => tags::remove(store, call, &input).await,
         FirehoseOperation::ListTagsForDeliveryStream => tags::list(store, call, &input).await,
     }
+}
+
+fn arn(call: &Call, name: &str) -> String {
+    format!("arn:aws:firehose:{}:{}:deliverystream/{name}", call.region, call.account)
 }
 
 /// The delivery stream that a request names.

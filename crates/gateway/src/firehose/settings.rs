@@ -2,40 +2,56 @@
 //!
 //! Holds: a configuration is refused if the nodes would deliver other objects than it says.
 
-use std::collections::BTreeMap;
+mod conversion;
+mod processing;
 
-use thalweg_client::deliveries::DeliverySettings;
-use thalweg_kinesis::firehose::{DeliveryStream, DestinationKind};
+use thalweg_client::deliveries::{DeliverySettings, RequestSettings};
+use thalweg_kinesis::firehose::{DeliveryStream, DestinationKind, rules};
 use thalweg_kinesis::{ApiError, ErrorKind, Struct};
+
+use super::OWN_PREFIX;
+use processing::Processing;
 
 /// The buffer of the service, if none is given.
 const BUFFER_MIB: i64 = 5;
 const BUFFER_SECS: i64 = 300;
-/// What a line break is called in the parameter of a processor, with a backslash or as it is.
-const LINE_BREAKS: [&str; 2] = ["\\n", "\n"];
+/// The buffer of a destination that converts its records.
+const CONVERSION_BUFFER_MIB: i64 = 128;
 
-/// The settings for a delivery stream. A place that is called like the role of the destination has its credentials, if
+/// The settings for the delivery stream with this ARN. A place that is called like a role has its credentials, if
 /// `is_place` knows it.
-pub(super) fn settings(stream: &DeliveryStream, is_place: impl Fn(&str) -> bool) -> Result<DeliverySettings, ApiError> {
+pub(super) fn settings(
+    stream: &DeliveryStream,
+    arn: String,
+    is_place: impl Fn(&str) -> bool,
+) -> Result<DeliverySettings, ApiError> {
     let given = &stream.destination.configuration;
-    let role = given.text("RoleARN").and_then(|role| role.rsplit_once('/')).map_or("", |(_, role)| role);
+    let place = |given: &Struct| place_of_role(given.text("RoleARN").unwrap_or_default(), &is_place);
     let hints = given.structure("BufferingHints");
     let hint = |name: &str, default: i64| hints.and_then(|hints| hints.int(name)).unwrap_or(default).unsigned_abs();
+    let buffer_mib = if rules::converts(given) { CONVERSION_BUFFER_MIB } else { BUFFER_MIB };
     let processing = Processing::of(given)?;
     let settings = DeliverySettings {
-        place: if is_place(role) { role.to_owned() } else { String::new() },
+        place: place(given),
+        errors_place: given.structure("S3Configuration").map(place).unwrap_or_default(),
         format: if processing.breaks_lines { "lines" } else { "raw" }.to_owned(),
         every_ms: Some(hint("IntervalInSeconds", BUFFER_SECS) * 1000),
-        size_bytes: Some(hint("SizeInMBs", BUFFER_MIB) * 1024 * 1024),
+        size_bytes: Some(hint("SizeInMBs", buffer_mib) * 1024 * 1024),
         partition_by: processing.partition_by.into_iter().collect(),
         ..DeliverySettings::default()
     };
     match stream.destination.kind {
         DestinationKind::S3 => to_s3(given, settings),
-        DestinationKind::HttpEndpoint => to_endpoint(given, settings),
+        DestinationKind::HttpEndpoint => to_endpoint(given, arn, settings),
         DestinationKind::OpenSearch => to_search("opensearch", given, settings),
         DestinationKind::Elasticsearch => to_search("elasticsearch", given, settings),
     }
+}
+
+/// The place that is called like a role; empty if there is none. The keys of endpoints are no credentials of a role.
+pub(crate) fn place_of_role(role_arn: &str, is_place: impl Fn(&str) -> bool) -> String {
+    let role = role_arn.rsplit_once('/').map_or("", |(_, role)| role);
+    if is_place(role) && !role.starts_with(OWN_PREFIX) { role.to_owned() } else { String::new() }
 }
 
 fn to_s3(given: &Struct, settings: DeliverySettings) -> Result<DeliverySettings, ApiError> {
@@ -45,10 +61,6 @@ fn to_s3(given: &Struct, settings: DeliverySettings) -> Result<DeliverySettings,
             "create a second delivery stream with the same Kinesis stream as its source",
         ));
     }
-    let conversion = given.structure("DataFormatConversionConfiguration");
-    if conversion.is_some_and(|conversion| conversion.get("Enabled") != Some(&false.into())) {
-        return Err(unsupported("data format conversion", "deliver JSON, and convert the objects"));
-    }
     let text = |name: &str| given.text(name).unwrap_or_default();
     let compression = match text("CompressionFormat") {
         "GZIP" => "gzip",
@@ -57,26 +69,40 @@ fn to_s3(given: &Struct, settings: DeliverySettings) -> Result<DeliverySettings,
         "HADOOP_SNAPPY" => "hadoop_snappy",
         _ => "none",
     };
-    Ok(DeliverySettings {
+    let settings = DeliverySettings {
         to: bucket(given, text("Prefix")),
         compression: compression.to_owned(),
-        errors: text("ErrorOutputPrefix").to_owned(),
+        errors: match text("ErrorOutputPrefix") {
+            // The nodes would take it for the address of another bucket.
+            prefix if prefix.contains("://") => bucket(given, prefix),
+            prefix => prefix.to_owned(),
+        },
         time_zone: text("CustomTimeZone").to_owned(),
         extension: text("FileExtension").to_owned(),
         ..settings
-    })
+    };
+    match given.structure("DataFormatConversionConfiguration").filter(|_| rules::converts(given)) {
+        Some(given) => conversion::added(given, settings),
+        None => Ok(settings),
+    }
 }
 
-fn to_endpoint(given: &Struct, settings: DeliverySettings) -> Result<DeliverySettings, ApiError> {
+fn to_endpoint(given: &Struct, arn: String, settings: DeliverySettings) -> Result<DeliverySettings, ApiError> {
     let endpoint = given.structure("EndpointConfiguration");
     let request = given.structure("RequestConfiguration");
-    // Whether a request is compressed on its way makes no difference to what arrives.
-    if request.is_some_and(|request| !request.list("CommonAttributes").is_empty()) {
-        return Err(unsupported("CommonAttributes", "name the delivery stream in the URL of the endpoint"));
-    }
+    let attributes = request.into_iter().flat_map(|request| request.structures("CommonAttributes"));
+    let text = |attribute: &Struct, member| attribute.text(member).unwrap_or_default().to_owned();
+    let request = RequestSettings {
+        source_arn: arn,
+        attributes: attributes.map(|one| (text(one, "AttributeName"), text(one, "AttributeValue"))).collect(),
+        gzip: request.and_then(|request| request.text("ContentEncoding")) == Some("GZIP"),
+    };
     Ok(DeliverySettings {
         to: endpoint.and_then(|endpoint| endpoint.text("Url")).unwrap_or_default().to_owned(),
+        // The secret of a place is sent to the endpoint, and that of a role is one for storage.
+        place: String::new(),
         errors: errors_of_service(given)?,
+        request: Some(request),
         ..settings
     })
 }
@@ -107,63 +133,12 @@ fn errors_of_service(given: &Struct) -> Result<String, ApiError> {
 
 /// The address of a prefix in the bucket of an S3 configuration.
 fn bucket(s3: &Struct, prefix: &str) -> String {
-    let arn = s3.text("BucketARN").unwrap_or_default();
+    bucket_address(s3.text("BucketARN").unwrap_or_default(), prefix)
+}
+
+/// The address of a prefix in the bucket with this ARN.
+pub(crate) fn bucket_address(arn: &str, prefix: &str) -> String {
     format!("s3://{}/{prefix}", arn.rsplit_once(":::").map_or("", |(_, bucket)| bucket))
-}
-
-/// What the processors of a destination amount to.
-#[derive(Default)]
-struct Processing {
-    breaks_lines: bool,
-    partition_by: BTreeMap<String, String>,
-}
-
-impl Processing {
-    fn of(given: &Struct) -> Result<Processing, ApiError> {
-        let mut processing = Processing::default();
-        let Some(processors) = given.structure("ProcessingConfiguration").filter(|given| given.flag("Enabled")) else {
-            return Ok(processing);
-        };
-        for processor in processors.structures("Processors") {
-            let value = |name: &str| {
-                let mut parameters = processor.structures("Parameters");
-                parameters.find(|parameter| parameter.text("ParameterName") == Some(name))?.text("ParameterValue")
-            };
-            match processor.text("Type").unwrap_or_default() {
-                "AppendDelimiterToRecord" if value("Delimiter").is_none_or(|given| LINE_BREAKS.contains(&given)) => {
-                    processing.breaks_lines = true;
-                }
-                "AppendDelimiterToRecord" => {
-                    return Err(unsupported("a delimiter other than \\n", "append it to the records that you send"));
-                }
-                "MetadataExtraction" => processing.partition_by = keys(value("MetadataExtractionQuery").unwrap_or(""))?,
-                other => {
-                    let instead = "change the records before you send them, or read the stream with a consumer group";
-                    return Err(unsupported(&format!("the processor {other}"), instead));
-                }
-            }
-        }
-        Ok(processing)
-    }
-}
-
-/// The keys of a query such as `{customer: .customer_id, "year": .time.year}`, each with the path of its value.
-fn keys(query: &str) -> Result<BTreeMap<String, String>, ApiError> {
-    let unclear = || {
-        let text = format!(
-            "The MetadataExtractionQuery `{query}` cannot be used: Thalweg takes paths of members, such as \
-             {{customer: .customer_id, region: .address.region}}."
-        );
-        ApiError::new(ErrorKind::InvalidArgument, text)
-    };
-    let inner = query.trim().strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).ok_or_else(unclear)?;
-    let pair = |pair: &str| {
-        let (name, path) = pair.split_once(':')?;
-        let (name, path) = (name.trim().trim_matches('"'), path.trim());
-        let is_path = path.starts_with('.') && !path.contains([' ', '|', '(']);
-        (is_path && !name.is_empty()).then(|| (name.to_owned(), path.to_owned()))
-    };
-    inner.split(',').map(|text| pair(text).ok_or_else(unclear)).collect()
 }
 
 fn unsupported(what: &str, instead: &str) -> ApiError {
@@ -195,7 +170,7 @@ mod tests {
         request["DeliveryStreamName"] = json!("clicks");
         let shape = FirehoseOperation::CreateDeliveryStream.input();
         let request = decode(Format::Json, shape, &Bytes::from(request.to_string())).unwrap();
-        settings(&DeliveryStream::requested(request, UnixMillis(0)).unwrap(), |place| place == "lake")
+        settings(&DeliveryStream::requested(request, UnixMillis(0)).unwrap(), String::new(), |place| place == "lake")
     }
 
     fn processors(processors: Json) -> Json {
@@ -233,9 +208,6 @@ mod tests {
         let found = of(partitioned).unwrap().partition_by.into_iter().collect::<Vec<_>>();
         let paths = [("customer", ".customer_id"), ("region", ".address.region")];
         assert_eq!(found, paths.map(|(name, path)| (name.to_owned(), path.to_owned())));
-        for complex in ["{year: .ts|strftime(\"%Y\")}", "customer", "{customer}"] {
-            assert!(keys(complex).is_err(), "{complex}");
-        }
     }
 
     #[test]
@@ -243,14 +215,34 @@ mod tests {
         let s3 = json!({"RoleARN": ROLE, "BucketARN": "arn:aws:s3:::archive", "ErrorOutputPrefix": "refused/"});
         let endpoint = json!({
             "EndpointConfiguration": {"Url": "https://collector.test/in"}, "S3Configuration": s3.clone(),
+            "RoleARN": ROLE,
         });
         let found = from(json!({"HttpEndpointDestinationConfiguration": endpoint})).unwrap();
         assert_eq!((&*found.to, &*found.errors), ("https://collector.test/in", "s3://archive/refused/"));
+        assert_eq!((&*found.place, &*found.errors_place), ("", "lake"), "the endpoint gets no secret of the storage");
         let search = json!({
             "RoleARN": ROLE, "ClusterEndpoint": "http://127.0.0.1:9200/", "IndexName": "clicks", "S3Configuration": s3,
         });
         let found = from(json!({"AmazonopensearchserviceDestinationConfiguration": search})).unwrap();
         assert_eq!(found.to, "opensearch+http://127.0.0.1:9200/clicks-!{timestamp:yyyy-MM-dd}");
+    }
+
+    #[test]
+    fn a_conversion_has_the_defaults_of_the_service_and_refuses_what_the_nodes_lack() {
+        let converting = |parquet: Json, version: &str| {
+            of(json!({"DataFormatConversionConfiguration": {
+                "SchemaConfiguration": {"RoleARN": ROLE, "DatabaseName": "shop", "TableName": "orders", "VersionId": version},
+                "InputFormatConfiguration": {"Deserializer": {"OpenXJsonSerDe": {}}},
+                "OutputFormatConfiguration": {"Serializer": {"ParquetSerDe": parquet}},
+            }}))
+        };
+        let found = converting(json!({}), "LATEST").unwrap();
+        assert_eq!((&*found.format, &*found.schema, found.size_bytes), ("parquet", "shop/orders", Some(128 << 20)));
+        let table = found.table.unwrap();
+        assert!(table.only_columns && table.no_dictionary && !table.case_sensitive && !table.uncompressed);
+        let refusal = |parquet, version| converting(parquet, version).unwrap_err().message.unwrap();
+        assert!(refusal(json!({"Compression": "GZIP"}), "LATEST").contains("use SNAPPY"));
+        assert!(refusal(json!({}), "3").contains("use LATEST"));
     }
 
     #[test]

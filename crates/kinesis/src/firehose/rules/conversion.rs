@@ -5,7 +5,7 @@ use crate::firehose::texts::invalid;
 use crate::{ApiError, Struct, Value};
 
 /// Whether an S3 destination converts its records: if it has a configuration for that, which is not switched off.
-pub(in crate::firehose) fn is_enabled(s3: &Struct) -> bool {
+pub fn is_enabled(s3: &Struct) -> bool {
     let conversion = s3.structure("DataFormatConversionConfiguration");
     conversion.is_some_and(|conversion| conversion.get("Enabled") != Some(&Value::Bool(false)))
 }

@@ -12,7 +12,7 @@ use super::texts::invalid;
 use super::{DeliverySource, Destination, DestinationKind};
 use crate::{ApiError, Struct};
 
-pub(super) use conversion::is_enabled as converts;
+pub use conversion::is_enabled as converts;
 
 /// Sources and destinations that Thalweg does not have: how their members begin, their name, and what to use instead.
 const UNSUPPORTED: [(&str, &str, &str); 7] = [

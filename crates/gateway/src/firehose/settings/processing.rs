@@ -1,0 +1,105 @@
+//! What the processors of a destination amount to.
+
+use std::collections::BTreeMap;
+
+use thalweg_kinesis::{ApiError, ErrorKind, Struct};
+
+use super::unsupported;
+
+/// What a line break is called in the parameter of a processor, with a backslash or as it is.
+const LINE_BREAKS: [&str; 2] = ["\\n", "\n"];
+
+/// The effect of all processors.
+#[derive(Default)]
+pub(super) struct Processing {
+    pub(super) breaks_lines: bool,
+    pub(super) partition_by: BTreeMap<String, String>,
+}
+
+impl Processing {
+    pub(super) fn of(given: &Struct) -> Result<Processing, ApiError> {
+        let mut processing = Processing::default();
+        let Some(processors) = given.structure("ProcessingConfiguration").filter(|given| given.flag("Enabled")) else {
+            return Ok(processing);
+        };
+        for processor in processors.structures("Processors") {
+            let value = |name: &str| {
+                let mut parameters = processor.structures("Parameters");
+                parameters.find(|parameter| parameter.text("ParameterName") == Some(name))?.text("ParameterValue")
+            };
+            match processor.text("Type").unwrap_or_default() {
+                "AppendDelimiterToRecord" if value("Delimiter").is_none_or(|given| LINE_BREAKS.contains(&given)) => {
+                    processing.breaks_lines = true;
+                }
+                "AppendDelimiterToRecord" => {
+                    return Err(unsupported("a delimiter other than \\n", "append it to the records that you send"));
+                }
+                "MetadataExtraction" => processing.partition_by = keys(value("MetadataExtractionQuery").unwrap_or(""))?,
+                other => {
+                    let instead = "change the records before you send them, or read the stream with a consumer group";
+                    return Err(unsupported(&format!("the processor {other}"), instead));
+                }
+            }
+        }
+        Ok(processing)
+    }
+}
+
+/// The keys of a query such as `{customer: .customer_id, "year": .time | strftime("%Y"), region}`, each with the query for
+/// its value. The nodes check those.
+fn keys(query: &str) -> Result<BTreeMap<String, String>, ApiError> {
+    let unclear = || {
+        let text = format!(
+            "The MetadataExtractionQuery `{query}` cannot be used: give each key once, with the path of its value, such as \
+             {{customer: .customer_id, year: .time | strftime(\"%Y\")}}."
+        );
+        ApiError::new(ErrorKind::InvalidArgument, text)
+    };
+    let inner = query.trim().strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).ok_or_else(unclear)?;
+    let mut keys = BTreeMap::new();
+    for pair in inner.split(outside_texts(',')) {
+        let (name, path) = pair.split_once(outside_texts(':')).unwrap_or((pair, ""));
+        let name = serde_json::from_str(name).unwrap_or_else(|_| name.trim().to_owned());
+        let path = if path.is_empty() { format!(".[{}]", serde_json::json!(name)) } else { path.trim().to_owned() };
+        if name.is_empty() || keys.insert(name, path).is_some() {
+            return Err(unclear());
+        }
+    }
+    Ok(keys)
+}
+
+/// Finds a mark that is in no quotes, if it is called with the characters in their order.
+fn outside_texts(mark: char) -> impl FnMut(char) -> bool {
+    let (mut is_in_text, mut is_escaped) = (false, false);
+    move |letter| {
+        is_in_text ^= letter == '"' && !is_escaped;
+        is_escaped = is_in_text && letter == '\\' && !is_escaped;
+        letter == mark && !is_in_text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn a_query_is_divided_into_its_keys() {
+        let found = keys(r#"{hour:.ts| strftime("%H:%M,"), "a b" : .a.b, region}"#).unwrap();
+        let expected = [("a b", ".a.b"), ("hour", r#".ts| strftime("%H:%M,")"#), ("region", r#".["region"]"#)];
+        assert_eq!(found, expected.map(|(name, path)| (name.to_owned(), path.to_owned())).into());
+        for unclear in ["customer", "{}", "{a: .a, a: .b}"] {
+            assert!(keys(unclear).is_err(), "{unclear}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn marks_in_quotes_divide_nothing(name in r#"[a,:"\\]{1,5}"#) {
+            let quoted = serde_json::json!(name);
+            let query = format!("{{{quoted}: .{quoted}, z: .z}}");
+            prop_assert_eq!(&keys(&query).unwrap()[&name], &format!(".{quoted}"));
+        }
+    }
+}
