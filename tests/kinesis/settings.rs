@@ -379,11 +379,8 @@ async fn what_the_account_may_have_is_bounded_and_a_commitment_allows_more() {
 }
 
 #[tokio::test]
-async fn queues_and_channels_say_clearly_that_they_are_not_there() {
+async fn queues_say_clearly_that_they_are_not_there() {
     let api = Api::to(main_cluster(), 0).await;
-    for operation in ["ListQueues", "ListChannels"] {
-        let refused = api.refused(operation, json!({})).await;
-        let said = format!("{operation} is not implemented by Thalweg; docs/kinesis.md lists the operations that are");
-        assert_eq!(refused, invalid(said));
-    }
+    let said = "ListQueues is not implemented by Thalweg; docs/kinesis.md lists the operations that are";
+    assert_eq!(api.refused("ListQueues", json!({})).await, invalid(said));
 }

@@ -2,6 +2,7 @@
 
 mod account_settings;
 mod change_retention;
+pub(crate) mod channels;
 mod consumers;
 pub(crate) mod create_stream;
 mod delete_stream;
@@ -84,6 +85,12 @@ pub(crate) async fn perform(gateway: &Gateway, call: &Call, input: Struct) -> Re
         Operation::DescribeStreamConsumer => consumers::describe(gateway, call, &input),
         Operation::ListStreamConsumers => consumers::list(gateway, call, &input),
 
+        Operation::CreateChannel => channels::create(gateway, call, input).await,
+        Operation::DescribeChannel => channels::describe(gateway, call, &input),
+        Operation::ListChannels => channels::list(gateway, call, &input),
+        Operation::UpdateChannel => channels::update(gateway, call, &input).await,
+        Operation::DeleteChannel => channels::delete(gateway, call, &input).await,
+
         Operation::AcknowledgeDeadLetterQueueRecords
         | Operation::AcknowledgeQueueRecords
         | Operation::CreateQueue
@@ -95,12 +102,7 @@ pub(crate) async fn perform(gateway: &Gateway, call: &Call, input: Struct) -> Re
         | Operation::RestoreDeadLetterQueueRecords
         | Operation::UpdateDeadLetterQueueRecordsVisibility
         | Operation::UpdateQueue
-        | Operation::UpdateQueueRecordsVisibility
-        | Operation::CreateChannel
-        | Operation::DeleteChannel
-        | Operation::DescribeChannel
-        | Operation::ListChannels
-        | Operation::UpdateChannel => Err(not_implemented(call.operation)),
+        | Operation::UpdateQueueRecordsVisibility => Err(not_implemented(call.operation)),
     }
 }
 

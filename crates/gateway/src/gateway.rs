@@ -211,7 +211,15 @@ impl Gateway {
         };
         let call = Call { operation: action, account, region, scope, principal: caller.access_key, peer, now };
         let is_change = changes::is_change(operation.name());
-        let names = ["StreamName", "StreamARN", "ResourceARN", "ConsumerARN", "DeliveryStreamName"];
+        let names = [
+            "StreamName",
+            "StreamARN",
+            "ResourceARN",
+            "ConsumerARN",
+            "DeliveryStreamName",
+            "ChannelARN",
+            "ChannelName",
+        ];
         let stream = names.iter().find_map(|name| input.text(name));
         let stream = stream.filter(|_| is_change).map(str::to_owned);
         let caller = if is_change { caller_name(call.principal.as_deref(), peer) } else { None };

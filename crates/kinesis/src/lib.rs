@@ -12,6 +12,7 @@
 //! errors gets the one that the service would report first. Nothing reads a clock or draws random numbers.
 
 pub mod arn;
+pub mod channel;
 pub mod codec;
 pub mod error;
 pub mod event;

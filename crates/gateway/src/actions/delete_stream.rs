@@ -3,6 +3,7 @@
 use thalweg_client::Refusal;
 use thalweg_kinesis::{ApiError, ErrorKind, Struct};
 
+use super::channels;
 use crate::call::Call;
 use crate::output::HandlerOutput;
 use crate::resources::target;
@@ -10,6 +11,11 @@ use crate::{Gateway, failure};
 
 pub(crate) async fn handle(gateway: &Gateway, call: &Call, input: &Struct) -> Result<HandlerOutput, ApiError> {
     let stream = target::stream(gateway, call, input)?;
+    if let Some(found) = channels::find::of_stream(&stream).next() {
+        let (stream, account, channel) = (stream.name.local(), &call.account, found.channel.name());
+        let text = format!("Stream {stream} under account {account} has the channel {channel}. Delete it first.");
+        return Err(ApiError::new(ErrorKind::ResourceInUse, text));
+    }
     let streams = gateway.client().streams().incarnation(stream.id);
     let deleted = match input.flag("EnforceConsumerDeletion") {
         true => streams.delete_with_consumers(&stream.name).await,

@@ -5,9 +5,13 @@ use thalweg_catalog::StreamStatus;
 use thalweg_client::StreamMode;
 use thalweg_kinesis::{ApiError, Struct};
 
+use super::channels;
 use crate::Gateway;
 use crate::call::{Call, RegionScope};
 use crate::output::HandlerOutput;
+
+/// The greatest count that the API can tell.
+const CHANNELS_MAX: u32 = 1_000_000;
 
 pub(crate) fn handle(gateway: &Gateway, call: &Call) -> Result<HandlerOutput, ApiError> {
     let catalog = gateway.catalog();
@@ -25,7 +29,8 @@ pub(crate) fn handle(gateway: &Gateway, call: &Call) -> Result<HandlerOutput, Ap
         .with("OpenShardCount", open_shards)
         .with("OnDemandStreamCount", on_demand as i64)
         .with("OnDemandStreamCountLimit", catalog.account().on_demand_streams_max)
-        .with("ChannelCount", 0u32)
-        .with("ChannelCountLimit", 0u32);
+        .with("ChannelCount", channels::find::all(&catalog, call).count() as i64)
+        // Each on-demand stream may have one.
+        .with("ChannelCountLimit", catalog.account().on_demand_streams_max.min(CHANNELS_MAX));
     Ok(output.into())
 }

@@ -3,6 +3,7 @@
 use thalweg_catalog::{ShardFilter, StreamStatus};
 use thalweg_kinesis::{ApiError, Struct, Value};
 
+use super::channels;
 use crate::Gateway;
 use crate::call::Call;
 use crate::conversions::{present, settings};
@@ -37,7 +38,7 @@ pub(crate) fn summary(gateway: &Gateway, call: &Call, input: &Struct) -> Result<
         .with_some("WarmThroughput", warm)
         .with("MaxRecordSizeInKiB", stream.record_bytes_max / 1024)
         .with("RecordDistributionStrategy", settings::distribution_name(stream.settings.distribution))
-        .with("ChannelCount", 0u32)
+        .with("ChannelCount", channels::find::of_stream(&stream).count() as i64)
         .with("QueueCount", 0u32);
     Ok(Struct::new().with("StreamDescriptionSummary", summary).into())
 }

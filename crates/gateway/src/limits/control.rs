@@ -45,6 +45,7 @@ fn rate(operation: Operation) -> Option<(f64, CountedBy)> {
         StartStreamEncryption | StopStreamEncryption => return None,
         TagResource | UntagResource | ListTagsForResource => return None,
         GetResourcePolicy | PutResourcePolicy | DeleteResourcePolicy => return None,
+        CreateChannel | DeleteChannel | DescribeChannel | ListChannels | UpdateChannel => return None,
         // Not implemented, so refused without a count.
         AcknowledgeDeadLetterQueueRecords | AcknowledgeQueueRecords | CreateQueue | DeleteQueue | DescribeQueue => {
             return None;
@@ -53,7 +54,6 @@ fn rate(operation: Operation) -> Option<(f64, CountedBy)> {
             return None;
         }
         UpdateDeadLetterQueueRecordsVisibility | UpdateQueue | UpdateQueueRecordsVisibility => return None,
-        CreateChannel | DeleteChannel | DescribeChannel | ListChannels | UpdateChannel => return None,
     })
 }
 

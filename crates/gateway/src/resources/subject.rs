@@ -11,10 +11,11 @@ use thalweg_access::Resources;
 use thalweg_catalog::{Catalog, ConsumerRef, FanOutConsumer, Stream};
 use thalweg_kinesis::arn::{ConsumerArn, ResourceArn, StreamArn};
 use thalweg_kinesis::token::{Listing, PageToken, ShardIteratorToken};
-use thalweg_kinesis::{Operation, Struct};
+use thalweg_kinesis::{Operation, Struct, channel};
 use thalweg_types::{ShardId, StreamId, StreamName};
 
 use crate::Gateway;
+use crate::actions::channels;
 use crate::call::Call;
 use crate::conversions::present;
 use crate::resources::{resource, target};
@@ -35,6 +36,8 @@ enum StreamNamed {
     Name(StreamName),
     /// The id in a token of this cluster.
     Id(StreamId),
+    /// The ARN of one of its channels.
+    Channel(String),
     /// An ARN of another account, about which this cluster knows nothing.
     Foreign(StreamArn),
 }
@@ -62,6 +65,12 @@ impl ResourceNames {
     pub(crate) fn of(gateway: &Gateway, call: &Call, input: &Struct) -> ResourceNames {
         let shards = SHARDS.iter().filter_map(|member| target::shard_id(input.text(member)?)).collect();
         let names = ResourceNames { shards, ..ResourceNames::default() };
+        if let Some(arn) = channels::find::arn_in(input) {
+            return names.of_stream(StreamNamed::Channel(arn.to_owned()));
+        }
+        if let Some(text) = channel::stream_arn(input) {
+            return text.parse().map_or(names.clone(), |arn| names.of_stream(stream_of(call, arn)));
+        }
         if let Some(text) = input.text("ResourceARN") {
             return match text.parse() {
                 Ok(ResourceArn::Stream(arn)) => names.of_stream(stream_of(call, arn)),
@@ -109,6 +118,9 @@ impl ResourceNames {
         let stream = match &self.stream {
             Some(StreamNamed::Name(name)) => catalog.stream(name),
             Some(StreamNamed::Id(id)) => catalog.stream_by_id(*id),
+            Some(StreamNamed::Channel(arn)) => {
+                channels::find::by_arn(catalog, call, arn).and_then(|found| catalog.stream_by_id(found.stream.id))
+            }
             Some(StreamNamed::Foreign(_)) | None => None,
         };
         let consumer = stream.zip(self.consumer.as_ref()).and_then(|(stream, wanted)| stream.consumer(wanted));
@@ -129,7 +141,7 @@ impl ResourceNames {
     }
 
     fn is_complete(&self, call: &Call, stream: Option<&Stream>, consumer: Option<&FanOutConsumer>) -> bool {
-        let is_ours = matches!(self.stream, Some(StreamNamed::Name(_) | StreamNamed::Id(_)));
+        let is_ours = matches!(self.stream, Some(StreamNamed::Name(_) | StreamNamed::Id(_) | StreamNamed::Channel(_)));
         if !is_ours || call.operation == Operation::CreateStream {
             return true;
         }
@@ -151,7 +163,7 @@ impl ResourceNames {
             (Some(stream), _) => Some(present::stream_arn(call, stream)),
             (None, Some(StreamNamed::Name(name))) => Some(present::arn_of(call, name)),
             (None, Some(StreamNamed::Foreign(arn))) => Some(arn.clone()),
-            (None, Some(StreamNamed::Id(_)) | None) => None,
+            (None, Some(StreamNamed::Id(_) | StreamNamed::Channel(_)) | None) => None,
         }
     }
 

@@ -1,0 +1,55 @@
+//! Finds channels among the deliveries of a catalog.
+
+use std::sync::Arc;
+
+use thalweg_catalog::{Catalog, ConsumerGroup, JobKind, Stream};
+use thalweg_kinesis::Struct;
+use thalweg_kinesis::channel::{self, Channel};
+
+use super::settings::DELIVERY_PREFIX;
+use crate::call::{Call, RegionScope};
+
+/// A delivery that is a channel.
+pub(crate) struct Found {
+    pub(crate) stream: Arc<Stream>,
+    pub(crate) channel: Channel,
+    /// The place with the credentials for its bucket.
+    pub(super) place: String,
+    /// Rises with each change.
+    pub(super) revision: u64,
+}
+
+/// The ARN of the channel that a request names.
+pub(crate) fn arn_in(input: &Struct) -> Option<&str> {
+    input.text("ChannelARN").or_else(|| input.text("ResourceARN").filter(|arn| channel::parse_arn(arn).is_some()))
+}
+
+/// The channel of an ARN. Those of other accounts are unknown here, and so are those of other regions if regions are
+/// separate.
+pub(crate) fn by_arn(catalog: &Catalog, call: &Call, arn: &str) -> Option<Found> {
+    let (id, region, account) = channel::parse_arn(arn)?;
+    let is_ours = account == &*call.account && (call.scope == RegionScope::All || region == call.region);
+    all(catalog, call).find(|found| is_ours && found.channel.id == id)
+}
+
+/// The channels that a request can name.
+pub(crate) fn all(catalog: &Catalog, call: &Call) -> impl Iterator<Item = Found> {
+    catalog.streams().filter(|stream| call.scope.has(&stream.name)).flat_map(of_stream)
+}
+
+/// The channels of a stream.
+pub(crate) fn of_stream(stream: &Arc<Stream>) -> impl Iterator<Item = Found> {
+    stream.groups.values().filter_map(|group| found(stream, group))
+}
+
+fn found(stream: &Arc<Stream>, group: &ConsumerGroup) -> Option<Found> {
+    let is_named_so = group.job_name()?.starts_with(DELIVERY_PREFIX);
+    let job = group.job.as_ref().filter(|job| is_named_so && job.kind == JobKind::Deliver)?;
+    let definition: serde_json::Value = serde_json::from_str(&job.definition).ok()?;
+    Some(Found {
+        stream: stream.clone(),
+        channel: Channel::from_json(definition.get("aws")?, group.created_at)?,
+        place: definition["place"].as_str().unwrap_or_default().to_owned(),
+        revision: job.version,
+    })
+}
