@@ -5,6 +5,8 @@
 //! versions that the folder pins. To run a program by itself, against any server: `STREAM=trial
 //! AWS_ENDPOINT_URL_KINESIS=http://127.0.0.1:4567 python3 tests/clients/python/client.py`.
 
+mod firehose;
+
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
@@ -12,7 +14,7 @@ use std::time::Duration;
 use client_tests::{CREDENTIALS, DevCluster, Program, Server, has_tools, installed, report};
 use thalweg_client::{CreateStream, StreamName};
 use thalweg_sandbox::thalweg_binary;
-use thalweg_test_cluster::{eventually, in_one_attempt};
+use thalweg_test_cluster::in_one_attempt;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 use tokio::sync::Mutex;
@@ -31,12 +33,16 @@ const JAVASCRIPT: Program = Program {
     folder: "javascript",
     tools: &["node", "npm"],
     // Node.js looks for modules next to the program, so the program is run from their folder.
-    install: "cp package.json package-lock.json client.mjs $OUT && cd $OUT && npm ci --silent",
+    install: "cp package.json package-lock.json *.mjs $OUT && cd $OUT && npm ci --silent",
     run: "exec node $OUT/client.mjs",
 };
 
-const GO: Program =
-    Program { folder: "go", tools: &["go"], install: "go build -o $OUT/client .", run: "exec $OUT/client" };
+const GO: Program = Program {
+    folder: "go",
+    tools: &["go"],
+    install: "go build -o $OUT/client . && go build -o $OUT/firehose ./firehose",
+    run: "exec $OUT/client",
+};
 
 const JAVA: Program = Program {
     folder: "java",
@@ -62,9 +68,6 @@ const GRPC: Program = Program {
               thalweg/v1/stream.proto",
     run: "exec $OUT/venv/bin/python $OUT/client.py",
 };
-
-/// boto3 with Firehose, in the virtual environment that its requirements need.
-const FIREHOSE: Program = Program { folder: "firehose", ..Program::BOTO3 };
 
 /// The library in `clients/python`. Its tests start clusters of their own.
 const PYTHON_LIBRARY: Program = Program {
@@ -151,36 +154,6 @@ async fn a_grpc_client_in_another_language_shows_an_access_key() {
 #[tokio::test]
 async fn boto3_works_unmodified() {
     works_unmodified(Program::BOTO3, FanOut::Yes).await;
-}
-
-#[tokio::test]
-async fn boto3_delivers_with_firehose() {
-    if !FIREHOSE.can_run() {
-        return;
-    }
-    FIREHOSE.install().await.unwrap();
-    let cluster = DevCluster::signed().await.unwrap();
-    let server = Server { endpoint: cluster.endpoints()[0].clone(), stream: "firehose-clicks".to_owned() };
-    let said = FIREHOSE.start(&server).unwrap().finish().await.unwrap();
-    let mut written: Vec<String> = serde_json::from_str(&said).unwrap();
-    written.sort_unstable();
-    let bucket = cluster.buckets().join(&server.stream);
-    let delivered = eventually("all records are in the bucket", HANDLED_WITHIN, async || {
-        let mut lines = lines_below(&bucket);
-        lines.sort_unstable();
-        (lines.len() >= written.len()).then_some(lines)
-    });
-    assert_eq!(delivered.await.unwrap(), written, "each record once");
-}
-
-/// The lines of all files in a folder and its folders, which may not exist yet.
-fn lines_below(folder: &Path) -> Vec<String> {
-    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
-    let lines = entries.flat_map(|entry| match entry.path() {
-        path if path.is_dir() => lines_below(&path),
-        path => std::fs::read_to_string(path).unwrap_or_default().lines().map(str::to_owned).collect(),
-    });
-    lines.collect()
 }
 
 #[tokio::test]

@@ -28,6 +28,10 @@
       <groupId>software.amazon.awssdk</groupId>
       <artifactId>kinesis</artifactId>
     </dependency>
+    <dependency>
+      <groupId>software.amazon.awssdk</groupId>
+      <artifactId>firehose</artifactId>
+    </dependency>
     <!-- The SDK logs through it; warnings and errors go to stderr. -->
     <dependency>
       <groupId>org.slf4j</groupId>

@@ -2,6 +2,7 @@
 //!
 //! Holds: tests that run at the same time in one process share one cluster; it ends with the last of them.
 
+use std::ffi::OsString;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -32,6 +33,8 @@ pub struct DevCluster {
     endpoints: Vec<String>,
     /// The operator's access key, if the cluster checks keys.
     credentials: Option<Credentials>,
+    /// The file with that key.
+    credentials_file: PathBuf,
     dir: TempDir,
 }
 
@@ -55,20 +58,22 @@ impl DevCluster {
         DevCluster::running(&SIGNED, &["--auth"]).await
     }
 
+    /// As [`DevCluster::signed`], with a cluster of its own that trusts this certificate in the services that it calls.
+    pub async fn trusting(certificate: &Path) -> anyhow::Result<DevCluster> {
+        DevCluster::start(&["--auth"], Some(certificate)).await
+    }
+
     async fn running(shared: &Mutex<Weak<DevCluster>>, args: &[&str]) -> anyhow::Result<Arc<DevCluster>> {
         let mut shared = shared.lock().await;
         if let Some(running) = shared.upgrade() {
             return Ok(running);
         }
-        let started = Arc::new(DevCluster::start(args).await?);
-        let (id, secret) = CREDENTIALS;
-        let key = NewAccessKey { import: Some((id.to_owned(), Secret::new(secret))), ..NewAccessKey::default() };
-        started.client().cluster().create_access_key(key).await?;
+        let started = Arc::new(DevCluster::start(args, None).await?);
         *shared = Arc::downgrade(&started);
         Ok(started)
     }
 
-    async fn start(args: &[&str]) -> anyhow::Result<DevCluster> {
+    async fn start(args: &[&str], trusted: Option<&Path>) -> anyhow::Result<DevCluster> {
         let dir = tempfile::Builder::new().prefix("thalweg-clients-").tempdir()?;
         let binary = thalweg_binary();
         let mut command = Command::new(&binary);
@@ -78,14 +83,20 @@ impl DevCluster {
         for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("THALWEG_")) {
             command.env_remove(name);
         }
+        command.envs(trusted.map(|certificate| ("SSL_CERT_FILE", certificate)));
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(dir.path().join("log"))?);
         let child = command.spawn().with_context(|| format!("cannot start {}", binary.display()))?;
-        let mut cluster = DevCluster { child, endpoints: Vec::new(), credentials: None, dir };
+        let mut cluster =
+            DevCluster { child, endpoints: Vec::new(), credentials: None, credentials_file: PathBuf::new(), dir };
         let path = cluster.dir.path().join("ready");
         let line = eventually("`thalweg dev` is ready", READY_TIMEOUT, async || std::fs::read_to_string(&path).ok());
         let ready: Ready = serde_json::from_str(&line.await?)?;
         cluster.endpoints = ready.endpoints;
+        cluster.credentials_file = ready.credentials.clone().unwrap_or_default();
         cluster.credentials = ready.credentials.map(|path| operator_key(&path)).transpose()?;
+        let (id, secret) = CREDENTIALS;
+        let key = NewAccessKey { import: Some((id.to_owned(), Secret::new(secret))), ..NewAccessKey::default() };
+        cluster.client().cluster().create_access_key(key).await?;
         Ok(cluster)
     }
 
@@ -97,6 +108,16 @@ impl DevCluster {
     /// The folder with a folder for each bucket to which the cluster delivers.
     pub fn buckets(&self) -> PathBuf {
         self.dir.path().join("data/delivered")
+    }
+
+    /// The environment in which a program runs `$THALWEG_BIN` as the operator, and finds the objects in `$BUCKETS`.
+    pub fn operator_environment(&self) -> [(&'static str, OsString); 4] {
+        [
+            ("THALWEG_BIN", thalweg_binary().into()),
+            ("THALWEG_ENDPOINT", self.endpoints[0].clone().into()),
+            ("THALWEG_CREDENTIALS", self.credentials_file.clone().into()),
+            ("BUCKETS", self.buckets().into()),
+        ]
     }
 
     /// A native client, which sees the same streams.

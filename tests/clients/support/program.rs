@@ -101,6 +101,11 @@ impl Program {
         self.bash(self.run, None)
     }
 
+    /// A command that runs the program against a server.
+    pub fn command_for(&self, server: &Server) -> Command {
+        self.bash(self.run, Some(server))
+    }
+
     fn bash(&self, script: &str, server: Option<&Server>) -> Command {
         let mut command = Command::new("bash");
         command.args(["-euo", "pipefail", "-c", script]).current_dir(self.sources()).env("OUT", self.out());
