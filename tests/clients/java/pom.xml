@@ -16,7 +16,7 @@
       <dependency>
         <groupId>software.amazon.awssdk</groupId>
         <artifactId>bom</artifactId>
-        <version>2.52.0</version>
+        <version>2.59.7</version>
         <type>pom</type>
         <scope>import</scope>
       </dependency>
