@@ -219,6 +219,12 @@ pub enum DefinitionError {
     /// The source of requests cannot stand in a header.
     #[error("`source_arn` may only have printable characters of ASCII")]
     SourceArn,
+    /// The change would make the description of a delivery stream or a channel untrue.
+    #[error(
+        "`{0}` was created by the API of Firehose or Kinesis, which describes it: change it with UpdateDestination or \
+         UpdateChannel. Only `hold` can be changed here"
+    )]
+    OfAws(String),
     /// Too much text.
     #[error(
         "the settings have {0} bytes in all, and may have {TEXT_BYTES_MAX}: use fewer columns or attributes, or shorter \
@@ -275,6 +281,18 @@ impl Definition {
         }
         self.selector()?;
         self.names("x").map(drop)
+    }
+
+    /// These settings as a change of those `before`. What a client of Amazon's API has said stays, and must stay true.
+    pub(crate) fn after(self, before: Definition, delivery: &str) -> Result<Definition, DefinitionError> {
+        if self.aws.is_some() || before.aws.is_none() {
+            return Ok(self);
+        }
+        let changed = Definition { aws: before.aws.clone(), ..self };
+        match changed == (Definition { hold_ms: changed.hold_ms, ..before }) {
+            true => Ok(changed),
+            false => Err(DefinitionError::OfAws(delivery.to_owned())),
+        }
     }
 
     /// The columns of tables; none if the records tell them.
@@ -380,6 +398,15 @@ mod tests {
         for given in ["", "orders", "/var/lake", "s3://", "s3://../x", "gs://lake", "opensearch+http://x"] {
             assert!(matches!(to(given).check(), Err(DefinitionError::Destination(_))), "{given}");
         }
+    }
+
+    #[test]
+    fn a_delivery_stream_is_changed_only_by_its_own_api_except_for_its_hold() {
+        let before = Definition { aws: Some(serde_json::json!({})), ..to("s3://lake") };
+        let held = Definition { hold_ms: 1, ..to("s3://lake") }.after(before.clone(), "clicks");
+        assert_eq!(held, Ok(Definition { hold_ms: 1, ..before.clone() }));
+        assert_eq!(to("s3://other").after(before, "clicks"), Err(DefinitionError::OfAws("clicks".to_owned())));
+        assert_eq!(to("s3://other").after(to("s3://lake"), "clicks"), Ok(to("s3://other")));
     }
 
     #[test]

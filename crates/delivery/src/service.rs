@@ -132,8 +132,9 @@ impl DeliveryApi {
         let found = self.find_soon(&request.name).await?;
         let stream = &found.stream.name;
         if request.settings.is_some() {
-            // What a client of Amazon's API has said belongs to the settings before.
             let definition = self.definition(request.settings).await?;
+            let before = serde_json::from_str(&found.job.definition).unwrap_or_default();
+            let definition = definition.after(before, &request.name).map_err(|error| invalid(error.to_string()))?;
             let (hold_ms, definition) = (definition.hold_ms, to_json(&definition)?);
             let version = if request.version == 0 { found.job.version } else { request.version };
             if definition != found.job.definition {

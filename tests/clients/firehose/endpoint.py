@@ -63,7 +63,10 @@ for shown in [str(described()), thalweg("deliver", "describe", STREAM, "-o", "js
 
 # --- the key stays until another one is accepted
 
+assert "UpdateDestination" in thalweg("deliver", "change", STREAM, "--every", "1s", succeeds=False)
+thalweg("deliver", "change", STREAM, "--hold", "1h")
 firehose.tag_delivery_stream(DeliveryStreamName=STREAM, Tags=[{"Key": "team"}])
+assert '"hold_ms":3600000' in thalweg("deliver", "describe", STREAM, "-o", "json")
 url = {"Url": f"{receiver.url}/in?token=hush-in-url"}
 attributes = [{"AttributeName": str(number), "AttributeValue": "x" * 1000} for number in range(10)]
 refused(

@@ -67,7 +67,7 @@ fn to_settings(definition: Definition) -> DeliverySettings {
         partition_by: definition.partition_by.into_iter().collect(),
         extension: definition.extension,
         hold_ms: definition.hold_ms,
-        // A client that changes these settings and sends them back would keep a description that no longer fits them.
+        // Settings that have it come from the API of Firehose or Kinesis, which alone may change them.
         aws: String::new(),
     }
 }

@@ -138,7 +138,7 @@ fn check_tags(tags: &BTreeMap<String, String>) -> Result<(), ApiError> {
 async fn replace(gateway: &Gateway, call: &Call, found: &Found, changed: &Channel) -> Result<(), ApiError> {
     // The place stays, because choosing one needs a permission that a change does not.
     let mut settings = settings(&gateway.catalog(), &found.stream.name, changed)?;
-    settings.place.clone_from(&found.place);
+    (settings.place, settings.hold_ms) = (found.place.clone(), found.hold_ms);
     let replaced = gateway.client().deliveries().update(&delivery_name(changed.name()), settings, found.revision).await;
     replaced.map(drop).map_err(|error| failure::of_call(call, &error))
 }

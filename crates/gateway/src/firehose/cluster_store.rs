@@ -43,6 +43,8 @@ struct Found {
     /// The places of its destination and of its error output.
     place: String,
     errors_place: String,
+    /// Not part of this API: operators set it.
+    hold_ms: u64,
 }
 
 impl<'a> ClusterStore<'a> {
@@ -56,7 +58,14 @@ impl<'a> ClusterStore<'a> {
         let delivery = DeliveryStream::from_json(definition.get("aws")?, group.created_at)?;
         let [place, errors_place] =
             ["place", "errors_place"].map(|name| definition[name].as_str().unwrap_or("").to_owned());
-        Some(Found { stream: stream.clone(), delivery, revision: job.version, place, errors_place })
+        Some(Found {
+            stream: stream.clone(),
+            delivery,
+            revision: job.version,
+            place,
+            errors_place,
+            hold_ms: job.hold_ms,
+        })
     }
 
     fn lookup(&self, catalog: &Catalog, name: &str) -> Option<Found> {
@@ -189,17 +198,24 @@ impl DeliveryStreams for ClusterStore<'_> {
             }
         };
         self.permit(Some(&source))?;
-        if self.gateway.catalog().find_job(JobKind::Deliver, &stream.name).is_some() {
-            return Err(texts::exists(&stream.name, &self.call.account));
+        let catalog = self.gateway.catalog();
+        if catalog.find_job(JobKind::Deliver, &stream.name).is_some() {
+            return Err(match self.lookup(&catalog, &stream.name) {
+                Some(_) => texts::exists(&stream.name, &self.call.account),
+                None => texts::name_of_other_delivery(&stream.name),
+            });
         }
         let (settings, key) = self.settings(stream, "")?;
-        self.put_key(&settings.place, key.as_deref()).await?;
+        let place = settings.place.clone();
+        self.put_key(&place, key.as_deref()).await?;
         let (start, has_new_stream) = match stream.source {
             DeliverySource::DirectPut { .. } => (GroupStart::TrimHorizon, self.create_own_stream(&source).await?),
             DeliverySource::KinesisStream { .. } => (GroupStart::Latest, false),
         };
         let client = self.gateway.client();
         let Err(error) = client.deliveries().create(&stream.name, &source, settings, start).await else {
+            // A former one of this name leaves its key behind if it was deleted with its stream.
+            endpoint_keys::delete_others(self.gateway, &stream.name, &[&place]).await;
             return Ok(());
         };
         if matches!(error.refusal(), Some(Refusal::JobExists { .. })) {
@@ -221,9 +237,10 @@ impl DeliveryStreams for ClusterStore<'_> {
             let text = format!("Firehose {} was changed by another request at the same time; try again.", before.name);
             ApiError::new(ErrorKind::ConcurrentModification, text)
         };
-        let Found { revision, place: former, errors_place, .. } = found.ok_or_else(changed)?;
+        let Found { revision, place: former, errors_place, hold_ms, .. } = found.ok_or_else(changed)?;
         let (mut settings, key) = self.settings(after, &former)?;
-        if after.destination == before.destination {
+        settings.hold_ms = hold_ms;
+        if after.version == before.version {
             // Tags and encryption do not choose a place, which would need another permission.
             (settings.place, settings.errors_place) = (former.clone(), errors_place);
         }

@@ -62,6 +62,7 @@ fn to_s3(given: &Struct, settings: DeliverySettings) -> Result<DeliverySettings,
         ));
     }
     let text = |name: &str| given.text(name).unwrap_or_default();
+    processing::check_keys(text("Prefix"), |key| settings.partition_by.contains_key(key))?;
     let compression = match text("CompressionFormat") {
         "GZIP" => "gzip",
         "ZIP" => "zip",

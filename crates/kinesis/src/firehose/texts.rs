@@ -16,6 +16,14 @@ pub fn exists(name: &str, account: &str) -> ApiError {
     ApiError::new(ErrorKind::ResourceInUse, format!("Firehose {name} under accountId {account} already exists"))
 }
 
+/// A new delivery stream with the name of a delivery that this API does not show.
+pub fn name_of_other_delivery(name: &str) -> ApiError {
+    let text = format!(
+        "The name {name} is taken by a delivery of `thalweg deliver`, or by one in another region: choose another name."
+    );
+    ApiError::new(ErrorKind::ResourceInUse, text)
+}
+
 /// A change of a destination that names another version than the current one.
 pub fn version_differs(name: &str, current: u64, given: &str) -> ApiError {
     let text = format!(

@@ -15,6 +15,8 @@ pub(crate) struct Found {
     pub(crate) channel: Channel,
     /// The place with the credentials for its bucket.
     pub(super) place: String,
+    /// Not part of this API: operators set it.
+    pub(super) hold_ms: u64,
     /// Rises with each change.
     pub(super) revision: u64,
 }
@@ -50,6 +52,7 @@ fn found(stream: &Arc<Stream>, group: &ConsumerGroup) -> Option<Found> {
         stream: stream.clone(),
         channel: Channel::from_json(definition.get("aws")?, group.created_at)?,
         place: definition["place"].as_str().unwrap_or_default().to_owned(),
+        hold_ms: job.hold_ms,
         revision: job.version,
     })
 }

@@ -45,6 +45,23 @@ impl Processing {
     }
 }
 
+/// Checks that the processors give each partition key that a prefix uses.
+pub(super) fn check_keys(prefix: &str, is_given: impl Fn(&str) -> bool) -> Result<(), ApiError> {
+    if prefix.contains("!{partitionKeyFromLambda:") {
+        return Err(unsupported(
+            "partitionKeyFromLambda",
+            "use partitionKeyFromQuery and the processor MetadataExtraction",
+        ));
+    }
+    let mut used = prefix.split("!{partitionKeyFromQuery:").skip(1).filter_map(|rest| Some(rest.split_once('}')?.0));
+    let Some(key) = used.find(|key| !is_given(key)) else { return Ok(()) };
+    let text = format!(
+        "The Prefix uses the partition key `{key}`, which no enabled processor gives: add `{key}: .PATH` to the \
+         MetadataExtractionQuery."
+    );
+    Err(ApiError::new(ErrorKind::InvalidArgument, text))
+}
+
 /// The keys of a query such as `{customer: .customer_id, "year": .time | strftime("%Y"), region}`, each with the query for
 /// its value. The nodes check those.
 fn keys(query: &str) -> Result<BTreeMap<String, String>, ApiError> {
@@ -92,6 +109,14 @@ mod tests {
         for unclear in ["customer", "{}", "{a: .a, a: .b}"] {
             assert!(keys(unclear).is_err(), "{unclear}");
         }
+    }
+
+    #[test]
+    fn a_prefix_uses_only_keys_of_the_query() {
+        let refusal = |prefix| check_keys(prefix, |key| key == "a").err().and_then(|error| error.message);
+        assert_eq!(refusal("x/!{partitionKeyFromQuery:a}/"), None);
+        assert!(refusal("!{partitionKeyFromQuery:a}/!{partitionKeyFromQuery:b}").unwrap().contains("`b: .PATH`"));
+        assert!(refusal("!{partitionKeyFromLambda:a}").unwrap().contains("use partitionKeyFromQuery"));
     }
 
     proptest! {
