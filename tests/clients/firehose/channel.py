@@ -23,8 +23,8 @@ def summary(name):
     return kinesis.describe_stream_summary(StreamName=name)["StreamDescriptionSummary"]
 
 
-def create(name, source, storage=None, **members):
-    return kinesis.create_channel(
+def create(name, source, storage=None, client=kinesis, **members):
+    return client.create_channel(
         ChannelName=name,
         ServiceExecutionRoleARN=ROLE,
         StreamConfigurationList=[{"StreamARN": source, "RecordConfiguration": {"RecordFormatType": "JSON"}}],
@@ -91,6 +91,21 @@ for code, text, members in [
 soon = {"DataFreshnessInSeconds": 1}
 refused("ValidationException", "300 and 900", kinesis.update_channel, **named, S3DestinationConfiguration=soon)
 refused("ResourceInUseException", "has the channel", kinesis.delete_stream, StreamName=NAME)
+
+# --- a channel is a part of its stream for access keys
+
+
+def with_key(*limits):
+    key = json.loads(thalweg("admin", "access-key", "create", *limits, "-o", "json").splitlines()[0])
+    return boto3.client("kinesis", aws_access_key_id=key["id"], aws_secret_access_key=key["secret"])
+
+
+assert with_key("--streams", NAME).describe_channel(**named)
+stranger = with_key("--streams", f"{NAME}-other", "--allow", "*Channel,*Resource")
+refused("AccessDeniedException", "DeleteChannel", stranger.delete_channel, **named)
+refused("AccessDeniedException", "Tags", stranger.list_tags_for_resource, ResourceARN=created["ChannelARN"])
+refused("AccessDeniedException", "CreateChannel", create, name="x", source=source, client=stranger)
+refused("AccessDeniedException", "UsePlace", create, name="x", source=other, client=stranger)
 
 # --- pages, and the end
 
