@@ -10,7 +10,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use thalweg_types::{StreamName, UnixMillis};
 
-use crate::{Catalog, ConsumerGroup, GroupStart, HandledRecords, Refusal, Stream, tags};
+use crate::{Catalog, ConsumerGroup, GroupStart, HandledRecords, Refusal, Secret, Stream, tags};
 
 /// Most jobs of one stream.
 pub(crate) const JOBS_MAX: usize = 50;
@@ -25,11 +25,21 @@ pub const DEFINITION_BYTES_MAX: usize = 32 * 1024;
 pub enum JobKind {
     /// Delivers records to a place outside the cluster.
     Deliver,
+    /// Calls a webhook or a function with records.
+    Trigger,
 }
 
 impl JobKind {
     /// All kinds.
-    pub const ALL: [JobKind; 1] = [JobKind::Deliver];
+    pub const ALL: [JobKind; 2] = [JobKind::Deliver, JobKind::Trigger];
+
+    /// What messages call a job of this kind.
+    pub fn noun(self) -> &'static str {
+        match self {
+            JobKind::Deliver => "delivery",
+            JobKind::Trigger => "trigger",
+        }
+    }
 
     /// The name of the consumer group of a job.
     pub fn group_name(self, job: &str) -> String {
@@ -41,6 +51,7 @@ impl fmt::Display for JobKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             JobKind::Deliver => "deliver",
+            JobKind::Trigger => "trigger",
         })
     }
 }
@@ -65,6 +76,9 @@ pub struct Job {
     /// Records that arrived until then are handled at once. Usually a job waits until there are enough of them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub flush_until: Option<UnixMillis>,
+    /// What its calls are signed with. It is no part of the definition, which users see.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret: Option<Secret>,
 }
 
 fn is_zero(number: &u64) -> bool {
@@ -111,6 +125,8 @@ pub enum JobChange {
     Pause(bool),
     /// Handles what is there without waiting for more.
     Flush,
+    /// Sets its secret, or replaces it.
+    Secret(Secret),
 }
 
 impl ConsumerGroup {
@@ -164,7 +180,7 @@ pub(crate) fn check_definition(definition: &str) -> Result<(), Refusal> {
 
 impl JobChange {
     pub(crate) fn needs_room(&self) -> bool {
-        matches!(self, JobChange::Create { .. } | JobChange::Define { .. })
+        matches!(self, JobChange::Create { .. } | JobChange::Define { .. } | JobChange::Secret(_))
     }
 }
 

@@ -170,7 +170,7 @@ pub enum Refusal {
     JobVersion { seen: u64, version: u64 },
     #[error("its definition has {bytes} bytes; it may have {DEFINITION_BYTES_MAX}")]
     JobDefinition { bytes: usize },
-    #[error("stream `{stream}` already has the maximum of {limit} deliveries")]
+    #[error("stream `{stream}` already has the maximum of {limit} deliveries and triggers")]
     JobLimit { stream: StreamName, limit: usize },
     #[error("`{name}` is not a name for a place: use 1 to {PLACE_NAME_CHARS_MAX} characters of a-z A-Z 0-9 _ . -")]
     PlaceName { name: String },

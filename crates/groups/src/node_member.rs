@@ -185,6 +185,14 @@ impl NodeMember {
         self.advance(shard, held, progress, false).await
     }
 
+    /// Notes a position without saving it. It is saved at the latest when the shard is given back.
+    pub fn note_done(&self, shard: ShardId, held: &HeldShard, done: SequenceNumber) {
+        let mut state = self.state.lock();
+        if let Some(known) = state.held.get_mut(&shard).filter(|known| known.is_same_claim(held)) {
+            known.done = known.done.max(Some(done));
+        }
+    }
+
     /// Gives the shards back that other nodes should have.
     pub async fn give_back(&self) {
         let unwanted: Vec<(ShardId, HeldShard)> = {
@@ -328,6 +336,16 @@ impl NodeMember {
 }
 
 impl HeldShard {
+    /// Whether the shard has had no other owner between the two.
+    pub fn is_same_claim(&self, other: &HeldShard) -> bool {
+        self.token == other.token
+    }
+
+    /// Whether [`NodeMember::give_back`] would give it to another node.
+    pub fn is_unwanted(&self) -> bool {
+        self.is_unwanted
+    }
+
     fn of(cursor: &Cursor) -> HeldShard {
         let CursorNote { number: note_number, text: note } = cursor.note.clone().unwrap_or_default();
         HeldShard { done: cursor.done.parse().ok(), note, token: cursor.token, note_number, is_unwanted: false }

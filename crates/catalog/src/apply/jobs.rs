@@ -34,6 +34,10 @@ impl Catalog {
             }
             JobChange::Pause(is_paused) => Job { is_paused: *is_paused, ..Job::clone(job) },
             JobChange::Flush => Job { flush_until: Some(now), ..Job::clone(job) },
+            JobChange::Secret(secret) => {
+                jobs::check_definition(secret.reveal())?;
+                Job { secret: Some(secret.clone()), ..Job::clone(job) }
+            }
             JobChange::Create { .. } => return Ok(Applied::Unchanged),
         };
         if changed == **job {
@@ -64,7 +68,16 @@ impl Catalog {
         }
         let generation = self.revision + 1;
         let (kind, definition, hold_ms) = (*kind, definition.clone(), *hold_ms);
-        let job = Job { kind, version: 1, definition, hold_ms, changed_at: now, is_paused: false, flush_until: None };
+        let job = Job {
+            kind,
+            version: 1,
+            definition,
+            hold_ms,
+            changed_at: now,
+            is_paused: false,
+            flush_until: None,
+            secret: None,
+        };
         let created = ConsumerGroup::created(group, (*start, handled), generation, now);
         let created = ConsumerGroup { job: Some(Arc::new(job)), ..created };
         self.stream_mut(stream)?.groups.insert(group.to_owned(), created);
