@@ -47,11 +47,16 @@ pub(crate) const TABLE: &[Row] = &[
         uses: &["types", "catalog", "proto", "kinesis", "access", "client"],
     },
     Row { name: "groups", floor: Floor::Shipped(3), uses: &["types", "catalog", "proto", "client"] },
-    Row { name: "jobs", floor: Floor::Shipped(3), uses: &["types", "catalog", "groups"] },
+    Row { name: "jobs", floor: Floor::Shipped(3), uses: &["types", "catalog", "proto", "groups"] },
     Row {
         name: "delivery",
         floor: Floor::Shipped(3),
         uses: &["types", "catalog", "proto", "places", "objects", "lake", "client", "groups", "jobs"],
+    },
+    Row {
+        name: "triggers",
+        floor: Floor::Shipped(3),
+        uses: &["types", "input", "catalog", "proto", "lanes", "places", "client", "groups", "jobs"],
     },
     Row { name: "plain", floor: Floor::Shipped(3), uses: &["types", "catalog", "proto", "client"] },
     Row { name: "server", floor: Floor::Shipped(4), uses: SERVER_BUILDS },
@@ -81,6 +86,7 @@ const SERVER_BUILDS: &[&str] = &[
     "places",
     "jobs",
     "delivery",
+    "triggers",
     "plain",
 ];
 
@@ -116,7 +122,7 @@ pub(crate) const FENCES: &[Fence] = &[
         packages: &["axum", "axum-*", "hyper", "hyper-*", "reqwest", "tower-http"],
         only: &[
             // An error of the connection says whether a request was sent.
-            "proto", "tls", "places", "gateway", "delivery", "server", "thalweg",
+            "proto", "tls", "places", "gateway", "delivery", "triggers", "server", "thalweg",
         ],
         tests_too: false,
     },
@@ -131,6 +137,7 @@ pub(crate) const FENCES: &[Fence] = &[
             "controller",
             "groups",
             "delivery",
+            "triggers",
             "plain",
             "server",
             "thalweg",
@@ -157,6 +164,7 @@ pub(crate) const FENCES: &[Fence] = &[
             "groups",
             "jobs",
             "delivery",
+            "triggers",
             "plain",
             "server",
             "thalweg",

@@ -33,4 +33,5 @@ mod sealing;
 mod secured;
 mod settings;
 mod small_memory;
+mod triggers;
 mod upgrade;

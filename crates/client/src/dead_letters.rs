@@ -43,7 +43,7 @@ pub struct DeadLetters {
 #[non_exhaustive]
 pub enum DeadLetterError {
     /// A call about the stream or its positions failed.
-    #[error("cannot read or save which letters were put back")]
+    #[error("cannot use the dead-letter stream")]
     Call(#[from] CallError),
     /// The letters cannot be read.
     #[error("cannot read the letters")]

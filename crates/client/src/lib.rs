@@ -12,6 +12,7 @@
 //!            ├─ dead_letters() records that workers have given up
 //!            ├─ groups()    consumer groups                            any node answers
 //!            ├─ deliveries() to storage outside the cluster            any node answers
+//!            ├─ triggers()  calls of webhooks and functions            any node answers
 //!            ├─ backups()   batches as they are stored, and restoring streams
 //!            ├─ tail()      one shard, followed page by page
 //!            └─ read_page() one page of one shard
@@ -66,7 +67,7 @@ pub mod user_record;
 pub mod worker;
 
 // Applications name these modules without their folders.
-pub use admin::{access_keys, backup, cluster, deliveries, describe, events, fan_out, groups, streams};
+pub use admin::{access_keys, backup, cluster, deliveries, describe, events, fan_out, groups, streams, triggers};
 pub use fronts::{cursors, numbered, producers};
 pub use shard::{raw, read, tail};
 pub use transport::{call, connect, credentials};

@@ -10,7 +10,9 @@
 //! Holds: the work may end at any point, because the node dies or the job changes. What was begun stands in the notes of
 //! the shards, and the next node completes it.
 
+mod admin;
 mod choose;
 mod runner;
 
+pub use admin::{FoundJob, JobAdmin};
 pub use runner::{Runner, Work};

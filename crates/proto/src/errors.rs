@@ -79,7 +79,7 @@ reasons! {
     ConsumerNotFound = "CONSUMER_NOT_FOUND" => NotFound, perhaps_applied: false;
     /// No such consumer group in the stream.
     GroupNotFound = "GROUP_NOT_FOUND" => NotFound, perhaps_applied: false;
-    /// The stream has no such delivery.
+    /// No such delivery or trigger.
     JobNotFound = "JOB_NOT_FOUND" => NotFound, perhaps_applied: false;
     /// No such place outside the cluster.
     PlaceNotFound = "PLACE_NOT_FOUND" => NotFound, perhaps_applied: false;

@@ -17,6 +17,7 @@ mod front;
 mod kinesis;
 mod native;
 mod plain_records;
+mod triggers;
 
 use std::sync::Arc;
 
@@ -36,7 +37,7 @@ use front::Front;
 
 /// All fronts. Their metrics appear in this order.
 const FRONTS: &[fn(&FrontParts<'_>) -> Front] =
-    &[native::front, plain_records::front, consumer_groups::front, deliveries::front, kinesis::front];
+    &[native::front, plain_records::front, consumer_groups::front, deliveries::front, triggers::front, kinesis::front];
 
 /// What the fronts need besides their node.
 #[derive(Clone)]

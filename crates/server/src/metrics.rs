@@ -11,6 +11,7 @@ mod encode;
 pub(crate) mod kinesis;
 mod process;
 mod text;
+pub(crate) mod triggers;
 
 use std::sync::Arc;
 

@@ -10,3 +10,4 @@ mod stored;
 mod strangers;
 mod tails;
 mod tls;
+mod trigger_rights;

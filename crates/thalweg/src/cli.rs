@@ -7,7 +7,7 @@ use thalweg_input::duration;
 
 use crate::commands::{
     admin, backup, bench, certs, completions, dead_letters, deliver, dev, doctor, group, put, server, stream, tail,
-    work,
+    trigger, work,
 };
 
 const ABOUT: &str = "A durable, replicated stream service: the Kinesis you run yourself";
@@ -62,6 +62,9 @@ pub(crate) enum Command {
     /// Let the cluster write the records of streams to buckets and folders
     #[command(subcommand)]
     Deliver(deliver::DeliverCommand),
+    /// Let the cluster call webhooks and Lambda functions with the records of streams
+    #[command(subcommand)]
+    Trigger(trigger::TriggerCommand),
     /// Run a program as a worker of a consumer group
     Work(work::WorkArgs),
     /// Show, count and put back the records that handlers could not take

@@ -16,6 +16,7 @@ pub(crate) mod server;
 pub(crate) mod signals;
 pub(crate) mod stream;
 pub(crate) mod tail;
+pub(crate) mod trigger;
 pub(crate) mod work;
 
 use std::process::ExitCode;
@@ -38,6 +39,7 @@ pub(crate) async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Put(args) => put::run(args).await.map(|()| ExitCode::SUCCESS),
         Command::Group(command) => interruptible(group::run(command)).await,
         Command::Deliver(command) => interruptible(deliver::run(command)).await,
+        Command::Trigger(command) => interruptible(trigger::run(command)).await,
         Command::Work(args) => work::run(args).await,
         Command::DeadLetters(command) => interruptible(dead_letters::run(command)).await,
         Command::Tail(args) => interruptible(tail::run(args)).await,

@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import socket
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -88,7 +89,7 @@ TROUBLE = {
 @pytest.fixture
 def node(tmp_path: Path) -> Iterator[Pod]:
     """A cluster of one node, with a certificate."""
-    config = {"auth": "off", "outgoing_dir": str(tmp_path / "lake")}
+    config = {"auth": "off", "outgoing_dir": str(tmp_path / "lake"), "outgoing_hosts": "127.0.0.1"}
     started = StatefulSet(manifests({"replicas": 1, "config": config}), tmp_path)
     try:
         started.wait_ready()
@@ -121,6 +122,11 @@ def use_every_part(node: Pod) -> Any:
     wait_until("the group is measured", lambda: "consumer_group_lag_seconds{" in node.metrics())
     node.run("deliver", "create", "archive", "--stream", "orders", "--to", "file:///orders/", "--every", "0s")
     wait_until("the record is delivered", lambda: "delivery_records_total{" in node.metrics())
+    # No record follows, so the trigger makes no call.
+    with socket.create_server(("127.0.0.1", 0)) as receiver:
+        url = f"http://127.0.0.1:{receiver.getsockname()[1]}"
+        node.run("trigger", "create", "mail", "--stream", "orders", "--url", url, "--from", "latest")
+        wait_until("the trigger runs", lambda: "trigger_calls_total{" in node.metrics())
     place = {"ConsumerARN": arn, "ShardId": "shardId-000000000000", "StartingPosition": {"Type": "TRIM_HORIZON"}}
     subscription = kinesis.subscribe_to_shard(**place)["EventStream"]
     next(iter(subscription))

@@ -13,3 +13,4 @@ pub mod events;
 pub mod fan_out;
 pub mod groups;
 pub mod streams;
+pub mod triggers;

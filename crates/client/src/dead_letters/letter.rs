@@ -23,7 +23,7 @@ const CAUSES: [(Cause, &str); 3] = [(Cause::Failed, "failed"), (Cause::Refused, 
 pub struct DeadLetter {
     /// The stream of the record.
     pub stream: StreamName,
-    /// The consumer group that gave it up.
+    /// The consumer group that gave it up. That of a trigger is `trigger:NAME`.
     pub group: String,
     /// The record as it was.
     pub record: UserRecord,

@@ -9,6 +9,7 @@ use thalweg_proto::v1::group_service_client::GroupServiceClient;
 use thalweg_proto::v1::load_service_client::LoadServiceClient;
 use thalweg_proto::v1::record_service_client::RecordServiceClient;
 use thalweg_proto::v1::stream_service_client::StreamServiceClient;
+use thalweg_proto::v1::trigger_service_client::TriggerServiceClient;
 
 use crate::transport::connect::MESSAGE_BYTES_MAX;
 use crate::transport::retry::CallChannel;
@@ -50,6 +51,10 @@ pub(crate) fn groups(channel: CallChannel) -> GroupServiceClient<CallChannel> {
 
 pub(crate) fn deliveries(channel: CallChannel) -> DeliveryServiceClient<CallChannel> {
     DeliveryServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
+}
+
+pub(crate) fn triggers(channel: CallChannel) -> TriggerServiceClient<CallChannel> {
+    TriggerServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 pub(crate) fn records(channel: CallChannel) -> RecordServiceClient<CallChannel> {

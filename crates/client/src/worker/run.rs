@@ -27,7 +27,7 @@ const SLEEP_MAX: Duration = Duration::from_secs(3_600);
 pub struct GroupRecord {
     /// The record.
     pub record: UserRecord,
-    /// See [`GroupBatch::token`](super::GroupBatch::token).
+    /// See [`GroupBatch::token`].
     pub token: u64,
     /// How far the last record of its batch is behind the newest one of the shard.
     pub millis_behind_latest: u64,

@@ -13,7 +13,7 @@
 //! [`Access::authorize`] decides what a key allows, as for all fronts.
 
 mod by_address;
-mod deliveries;
+mod jobs;
 mod message;
 mod methods;
 mod records;
@@ -196,16 +196,16 @@ impl GrpcAccess {
             request.extensions_mut().insert(CallerPermit::new(permit));
             return Ok(authorized(request, None));
         }
-        let (message, request) = match methods::is_administration(&method) {
+        let (message, mut request) = match methods::is_administration(&method) {
             true => (Default::default(), request),
             false => message::peek(request).await?,
         };
         let Some(required) = methods::required_permission(&method, &message)? else {
             return Err(WireError::new(Reason::InvalidArgument, format!("there is no method {method}")));
         };
-        let (named, unknown_delivery) = match &required.delivery {
+        let (named, unknown_job) = match &required.job {
             None => (required.stream, None),
-            Some(delivery) => match deliveries::wait_for_stream_of(self.image.clone(), delivery).await {
+            Some((kind, name)) => match jobs::wait_for_stream_of(self.image.clone(), (*kind, name)).await {
                 Ok(stream) => (Some(stream), None),
                 Err(unknown) => (None, Some(unknown)),
             },
@@ -214,7 +214,10 @@ impl GrpcAccess {
         let stream = named.as_deref().and_then(|name| stream_name(name).ok());
         let resources = self.access.resources(stream.as_ref(), required.consumer.as_deref());
         self.access.authorize(&caller, &required.actions, &resources).map_err(refused)?;
-        unknown_delivery.map_or_else(|| Ok(authorized(request, named)), Err)
+        // A service asks the permit about further streams, such as that for the dead letters of a trigger.
+        let permit = records::RecordPermit::new(caller, self.access.clone(), self.image.clone());
+        request.extensions_mut().insert(CallerPermit::new(permit));
+        unknown_job.map_or_else(|| Ok(authorized(request, named)), Err)
     }
 
     /// Returns the access key of a call, if it shows one and keys are checked, or the reason to refuse the call.
@@ -328,8 +331,8 @@ async fn changed_stream(
     }
     let (message, request) = message::peek_if_readable(request).await?;
     let required = message.ok().and_then(|message| methods::required_permission(&method, &message).ok().flatten());
-    let of_delivery = |delivery: String| deliveries::stream_of(&image.borrow(), &delivery);
-    Ok((request, required.and_then(|required| required.stream.or_else(|| required.delivery.and_then(of_delivery)))))
+    let of_job = |(kind, name): (_, String)| jobs::stream_of(&image.borrow(), (kind, &name));
+    Ok((request, required.and_then(|required| required.stream.or_else(|| required.job.and_then(of_job)))))
 }
 
 /// The error with which a call was answered, unless its answer has begun already.

@@ -170,7 +170,7 @@ settings! {
     /// Origins of web pages that may call this node without an access key through its own machine, such as
     /// `https://app.example`, or `*` for all. Pages of this machine always may.
     web_origins: Vec<String> as "ORIGIN,..." = Vec::new();
-    /// Hosts that the nodes may call to deliver records, such as `minio:9000`, `*.amazonaws.com` or `10.0.0.0/8`. Without
+    /// Hosts that the nodes may call for deliveries and triggers, such as `minio:9000`, `*.amazonaws.com` or `10.0.0.0/8`. Without
     /// any, they call none.
     outgoing_hosts: Vec<String> as "HOST,..." = Vec::new();
     /// A folder to which the nodes deliver records. All of them need the same one, such as a shared file system.

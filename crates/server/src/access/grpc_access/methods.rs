@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use thalweg_access::{ADMINISTER, OneOf, READ_RECORDS};
+use thalweg_catalog::JobKind;
 use thalweg_proto::decode;
 use thalweg_proto::errors::WireError;
 use thalweg_proto::v1::*;
@@ -20,8 +21,8 @@ pub(super) struct RequiredPermission {
     pub(super) stream: Option<String>,
     /// The consumer of the stream, likewise.
     pub(super) consumer: Option<String>,
-    /// The delivery that the call is about, which stands for its stream.
-    pub(super) delivery: Option<String>,
+    /// The job that the call is about, which stands for its stream.
+    pub(super) job: Option<(JobKind, String)>,
 }
 
 impl RequiredPermission {
@@ -30,11 +31,15 @@ impl RequiredPermission {
     }
 
     fn of_consumer(actions: Vec<OneOf>, stream: String, consumer: String) -> RequiredPermission {
-        RequiredPermission { actions, stream: Some(stream), consumer: Some(consumer), delivery: None }
+        RequiredPermission { actions, stream: Some(stream), consumer: Some(consumer), job: None }
     }
 
     fn of_delivery(actions: Vec<OneOf>, delivery: String) -> RequiredPermission {
-        RequiredPermission { actions, delivery: Some(delivery), ..RequiredPermission::default() }
+        RequiredPermission { actions, job: Some((JobKind::Deliver, delivery)), ..RequiredPermission::default() }
+    }
+
+    fn of_trigger(action: OneOf, trigger: String) -> RequiredPermission {
+        RequiredPermission { job: Some((JobKind::Trigger, trigger)), ..RequiredPermission::of_cluster(action) }
     }
 
     fn of_cluster(action: OneOf) -> RequiredPermission {
@@ -98,6 +103,13 @@ macro_rules! of_delivery {
         Rule::Message(|message| {
             Ok(RequiredPermission::of_delivery(vec![&[$action] as OneOf], decode::<$request>(message)?.name))
         })
+    };
+}
+
+/// A rule for requests that name a trigger.
+macro_rules! of_trigger {
+    ($request:ty, $action:expr) => {
+        Rule::Message(|message| Ok(RequiredPermission::of_trigger(&[$action], decode::<$request>(message)?.name)))
     };
 }
 
@@ -263,6 +275,22 @@ const METHODS: &[Method] = &[
     change("thalweg.v1.DeliveryService/PutSchema", ADMINISTERS),
     question("thalweg.v1.DeliveryService/ListSchemas", ADMINISTERS),
     change("thalweg.v1.DeliveryService/DeleteSchema", ADMINISTERS),
+    // For settings, the service asks the permit whether the caller may read the stream and write the dead letters.
+    change(
+        "thalweg.v1.TriggerService/CreateTrigger",
+        of_stream!(CreateTriggerRequest, stream_name, &["CreateTrigger"]),
+    ),
+    change("thalweg.v1.TriggerService/UpdateTrigger", of_trigger!(UpdateTriggerRequest, "UpdateTrigger")),
+    question("thalweg.v1.TriggerService/DescribeTrigger", of_trigger!(DescribeTriggerRequest, "DescribeTrigger")),
+    question(
+        "thalweg.v1.TriggerService/ListTriggers",
+        Rule::Message(|message| {
+            let stream = Some(decode::<ListTriggersRequest>(message)?.stream_name).filter(|name| !name.is_empty());
+            Ok(RequiredPermission { stream, ..RequiredPermission::of_cluster(&["ListTriggers"]) })
+        }),
+    ),
+    change("thalweg.v1.TriggerService/SeekTrigger", of_trigger!(SeekTriggerRequest, "UpdateTrigger")),
+    change("thalweg.v1.TriggerService/DeleteTrigger", of_trigger!(DeleteTriggerRequest, "DeleteTrigger")),
     // A worker of a consumer group names its stream in its first message.
     records("thalweg.v1.GroupService/Work", Rule::Permit),
     // These describe the services and not the cluster.

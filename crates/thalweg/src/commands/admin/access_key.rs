@@ -97,8 +97,8 @@ const CONSUME: [&str; 5] = [
     "SubscribeToShard",
 ];
 
-/// The actions about consumer groups and deliveries, for which Kinesis has no operations.
-const OWN: [&str; 11] = [
+/// The actions about consumer groups, deliveries and triggers, for which Kinesis has no operations.
+const OWN: [&str; 16] = [
     "CreateGroup",
     "DeleteGroup",
     "DescribeGroup",
@@ -110,6 +110,11 @@ const OWN: [&str; 11] = [
     "ListDeliveries",
     "UpdateDelivery",
     "UsePlace",
+    "CreateTrigger",
+    "DeleteTrigger",
+    "DescribeTrigger",
+    "ListTriggers",
+    "UpdateTrigger",
 ];
 
 /// Parses an item of `--allow`: a word for several actions, an action or a pattern.

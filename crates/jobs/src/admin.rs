@@ -1,0 +1,150 @@
+//! Finds, creates, changes, describes, moves and deletes the jobs of one kind, for the service of that kind.
+//!
+//! Holds: a change returns when this node's catalog contains it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use thalweg_catalog::{
+    Catalog, CatalogOperation, ConsumerGroup, FeatureLevel, GroupStart, HandledRecords, Job, JobChange, JobKind, Stream,
+};
+use thalweg_groups::{ChangeCatalog, ConsumerGroupApi, Parts};
+use thalweg_proto::convert::stream_name;
+use thalweg_proto::errors::{Reason, WireError, not_upgraded};
+use thalweg_proto::v1::DescribeGroupResponse;
+use thalweg_types::{StreamName, visible};
+use tokio::sync::watch;
+
+/// How long a new cluster may take to find out that all its nodes know jobs.
+const UPGRADE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a job or a stream that is missing in this node's catalog may take to arrive there.
+const CATALOG_DELAY_MAX: Duration = Duration::from_secs(1);
+
+/// The jobs of one kind.
+#[derive(Clone)]
+pub struct JobAdmin {
+    kind: JobKind,
+    groups: Arc<ConsumerGroupApi>,
+    catalog: watch::Receiver<Arc<Catalog>>,
+    change: ChangeCatalog,
+}
+
+/// A job in the catalog.
+#[derive(Clone, Debug)]
+pub struct FoundJob {
+    /// Its stream.
+    pub stream: Arc<Stream>,
+    /// Its consumer group.
+    pub group: ConsumerGroup,
+    /// The job.
+    pub job: Arc<Job>,
+}
+
+impl FoundJob {
+    /// The name that its user gave it.
+    pub fn name(&self) -> &str {
+        self.group.job_name().unwrap_or_default()
+    }
+}
+
+impl JobAdmin {
+    /// Administers the jobs of this kind.
+    pub fn new(kind: JobKind, parts: Parts) -> JobAdmin {
+        let (catalog, change) = (parts.catalog.clone(), parts.change.clone());
+        JobAdmin { kind, groups: Arc::new(ConsumerGroupApi::new(parts)), catalog, change }
+    }
+
+    /// The newest catalog, as soon as it meets a condition or a change from another node would have arrived.
+    async fn catalog_soon(&self, is_there: impl Fn(&Catalog) -> bool) -> Arc<Catalog> {
+        let mut catalog = self.catalog.clone();
+        let _ = tokio::time::timeout(CATALOG_DELAY_MAX, catalog.wait_for(|catalog| is_there(catalog))).await;
+        self.catalog.borrow().clone()
+    }
+
+    /// The job of this name. It may have been created at another node a moment ago.
+    pub async fn find(&self, name: &str) -> Result<FoundJob, WireError> {
+        let catalog = self.catalog_soon(|catalog| catalog.find_job(self.kind, name).is_some()).await;
+        let found = catalog.find_job(self.kind, name).and_then(|(stream, group)| {
+            Some(FoundJob { stream: stream.clone(), group: group.clone(), job: group.job.clone()? })
+        });
+        found.ok_or_else(|| {
+            let text = format!("there is no {} `{}`; create it first", self.kind.noun(), visible(name));
+            WireError::new(Reason::JobNotFound, text)
+        })
+    }
+
+    /// The stream of this name. It may have been created at another node a moment ago.
+    pub async fn stream(&self, name: &StreamName) -> Result<Arc<Stream>, WireError> {
+        let catalog = self.catalog_soon(|catalog| catalog.stream(name).is_some()).await;
+        let unknown = || WireError::new(Reason::StreamNotFound, format!("stream `{name}` does not exist"));
+        catalog.stream(name).cloned().ok_or_else(unknown)
+    }
+
+    /// The jobs of a stream by name, or those of all streams if its name is empty.
+    pub async fn list(&self, stream: &str) -> Result<Vec<FoundJob>, WireError> {
+        let only = if stream.is_empty() { None } else { Some(self.stream(&stream_name(stream)?).await?.id) };
+        let catalog = self.catalog.borrow().clone();
+        let mut found: Vec<FoundJob> = catalog
+            .jobs()
+            .filter(|(stream, _, job)| job.kind == self.kind && only.is_none_or(|only| only == stream.id))
+            .map(|(stream, group, job)| FoundJob { stream: stream.clone(), group: group.clone(), job: job.clone() })
+            .collect();
+        found.sort_by(|one, other| one.name().cmp(other.name()));
+        Ok(found)
+    }
+
+    /// Refuses a call while nodes of an earlier version are in the cluster.
+    pub async fn must_be_upgraded(&self) -> Result<(), WireError> {
+        let mut catalog = self.catalog.clone();
+        let upgraded = catalog.wait_for(|catalog| catalog.feature_level() >= FeatureLevel::JOBS);
+        match tokio::time::timeout(UPGRADE_TIMEOUT, upgraded).await {
+            Ok(Ok(_)) => Ok(()),
+            _ => Err(not_upgraded(Reason::InUse, "deliveries and triggers")),
+        }
+    }
+
+    /// Creates a job with a definition and a hold of retention. Repeating the call changes nothing.
+    pub async fn create(
+        &self,
+        stream: &StreamName,
+        name: &str,
+        (definition, hold_ms): (String, u64),
+        start: GroupStart,
+    ) -> Result<FoundJob, WireError> {
+        self.must_be_upgraded().await?;
+        let is_new = self.catalog.borrow().find_job(self.kind, name).is_none();
+        let handled = if is_new { self.groups.newest(stream, start).await } else { HandledRecords::new() };
+        self.propose(stream, name, JobChange::Create { kind: self.kind, definition, hold_ms, start, handled }).await
+    }
+
+    /// Changes a job, and returns it as it is then.
+    pub async fn change(&self, found: &FoundJob, change: JobChange) -> Result<FoundJob, WireError> {
+        self.propose(&found.stream.name, found.name(), change).await
+    }
+
+    async fn propose(&self, stream: &StreamName, name: &str, change: JobChange) -> Result<FoundJob, WireError> {
+        let (stream, group) = (stream.clone(), self.kind.group_name(name));
+        (self.change)(CatalogOperation::ChangeJob { stream, group, change: Box::new(change) }).await?;
+        self.find(name).await
+    }
+
+    /// The nodes that work on a job, and its position in each shard.
+    pub async fn describe(&self, found: &FoundJob) -> Result<DescribeGroupResponse, WireError> {
+        self.groups.describe_image(&found.stream.name, &found.group.name).await
+    }
+
+    /// Moves a job to another position in all shards.
+    pub async fn seek(&self, name: &str, start: GroupStart) -> Result<FoundJob, WireError> {
+        let FoundJob { stream, group, .. } = self.find(name).await?;
+        let (stream, group) = (stream.name.clone(), group.name);
+        let handled = self.groups.newest(&stream, start).await;
+        (self.change)(CatalogOperation::SeekGroup { stream, group, start, handled }).await?;
+        self.find(name).await
+    }
+
+    /// Deletes a job and its positions.
+    pub async fn delete(&self, name: &str) -> Result<(), WireError> {
+        let FoundJob { stream, group, .. } = self.find(name).await?;
+        (self.change)(CatalogOperation::DeleteGroup { stream: stream.name.clone(), group: group.name }).await.map(drop)
+    }
+}

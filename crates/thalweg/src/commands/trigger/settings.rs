@@ -1,0 +1,111 @@
+//! The options of `thalweg trigger create` and `change`, and the secret of a webhook.
+
+use std::io::Read;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use base64_simd::STANDARD as BASE64;
+use clap::Args;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+use thalweg_client::triggers::TriggerSettings;
+use thalweg_input::{duration, text};
+use thalweg_types::trim_invisible;
+
+use crate::exit::Failure;
+use crate::names::{self, StreamArg};
+
+/// Most bytes that are read of a file with a secret.
+const SECRET_FILE_BYTES_MAX: u64 = 1_024;
+
+/// What a trigger calls, and how.
+#[derive(Args, Debug)]
+pub(super) struct SettingsArgs {
+    /// The address of a webhook. Its calls are signed
+    #[arg(long, value_parser = names::plain, conflicts_with = "function")]
+    url: Option<String>,
+    /// The address of a Lambda function behind the Runtime Interface Emulator, such as `http://mail:8080`
+    #[arg(long, value_name = "URL", value_parser = names::plain)]
+    function: Option<String>,
+    /// File with the secret that signs the calls of a webhook [default: a new secret, which is printed]
+    #[arg(long, value_name = "FILE", conflicts_with = "function")]
+    secret_file: Option<PathBuf>,
+    /// Most records of a call, up to 10000 [default: 100]
+    #[arg(long, value_name = "N")]
+    batch_size: Option<u32>,
+    /// How long a record may wait for a full batch, up to 5min [default: 0s]
+    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+    window: Option<Duration>,
+    /// Only records that match this pattern of Lambda, such as {"data":{"type":["paid"]}}; if repeated, one must match
+    #[arg(long, value_name = "PATTERN")]
+    filter: Vec<String>,
+    /// Calls at a time for one shard, up to 10; the records of a key stay in order [default: 1]
+    #[arg(long, value_name = "N")]
+    lanes: Option<u32>,
+    /// Calls at a time from one node, up to 256 [default: 32, for a function 1]
+    #[arg(long, value_name = "N")]
+    concurrency: Option<u32>,
+    /// How long a call may take, up to 15min [default: 30s, for a function 310s]
+    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+    call_timeout: Option<Duration>,
+    /// The stream for records that are given up, which is created if it does not exist
+    #[arg(long, value_name = "STREAM")]
+    dead_letters: Option<StreamArg>,
+    /// How often a failed record is tried again before it becomes a dead letter [default: 5]
+    #[arg(long, value_name = "N")]
+    retries: Option<u32>,
+    /// Records that arrived longer ago become dead letters, such as 6h
+    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+    max_age: Option<Duration>,
+    /// Halve a failing batch until the failing record is alone
+    #[arg(long)]
+    halve: bool,
+}
+
+impl SettingsArgs {
+    /// Whether any setting is given. The secret is none.
+    pub(super) fn has_settings(&self) -> bool {
+        self.window.is_some() || self.applied_to(TriggerSettings::default()) != TriggerSettings::default()
+    }
+
+    pub(super) fn applied_to(&self, present: TriggerSettings) -> TriggerSettings {
+        let millis = |time: Option<Duration>| time.map(|time| time.as_millis() as u64);
+        let (url, function) = match (&self.url, &self.function) {
+            (None, None) => (present.url, present.function),
+            (url, function) => (url.clone().unwrap_or_default(), function.clone().unwrap_or_default()),
+        };
+        TriggerSettings {
+            url,
+            function,
+            batch_size: self.batch_size.or(present.batch_size),
+            window_ms: millis(self.window).unwrap_or(present.window_ms),
+            filters: if self.filter.is_empty() { present.filters } else { self.filter.clone() },
+            lanes: self.lanes.or(present.lanes),
+            concurrency: self.concurrency.or(present.concurrency),
+            timeout_ms: millis(self.call_timeout).or(present.timeout_ms),
+            dead_letters: self.dead_letters.as_ref().map_or(present.dead_letters, ToString::to_string),
+            retries: self.retries.or(present.retries),
+            max_age_ms: millis(self.max_age).or(present.max_age_ms),
+            halve: self.halve || present.halve,
+        }
+    }
+
+    /// The secret in the file, if one is named.
+    pub(super) fn secret(&self) -> Result<Option<String>, Failure> {
+        let Some(path) = &self.secret_file else { return Ok(None) };
+        let unread = |why: String| Failure::usage(format!("cannot read the secret in `{}`: {why}", path.display()));
+        let mut bytes = Vec::new();
+        let read = std::fs::File::open(path).and_then(|file| file.take(SECRET_FILE_BYTES_MAX).read_to_end(&mut bytes));
+        read.map_err(|error| unread(error.to_string()))?;
+        let secret = text::decode(&bytes).map_err(|error| unread(error.to_string()))?;
+        match trim_invisible(&secret) {
+            "" => Err(unread("the file is empty".to_owned())),
+            secret => Ok(Some(secret.to_owned())),
+        }
+    }
+}
+
+/// A secret as Standard Webhooks has them.
+pub(super) fn new_secret() -> String {
+    format!("whsec_{}", BASE64.encode_to_string(StdRng::from_os_rng().random::<[u8; 32]>()))
+}

@@ -1,0 +1,235 @@
+//! What a trigger does, as the catalog stores it: JSON with all defaults filled in. Pure.
+//!
+//! Holds: a definition has no secret, and gives records up only if it has a stream for them.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use reqwest::Url;
+use serde::{Deserialize, Serialize};
+use thalweg_input::duration;
+use thalweg_lanes::Rules;
+use thalweg_proto::v1::TriggerSettings;
+use thalweg_types::{StreamName, StreamNameError};
+
+use crate::filter::{FilterError, Filters};
+
+/// Most bytes of the records of a call. In Base64 they stay below the 6 MB that Lambda allows an event.
+const BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
+const RETRIES_DEFAULT: u32 = 5;
+/// Where the Runtime Interface Emulator takes calls, whatever the function's name is.
+const INVOKE_PATH: &str = "/2015-03-31/functions/function/invocations";
+
+/// How the receiver is called.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Protocol {
+    Webhook,
+    Function,
+}
+
+/// The members are those of [`TriggerSettings`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Definition {
+    pub(crate) protocol: Protocol,
+    pub(crate) url: String,
+    pub(crate) batch_size: u32,
+    pub(crate) window_ms: u64,
+    pub(crate) filters: Vec<String>,
+    pub(crate) lanes: u32,
+    pub(crate) concurrency: u32,
+    pub(crate) timeout_ms: u64,
+    pub(crate) dead_letters: Option<StreamName>,
+    pub(crate) retries: Option<u32>,
+    pub(crate) max_age_ms: Option<u64>,
+    pub(crate) halve: bool,
+}
+
+/// Why settings make no trigger.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DefinitionError {
+    #[error("a trigger calls either a webhook or a function: give one address")]
+    Receiver,
+    #[error(
+        "the address has a user or a password, which `describe` would show: check the signature of the calls instead"
+    )]
+    Credentials,
+    #[error("{what} is {given}; use {min} to {max}")]
+    Bound { what: &'static str, given: String, min: String, max: String },
+    #[error("{0} would drop records: give a stream for dead letters, or leave it out to try records without end")]
+    NeedsDeadLetters(&'static str),
+    #[error("records would be too old before their window ends: choose a maximum age above the window")]
+    AgeWithinWindow,
+    #[error("dead letters in `{0}` would be handled again: give them another stream")]
+    OwnStream(StreamName),
+    #[error("the stream for dead letters: {0}")]
+    StreamName(#[from] StreamNameError),
+    #[error(transparent)]
+    Filter(#[from] FilterError),
+}
+
+fn within<T: Copy + PartialOrd>(
+    what: &'static str,
+    given: T,
+    bounds: RangeInclusive<T>,
+    show: fn(T) -> String,
+) -> Result<T, DefinitionError> {
+    match bounds.contains(&given) {
+        true => Ok(given),
+        false => Err(DefinitionError::Bound {
+            what,
+            given: show(given),
+            min: show(*bounds.start()),
+            max: show(*bounds.end()),
+        }),
+    }
+}
+
+impl Definition {
+    /// Checks the settings for a trigger of `stream`, and fills in the defaults.
+    pub(crate) fn of(settings: TriggerSettings, stream: &StreamName) -> Result<Definition, DefinitionError> {
+        // The emulator takes one call at a time, and ends a function after 300 s.
+        let (protocol, url, concurrency, timeout_ms) = match (settings.url.is_empty(), settings.function.is_empty()) {
+            (false, true) => (Protocol::Webhook, settings.url, 32, 30_000),
+            (true, false) => (Protocol::Function, settings.function, 1, 310_000),
+            _ => return Err(DefinitionError::Receiver),
+        };
+        let number: fn(u32) -> String = |number| number.to_string();
+        let time: fn(u64) -> String = |millis| duration::format(Duration::from_millis(millis));
+        let dead_letters: Option<StreamName> =
+            (!settings.dead_letters.is_empty()).then(|| settings.dead_letters.parse()).transpose()?;
+        let definition = Definition {
+            protocol,
+            url,
+            batch_size: within("the batch size", settings.batch_size.unwrap_or(100), 1..=10_000, number)?,
+            window_ms: within("the window", settings.window_ms, 0..=300_000, time)?,
+            filters: settings.filters,
+            lanes: within("the number of lanes", settings.lanes.unwrap_or(1), 1..=10, number)?,
+            concurrency: within("the concurrency", settings.concurrency.unwrap_or(concurrency), 1..=256, number)?,
+            timeout_ms: within(
+                "the timeout of a call",
+                settings.timeout_ms.unwrap_or(timeout_ms),
+                100..=900_000,
+                time,
+            )?,
+            retries: settings.retries.or(dead_letters.as_ref().map(|_| RETRIES_DEFAULT)),
+            dead_letters,
+            max_age_ms: settings.max_age_ms,
+            halve: settings.halve,
+        };
+        definition.check(stream).map(|()| definition)
+    }
+
+    fn check(&self, stream: &StreamName) -> Result<(), DefinitionError> {
+        Filters::parse(&self.filters)?;
+        if Url::parse(&self.url).is_ok_and(|url| !url.username().is_empty() || url.password().is_some()) {
+            return Err(DefinitionError::Credentials);
+        }
+        match &self.dead_letters {
+            Some(letters) if letters == stream => Err(DefinitionError::OwnStream(stream.clone())),
+            None if self.retries.is_some() => Err(DefinitionError::NeedsDeadLetters("a number of retries")),
+            None if self.max_age_ms.is_some() => Err(DefinitionError::NeedsDeadLetters("a maximum age")),
+            _ if self.max_age_ms.is_some_and(|age| age <= self.window_ms) => Err(DefinitionError::AgeWithinWindow),
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn into_settings(self) -> TriggerSettings {
+        let (url, function) = match self.protocol {
+            Protocol::Webhook => (self.url, String::new()),
+            Protocol::Function => (String::new(), self.url),
+        };
+        TriggerSettings {
+            url,
+            function,
+            batch_size: Some(self.batch_size),
+            window_ms: self.window_ms,
+            filters: self.filters,
+            lanes: Some(self.lanes),
+            concurrency: Some(self.concurrency),
+            timeout_ms: Some(self.timeout_ms),
+            dead_letters: self.dead_letters.map(|stream| stream.to_string()).unwrap_or_default(),
+            retries: self.retries,
+            max_age_ms: self.max_age_ms,
+            halve: self.halve,
+        }
+    }
+
+    pub(crate) fn encode(&self) -> String {
+        serde_json::to_string(self).expect("texts and numbers are JSON")
+    }
+
+    /// The address of the calls. That of a function needs no path.
+    pub(crate) fn call_url(&self) -> String {
+        match Url::parse(&self.url) {
+            Ok(mut url) if self.protocol == Protocol::Function && url.path() == "/" => {
+                url.set_path(INVOKE_PATH);
+                url.into()
+            }
+            _ => self.url.clone(),
+        }
+    }
+
+    pub(crate) fn rules(&self) -> Rules {
+        Rules {
+            batch_records: self.batch_size as usize,
+            batch_bytes: BATCH_BYTES_MAX,
+            window: Duration::from_millis(self.window_ms),
+            retries: self.retries,
+            age_max: self.max_age_ms.map(Duration::from_millis),
+            halves: self.halve,
+            ..Rules::default()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn webhook() -> TriggerSettings {
+        TriggerSettings { url: "https://example.com/hook".to_owned(), ..TriggerSettings::default() }
+    }
+
+    fn define(settings: TriggerSettings) -> Result<Definition, String> {
+        Definition::of(settings, &"orders".parse().unwrap()).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn the_stored_form_stays() {
+        let stored = r#"{"protocol":"webhook","url":"https://example.com/hook","batch_size":100,"window_ms":0,"filters":[],"lanes":1,"concurrency":32,"timeout_ms":30000,"dead_letters":"dead","retries":5,"max_age_ms":null,"halve":false}"#;
+        let definition = define(TriggerSettings { dead_letters: "dead".to_owned(), ..webhook() }).unwrap();
+        assert_eq!(
+            (&*definition.encode(), &serde_json::from_str::<Definition>(stored).unwrap()),
+            (stored, &definition)
+        );
+        assert_eq!(define(definition.clone().into_settings()), Ok(definition));
+    }
+
+    #[test]
+    fn no_record_is_given_up_by_default_and_a_function_gets_one_call_at_a_time() {
+        let function =
+            define(TriggerSettings { function: "http://mail:8080".to_owned(), ..Default::default() }).unwrap();
+        assert_eq!((function.rules().retries, function.rules().age_max, function.concurrency), (None, None, 1));
+        assert_eq!(function.call_url(), format!("http://mail:8080{INVOKE_PATH}"));
+    }
+
+    #[test]
+    fn settings_that_cannot_work_are_refused_with_the_remedy() {
+        let dead = |stream: &str| TriggerSettings { dead_letters: stream.to_owned(), ..webhook() };
+        for (settings, said) in [
+            (TriggerSettings::default(), "give one address"),
+            (TriggerSettings { function: "http://f".to_owned(), ..webhook() }, "give one address"),
+            (TriggerSettings { url: "https://a:b@example.com".to_owned(), ..webhook() }, "password"),
+            (TriggerSettings { batch_size: Some(0), ..webhook() }, "use 1 to 10000"),
+            (TriggerSettings { window_ms: u64::MAX, ..webhook() }, "the window is"),
+            (TriggerSettings { retries: Some(3), ..webhook() }, "give a stream for dead letters"),
+            (TriggerSettings { max_age_ms: Some(3), ..webhook() }, "give a stream for dead letters"),
+            (TriggerSettings { max_age_ms: Some(5), window_ms: 5, ..dead("dead") }, "above the window"),
+            (dead("orders"), "another stream"),
+        ] {
+            let error = define(settings).unwrap_err();
+            assert!(error.contains(said), "{error}");
+        }
+    }
+}

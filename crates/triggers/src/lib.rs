@@ -1,0 +1,27 @@
+//! Triggers: the nodes call a webhook or a Lambda function with the records of a stream.
+//!
+//! ```text
+//!   shard ──► feed ──► filter ──► lanes ──► receiver ──► answer ──┬──────────────────► position
+//!            (bounded)  (pure)    (pure)     (HTTP)      (pure)   └─► dead letter ──► position
+//! ```
+//! Holds: the position of a shard passes a record only after a successful call, a durable dead letter, or a filter that
+//! drops it. The records of a key are first called in order.
+//!
+//! Read in this order: [`definition`], [`work`], [`shard`], [`feed`], [`receiver`], [`answer`], [`service`].
+
+mod answer;
+mod counts;
+mod definition;
+mod event;
+mod feed;
+mod filter;
+mod receiver;
+mod service;
+mod shard;
+mod signature;
+mod work;
+
+pub use counts::{TriggerCounts, Triggered};
+pub use event::Account;
+pub use service::{TriggerApi, trigger_service};
+pub use work::Trigger;

@@ -1,0 +1,103 @@
+//! Calls the webhook or the function of a trigger.
+//!
+//! Holds: only hosts that [`Outgoing`] allows are called. The time of a call and the bytes of its response are bounded.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use thalweg_catalog::Secret;
+use thalweg_client::UserRecord;
+use thalweg_input::duration;
+use thalweg_lanes::Answer;
+use thalweg_places::{Outgoing, Refused};
+use thalweg_types::Clock;
+
+use crate::answer::{BODY_BYTES_MAX, Response};
+use crate::definition::{Definition, Protocol};
+use crate::event::Origin;
+use crate::signature::Signer;
+
+/// Why a node cannot call a receiver.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReceiverError {
+    #[error(transparent)]
+    Refused(#[from] Refused),
+    #[error("the webhook has no secret: give it one with `thalweg trigger change --new-secret`")]
+    NoSecret,
+    #[error("cannot make an HTTP client: {0}")]
+    Client(#[from] reqwest::Error),
+}
+
+pub(crate) struct Receiver {
+    client: reqwest::Client,
+    protocol: Protocol,
+    url: String,
+    timeout: Duration,
+    /// `None` for a function.
+    signer: Option<Signer>,
+    origin: Origin,
+    clock: Arc<dyn Clock>,
+}
+
+impl Receiver {
+    pub(crate) fn new(
+        (definition, secret): (&Definition, Option<&Secret>),
+        origin: Origin,
+        outgoing: &Outgoing,
+        clock: Arc<dyn Clock>,
+    ) -> Result<Receiver, ReceiverError> {
+        let (protocol, url) = (definition.protocol, definition.call_url());
+        outgoing.check(&url)?;
+        let signer = secret.and_then(|secret| Signer::new(secret.reveal()).ok());
+        if protocol == Protocol::Webhook && signer.is_none() {
+            return Err(ReceiverError::NoSecret);
+        }
+        let timeout = Duration::from_millis(definition.timeout_ms);
+        Ok(Receiver { client: outgoing.http_client(&url, timeout)?, protocol, url, timeout, signer, origin, clock })
+    }
+
+    pub(crate) async fn call(&self, records: &[&UserRecord]) -> Answer {
+        match self.exchange(records).await {
+            Ok(response) => response.meaning(self.protocol, records),
+            Err(error) if error.is_timeout() && !error.is_connect() => {
+                Answer::Failed(format!("the receiver has not answered within {}", duration::format(self.timeout)))
+            }
+            Err(error) => {
+                // The path of a URL may be a token, and a reason goes into dead letters.
+                let error = error.without_url();
+                let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |cause| cause.source());
+                let cause = causes.last().map(ToString::to_string).unwrap_or_default();
+                Answer::Later { reason: format!("cannot reach the receiver: {cause}"), pause: Duration::ZERO }
+            }
+        }
+    }
+
+    fn request(&self, records: &[&UserRecord]) -> reqwest::RequestBuilder {
+        let request = self.client.post(&self.url).header("Content-Type", "application/json");
+        let request = request.header("User-Agent", concat!("thalweg/", env!("CARGO_PKG_VERSION")));
+        let Some(signer) = &self.signer else {
+            let request = request.header("X-Amz-Invocation-Type", "RequestResponse").header("X-Amz-Log-Type", "None");
+            return request.body(self.origin.lambda_event(records));
+        };
+        let (id, body) = (self.origin.call_id(records), self.origin.webhook_body(records));
+        let seconds = self.clock.now().secs();
+        let request = request.header("webhook-signature", signer.sign(&id, seconds, &body));
+        request.header("webhook-id", id).header("webhook-timestamp", seconds).body(body)
+    }
+
+    async fn exchange(&self, records: &[&UserRecord]) -> reqwest::Result<Response> {
+        let mut answer = self.request(records).send().await?;
+        let mut response = Response {
+            status: answer.status().as_u16(),
+            retry_after_secs: answer.headers().get("retry-after").and_then(|value| value.to_str().ok()?.parse().ok()),
+            has_function_error: answer.headers().contains_key("x-amz-function-error"),
+            body: Vec::new(),
+        };
+        while response.body.len() <= BODY_BYTES_MAX
+            && let Some(chunk) = answer.chunk().await?
+        {
+            response.body.extend_from_slice(&chunk);
+        }
+        Ok(response)
+    }
+}
