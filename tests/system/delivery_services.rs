@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use serde_json::{Value, json};
 use thalweg_client::deliveries::{DeliverySettings, Place};
-use thalweg_client::{Client, GroupStart, Record, StreamName};
+use thalweg_client::{CallError, Client, GroupStart, Record, StreamName};
 use thalweg_test_cluster::{ClusterOptions, TestCluster, eventually};
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -72,8 +72,9 @@ async fn cluster(errors: &std::path::Path) -> (TestCluster, Client, StreamName) 
     (cluster, client, stream)
 }
 
-async fn deliver(client: &Client, stream: &StreamName, to: String) {
-    let place = Place { name: "collector".to_owned(), key_id: "user".to_owned(), ..Place::default() };
+/// Delivers to `to` with the key of the service at `endpoint`.
+async fn deliver(client: &Client, stream: &StreamName, endpoint: String, to: String) -> Result<(), CallError> {
+    let place = Place { name: "collector".to_owned(), endpoint, key_id: "user".to_owned(), ..Place::default() };
     client.deliveries().put_place(place, "secret").await.unwrap();
     let settings = DeliverySettings {
         to,
@@ -82,7 +83,7 @@ async fn deliver(client: &Client, stream: &StreamName, to: String) {
         every_ms: Some(0),
         ..DeliverySettings::default()
     };
-    client.deliveries().create("logs", stream, settings, GroupStart::TrimHorizon).await.unwrap();
+    client.deliveries().create("logs", stream, settings, GroupStart::TrimHorizon).await.map(drop)
 }
 
 /// The records in the error output.
@@ -117,7 +118,7 @@ async fn a_log_collector_gets_all_records_but_those_that_it_refuses() {
     for text in &texts {
         producer.send(Record::new("k", text.clone())).await.unwrap();
     }
-    deliver(&client, &stream, format!("{url}/in")).await;
+    deliver(&client, &stream, url.clone(), format!("{url}/in")).await.unwrap();
     let wanted: Vec<String> = texts.iter().filter(|text| *text != "poison").cloned().collect();
     let has_all = async || {
         let mut all: Vec<u32> = got.lock().unwrap().values().flatten().map(|text| text.parse().unwrap()).collect();
@@ -137,7 +138,7 @@ async fn a_search_cluster_has_a_document_for_each_record_that_is_one() {
     for text in ["{\"n\":\n1}", "no document", r#"{"n":2}"#, r#"{"poison":1}"#, "[3]"] {
         producer.send(Record::new("k", text)).await.unwrap();
     }
-    deliver(&client, &stream, format!("opensearch+{url}/orders")).await;
+    deliver(&client, &stream, url.clone(), format!("opensearch+{url}/orders")).await.unwrap();
     let has_all = async || {
         let documents: Vec<String> = got.lock().unwrap().values().flatten().cloned().collect();
         let mut refused = refused(errors.path());
@@ -147,4 +148,15 @@ async fn a_search_cluster_has_a_document_for_each_record_that_is_one() {
     };
     eventually("the documents are there", PATIENCE, has_all).await.unwrap();
     assert!(got.lock().unwrap().keys().all(|id| id.starts_with("\"orders\"/")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_secret_of_a_place_goes_to_no_other_address() {
+    let (own, other, errors) = (serve(Router::new()).await, serve(Router::new()).await, tempfile::tempdir().unwrap());
+    let (_cluster, client, stream) = cluster(errors.path()).await;
+    for (endpoint, to) in [(own.clone(), other.clone()), (own, format!("opensearch+{other}/x")), (String::new(), other)]
+    {
+        let refused = deliver(&client, &stream, endpoint, to).await.unwrap_err().to_string();
+        assert!(refused.contains("its secret goes to no other address"), "{refused}");
+    }
 }

@@ -13,7 +13,7 @@ use crate::compute::compute;
 use crate::contents::Contents;
 use crate::definition::{DEFAULT_PLACE, Definition, DefinitionError, Destination};
 use crate::failed::Failed;
-use crate::http_endpoint::HttpEndpoint;
+use crate::http_endpoint::{HttpEndpoint, origin};
 use crate::naming::Naming;
 use crate::search::Search;
 use crate::storage::{self, Existing, Object, Storage};
@@ -55,6 +55,11 @@ pub(crate) enum TargetError {
     Place(#[from] PlaceError),
     #[error("the cluster has no place `{0}`: create it with `thalweg admin place put {0}`")]
     NoPlace(String),
+    #[error(
+        "the place `{place}` is not for {origin}, and its secret goes to no other address: create one with \
+         `thalweg admin place put NAME --url {origin}`"
+    )]
+    OtherAddress { place: String, origin: String },
     #[error("{0}")]
     Refused(#[from] Refused),
     #[error("{0}")]
@@ -119,8 +124,13 @@ impl Meaning {
                     Err(_) => Ok(Meaning::Placeless { bucket: bucket.clone() }),
                 }
             }
-            Destination::Endpoint { .. } | Destination::Search { .. } => {
+            Destination::Endpoint { url } | Destination::Search { url, .. } => {
                 let place = if place.is_empty() { None } else { Some(named(place)?) };
+                // A service gets the secret itself, and the user of a delivery chooses the service.
+                let is_elsewhere = |place: &&Arc<Place>| place.endpoint.as_deref().map(origin) != Some(origin(url));
+                if let Some(place) = place.as_ref().filter(is_elsewhere) {
+                    return Err(TargetError::OtherAddress { place: place.name.clone(), origin: origin(url) });
+                }
                 Ok(Meaning::Service { destination: destination.clone(), place })
             }
         }

@@ -113,9 +113,9 @@ impl<'a> ClusterStore<'a> {
     }
 
     /// Stores the access key of an endpoint, if there is one.
-    async fn put_key(&self, place: &str, key: Option<&str>) -> Result<(), ApiError> {
+    async fn put_key(&self, place: &str, url: &str, key: Option<&str>) -> Result<(), ApiError> {
         let Some(key) = key else { return Ok(()) };
-        endpoint_keys::put(self.gateway, place, key).await.map_err(|error| failure::of_call(self.call, &error))
+        endpoint_keys::put(self.gateway, place, url, key).await.map_err(|error| failure::of_call(self.call, &error))
     }
 
     /// Creates the stream that clients write to. Returns whether it is new.
@@ -207,7 +207,7 @@ impl DeliveryStreams for ClusterStore<'_> {
         }
         let (settings, key) = self.settings(stream, "")?;
         let place = settings.place.clone();
-        self.put_key(&place, key.as_deref()).await?;
+        self.put_key(&place, &settings.to, key.as_deref()).await?;
         let (start, has_new_stream) = match stream.source {
             DeliverySource::DirectPut { .. } => (GroupStart::TrimHorizon, self.create_own_stream(&source).await?),
             DeliverySource::KinesisStream { .. } => (GroupStart::Latest, false),
@@ -244,16 +244,16 @@ impl DeliveryStreams for ClusterStore<'_> {
             // Tags and encryption do not choose a place, which would need another permission.
             (settings.place, settings.errors_place) = (former.clone(), errors_place);
         }
-        let place = settings.place.clone();
+        let (place, url) = (settings.place.clone(), settings.to.clone());
         // A delivery needs its place, and a key that is in use is replaced only by a change that is accepted.
         let (new_key, replacing_key) = if place == former { (None, key) } else { (key, None) };
-        self.put_key(&place, new_key.as_deref()).await?;
+        self.put_key(&place, &url, new_key.as_deref()).await?;
         let replaced = self.gateway.client().deliveries().update(&after.name, settings, revision).await;
         replaced.map_err(|error| match error.refusal() {
             Some(Refusal::JobVersion { .. }) => changed(),
             _ => failure::of_call(self.call, &error),
         })?;
-        self.put_key(&place, replacing_key.as_deref()).await?;
+        self.put_key(&place, &url, replacing_key.as_deref()).await?;
         endpoint_keys::delete_others(self.gateway, &after.name, &[&place, &former]).await;
         Ok(())
     }

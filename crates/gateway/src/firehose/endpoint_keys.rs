@@ -32,8 +32,12 @@ pub(super) fn check(key: &str) -> Result<(), ApiError> {
     Err(ApiError::new(ErrorKind::InvalidArgument, text))
 }
 
-pub(super) async fn put(gateway: &Gateway, place: &str, key: &str) -> Result<(), CallError> {
-    let place = Place { name: place.to_owned(), ..Place::default() };
+/// Stores the key for the endpoint at `url`. Operators see the address of a place, so it gets no part that may be a token.
+pub(super) async fn put(gateway: &Gateway, place: &str, url: &str, key: &str) -> Result<(), CallError> {
+    let (scheme, rest) = url.split_once("://").unwrap_or_default();
+    let host = rest.split(['/', '?', '#']).next().and_then(|authority| authority.rsplit('@').next());
+    let endpoint = format!("{scheme}://{}", host.unwrap_or_default());
+    let place = Place { name: place.to_owned(), endpoint, ..Place::default() };
     gateway.client().deliveries().put_place(place, key).await.map(drop)
 }
 

@@ -37,7 +37,7 @@ pub(crate) struct PutArgs {
     /// Its name; deliveries without one use `default`
     #[arg(value_parser = names::plain)]
     name: String,
-    /// The address of the storage, such as http://minio:9000; without it, that of AWS
+    /// The address of the storage or the service, such as http://minio:9000; without it, that of S3 at AWS
     #[arg(long, value_name = "URL")]
     url: Option<String>,
     /// The region that requests name [default: us-east-1]
