@@ -169,7 +169,7 @@ impl HttpEndpoint {
 }
 
 /// Reads at most so many bytes of an answer. Returns whether that is all of it too.
-async fn read_answer(mut answer: Response, bytes_max: usize) -> Result<(String, bool), String> {
+pub(crate) async fn read_answer(mut answer: Response, bytes_max: usize) -> Result<(String, bool), String> {
     let mut body = Vec::new();
     while body.len() <= bytes_max {
         let Some(chunk) = answer.chunk().await.map_err(|error| told(&error))? else { break };

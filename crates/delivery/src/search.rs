@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 use thalweg_client::UserRecord;
 
 use crate::failed::{Cause, Failed};
-use crate::http_endpoint::{shown, told};
+use crate::http_endpoint::{origin, read_answer, shown, told};
 use crate::naming::Naming;
 
 /// Most bytes and documents of one request, unless one document is larger.
@@ -17,7 +17,6 @@ const DOCUMENTS_MAX: usize = 5_000;
 const ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// A search cluster.
-#[derive(Debug)]
 pub(crate) struct Search {
     pub(crate) client: reqwest::Client,
     /// With its port and without a slash at the end.
@@ -75,7 +74,7 @@ impl Search {
         let (mut failed, mut parts) = (Vec::new(), vec![documents]);
         while let Some(mut part) = parts.pop().filter(|part| !part.is_empty()) {
             let (status, text) = self.post(&part).await?;
-            let said = || format!("{} answers {status}: {}", self.url, shown(&text));
+            let said = || format!("{} answers {status}: {}", origin(&self.url), shown(&text));
             match status.as_u16() {
                 200..=299 => failed.extend(refused(part, &text).map_err(|why| why.unwrap_or_else(said))?),
                 413 if part.len() > 1 => parts.extend([part.split_off(part.len() / 2), part]),
@@ -97,14 +96,8 @@ impl Search {
             None => request,
         };
         let body: String = documents.iter().map(|(_, lines)| lines.as_str()).collect();
-        let mut answer = request.body(body).send().await.map_err(|error| told(&error))?;
-        let mut text = Vec::new();
-        while text.len() < ANSWER_BYTES_MAX
-            && let Some(more) = answer.chunk().await.map_err(|error| told(&error))?
-        {
-            text.extend_from_slice(&more);
-        }
-        Ok((answer.status(), String::from_utf8_lossy(&text).into_owned()))
+        let answer = request.body(body).send().await.map_err(|error| told(&error))?;
+        Ok((answer.status(), read_answer(answer, ANSWER_BYTES_MAX).await?.0))
     }
 }
 
