@@ -146,7 +146,7 @@ type Cursor struct {
 	// Whether the shard is closed and all its records are done.
 	Finished bool `protobuf:"varint,6,opt,name=finished,proto3" json:"finished,omitempty"`
 	// What the owner has written down for the next one.
-	Note          []byte `protobuf:"bytes,7,opt,name=note,proto3" json:"note,omitempty"`
+	Note          *CursorNote `protobuf:"bytes,7,opt,name=note,proto3" json:"note,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -223,9 +223,63 @@ func (x *Cursor) GetFinished() bool {
 	return false
 }
 
-func (x *Cursor) GetNote() []byte {
+func (x *Cursor) GetNote() *CursorNote {
 	if x != nil {
 		return x.Note
+	}
+	return nil
+}
+
+type CursorNote struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Rises with each new note. A note without a higher number is ignored, so a request that arrives late undoes nothing.
+	Number uint64 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	// At most 16 KiB.
+	Text          []byte `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CursorNote) Reset() {
+	*x = CursorNote{}
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CursorNote) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CursorNote) ProtoMessage() {}
+
+func (x *CursorNote) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CursorNote.ProtoReflect.Descriptor instead.
+func (*CursorNote) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *CursorNote) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *CursorNote) GetText() []byte {
+	if x != nil {
+		return x.Text
 	}
 	return nil
 }
@@ -250,7 +304,7 @@ type ClaimCursorRequest struct {
 
 func (x *ClaimCursorRequest) Reset() {
 	*x = ClaimCursorRequest{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[2]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -262,7 +316,7 @@ func (x *ClaimCursorRequest) String() string {
 func (*ClaimCursorRequest) ProtoMessage() {}
 
 func (x *ClaimCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[2]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -275,7 +329,7 @@ func (x *ClaimCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimCursorRequest.ProtoReflect.Descriptor instead.
 func (*ClaimCursorRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{2}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ClaimCursorRequest) GetShard() *ShardRef {
@@ -343,7 +397,7 @@ type ClaimCursorResponse struct {
 
 func (x *ClaimCursorResponse) Reset() {
 	*x = ClaimCursorResponse{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[3]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -355,7 +409,7 @@ func (x *ClaimCursorResponse) String() string {
 func (*ClaimCursorResponse) ProtoMessage() {}
 
 func (x *ClaimCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[3]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -368,7 +422,7 @@ func (x *ClaimCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimCursorResponse.ProtoReflect.Descriptor instead.
 func (*ClaimCursorResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{3}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ClaimCursorResponse) GetCursor() *Cursor {
@@ -389,15 +443,15 @@ type AdvanceCursorRequest struct {
 	Release bool `protobuf:"varint,5,opt,name=release,proto3" json:"release,omitempty"`
 	// The shard is closed, and `done` is its last record.
 	Finish bool `protobuf:"varint,6,opt,name=finish,proto3" json:"finish,omitempty"`
-	// The new note of the cursor, at most 16 KiB. It is replicated together with `done` before the call is answered.
-	Note          []byte `protobuf:"bytes,7,opt,name=note,proto3,oneof" json:"note,omitempty"`
+	// The new note of the cursor. It is replicated together with `done` before the call is answered.
+	Note          *CursorNote `protobuf:"bytes,7,opt,name=note,proto3" json:"note,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AdvanceCursorRequest) Reset() {
 	*x = AdvanceCursorRequest{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[4]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -409,7 +463,7 @@ func (x *AdvanceCursorRequest) String() string {
 func (*AdvanceCursorRequest) ProtoMessage() {}
 
 func (x *AdvanceCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[4]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -422,7 +476,7 @@ func (x *AdvanceCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceCursorRequest.ProtoReflect.Descriptor instead.
 func (*AdvanceCursorRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{4}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *AdvanceCursorRequest) GetShard() *ShardRef {
@@ -467,7 +521,7 @@ func (x *AdvanceCursorRequest) GetFinish() bool {
 	return false
 }
 
-func (x *AdvanceCursorRequest) GetNote() []byte {
+func (x *AdvanceCursorRequest) GetNote() *CursorNote {
 	if x != nil {
 		return x.Note
 	}
@@ -484,7 +538,7 @@ type AdvanceCursorResponse struct {
 
 func (x *AdvanceCursorResponse) Reset() {
 	*x = AdvanceCursorResponse{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[5]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -496,7 +550,7 @@ func (x *AdvanceCursorResponse) String() string {
 func (*AdvanceCursorResponse) ProtoMessage() {}
 
 func (x *AdvanceCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[5]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -509,7 +563,7 @@ func (x *AdvanceCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceCursorResponse.ProtoReflect.Descriptor instead.
 func (*AdvanceCursorResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{5}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *AdvanceCursorResponse) GetCursor() *Cursor {
@@ -529,7 +583,7 @@ type AdvanceCursorsRequest struct {
 
 func (x *AdvanceCursorsRequest) Reset() {
 	*x = AdvanceCursorsRequest{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[6]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -541,7 +595,7 @@ func (x *AdvanceCursorsRequest) String() string {
 func (*AdvanceCursorsRequest) ProtoMessage() {}
 
 func (x *AdvanceCursorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[6]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -554,7 +608,7 @@ func (x *AdvanceCursorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceCursorsRequest.ProtoReflect.Descriptor instead.
 func (*AdvanceCursorsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{6}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AdvanceCursorsRequest) GetAdvances() []*AdvanceCursorRequest {
@@ -574,7 +628,7 @@ type AdvanceCursorsResponse struct {
 
 func (x *AdvanceCursorsResponse) Reset() {
 	*x = AdvanceCursorsResponse{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[7]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -586,7 +640,7 @@ func (x *AdvanceCursorsResponse) String() string {
 func (*AdvanceCursorsResponse) ProtoMessage() {}
 
 func (x *AdvanceCursorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[7]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -599,7 +653,7 @@ func (x *AdvanceCursorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceCursorsResponse.ProtoReflect.Descriptor instead.
 func (*AdvanceCursorsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{7}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AdvanceCursorsResponse) GetAnswers() []*AdvanceCursorResponse {
@@ -627,7 +681,7 @@ type DescribeCursorRequest struct {
 
 func (x *DescribeCursorRequest) Reset() {
 	*x = DescribeCursorRequest{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[8]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -639,7 +693,7 @@ func (x *DescribeCursorRequest) String() string {
 func (*DescribeCursorRequest) ProtoMessage() {}
 
 func (x *DescribeCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[8]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -652,7 +706,7 @@ func (x *DescribeCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeCursorRequest.ProtoReflect.Descriptor instead.
 func (*DescribeCursorRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{8}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DescribeCursorRequest) GetShard() *ShardRef {
@@ -708,7 +762,7 @@ type DescribeCursorResponse struct {
 
 func (x *DescribeCursorResponse) Reset() {
 	*x = DescribeCursorResponse{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[9]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -720,7 +774,7 @@ func (x *DescribeCursorResponse) String() string {
 func (*DescribeCursorResponse) ProtoMessage() {}
 
 func (x *DescribeCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[9]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -733,7 +787,7 @@ func (x *DescribeCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeCursorResponse.ProtoReflect.Descriptor instead.
 func (*DescribeCursorResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{9}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DescribeCursorResponse) GetCursor() *Cursor {
@@ -767,7 +821,7 @@ type CursorLag struct {
 
 func (x *CursorLag) Reset() {
 	*x = CursorLag{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[10]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -779,7 +833,7 @@ func (x *CursorLag) String() string {
 func (*CursorLag) ProtoMessage() {}
 
 func (x *CursorLag) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[10]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -792,7 +846,7 @@ func (x *CursorLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorLag.ProtoReflect.Descriptor instead.
 func (*CursorLag) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{10}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CursorLag) GetRecords() uint64 {
@@ -855,7 +909,7 @@ type AdviseRequest struct {
 
 func (x *AdviseRequest) Reset() {
 	*x = AdviseRequest{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[11]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -867,7 +921,7 @@ func (x *AdviseRequest) String() string {
 func (*AdviseRequest) ProtoMessage() {}
 
 func (x *AdviseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[11]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -880,7 +934,7 @@ func (x *AdviseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdviseRequest.ProtoReflect.Descriptor instead.
 func (*AdviseRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{11}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AdviseRequest) GetAdviserShard() *ShardRef {
@@ -996,7 +1050,7 @@ type AdviseResponse struct {
 
 func (x *AdviseResponse) Reset() {
 	*x = AdviseResponse{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[12]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1008,7 +1062,7 @@ func (x *AdviseResponse) String() string {
 func (*AdviseResponse) ProtoMessage() {}
 
 func (x *AdviseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[12]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1021,7 +1075,7 @@ func (x *AdviseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdviseResponse.ProtoReflect.Descriptor instead.
 func (*AdviseResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{12}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AdviseResponse) GetShards() []uint32 {
@@ -1055,7 +1109,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[13]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1067,7 +1121,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[13]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1080,7 +1134,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{13}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListMembersRequest) GetAdviserShard() *ShardRef {
@@ -1106,7 +1160,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[14]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1118,7 +1172,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[14]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1131,7 +1185,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{14}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListMembersResponse) GetMembers() []*GroupMember {
@@ -1162,7 +1216,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[15]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1174,7 +1228,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[15]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1187,7 +1241,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{15}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GroupMember) GetName() string {
@@ -1249,7 +1303,7 @@ const file_thalweg_v1_cursor_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x02 \x01(\x04R\n" +
-	"generation\"\xb4\x01\n" +
+	"generation\"\xcc\x01\n" +
 	"\x06Cursor\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\x04R\n" +
@@ -1258,8 +1312,12 @@ const file_thalweg_v1_cursor_proto_rawDesc = "" +
 	"\x05owner\x18\x03 \x01(\tR\x05owner\x12\x1a\n" +
 	"\breleased\x18\x04 \x01(\bR\breleased\x12\x12\n" +
 	"\x04done\x18\x05 \x01(\tR\x04done\x12\x1a\n" +
-	"\bfinished\x18\x06 \x01(\bR\bfinished\x12\x12\n" +
-	"\x04note\x18\a \x01(\fR\x04note\"\xb8\x02\n" +
+	"\bfinished\x18\x06 \x01(\bR\bfinished\x12*\n" +
+	"\x04note\x18\a \x01(\v2\x16.thalweg.v1.CursorNoteR\x04note\"8\n" +
+	"\n" +
+	"CursorNote\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
+	"\x04text\x18\x02 \x01(\fR\x04text\"\xb8\x02\n" +
 	"\x12ClaimCursorRequest\x12*\n" +
 	"\x05shard\x18\x01 \x01(\v2\x14.thalweg.v1.ShardRefR\x05shard\x12*\n" +
 	"\x05group\x18\x02 \x01(\v2\x14.thalweg.v1.GroupRefR\x05group\x12\x16\n" +
@@ -1272,16 +1330,15 @@ const file_thalweg_v1_cursor_proto_rawDesc = "" +
 	"\vstart_after\x18\b \x01(\tR\n" +
 	"startAfter\"A\n" +
 	"\x13ClaimCursorResponse\x12*\n" +
-	"\x06cursor\x18\x01 \x01(\v2\x12.thalweg.v1.CursorR\x06cursor\"\xec\x01\n" +
+	"\x06cursor\x18\x01 \x01(\v2\x12.thalweg.v1.CursorR\x06cursor\"\xf6\x01\n" +
 	"\x14AdvanceCursorRequest\x12*\n" +
 	"\x05shard\x18\x01 \x01(\v2\x14.thalweg.v1.ShardRefR\x05shard\x12*\n" +
 	"\x05group\x18\x02 \x01(\v2\x14.thalweg.v1.GroupRefR\x05group\x12\x14\n" +
 	"\x05token\x18\x03 \x01(\x04R\x05token\x12\x12\n" +
 	"\x04done\x18\x04 \x01(\tR\x04done\x12\x18\n" +
 	"\arelease\x18\x05 \x01(\bR\arelease\x12\x16\n" +
-	"\x06finish\x18\x06 \x01(\bR\x06finish\x12\x17\n" +
-	"\x04note\x18\a \x01(\fH\x00R\x04note\x88\x01\x01B\a\n" +
-	"\x05_note\"C\n" +
+	"\x06finish\x18\x06 \x01(\bR\x06finish\x12*\n" +
+	"\x04note\x18\a \x01(\v2\x16.thalweg.v1.CursorNoteR\x04note\"C\n" +
 	"\x15AdvanceCursorResponse\x12*\n" +
 	"\x06cursor\x18\x01 \x01(\v2\x12.thalweg.v1.CursorR\x06cursor\"U\n" +
 	"\x15AdvanceCursorsRequest\x12<\n" +
@@ -1368,65 +1425,68 @@ func file_thalweg_v1_cursor_proto_rawDescGZIP() []byte {
 }
 
 var file_thalweg_v1_cursor_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_thalweg_v1_cursor_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_thalweg_v1_cursor_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_thalweg_v1_cursor_proto_goTypes = []any{
 	(MemberState)(0),               // 0: thalweg.v1.MemberState
 	(*GroupRef)(nil),               // 1: thalweg.v1.GroupRef
 	(*Cursor)(nil),                 // 2: thalweg.v1.Cursor
-	(*ClaimCursorRequest)(nil),     // 3: thalweg.v1.ClaimCursorRequest
-	(*ClaimCursorResponse)(nil),    // 4: thalweg.v1.ClaimCursorResponse
-	(*AdvanceCursorRequest)(nil),   // 5: thalweg.v1.AdvanceCursorRequest
-	(*AdvanceCursorResponse)(nil),  // 6: thalweg.v1.AdvanceCursorResponse
-	(*AdvanceCursorsRequest)(nil),  // 7: thalweg.v1.AdvanceCursorsRequest
-	(*AdvanceCursorsResponse)(nil), // 8: thalweg.v1.AdvanceCursorsResponse
-	(*DescribeCursorRequest)(nil),  // 9: thalweg.v1.DescribeCursorRequest
-	(*DescribeCursorResponse)(nil), // 10: thalweg.v1.DescribeCursorResponse
-	(*CursorLag)(nil),              // 11: thalweg.v1.CursorLag
-	(*AdviseRequest)(nil),          // 12: thalweg.v1.AdviseRequest
-	(*AdviseResponse)(nil),         // 13: thalweg.v1.AdviseResponse
-	(*ListMembersRequest)(nil),     // 14: thalweg.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),    // 15: thalweg.v1.ListMembersResponse
-	(*GroupMember)(nil),            // 16: thalweg.v1.GroupMember
-	(*ShardRef)(nil),               // 17: thalweg.v1.ShardRef
+	(*CursorNote)(nil),             // 3: thalweg.v1.CursorNote
+	(*ClaimCursorRequest)(nil),     // 4: thalweg.v1.ClaimCursorRequest
+	(*ClaimCursorResponse)(nil),    // 5: thalweg.v1.ClaimCursorResponse
+	(*AdvanceCursorRequest)(nil),   // 6: thalweg.v1.AdvanceCursorRequest
+	(*AdvanceCursorResponse)(nil),  // 7: thalweg.v1.AdvanceCursorResponse
+	(*AdvanceCursorsRequest)(nil),  // 8: thalweg.v1.AdvanceCursorsRequest
+	(*AdvanceCursorsResponse)(nil), // 9: thalweg.v1.AdvanceCursorsResponse
+	(*DescribeCursorRequest)(nil),  // 10: thalweg.v1.DescribeCursorRequest
+	(*DescribeCursorResponse)(nil), // 11: thalweg.v1.DescribeCursorResponse
+	(*CursorLag)(nil),              // 12: thalweg.v1.CursorLag
+	(*AdviseRequest)(nil),          // 13: thalweg.v1.AdviseRequest
+	(*AdviseResponse)(nil),         // 14: thalweg.v1.AdviseResponse
+	(*ListMembersRequest)(nil),     // 15: thalweg.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),    // 16: thalweg.v1.ListMembersResponse
+	(*GroupMember)(nil),            // 17: thalweg.v1.GroupMember
+	(*ShardRef)(nil),               // 18: thalweg.v1.ShardRef
 }
 var file_thalweg_v1_cursor_proto_depIdxs = []int32{
-	17, // 0: thalweg.v1.ClaimCursorRequest.shard:type_name -> thalweg.v1.ShardRef
-	1,  // 1: thalweg.v1.ClaimCursorRequest.group:type_name -> thalweg.v1.GroupRef
-	1,  // 2: thalweg.v1.ClaimCursorRequest.known_groups:type_name -> thalweg.v1.GroupRef
-	2,  // 3: thalweg.v1.ClaimCursorResponse.cursor:type_name -> thalweg.v1.Cursor
-	17, // 4: thalweg.v1.AdvanceCursorRequest.shard:type_name -> thalweg.v1.ShardRef
-	1,  // 5: thalweg.v1.AdvanceCursorRequest.group:type_name -> thalweg.v1.GroupRef
-	2,  // 6: thalweg.v1.AdvanceCursorResponse.cursor:type_name -> thalweg.v1.Cursor
-	5,  // 7: thalweg.v1.AdvanceCursorsRequest.advances:type_name -> thalweg.v1.AdvanceCursorRequest
-	6,  // 8: thalweg.v1.AdvanceCursorsResponse.answers:type_name -> thalweg.v1.AdvanceCursorResponse
-	17, // 9: thalweg.v1.DescribeCursorRequest.shard:type_name -> thalweg.v1.ShardRef
-	1,  // 10: thalweg.v1.DescribeCursorRequest.group:type_name -> thalweg.v1.GroupRef
-	2,  // 11: thalweg.v1.DescribeCursorResponse.cursor:type_name -> thalweg.v1.Cursor
-	11, // 12: thalweg.v1.DescribeCursorResponse.lag:type_name -> thalweg.v1.CursorLag
-	17, // 13: thalweg.v1.AdviseRequest.adviser_shard:type_name -> thalweg.v1.ShardRef
-	1,  // 14: thalweg.v1.AdviseRequest.group:type_name -> thalweg.v1.GroupRef
-	0,  // 15: thalweg.v1.AdviseRequest.state:type_name -> thalweg.v1.MemberState
-	17, // 16: thalweg.v1.ListMembersRequest.adviser_shard:type_name -> thalweg.v1.ShardRef
-	1,  // 17: thalweg.v1.ListMembersRequest.group:type_name -> thalweg.v1.GroupRef
-	16, // 18: thalweg.v1.ListMembersResponse.members:type_name -> thalweg.v1.GroupMember
-	0,  // 19: thalweg.v1.GroupMember.state:type_name -> thalweg.v1.MemberState
-	3,  // 20: thalweg.v1.CursorService.ClaimCursor:input_type -> thalweg.v1.ClaimCursorRequest
-	5,  // 21: thalweg.v1.CursorService.AdvanceCursor:input_type -> thalweg.v1.AdvanceCursorRequest
-	7,  // 22: thalweg.v1.CursorService.AdvanceCursors:input_type -> thalweg.v1.AdvanceCursorsRequest
-	9,  // 23: thalweg.v1.CursorService.DescribeCursor:input_type -> thalweg.v1.DescribeCursorRequest
-	12, // 24: thalweg.v1.AdviserService.Advise:input_type -> thalweg.v1.AdviseRequest
-	14, // 25: thalweg.v1.AdviserService.ListMembers:input_type -> thalweg.v1.ListMembersRequest
-	4,  // 26: thalweg.v1.CursorService.ClaimCursor:output_type -> thalweg.v1.ClaimCursorResponse
-	6,  // 27: thalweg.v1.CursorService.AdvanceCursor:output_type -> thalweg.v1.AdvanceCursorResponse
-	8,  // 28: thalweg.v1.CursorService.AdvanceCursors:output_type -> thalweg.v1.AdvanceCursorsResponse
-	10, // 29: thalweg.v1.CursorService.DescribeCursor:output_type -> thalweg.v1.DescribeCursorResponse
-	13, // 30: thalweg.v1.AdviserService.Advise:output_type -> thalweg.v1.AdviseResponse
-	15, // 31: thalweg.v1.AdviserService.ListMembers:output_type -> thalweg.v1.ListMembersResponse
-	26, // [26:32] is the sub-list for method output_type
-	20, // [20:26] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	3,  // 0: thalweg.v1.Cursor.note:type_name -> thalweg.v1.CursorNote
+	18, // 1: thalweg.v1.ClaimCursorRequest.shard:type_name -> thalweg.v1.ShardRef
+	1,  // 2: thalweg.v1.ClaimCursorRequest.group:type_name -> thalweg.v1.GroupRef
+	1,  // 3: thalweg.v1.ClaimCursorRequest.known_groups:type_name -> thalweg.v1.GroupRef
+	2,  // 4: thalweg.v1.ClaimCursorResponse.cursor:type_name -> thalweg.v1.Cursor
+	18, // 5: thalweg.v1.AdvanceCursorRequest.shard:type_name -> thalweg.v1.ShardRef
+	1,  // 6: thalweg.v1.AdvanceCursorRequest.group:type_name -> thalweg.v1.GroupRef
+	3,  // 7: thalweg.v1.AdvanceCursorRequest.note:type_name -> thalweg.v1.CursorNote
+	2,  // 8: thalweg.v1.AdvanceCursorResponse.cursor:type_name -> thalweg.v1.Cursor
+	6,  // 9: thalweg.v1.AdvanceCursorsRequest.advances:type_name -> thalweg.v1.AdvanceCursorRequest
+	7,  // 10: thalweg.v1.AdvanceCursorsResponse.answers:type_name -> thalweg.v1.AdvanceCursorResponse
+	18, // 11: thalweg.v1.DescribeCursorRequest.shard:type_name -> thalweg.v1.ShardRef
+	1,  // 12: thalweg.v1.DescribeCursorRequest.group:type_name -> thalweg.v1.GroupRef
+	2,  // 13: thalweg.v1.DescribeCursorResponse.cursor:type_name -> thalweg.v1.Cursor
+	12, // 14: thalweg.v1.DescribeCursorResponse.lag:type_name -> thalweg.v1.CursorLag
+	18, // 15: thalweg.v1.AdviseRequest.adviser_shard:type_name -> thalweg.v1.ShardRef
+	1,  // 16: thalweg.v1.AdviseRequest.group:type_name -> thalweg.v1.GroupRef
+	0,  // 17: thalweg.v1.AdviseRequest.state:type_name -> thalweg.v1.MemberState
+	18, // 18: thalweg.v1.ListMembersRequest.adviser_shard:type_name -> thalweg.v1.ShardRef
+	1,  // 19: thalweg.v1.ListMembersRequest.group:type_name -> thalweg.v1.GroupRef
+	17, // 20: thalweg.v1.ListMembersResponse.members:type_name -> thalweg.v1.GroupMember
+	0,  // 21: thalweg.v1.GroupMember.state:type_name -> thalweg.v1.MemberState
+	4,  // 22: thalweg.v1.CursorService.ClaimCursor:input_type -> thalweg.v1.ClaimCursorRequest
+	6,  // 23: thalweg.v1.CursorService.AdvanceCursor:input_type -> thalweg.v1.AdvanceCursorRequest
+	8,  // 24: thalweg.v1.CursorService.AdvanceCursors:input_type -> thalweg.v1.AdvanceCursorsRequest
+	10, // 25: thalweg.v1.CursorService.DescribeCursor:input_type -> thalweg.v1.DescribeCursorRequest
+	13, // 26: thalweg.v1.AdviserService.Advise:input_type -> thalweg.v1.AdviseRequest
+	15, // 27: thalweg.v1.AdviserService.ListMembers:input_type -> thalweg.v1.ListMembersRequest
+	5,  // 28: thalweg.v1.CursorService.ClaimCursor:output_type -> thalweg.v1.ClaimCursorResponse
+	7,  // 29: thalweg.v1.CursorService.AdvanceCursor:output_type -> thalweg.v1.AdvanceCursorResponse
+	9,  // 30: thalweg.v1.CursorService.AdvanceCursors:output_type -> thalweg.v1.AdvanceCursorsResponse
+	11, // 31: thalweg.v1.CursorService.DescribeCursor:output_type -> thalweg.v1.DescribeCursorResponse
+	14, // 32: thalweg.v1.AdviserService.Advise:output_type -> thalweg.v1.AdviseResponse
+	16, // 33: thalweg.v1.AdviserService.ListMembers:output_type -> thalweg.v1.ListMembersResponse
+	28, // [28:34] is the sub-list for method output_type
+	22, // [22:28] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_cursor_proto_init() }
@@ -1435,14 +1495,13 @@ func file_thalweg_v1_cursor_proto_init() {
 		return
 	}
 	file_thalweg_v1_record_proto_init()
-	file_thalweg_v1_cursor_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_cursor_proto_rawDesc), len(file_thalweg_v1_cursor_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   16,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -41,8 +41,16 @@ class Cursor(_message.Message):
     released: bool
     done: str
     finished: bool
-    note: bytes
-    def __init__(self, generation: _Optional[int] = ..., token: _Optional[int] = ..., owner: _Optional[str] = ..., released: bool = ..., done: _Optional[str] = ..., finished: bool = ..., note: _Optional[bytes] = ...) -> None: ...
+    note: CursorNote
+    def __init__(self, generation: _Optional[int] = ..., token: _Optional[int] = ..., owner: _Optional[str] = ..., released: bool = ..., done: _Optional[str] = ..., finished: bool = ..., note: _Optional[_Union[CursorNote, _Mapping]] = ...) -> None: ...
+
+class CursorNote(_message.Message):
+    __slots__ = ("number", "text")
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
+    TEXT_FIELD_NUMBER: _ClassVar[int]
+    number: int
+    text: bytes
+    def __init__(self, number: _Optional[int] = ..., text: _Optional[bytes] = ...) -> None: ...
 
 class ClaimCursorRequest(_message.Message):
     __slots__ = ("shard", "group", "member", "token_floor", "known_groups", "revision", "only_free", "start_after")
@@ -85,8 +93,8 @@ class AdvanceCursorRequest(_message.Message):
     done: str
     release: bool
     finish: bool
-    note: bytes
-    def __init__(self, shard: _Optional[_Union[_record_pb2.ShardRef, _Mapping]] = ..., group: _Optional[_Union[GroupRef, _Mapping]] = ..., token: _Optional[int] = ..., done: _Optional[str] = ..., release: bool = ..., finish: bool = ..., note: _Optional[bytes] = ...) -> None: ...
+    note: CursorNote
+    def __init__(self, shard: _Optional[_Union[_record_pb2.ShardRef, _Mapping]] = ..., group: _Optional[_Union[GroupRef, _Mapping]] = ..., token: _Optional[int] = ..., done: _Optional[str] = ..., release: bool = ..., finish: bool = ..., note: _Optional[_Union[CursorNote, _Mapping]] = ...) -> None: ...
 
 class AdvanceCursorResponse(_message.Message):
     __slots__ = ("cursor",)
