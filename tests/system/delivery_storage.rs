@@ -15,8 +15,8 @@ use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::put;
 use futures::TryStreamExt;
-use object_store::{ObjectStore, ObjectStoreExt};
-use thalweg_places::{S3Access, bucket};
+use thalweg_delivery::{Existing, Object, open_bucket};
+use thalweg_places::{Outgoing, S3Access};
 use thalweg_test_cluster::eventually;
 
 pub(crate) const KEY: &str = "key";
@@ -97,7 +97,7 @@ pub(crate) struct SeaweedFs {
     _folder: tempfile::TempDir,
     url: String,
     http: reqwest::Client,
-    bucket: Box<dyn ObjectStore>,
+    bucket: Arc<dyn thalweg_delivery::Storage>,
 }
 
 impl SeaweedFs {
@@ -129,19 +129,20 @@ impl SeaweedFs {
             .ok()?;
         let url = format!("http://127.0.0.1:{}", ports[0]);
         let (key_id, secret, endpoint) = (Some(KEY.to_owned()), Some(SECRET.to_owned()), Some(url.clone()));
-        let bucket = bucket::open("lake", &S3Access { key_id, secret, endpoint, ..S3Access::default() }, None).unwrap();
+        let outgoing = Outgoing::new(vec!["127.0.0.1".parse().unwrap()], Vec::new());
+        let bucket =
+            open_bucket("lake", S3Access { key_id, secret, endpoint, ..S3Access::default() }, &outgoing).unwrap();
         // The first object creates the bucket.
-        let takes_objects = async || bucket.put(&"first".into(), "x".into()).await.ok();
+        let first = Object { name: "first".to_owned(), content: vec!["x".into()] };
+        let takes_objects = async || bucket.put(first.clone(), Existing::Replace).await.ok();
         eventually("SeaweedFS takes objects", Duration::from_secs(120), takes_objects).await.unwrap();
-        bucket.delete(&"first".into()).await.unwrap();
+        bucket.delete(&first.name).await.unwrap();
         let http = reqwest::Client::builder().no_proxy().build().unwrap();
-        Some(SeaweedFs { _process: process, _folder: folder, url, http, bucket: Box::new(bucket) })
+        Some(SeaweedFs { _process: process, _folder: folder, url, http, bucket })
     }
 
     async fn objects(&self) -> BTreeMap<String, Bytes> {
-        let read = async |object: object_store::ObjectMeta| {
-            Ok((object.location.to_string(), self.bucket.get(&object.location).await?.bytes().await?))
-        };
-        self.bucket.list(None).and_then(read).try_collect().await.unwrap()
+        let read = async |name: String| self.bucket.get(&name).await.map(|content| (name, content.unwrap()));
+        self.bucket.names("").and_then(read).try_collect().await.unwrap()
     }
 }

@@ -37,7 +37,7 @@ pub use definition::{Definition, DefinitionError, Destination};
 pub use http_endpoint::RequestOptions;
 pub use layout::{Accepts, Layout, TableOptions};
 pub use service::{DeliveryApi, delivery_service};
-pub use storage::{Existing, Object, Storage};
+pub use storage::{Existing, Object, Storage, open_bucket};
 pub use target::{Outside, PlacelessBuckets};
 pub use thalweg_places::PlaceError;
 pub use work::Deliver;

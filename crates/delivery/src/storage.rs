@@ -62,13 +62,13 @@ pub(crate) fn is_short_enough(name: &str) -> bool {
 }
 
 /// A bucket of S3-compatible storage.
-pub(crate) fn bucket(name: &str, access: S3Access, outgoing: &Outgoing) -> Result<Arc<dyn Storage>, PlaceError> {
+pub fn open_bucket(name: &str, access: S3Access, outgoing: &Outgoing) -> Result<Arc<dyn Storage>, PlaceError> {
     let access = S3Access { timeout: Some(PATIENCE), ..access };
     Ok(Arc::new(Store { objects: Box::new(bucket::open(name, &access, Some(outgoing))?), folder: None }))
 }
 
 /// A folder, which is created if it is missing.
-pub(crate) fn folder(path: &Path) -> Result<Arc<dyn Storage>, PlaceError> {
+pub(crate) fn open_folder(path: &Path) -> Result<Arc<dyn Storage>, PlaceError> {
     std::fs::create_dir_all(path).map_err(|source| PlaceError::File { path: path.to_owned(), source })?;
     Ok(Arc::new(Store { objects: Box::new(LocalFileSystem::new_with_prefix(path)?), folder: Some(path.to_owned()) }))
 }
@@ -162,6 +162,6 @@ mod tests {
 
     #[tokio::test]
     async fn a_folder_keeps_objects_by_name() {
-        keeps_objects_by_name(&*folder(tempfile::tempdir().unwrap().path()).unwrap()).await;
+        keeps_objects_by_name(&*open_folder(tempfile::tempdir().unwrap().path()).unwrap()).await;
     }
 }

@@ -148,11 +148,11 @@ impl Meaning {
                     endpoint: place.endpoint.clone(),
                     ..S3Access::default()
                 };
-                storage::bucket(bucket, access, &outside.outgoing)?
+                storage::open_bucket(bucket, access, &outside.outgoing)?
             }
             (Meaning::Placeless { .. }, PlacelessBuckets::Given(storage)) => storage.clone(),
-            (Meaning::Placeless { bucket }, _) => storage::folder(&folder()?.join(bucket))?,
-            (Meaning::Folder, _) => storage::folder(folder()?)?,
+            (Meaning::Placeless { bucket }, _) => storage::open_folder(&folder()?.join(bucket))?,
+            (Meaning::Folder, _) => storage::open_folder(folder()?)?,
         }))
     }
 
