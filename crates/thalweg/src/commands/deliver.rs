@@ -31,7 +31,7 @@ const FLUSH_INTERVAL: Duration = Duration::from_millis(200);
 /// What to do with deliveries.
 #[derive(Debug, Subcommand)]
 pub(crate) enum DeliverCommand {
-    /// Let the cluster write the records of a stream to a bucket or a folder
+    /// Let the cluster write the records of a stream to a bucket, a folder or a service
     Create(Box<CreateArgs>),
     /// List the deliveries of all streams, or of one
     #[command(visible_alias = "list")]
@@ -72,6 +72,9 @@ pub(crate) struct SettingsArgs {
     /// The columns of Parquet, such as "customer string, total decimal(10,2)" [default: those of the records]
     #[arg(long, value_name = "COLUMNS")]
     columns: Option<String>,
+    /// A schema with the columns of Parquet: see `thalweg admin schema`
+    #[arg(long, value_name = "DB/TABLE", conflicts_with = "columns")]
+    schema: Option<String>,
     /// none, gzip, zstd, snappy, hadoop-snappy or zip [default: none]
     #[arg(long, value_name = "KIND")]
     compress: Option<String>,
@@ -114,7 +117,9 @@ impl SettingsArgs {
             to: settings.to,
             place: or(&self.place, settings.place),
             format: choice(&self.format, settings.format),
-            columns: or(&self.columns, settings.columns),
+            // Columns would take the place of the schema.
+            columns: if self.schema.is_some() { String::new() } else { or(&self.columns, settings.columns) },
+            schema: or(&self.schema, settings.schema),
             compression: choice(&self.compress, settings.compression),
             every_ms: self.every.map(|every| every.as_millis() as u64).or(settings.every_ms),
             size_bytes: self.size.map(|size| size.0).or(settings.size_bytes),
@@ -145,7 +150,8 @@ pub(crate) struct CreateArgs {
     /// The stream
     #[arg(long)]
     stream: StreamArg,
-    /// Where the objects go: s3://BUCKET/PREFIX, or file:///PREFIX for the folder of the nodes
+    /// Where the records go: s3://BUCKET/PREFIX, file:///PREFIX for the folder of the nodes, https://HOST/PATH for a
+    /// service that takes the requests of Firehose, or opensearch+https://HOST/INDEX
     #[arg(long, value_name = "URL")]
     to: String,
     /// Where it starts: trim-horizon (the oldest record), latest, -1h (an hour ago), or a time such as

@@ -25,6 +25,7 @@ fn object(delivery: &Delivery) -> Value {
         "place": settings.place,
         "format": settings.format,
         "columns": settings.columns,
+        "schema": settings.schema,
         "compression": settings.compression,
         "every_ms": settings.every_ms,
         "size_bytes": settings.size_bytes,
@@ -46,7 +47,12 @@ fn state(delivery: &Delivery) -> &'static str {
 
 fn writes(settings: &DeliverySettings) -> String {
     let (every, size) = (settings.every_ms.unwrap_or_default(), settings.size_bytes.unwrap_or_default());
-    format!("{}, {}, every {} or {}", settings.format, settings.compression, seconds(every), human::bytes(size))
+    let is_plain = settings.table.as_ref().is_some_and(|table| table.uncompressed);
+    let compression = match (settings.format.as_str(), settings.compression.as_str()) {
+        ("parquet", "none") if !is_plain => "snappy",
+        (_, compression) => compression,
+    };
+    format!("{}, {compression}, every {} or {}", settings.format, seconds(every), human::bytes(size))
 }
 
 pub(super) fn deliveries(deliveries: &[Delivery], format: Format) -> anyhow::Result<()> {
@@ -90,6 +96,8 @@ pub(super) fn delivery(described: &DeliveryDescription, format: Format) -> anyho
         ("state", state(&delivery).to_owned()),
         ("waits", waits),
     ];
+    let table = [("columns", settings.columns.clone()), ("schema", settings.schema.clone())];
+    facts.extend(table.into_iter().filter(|(_, text)| !text.is_empty()));
     facts.extend(loss.map(|millis| ("expires in", seconds(millis))));
     let mut whole = object(&delivery);
     whole["records_waiting"] = records.into();
