@@ -7,19 +7,17 @@ mod places;
 mod schemas;
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use thalweg_catalog::{
-    Catalog, CatalogOperation, ConsumerGroup, FeatureLevel, HandledRecords, Job, JobChange, JobKind, Stream,
-};
+use thalweg_catalog::{Catalog, CatalogOperation, JobChange, JobKind};
 use thalweg_client::{Client, Position};
-use thalweg_groups::{ChangeCatalog, ConsumerGroupApi};
+use thalweg_groups::ChangeCatalog;
+use thalweg_jobs::JobAdmin;
 use thalweg_proto::convert::stream_name;
-use thalweg_proto::errors::{Reason, WireError, not_upgraded};
+use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::delivery_service_server::{DeliveryService, DeliveryServiceServer};
 use thalweg_proto::v1::*;
 use thalweg_proto::wire;
-use thalweg_types::{Clock, StreamName, visible};
+use thalweg_types::Clock;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
@@ -31,21 +29,17 @@ use crate::retry::{self, Retried};
 use crate::target::{Outside, Target, TargetError};
 use messages::{from_message, to_json, to_message};
 
-/// How long a new cluster may take to find out that all its nodes know deliveries.
-const UPGRADE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Records from which a preview is made: of how long ago, from how many shards, and how many bytes of each.
 const PREVIEWED_MS: u64 = 600_000;
 const PREVIEWED_SHARDS: usize = 4;
 const PREVIEWED_BYTES: u64 = 256 * 1024;
 /// Most reasons in a preview.
 const PROBLEMS_MAX: usize = 10;
-/// How long a delivery that is missing in this node's catalog may take to arrive there.
-const CATALOG_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// Answers clients.
 #[derive(Clone)]
 pub struct DeliveryApi {
-    groups: Arc<ConsumerGroupApi>,
+    jobs: JobAdmin,
     catalog: watch::Receiver<Arc<Catalog>>,
     change: ChangeCatalog,
     client: Client,
@@ -59,53 +53,11 @@ pub struct DeliveryApi {
 pub fn delivery_service(parts: thalweg_groups::Parts, outside: Outside) -> DeliveryServiceServer<DeliveryApi> {
     let (catalog, change, clock) = (parts.catalog.clone(), parts.change.clone(), parts.clock.clone());
     let client = parts.client.clone();
-    let groups = Arc::new(ConsumerGroupApi::new(parts));
-    DeliveryServiceServer::new(DeliveryApi { groups, catalog, change, client, outside, clock, retries: Arc::default() })
-}
-
-/// A delivery in the catalog.
-struct Found {
-    stream: Arc<Stream>,
-    group: ConsumerGroup,
-    job: Arc<Job>,
+    let jobs = JobAdmin::new(JobKind::Deliver, parts);
+    DeliveryServiceServer::new(DeliveryApi { jobs, catalog, change, client, outside, clock, retries: Arc::default() })
 }
 
 impl DeliveryApi {
-    fn find(&self, name: &str) -> Result<Found, WireError> {
-        let catalog = self.catalog.borrow().clone();
-        let found = catalog.find_job(JobKind::Deliver, name);
-        let found = found.and_then(|(stream, group)| {
-            let job = group.job.clone()?;
-            Some(Found { stream: stream.clone(), group: group.clone(), job })
-        });
-        found.ok_or_else(|| {
-            let text = format!("there is no delivery `{}`; create it first", visible(name));
-            WireError::new(Reason::JobNotFound, text)
-        })
-    }
-
-    /// As [`Self::find`]. It may have been created at another node a moment ago.
-    async fn find_soon(&self, name: &str) -> Result<Found, WireError> {
-        let mut catalog = self.catalog.clone();
-        let is_there = catalog.wait_for(|catalog| catalog.find_job(JobKind::Deliver, name).is_some());
-        let _ = tokio::time::timeout(CATALOG_DELAY_MAX, is_there).await;
-        self.find(name)
-    }
-
-    async fn must_be_upgraded(&self) -> Result<(), WireError> {
-        let mut catalog = self.catalog.clone();
-        let upgraded = catalog.wait_for(|catalog| catalog.feature_level() >= FeatureLevel::JOBS);
-        match tokio::time::timeout(UPGRADE_TIMEOUT, upgraded).await {
-            Ok(Ok(_)) => Ok(()),
-            _ => Err(not_upgraded(Reason::InUse, "deliveries")),
-        }
-    }
-
-    async fn change_job(&self, stream: &StreamName, name: &str, change: JobChange) -> Result<(), WireError> {
-        let (stream, group) = (stream.clone(), JobKind::Deliver.group_name(name));
-        (self.change)(CatalogOperation::ChangeJob { stream, group, change: Box::new(change) }).await.map(drop)
-    }
-
     /// The settings as they are kept. Everything is checked that can be checked without a call to the destination.
     async fn definition(&self, settings: Option<DeliverySettings>) -> Result<Definition, WireError> {
         let definition = self.with_columns(from_message(settings.unwrap_or_default())?).await?;
@@ -116,21 +68,15 @@ impl DeliveryApi {
     }
 
     async fn create(&self, request: CreateDeliveryRequest) -> Result<Delivery, WireError> {
-        let (stream, name) = (stream_name(&request.stream_name)?, request.name);
-        self.must_be_upgraded().await?;
+        let (stream, start) = (stream_name(&request.stream_name)?, wire::group_start(request.start));
+        self.jobs.must_be_upgraded().await?;
         let definition = self.definition(request.settings).await?;
-        let (hold_ms, definition) = (definition.hold_ms, to_json(&definition)?);
-        let start = wire::group_start(request.start);
-        let is_new = self.find(&name).is_err();
-        let handled = if is_new { self.groups.newest(&stream, start).await } else { HandledRecords::new() };
-        let change = JobChange::Create { kind: JobKind::Deliver, definition, hold_ms, start, handled };
-        self.change_job(&stream, &name, change).await?;
-        Ok(to_message(&self.find_soon(&name).await?))
+        let created = self.jobs.create(&stream, &request.name, (to_json(&definition)?, definition.hold_ms), start);
+        Ok(to_message(&created.await?))
     }
 
     async fn update(&self, request: UpdateDeliveryRequest) -> Result<Delivery, WireError> {
-        let found = self.find_soon(&request.name).await?;
-        let stream = &found.stream.name;
+        let mut found = self.jobs.find(&request.name).await?;
         if request.settings.is_some() {
             let definition = self.definition(request.settings).await?;
             let before = serde_json::from_str(&found.job.definition).unwrap_or_default();
@@ -138,18 +84,18 @@ impl DeliveryApi {
             let (hold_ms, definition) = (definition.hold_ms, to_json(&definition)?);
             let version = if request.version == 0 { found.job.version } else { request.version };
             if definition != found.job.definition {
-                self.change_job(stream, &request.name, JobChange::Define { definition, version, hold_ms }).await?;
+                found = self.jobs.change(&found, JobChange::Define { definition, version, hold_ms }).await?;
             }
         }
         if let Some(paused) = request.paused {
-            self.change_job(stream, &request.name, JobChange::Pause(paused)).await?;
+            found = self.jobs.change(&found, JobChange::Pause(paused)).await?;
         }
-        Ok(to_message(&self.find(&request.name)?))
+        Ok(to_message(&found))
     }
 
     async fn describe(&self, name: &str) -> Result<DescribeDeliveryResponse, WireError> {
-        let found = self.find_soon(name).await?;
-        let described = self.groups.describe_image(&found.stream.name, &found.group.name).await?;
+        let found = self.jobs.find(name).await?;
+        let described = self.jobs.describe(&found).await?;
         let node = |member: GroupMember| DeliveryNode {
             name: member.name,
             address: member.node_address,
@@ -164,41 +110,14 @@ impl DeliveryApi {
         Ok(DescribeDeliveryResponse { delivery, nodes, shards: described.shards, oldest_waiting_ms })
     }
 
-    fn list(&self, stream: &str) -> Result<Vec<Delivery>, WireError> {
-        let only = if stream.is_empty() { None } else { Some(stream_name(stream)?) };
-        let catalog = self.catalog.borrow().clone();
-        if let Some(name) = only.as_ref().filter(|name| catalog.stream(name).is_none()) {
-            return Err(WireError::new(Reason::StreamNotFound, format!("stream `{name}` does not exist")));
-        }
-        let jobs = catalog.jobs().filter(|(stream, _, job)| {
-            job.kind == JobKind::Deliver && only.as_ref().is_none_or(|only| *only == stream.name)
-        });
-        let found =
-            jobs.map(|(stream, group, job)| Found { stream: stream.clone(), group: group.clone(), job: job.clone() });
-        let mut deliveries: Vec<Delivery> = found.map(|found| to_message(&found)).collect();
-        deliveries.sort_by(|one, other| one.name.cmp(&other.name));
-        Ok(deliveries)
-    }
-
     async fn flush(&self, name: &str) -> Result<u64, WireError> {
-        let found = self.find_soon(name).await?;
-        self.change_job(&found.stream.name, name, JobChange::Flush).await?;
-        let flushed = self.find(name)?.job.flush_until;
-        Ok(flushed.map_or(0, |until| until.0))
-    }
-
-    async fn seek(&self, request: SeekDeliveryRequest) -> Result<Delivery, WireError> {
-        let found = self.find_soon(&request.name).await?;
-        let (stream, start) = (found.stream.name.clone(), wire::group_start(request.start));
-        let handled = self.groups.newest(&stream, start).await;
-        let operation = CatalogOperation::SeekGroup { stream, group: found.group.name, start, handled };
-        (self.change)(operation).await?;
-        Ok(to_message(&self.find(&request.name)?))
+        let flushed = self.jobs.change(&self.jobs.find(name).await?, JobChange::Flush).await?;
+        Ok(flushed.job.flush_until.map_or(0, |until| until.0))
     }
 
     async fn retry(&self, name: &str, after: &str) -> Result<RetryDeliveryResponse, WireError> {
         let _turn = self.retries.lock().await;
-        let found = self.find_soon(name).await?;
+        let found = self.jobs.find(name).await?;
         let definition: Definition = serde_json::from_str(&found.job.definition)
             .map_err(|error| WireError::new(Reason::Internal, error.to_string()))?;
         let failed = |error: TargetError| WireError::new(Reason::Unavailable, error.to_string());
@@ -210,9 +129,7 @@ impl DeliveryApi {
 
     async fn preview(&self, request: PreviewDeliveryRequest) -> Result<PreviewDeliveryResponse, WireError> {
         let (definition, name) = (self.definition(request.settings).await?, stream_name(&request.stream_name)?);
-        let catalog = self.catalog.borrow().clone();
-        let unknown = || WireError::new(Reason::StreamNotFound, format!("stream `{name}` does not exist"));
-        let stream = catalog.stream(&name).cloned().ok_or_else(unknown)?;
+        let stream = self.jobs.stream(&name).await?;
         let unread = |error: thalweg_client::ReadError| WireError::new(Reason::Unavailable, error.to_string());
         let (reader, now) = (Reader { client: &self.client, stream: &stream }, self.clock.now());
         let mut contents = Contents::new(&definition);
@@ -247,11 +164,6 @@ impl DeliveryApi {
         problems.truncate(PROBLEMS_MAX);
         Ok(PreviewDeliveryResponse { objects, problems })
     }
-
-    async fn delete(&self, name: &str) -> Result<(), WireError> {
-        let Found { stream, group, .. } = self.find_soon(name).await?;
-        (self.change)(CatalogOperation::DeleteGroup { stream: stream.name.clone(), group: group.name }).await.map(drop)
-    }
 }
 
 fn invalid(text: String) -> WireError {
@@ -277,7 +189,7 @@ impl DeliveryService for DeliveryApi {
     }
 
     async fn list_deliveries(&self, request: Request<ListDeliveriesRequest>) -> Answer<ListDeliveriesResponse> {
-        let deliveries = self.list(&request.into_inner().stream_name)?;
+        let deliveries = self.jobs.list(&request.into_inner().stream_name).await?.iter().map(to_message).collect();
         Ok(Response::new(ListDeliveriesResponse { deliveries }))
     }
 
@@ -287,12 +199,13 @@ impl DeliveryService for DeliveryApi {
     }
 
     async fn seek_delivery(&self, request: Request<SeekDeliveryRequest>) -> Answer<SeekDeliveryResponse> {
-        let delivery = Some(self.seek(request.into_inner()).await?);
+        let SeekDeliveryRequest { name, start } = request.into_inner();
+        let delivery = Some(to_message(&self.jobs.seek(&name, wire::group_start(start)).await?));
         Ok(Response::new(SeekDeliveryResponse { delivery }))
     }
 
     async fn delete_delivery(&self, request: Request<DeleteDeliveryRequest>) -> Answer<DeleteDeliveryResponse> {
-        self.delete(&request.into_inner().name).await?;
+        self.jobs.delete(&request.into_inner().name).await?;
         Ok(Response::new(DeleteDeliveryResponse {}))
     }
 

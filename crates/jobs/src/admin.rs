@@ -55,7 +55,7 @@ impl JobAdmin {
     }
 
     /// The newest catalog, as soon as it meets a condition or a change from another node would have arrived.
-    async fn catalog_soon(&self, is_there: impl Fn(&Catalog) -> bool) -> Arc<Catalog> {
+    pub async fn catalog_soon(&self, is_there: impl Fn(&Catalog) -> bool) -> Arc<Catalog> {
         let mut catalog = self.catalog.clone();
         let _ = tokio::time::timeout(CATALOG_DELAY_MAX, catalog.wait_for(|catalog| is_there(catalog))).await;
         self.catalog.borrow().clone()

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use thalweg_jobs::FoundJob;
 use thalweg_lake::Matching;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::{Delivery, DeliverySettings, RequestSettings, TableSettings};
 use thalweg_proto::wire;
 
-use super::{Found, invalid, schemas};
+use super::{invalid, schemas};
 use crate::definition::Definition;
 use crate::http_endpoint::RequestOptions;
 use crate::layout::{Accepts, TableOptions};
@@ -72,7 +73,7 @@ fn to_settings(definition: Definition) -> DeliverySettings {
     }
 }
 
-pub(super) fn to_message(Found { stream, group, job }: &Found) -> Delivery {
+pub(super) fn to_message(FoundJob { stream, group, job }: &FoundJob) -> Delivery {
     Delivery {
         name: group.job_name().unwrap_or_default().to_owned(),
         stream_name: stream.name.to_string(),

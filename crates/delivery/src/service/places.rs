@@ -11,7 +11,7 @@ use super::{DeliveryApi, invalid};
 
 impl DeliveryApi {
     pub(super) async fn store_place(&self, request: PutPlaceRequest) -> Result<v1::Place, WireError> {
-        self.must_be_upgraded().await?;
+        self.jobs.must_be_upgraded().await?;
         let place = request.place.unwrap_or_default();
         let given = |text: String| (!text.is_empty()).then_some(text);
         if let Some(endpoint) = given(place.endpoint.clone()) {

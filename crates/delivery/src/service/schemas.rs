@@ -11,10 +11,10 @@ use thalweg_catalog::{Catalog, CatalogOperation, JobChange, JobKind, TableSchema
 use thalweg_lake::{Column, format_columns, parse_columns};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::{PutSchemaRequest, Schema, SchemaColumn};
-use thalweg_types::{StreamName, UnixMillis, trim_invisible, visible};
+use thalweg_types::{UnixMillis, trim_invisible, visible};
 
 use super::messages::to_json;
-use super::{CATALOG_DELAY_MAX, DeliveryApi, invalid};
+use super::{DeliveryApi, invalid};
 use crate::definition::Definition;
 
 /// Most bytes of a text with columns. That of Glue has much beside them.
@@ -22,7 +22,6 @@ const TEXT_BYTES_MAX: usize = 1024 * 1024;
 
 /// A delivery that names a schema.
 struct Dependent {
-    stream: StreamName,
     name: String,
     version: u64,
     definition: Definition,
@@ -36,10 +35,10 @@ pub(super) fn name(given: &str) -> String {
 /// The deliveries that name any schema.
 fn dependents(catalog: &Catalog) -> impl Iterator<Item = Dependent> {
     let deliveries = catalog.jobs().filter(|(_, _, job)| job.kind == JobKind::Deliver);
-    deliveries.filter_map(|(stream, group, job)| {
+    deliveries.filter_map(|(_, group, job)| {
         let definition: Definition = serde_json::from_str(&job.definition).ok()?;
-        let (stream, name) = (stream.name.clone(), group.job_name()?.to_owned());
-        (!definition.schema.is_empty()).then_some(Dependent { stream, name, version: job.version, definition })
+        let name = group.job_name()?.to_owned();
+        (!definition.schema.is_empty()).then_some(Dependent { name, version: job.version, definition })
     })
 }
 
@@ -68,13 +67,12 @@ fn columns(text: &str) -> Result<String, WireError> {
 impl DeliveryApi {
     /// Copies the columns of its schema into a definition. The schema may have been stored at another node a moment ago.
     pub(super) async fn with_columns(&self, definition: Definition) -> Result<Definition, WireError> {
-        let (mut catalog, name) = (self.catalog.clone(), &definition.schema);
+        let name = &definition.schema;
         if name.is_empty() {
             return Ok(definition);
         }
-        let _ =
-            tokio::time::timeout(CATALOG_DELAY_MAX, catalog.wait_for(|catalog| catalog.schema(name).is_some())).await;
-        let columns = self.catalog.borrow().schema(name).map(|schema| schema.columns.clone()).ok_or_else(|| {
+        let catalog = self.jobs.catalog_soon(|catalog| catalog.schema(name).is_some()).await;
+        let columns = catalog.schema(name).map(|schema| schema.columns.clone()).ok_or_else(|| {
             let name = visible(name);
             invalid(format!(
                 "the cluster has no schema `{name}`: store it with `thalweg admin schema put {name} FILE`, where FILE has \
@@ -85,7 +83,7 @@ impl DeliveryApi {
     }
 
     pub(super) async fn store_schema(&self, request: PutSchemaRequest) -> Result<Schema, WireError> {
-        self.must_be_upgraded().await?;
+        self.jobs.must_be_upgraded().await?;
         let schema =
             TableSchema { name: name(&request.name), columns: columns(&request.text)?, changed_at: UnixMillis(0) };
         schema.check().map_err(|refusal| invalid(refusal.to_string()))?;
@@ -94,9 +92,9 @@ impl DeliveryApi {
         let catalog = self.catalog.borrow().clone();
         // Another call may have replaced it since.
         let newest = catalog.schema(&schema.name).map_or(&schema, AsRef::as_ref);
-        for Dependent { stream, name, version, definition } in outdated(&catalog, newest)? {
+        for Dependent { name, version, definition } in outdated(&catalog, newest)? {
             let change = JobChange::Define { definition: to_json(&definition)?, version, hold_ms: definition.hold_ms };
-            self.change_job(&stream, &name, change).await?;
+            self.jobs.change(&self.jobs.find(&name).await?, change).await?;
         }
         Ok(to_message(newest, &dependents(&catalog).collect::<Vec<_>>()))
     }
@@ -108,7 +106,7 @@ impl DeliveryApi {
     }
 
     pub(super) async fn remove_schema(&self, given: &str) -> Result<(), WireError> {
-        self.must_be_upgraded().await?;
+        self.jobs.must_be_upgraded().await?;
         let (catalog, name) = (self.catalog.borrow().clone(), name(given));
         if let Some(found) = dependents(&catalog).find(|found| found.definition.schema == name) {
             let text = format!("the delivery `{}` uses the schema `{name}`: change or delete it first", found.name);
