@@ -101,18 +101,21 @@ pub(crate) fn add(plan: &mut Plan, only: &[FaultKind]) {
         plan.tuning.reserve_bytes *= [1, 0, 4, 64][random.random_range(0..4)];
     }
     if plan.seed >= DELIVERY_SEED {
-        plan.extras.delivery = Some(draw_delivery(plan.seed));
+        plan.extras.delivery = Some(draw_delivery(plan));
     }
     let wanted = |event: &Event| event.at_ms < plan.load_ms && (only.is_empty() || only.contains(&event.kind));
     plan.events.extend(drawing.events.into_iter().filter(wanted));
     plan.events.sort_by_key(|event| event.at_ms);
 }
 
-fn draw_delivery(seed: u64) -> DeliveryPlan {
-    let mut random = StdRng::seed_from_u64(seed ^ 0x6578_7472_6173_3038);
+fn draw_delivery(plan: &Plan) -> DeliveryPlan {
+    let mut random = StdRng::seed_from_u64(plan.seed ^ 0x6578_7472_6173_3038);
+    // With smaller objects, the storage would be too slow for the load.
+    let writers = plan.load.producers + plan.extras.plain_producers;
+    let bytes_a_second = u64::from(writers * plan.load.records_per_second) * plan.load.record_bytes_max as u64;
     DeliveryPlan {
         every_ms: [300, 2_000, 10_000][random.random_range(0..3)],
-        size_bytes: [16 << 10, 64 << 10, 64 << 20][random.random_range(0..3)],
+        size_bytes: (bytes_a_second * [2, 6, 100][random.random_range(0..3)]).max(1024),
         faults_percent: [0, 10, 40][random.random_range(0..3)],
     }
 }

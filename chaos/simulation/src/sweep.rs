@@ -30,7 +30,8 @@ const COVERS_ALL_FROM: usize = 100;
 pub struct Sweep {
     /// The first seed. Higher seeds have more: from 5,000 on most kinds of faults, from 1,000,000 on extreme
     /// sizes of the nodes' logs, from 2,000,000 on copied nodes and older states of a disk, from 3,000,000 on consumer
-    /// groups and plain records, from 4,000,000 on other reserves of disk space, from 5,000,000 on accidents of operators.
+    /// groups and plain records, from 4,000,000 on other reserves of disk space, from 5,000,000 on accidents of operators,
+    /// from 6,000,000 on a delivery.
     #[arg(long, default_value_t = crate::extras::DELIVERY_SEED)]
     from: u64,
     /// Maximum number of seeds; without `--hours` the exact number. Default 16, or unlimited with `--hours`.

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use thalweg_groups::WaitingRecords;
-use thalweg_types::{ShardId, UnixMillis};
+use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
+use tokio::time::Instant;
 
 use crate::note::PARTS_MAX;
 
@@ -20,6 +21,35 @@ pub(crate) struct Rules {
     pub(crate) size_bytes: u64,
     /// Records that arrived until then do not wait.
     pub(crate) flush_until: UnixMillis,
+}
+
+/// Since when the first waiting record of each shard is known, by the monotonic clock. The times of records alone would not do:
+/// after a clock was ahead, they stay in the future until it gets there.
+#[derive(Debug, Default)]
+pub(crate) struct Noticed {
+    /// The position of each shard in which records wait, and when they were first seen there.
+    shards: BTreeMap<ShardId, (Option<SequenceNumber>, Instant)>,
+}
+
+impl Noticed {
+    /// Notes what waits in a shard after `done`, and returns it with an arrival no later than when it was first seen.
+    pub(crate) fn dated(
+        &mut self,
+        (shard, done): (ShardId, Option<SequenceNumber>),
+        waiting: WaitingRecords,
+        (now, instant): (UnixMillis, Instant),
+    ) -> WaitingRecords {
+        let known = self.shards.remove(&shard).filter(|(position, _)| *position == done);
+        let Some(arrived) = waiting.oldest else { return waiting };
+        let (_, since) = *self.shards.entry(shard).or_insert(known.unwrap_or((done, instant)));
+        let noticed = now.minus_ms(instant.duration_since(since).as_millis() as u64);
+        WaitingRecords { oldest: Some(arrived.min(noticed)), ..waiting }
+    }
+
+    /// Forgets the shards that the node does not hold.
+    pub(crate) fn retain(&mut self, is_held: impl Fn(&ShardId) -> bool) {
+        self.shards.retain(|shard, _| is_held(shard));
+    }
 }
 
 /// An object that is due.
@@ -109,6 +139,17 @@ mod tests {
     fn a_busy_shard_has_objects_of_its_own() {
         assert_eq!(objects(&[(100, 500), (10, 500)], 501), [[0]]);
         assert_eq!(objects(&[(100, 500), (10, 500)], 1_500), [[0], [1]]);
+    }
+
+    #[test]
+    fn a_record_from_a_clock_that_was_ahead_waits_no_longer_than_others() {
+        let (mut noticed, start) = (Noticed::default(), Instant::now());
+        let mut is_due = |after_ms: u64| {
+            let (now, future) = (UnixMillis(5_000 + after_ms), waiting(&[(1, 900_000)])[&ShardId(0)]);
+            let dated = noticed.dated((ShardId(0), None), future, (now, start + Duration::from_millis(after_ms)));
+            !due(&[(ShardId(0), dated)].into(), &rules(), now).is_empty()
+        };
+        assert_eq!([0, 999, 1_000].map(&mut is_due), [false, false, true]);
     }
 
     #[test]

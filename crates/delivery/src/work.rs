@@ -1,6 +1,6 @@
 //! The work of one node on one delivery.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use thalweg_catalog::{Catalog, Job, JobKind, Stream};
 use thalweg_client::Client;
-use thalweg_groups::{HeldShard, NodeMember, Progress};
+use thalweg_groups::{HeldShard, NodeMember, Progress, WaitingRecords};
 use thalweg_jobs::Work;
 use thalweg_types::{Clock, ShardId, UnixMillis};
 use tokio::sync::watch;
@@ -23,7 +23,7 @@ use crate::contents::{COMPRESSOR_BYTES, Contents};
 use crate::counts::DeliveryCounts;
 use crate::definition::Definition;
 use crate::note::{Note, ObjectPlan, Part};
-use crate::plan::{self, Due, Rules};
+use crate::plan::{self, Due, Noticed, Rules};
 use crate::read::{Reader, Until};
 use crate::room::Room;
 use crate::target::{Outside, Target, TargetError};
@@ -102,55 +102,64 @@ struct Round {
     definition: Definition,
 }
 
-/// The worst failure of a round. One of the destination ends the round; one of a shard leaves the other shards to go on.
+/// What a round has achieved.
 #[derive(Default)]
-struct Failure(Option<CommitError>);
+struct Outcome {
+    has_written: bool,
+    /// The worst failure. One of the destination ends the round; one of a shard leaves the other shards to go on.
+    failure: Option<CommitError>,
+}
 
-impl Failure {
+impl Outcome {
     fn note<T>(&mut self, result: Result<T, CommitError>) -> Option<T> {
         let keep = |error| {
             if !self.ends_round() {
-                self.0 = Some(error);
+                self.failure = Some(error);
             }
         };
         result.map_err(keep).ok()
     }
 
     fn ends_round(&self) -> bool {
-        self.0.as_ref().is_some_and(CommitError::is_of_destination)
+        self.failure.as_ref().is_some_and(CommitError::is_of_destination)
     }
+}
 
-    fn or<T>(self, success: T) -> Result<T, CommitError> {
-        self.0.map_or(Ok(success), Err)
-    }
+/// What a node remembers from round to round.
+#[derive(Default)]
+struct Memory {
+    noticed: Noticed,
+    /// The last flush for which it has looked at its shards.
+    flush: Option<UnixMillis>,
 }
 
 impl Delivering {
     async fn run(&self) {
-        let (mut catalog, mut failure_pause) = (self.parts.catalog.clone(), PAUSE_MIN);
+        let (mut catalog, mut memory, mut failure_pause) = (self.parts.catalog.clone(), Memory::default(), PAUSE_MIN);
+        memory.flush = self.member.image().1.and_then(|job| job.flush_until);
         loop {
             catalog.borrow_and_update();
-            let pause = match self.round().await {
-                Ok(pause) => {
-                    self.member.set_problem(String::new());
-                    *self.fails_since.lock() = None;
-                    failure_pause = PAUSE_MIN;
-                    pause
+            let mut outcome = Outcome::default();
+            let pause = self.round(&mut memory, &mut outcome).await;
+            let mut pause = outcome.note(pause).unwrap_or_default();
+            // A destination that takes some objects is not down.
+            if outcome.has_written || outcome.failure.is_none() {
+                *self.fails_since.lock() = None;
+                failure_pause = PAUSE_MIN;
+            }
+            self.member.set_problem(outcome.failure.as_ref().map(ToString::to_string).unwrap_or_default());
+            if let Some(error) = outcome.failure {
+                tracing::warn!(delivery = self.member.job_name(), %error, "a delivery waits");
+                self.parts.counts.count(&self.member.job_name(), |delivered| delivered.failures += 1);
+                pause = SHARD_PAUSE;
+                if error.is_of_destination() {
+                    self.fails_since.lock().get_or_insert_with(Instant::now);
+                    failure_pause = (failure_pause * 2).min(PAUSE_MAX);
+                    pause = failure_pause;
                 }
-                Err(error) => {
-                    tracing::warn!(delivery = self.member.job_name(), %error, "a delivery waits");
-                    self.member.set_problem(error.to_string());
-                    self.parts.counts.count(&self.member.job_name(), |delivered| delivered.failures += 1);
-                    let mut pause = SHARD_PAUSE;
-                    if error.is_of_destination() {
-                        self.fails_since.lock().get_or_insert_with(Instant::now);
-                        failure_pause = (failure_pause * 2).min(PAUSE_MAX);
-                        pause = failure_pause;
-                    }
-                    // Two nodes that complete the same object must not disturb each other again and again.
-                    pause.mul_f64(self.parts.random.lock().random_range(0.5..1.0))
-                }
-            };
+                // Two nodes that complete the same object must not disturb each other again and again.
+                pause = pause.mul_f64(self.parts.random.lock().random_range(0.5..1.0));
+            }
             let held = self.member.held().into_keys().collect();
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
@@ -182,45 +191,57 @@ impl Delivering {
     }
 
     /// Writes the objects that are due, and returns how long to wait for the next ones.
-    async fn round(&self) -> Result<Duration, CommitError> {
+    async fn round(&self, memory: &mut Memory, outcome: &mut Outcome) -> Result<Duration, CommitError> {
         let (stream, job) = self.member.image();
         let Some(job) = job else { return Ok(PAUSE_MAX) };
         let definition = serde_json::from_str(&job.definition)
             .map_err(|error| TargetError::Unreadable(error.to_string()))
             .map(|definition: Definition| Definition { aws: None, ..definition })?;
         let round = Round { stream, job, name: self.member.job_name(), definition };
-        let mut failure = Failure::default();
-        self.complete_notes(&round, &mut failure).await;
+        self.complete_notes(&round, outcome).await;
         self.member.give_back().await;
-        if failure.ends_round() {
-            return failure.or(Duration::ZERO);
+        if outcome.ends_round() {
+            return Ok(Duration::ZERO);
         }
-        let now = self.parts.clock.now();
-        let free = self.member.held().into_iter().filter(|(_, held)| held.note.is_empty());
-        let waiting = self.member.waiting(free.map(|(shard, _)| shard).collect()).await;
+        let waiting = self.waiting(&mut memory.noticed).await;
         for (shard, _) in waiting.iter().filter(|(_, waiting)| waiting.oldest.is_none()) {
-            failure.note(self.finish_if_read(&round, *shard).await);
+            outcome.note(self.finish_if_read(&round, *shard).await);
         }
         let size_max = if round.definition.destination()?.is_service() { SERVICE_BYTES_MAX } else { u64::MAX };
-        let size_bytes = round.definition.size_bytes.min(size_max);
-        let flush_until = round.job.flush_until.unwrap_or(UnixMillis(0));
+        let (now, size_bytes) = (self.parts.clock.now(), round.definition.size_bytes.min(size_max));
+        // A new flush takes all that waits, whichever clock has dated it.
+        let is_new_flush = std::mem::replace(&mut memory.flush, round.job.flush_until) < round.job.flush_until;
+        let flush_until = if is_new_flush { UnixMillis(u64::MAX) } else { round.job.flush_until.unwrap_or_default() };
         let rules = Rules { every_ms: round.definition.every_ms, size_bytes, flush_until };
-        let has_written = self.write_all(&round, plan::due(&waiting, &rules, now), size_bytes, &mut failure).await;
-        failure.or(if has_written { Duration::ZERO } else { plan::pause(&waiting, &rules, now) })
+        self.write_all(&round, plan::due(&waiting, &rules, now), size_bytes, outcome).await;
+        Ok(if outcome.has_written { Duration::ZERO } else { plan::pause(&waiting, &rules, now) })
     }
 
-    /// Writes these objects, a few at a time. Returns whether it has written any.
-    async fn write_all(&self, round: &Round, due: Vec<Due>, size_bytes: u64, failure: &mut Failure) -> bool {
-        let (mut due, mut writing, mut has_written) = (due.into_iter(), FuturesUnordered::new(), false);
+    /// What waits in the shards that have no object to complete.
+    async fn waiting(&self, noticed: &mut Noticed) -> BTreeMap<ShardId, WaitingRecords> {
+        let mut held = self.member.held();
+        held.retain(|_, held| held.note.is_empty());
+        let mut waiting = self.member.waiting(held.keys().copied().collect()).await;
+        let now = (self.parts.clock.now(), Instant::now());
+        noticed.retain(|shard| held.contains_key(shard));
+        for (shard, records) in &mut waiting {
+            *records = noticed.dated((*shard, held[shard].done), *records, now);
+        }
+        waiting
+    }
+
+    /// Writes these objects, a few at a time.
+    async fn write_all(&self, round: &Round, due: Vec<Due>, size_bytes: u64, outcome: &mut Outcome) {
+        let (mut due, mut writing) = (due.into_iter(), FuturesUnordered::new());
         loop {
             while writing.len() < OBJECTS_MAX
-                && !failure.ends_round()
+                && !outcome.ends_round()
                 && let Some(object) = due.next()
             {
                 writing.push(self.write(round, object, size_bytes));
             }
-            let Some(written) = writing.next().await else { return has_written };
-            has_written |= failure.note(written) == Some(true);
+            let Some(written) = writing.next().await else { return };
+            outcome.has_written |= outcome.note(written) == Some(true);
         }
     }
 
@@ -247,18 +268,19 @@ impl Delivering {
     }
 
     /// Completes the objects that this node or another one has begun.
-    async fn complete_notes(&self, round: &Round, failure: &mut Failure) {
+    async fn complete_notes(&self, round: &Round, outcome: &mut Outcome) {
         let mut failed = BTreeSet::new();
         for (shard, _) in self.member.held().into_iter().filter(|(_, held)| !held.note.is_empty()) {
             // An object of several shards may have been completed with the one before.
             let Some(held) = self.member.held().remove(&shard).filter(|held| !held.note.is_empty()) else { continue };
             let note = Note::decode(&held.note).ok_or(TargetError::UnknownNote(shard).into());
-            let Some(note) = failure.note(note).filter(|note| !failed.contains(&note.object())) else { continue };
+            let Some(note) = outcome.note(note).filter(|note| !failed.contains(&note.object())) else { continue };
             let (object, open) = (note.object(), |plan: &ObjectPlan| self.target_of(&plan.definition));
-            if failure.note(self.committer(round).complete(shard, note, open).await).is_none() {
-                failed.insert(object);
+            match outcome.note(self.committer(round).complete(shard, note, open).await) {
+                Some(()) => outcome.has_written = true,
+                None => drop(failed.insert(object)),
             }
-            if failure.ends_round() {
+            if outcome.ends_round() {
                 return;
             }
         }
