@@ -156,7 +156,9 @@ impl Replica {
         if let Some(newest) = self.cursor_keeper().newest.lock().get(group)
             && newest.is_held_by(cursor.generation, cursor.token)
         {
-            cursor.accept(newest);
+            // Children are claimed once their parent is finished. If the next leader did not know of that, the parent would
+            // get another owner, with a higher token than theirs.
+            cursor.accept(&Cursor { finished: false, ..newest.clone() });
         }
         Some(cursor)
     }

@@ -2,6 +2,7 @@
 //! store, and a clock that the test sets.
 
 mod append;
+mod cursors;
 mod feature_levels;
 mod group_lag;
 mod load;
