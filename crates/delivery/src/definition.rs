@@ -225,6 +225,14 @@ pub enum DefinitionError {
          UpdateChannel. Only `hold` can be changed here"
     )]
     OfAws(String),
+    /// A setting would have no effect.
+    #[error("`{setting}` has no effect {unless}; or leave it out")]
+    NoEffect {
+        /// Which one.
+        setting: &'static str,
+        /// What it needs.
+        unless: &'static str,
+    },
     /// Too much text.
     #[error(
         "the settings have {0} bytes in all, and may have {TEXT_BYTES_MAX}: use fewer columns or attributes, or shorter \
@@ -281,6 +289,28 @@ impl Definition {
         }
         self.selector()?;
         self.names("x").map(drop)
+    }
+
+    /// Refuses settings that would be ignored. Amazon's APIs have rules of their own, which allow some.
+    pub(crate) fn check_effects(&self) -> Result<(), DefinitionError> {
+        let (is_service, is_table) = (self.destination()?.is_service(), self.format == Layout::Parquet);
+        let is_divided = !is_service && self.names("")?.records.partition_keys().next().is_some();
+        let for_objects = "on a service: deliver to s3:// or file://";
+        let ignored = [
+            (is_service && is_table, "format", for_objects),
+            (is_service && self.compression != Compression::None, "compression", for_objects),
+            (!is_table && !self.schema.is_empty(), "schema", "without Parquet: set the format `parquet`"),
+            (!is_table && !self.columns.is_empty(), "columns", "without Parquet: set the format `parquet`"),
+            (
+                !is_divided && !self.partition_by.is_empty(),
+                "partition_by",
+                "unless the prefix of objects uses it: put !{partitionKeyFromQuery:NAME} there",
+            ),
+        ];
+        match ignored.into_iter().find(|(is_ignored, ..)| *is_ignored && self.aws.is_none()) {
+            Some((_, setting, unless)) => Err(DefinitionError::NoEffect { setting, unless }),
+            None => Ok(()),
+        }
     }
 
     /// These settings as a change of those `before`. What a client of Amazon's API has said stays, and must stay true.
@@ -407,6 +437,20 @@ mod tests {
         assert_eq!(held, Ok(Definition { hold_ms: 1, ..before.clone() }));
         assert_eq!(to("s3://other").after(before, "clicks"), Err(DefinitionError::OfAws("clicks".to_owned())));
         assert_eq!(to("s3://other").after(to("s3://lake"), "clicks"), Ok(to("s3://other")));
+    }
+
+    #[test]
+    fn a_setting_that_would_be_ignored_is_refused() {
+        let partition_by = BTreeMap::from([("c".to_owned(), ".c".to_owned())]);
+        let divided = Definition { partition_by, ..to("s3://lake/!{partitionKeyFromQuery:c}/") };
+        assert_eq!(divided.check_effects(), Ok(()));
+        for (definition, setting) in [
+            (Definition { to: "s3://lake/".to_owned(), ..divided }, "`partition_by`"),
+            (Definition { columns: "a int".to_owned(), ..to("s3://lake/") }, "`columns`"),
+            (Definition { compression: Compression::Zstd, ..to("https://logs.example") }, "`compression`"),
+        ] {
+            assert!(definition.check_effects().unwrap_err().to_string().starts_with(setting), "{setting}");
+        }
     }
 
     #[test]

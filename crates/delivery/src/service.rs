@@ -71,6 +71,7 @@ impl DeliveryApi {
         let (stream, start) = (stream_name(&request.stream_name)?, wire::group_start(request.start));
         self.jobs.must_be_upgraded().await?;
         let definition = self.definition(request.settings).await?;
+        definition.check_effects().map_err(|error| invalid(error.to_string()))?;
         let created = self.jobs.create(&stream, &request.name, (to_json(&definition)?, definition.hold_ms), start);
         Ok(to_message(&created.await?))
     }
@@ -81,6 +82,7 @@ impl DeliveryApi {
             let definition = self.definition(request.settings).await?;
             let before = serde_json::from_str(&found.job.definition).unwrap_or_default();
             let definition = definition.after(before, &request.name).map_err(|error| invalid(error.to_string()))?;
+            definition.check_effects().map_err(|error| invalid(error.to_string()))?;
             let (hold_ms, definition) = (definition.hold_ms, to_json(&definition)?);
             let version = if request.version == 0 { found.job.version } else { request.version };
             if definition != found.job.definition {

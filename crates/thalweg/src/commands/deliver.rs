@@ -353,7 +353,12 @@ async fn change(args: ChangeArgs) -> anyhow::Result<()> {
     let present = cluster.wait(describing(&args.name), deliveries.describe(&args.name)).await?.delivery;
     let present = present.unwrap_or_default();
     let settings = args.settings.applied_to(present.settings.unwrap_or_default());
-    let settings = DeliverySettings { to: args.to.unwrap_or(settings.to.clone()), ..settings };
+    let loses_keys = args.to.as_ref().is_some_and(|to| !to.contains("!{partitionKey"));
+    let mut settings = DeliverySettings { to: args.to.unwrap_or(settings.to.clone()), ..settings };
+    // No flag removes them, and the cluster refuses them without a use.
+    if loses_keys && args.settings.partition_by.is_empty() {
+        settings.partition_by.clear();
+    }
     let changing = deliveries.update(&args.name, settings, present.version);
     let changed = cluster.change(format!("changing `{}`", args.name), LOOK, changing).await?;
     show::deliveries(&[changed], args.output.format())
