@@ -206,9 +206,9 @@ mod tests {
         partitioned["DynamicPartitioningConfiguration"] = json!({"Enabled": true});
         partitioned["Prefix"] = json!("!{partitionKeyFromQuery:customer}/!{partitionKeyFromQuery:region}/");
         partitioned["ErrorOutputPrefix"] = json!("errors/");
-        let found = of(partitioned).unwrap().partition_by.into_iter().collect::<Vec<_>>();
+        let found = of(partitioned).unwrap().partition_by;
         let paths = [("customer", ".customer_id"), ("region", ".address.region")];
-        assert_eq!(found, paths.map(|(name, path)| (name.to_owned(), path.to_owned())));
+        assert_eq!(found, paths.map(|(name, path)| (name.to_owned(), path.to_owned())).into());
     }
 
     #[test]
