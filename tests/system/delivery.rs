@@ -155,7 +155,7 @@ async fn records_are_sorted_into_folders_and_those_that_do_not_fit_are_delivered
     let producer = client.producer(&stream).build();
     let (a, b, none) = (r#"{"from":"a"}"#, r#"{"from":"b"}"#, r#"{"to":"c"}"#);
     for text in [a, b, none, a] {
-        producer.send(Record::new(text, text)).await.unwrap();
+        producer.send(Record::new(text, text)).await.unwrap().await.unwrap();
     }
     let settings = |path: &str| DeliverySettings {
         to: "file:///lake/from=!{partitionKeyFromQuery:from}/".to_owned(),
@@ -186,14 +186,17 @@ async fn records_are_sorted_into_folders_and_those_that_do_not_fit_are_delivered
 async fn a_delivery_goes_on_where_it_was_paused_and_says_what_it_waits_for() {
     let storage = Arc::new(Storage::default());
     let (_cluster, client, stream) = cluster().await;
-    // Nobody listens there.
-    deliver(&client, &stream, "http://127.0.0.1:9".to_owned()).await;
+    // A port that is taken and does not listen refuses connections.
+    let closed = tokio::net::TcpSocket::new_v4().unwrap();
+    closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let address = closed.local_addr().unwrap().to_string();
+    deliver(&client, &stream, format!("http://{address}")).await;
     let (stop, stopped) = watch::channel(false);
     let writing = write(client.clone(), &stream, stopped);
     let tells = async || {
         let described = client.deliveries().describe("archive").await.unwrap();
         let problems: Vec<String> = described.nodes.into_iter().map(|node| node.problem).collect();
-        problems.iter().any(|problem| problem.contains("127.0.0.1:9")).then_some(())
+        problems.iter().any(|problem| problem.contains(&address)).then_some(())
     };
     eventually("the delivery says what it waits for", PATIENCE, tells).await.unwrap();
     client.deliveries().pause("archive", true).await.unwrap();

@@ -116,7 +116,7 @@ async fn a_log_collector_gets_all_records_but_those_that_it_refuses() {
     let texts: Vec<String> =
         (0..50).map(|number| if number == 33 { "poison".to_owned() } else { number.to_string() }).collect();
     for text in &texts {
-        producer.send(Record::new("k", text.clone())).await.unwrap();
+        producer.send(Record::new("k", text.clone())).await.unwrap().await.unwrap();
     }
     deliver(&client, &stream, url.clone(), format!("{url}/in")).await.unwrap();
     let wanted: Vec<String> = texts.iter().filter(|text| *text != "poison").cloned().collect();
@@ -136,7 +136,7 @@ async fn a_search_cluster_has_a_document_for_each_record_that_is_one() {
     let (_cluster, client, stream) = cluster(errors.path()).await;
     let producer = client.producer(&stream).build();
     for text in ["{\"n\":\n1}", "no document", r#"{"n":2}"#, r#"{"poison":1}"#, "[3]"] {
-        producer.send(Record::new("k", text)).await.unwrap();
+        producer.send(Record::new("k", text)).await.unwrap().await.unwrap();
     }
     deliver(&client, &stream, url.clone(), format!("opensearch+{url}/orders")).await.unwrap();
     let has_all = async || {
