@@ -112,7 +112,9 @@ pub async fn wait_handled(world: &World) {
     let missing = || world.recorder.first_missing(&world.handling.0.lock().stored);
     while let Some((shard, position)) = missing() {
         if Instant::now() >= deadline {
-            let text = format!("the group has not handled {shard} {position:?} within {HANDLED_WITHIN:?}");
+            let was_seen = world.handling.0.lock().seen.contains(&(shard, position));
+            let how = if was_seen { " with a token that a store accepts" } else { "" };
+            let text = format!("the group has not handled {shard} {position:?}{how} within {HANDLED_WITHIN:?}");
             return world.violated("group liveness", text);
         }
         sleep(Duration::from_millis(500)).await;
