@@ -44,6 +44,8 @@ pub(crate) enum CommitError {
     /// The node has lost a shard, or its leader does not answer.
     #[error(transparent)]
     Shard(#[from] MemberError),
+    #[error("the catalog of this node does not have {0} yet")]
+    NewShard(ShardId),
     #[error(transparent)]
     Read(#[from] ReadError),
     #[error(transparent)]
@@ -114,6 +116,9 @@ impl Committer<'_> {
         note: Note,
         open: impl Fn(&ObjectPlan) -> Result<Target, TargetError>,
     ) -> Result<(), CommitError> {
+        if let Note::Part { home, .. } = note {
+            self.must_know(ShardId(home))?;
+        }
         let mut plan = match note {
             Note::Object(plan) => plan,
             Note::Part { object, home } => match self.plan_at(ShardId(home), object).await? {
@@ -124,6 +129,7 @@ impl Committer<'_> {
                 }
             },
         };
+        plan.parts.iter().try_for_each(|part| self.must_know(part.shard()))?;
         tracing::info!(delivery = plan.delivery, object = plan.id, "completes an object that was begun");
         let (version, definition) = self.newest;
         if self.gives_up && version > plan.version {
@@ -138,7 +144,9 @@ impl Committer<'_> {
             // What this node knew of the shard may be old, unless it knows of the object.
             let is_current = |held: &HeldShard| Note::decode(&held.note).as_ref() == Some(&noted);
             let is_current = self.member.held().get(&part.shard()).is_some_and(is_current);
-            let is_finished = !is_current && !self.member.take(part.shard(), false).await?;
+            let is_refused = !is_current && !self.member.take(part.shard(), false).await?;
+            // The shard may have expired since this round began.
+            let is_finished = is_refused && self.member.image().0.visible_shard(part.shard()).is_some();
             let done = self.member.held().get(&part.shard()).and_then(|held| held.done);
             is_written |= is_finished || done >= Some(last);
         }
@@ -148,6 +156,16 @@ impl Committer<'_> {
             self.put(&plan, self.read_again(&held, &plan).await?, &target).await?;
         }
         self.move_past(&held, &plan).await
+    }
+
+    /// Fails for a shard that is newer than this node's image. It would otherwise count as expired.
+    fn must_know(&self, shard: ShardId) -> Result<(), CommitError> {
+        let may_be_new =
+            self.stream.shards.get(shard).is_some() || self.stream.shards.iter().all(|known| known.id < shard);
+        match self.stream.visible_shard(shard).is_none() && may_be_new {
+            true => Err(CommitError::NewShard(shard)),
+            false => Ok(()),
+        }
     }
 
     /// The plan of an object, if its home shard has it. This node owns the home shard then, so no other can write the plan.

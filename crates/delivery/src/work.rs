@@ -203,7 +203,7 @@ impl Delivering {
         if outcome.ends_round() {
             return Ok(Duration::ZERO);
         }
-        let waiting = self.waiting(&mut memory.noticed).await;
+        let waiting = self.waiting(&round, &mut memory.noticed).await;
         for (shard, _) in waiting.iter().filter(|(_, waiting)| waiting.oldest.is_none()) {
             outcome.note(self.finish_if_read(&round, *shard).await);
         }
@@ -218,9 +218,10 @@ impl Delivering {
     }
 
     /// What waits in the shards that have no object to complete.
-    async fn waiting(&self, noticed: &mut Noticed) -> BTreeMap<ShardId, WaitingRecords> {
+    async fn waiting(&self, round: &Round, noticed: &mut Noticed) -> BTreeMap<ShardId, WaitingRecords> {
         let mut held = self.member.held();
-        held.retain(|_, held| held.note.is_empty());
+        // The member may have claimed a shard that is newer than this round's image. Its position could not be moved.
+        held.retain(|shard, held| held.note.is_empty() && round.stream.visible_shard(*shard).is_some());
         let mut waiting = self.member.waiting(held.keys().copied().collect()).await;
         let now = (self.parts.clock.now(), Instant::now());
         noticed.retain(|shard| held.contains_key(shard));

@@ -6,7 +6,8 @@ use thalweg_types::ShardId;
 
 use crate::context::{ConsumerGroupImage, Context};
 
-/// Makes the member the owner of a shard. `None` if records of the shard's parents are not done.
+/// Makes the member the owner of a shard. `None` if records of the shard's parents are not done, or if the image does not
+/// have the shard yet: the adviser's catalog may be newer, and without the parents the token could be below theirs.
 pub(crate) async fn claim(
     context: &Context,
     image: &ConsumerGroupImage,
@@ -14,6 +15,9 @@ pub(crate) async fn claim(
     member: &str,
     only_free: bool,
 ) -> Result<Option<Cursor>, CallError> {
+    if image.stream.visible_shard(shard).is_none() {
+        return Ok(None);
+    }
     let cursors = context.cursors(&image.stream.name);
     let mut token_floor = 0;
     for parent in image.stream.parents_of(shard) {
