@@ -1,4 +1,4 @@
-//! Who may do what: the steps that every front takes with a call, whatever its protocol.
+//! Access control: the steps that every front takes with a call, whatever its protocol.
 //!
 //! ```text
 //!   call ──► identify ─────────► authorize ──────────► perform ──► audit

@@ -43,7 +43,7 @@ pub struct GatewayParts {
     pub catalog: watch::Receiver<Arc<Catalog>>,
     /// Wall-clock time, for signatures, tokens and trim horizons.
     pub clock: Arc<dyn Clock>,
-    /// Decides who may do what.
+    /// Authorizes the calls of access keys.
     pub access: Arc<Access>,
     /// Seed for request ids and subscription ids.
     pub seed: u64,

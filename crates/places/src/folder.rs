@@ -69,7 +69,7 @@ pub fn sync(place: &Path, file: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes a file readable for everyone who may read the folder of its place.
+/// Makes a file readable for all users that may read the folder of its place.
 fn publish(place: &Path, file: &Path) -> io::Result<()> {
     for path in file.ancestors().take_while(|path| *path != place) {
         let mode = std::fs::metadata(path)?.permissions().mode() & 0o777;
