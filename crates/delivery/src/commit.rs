@@ -21,7 +21,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::StreamExt;
 use thalweg_catalog::Stream;
-use thalweg_client::{Client, Position, ReadError};
+use thalweg_client::{Client, ReadError};
 use thalweg_groups::{HeldShard, MemberError, NodeMember, Progress};
 use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
 
@@ -70,8 +70,6 @@ pub(crate) struct Committer<'a> {
     pub(crate) member: &'a NodeMember,
     pub(crate) client: &'a Client,
     pub(crate) stream: &'a Stream,
-    /// When the first records arrived that the delivery reads.
-    pub(crate) since: Option<UnixMillis>,
     /// The present version of the settings.
     pub(crate) newest: (u64, &'a Definition),
     pub(crate) counts: &'a DeliveryCounts,
@@ -81,15 +79,6 @@ pub(crate) struct Committer<'a> {
 }
 
 impl Committer<'_> {
-    /// Where a shard continues.
-    pub(crate) fn position(&self, held: &HeldShard) -> Position {
-        match (held.done, self.since) {
-            (Some(done), _) => Position::After(done),
-            (None, Some(time)) => Position::AtTime(time),
-            (None, None) => Position::TrimHorizon,
-        }
-    }
-
     /// Writes down the plan of an object, writes the object, and moves the positions.
     pub(crate) async fn write(
         &self,
@@ -186,7 +175,7 @@ impl Committer<'_> {
         let mut contents = Contents::new(&plan.definition).within(self.room.reserve_again(plan.memory_bytes).await);
         for part in &plan.parts {
             let (Some(held), Some(last)) = (held.get(&part.shard()), part.last(self.stream)) else { continue };
-            let read = reader.read(part.shard(), self.position(held), Until::Record(last), contents).await?;
+            let read = reader.read(part.shard(), self.member.position(held), Until::Record(last), contents).await?;
             contents = read.0;
         }
         Ok(contents)

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use thalweg_client::UserRecord;
 use thalweg_types::visible;
 
+use crate::compute::compute;
 use crate::failed::{Cause, Failed};
 use crate::naming::Naming;
 
@@ -135,8 +136,7 @@ impl HttpEndpoint {
         }
         let mut body = body(id, naming.time.0, records).into_bytes();
         if options.gzip {
-            let compressing = tokio::task::spawn_blocking(move || thalweg_objects::gzip(&body));
-            body = compressing.await.map_err(|error| Refusal::Later(error.to_string()))?;
+            body = compute(move || thalweg_objects::gzip(&body)).await;
             request = request.header("Content-Encoding", "gzip");
         }
         let answer = request.body(body).send().await.map_err(|error| Refusal::Later(told(&error)))?;

@@ -261,7 +261,6 @@ impl Delivering {
             client: &self.parts.client,
             stream: &round.stream,
             newest,
-            since: self.member.since(),
             counts: &self.parts.counts,
             room: &self.parts.room,
             gives_up,
@@ -292,7 +291,7 @@ impl Delivering {
     async fn finish_if_read(&self, round: &Round, shard: ShardId) -> Result<(), CommitError> {
         let is_closed = round.stream.visible_shard(shard).is_some_and(|shard| !shard.is_open());
         let Some(held) = is_closed.then(|| self.member.held().remove(&shard)).flatten() else { return Ok(()) };
-        let (position, contents) = (self.committer(round).position(&held), Contents::new(&round.definition));
+        let (position, contents) = (self.member.position(&held), Contents::new(&round.definition));
         let (_, rest) = self.reader(round).read(shard, position, Until::Full(0), contents).await?;
         if rest.is_end && rest.last.is_none() && held.note.is_empty() {
             let finished = Progress { done: held.done, is_finished: true, ..Progress::default() };
@@ -315,7 +314,7 @@ impl Delivering {
             // A shard with a note has come from another node a moment ago, and that comes first.
             let is_free = |held: &&HeldShard| held.note.is_empty() && !contents.is_full(size_bytes);
             let Some(held) = held.get(&shard).filter(is_free) else { continue };
-            let (position, until) = (committer.position(held), Until::Full(size_bytes));
+            let (position, until) = (self.member.position(held), Until::Full(size_bytes));
             let (read, part) = self.reader(round).read(shard, position, until, contents).await?;
             contents = read;
             parts.extend(part.last.map(|last| Part::new(shard, last, part.is_end)));

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use thalweg_catalog::{
     Applied, Catalog, CatalogOperation, ConsumerGroup, GroupBacklog, GroupStart, HandledRecords, Stream,
 };
-use thalweg_client::{Client, Cursors};
+use thalweg_client::{Client, Cursors, Position};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::{DescribeCursorRequest, GroupRef, ShardRef};
 use thalweg_types::{Clock, HashKey, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
@@ -143,6 +143,15 @@ impl ConsumerGroupImage {
     /// The record after which the group starts in a shard; empty if it starts by time.
     pub(crate) fn start_after(&self, shard: ShardId) -> String {
         self.group.starts_after(shard).map(|number| number.to_string()).unwrap_or_default()
+    }
+
+    /// Where the group continues in a shard whose records are done up to `done`.
+    pub(crate) fn position_after(&self, done: Option<SequenceNumber>) -> Position {
+        match (done, self.group.since) {
+            (Some(done), _) => Position::After(done),
+            (None, Some(time)) => Position::AtTime(time),
+            (None, None) => Position::TrimHorizon,
+        }
     }
 
     pub(crate) fn shard_ref(&self, shard: ShardId) -> ShardRef {

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use parking_lot::Mutex;
 use thalweg_catalog::{Job, Stream};
-use thalweg_client::CallError;
+use thalweg_client::{CallError, Position};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::{AdvanceCursorRequest, AdviseRequest, Cursor, CursorNote, DescribeCursorRequest, MemberState};
 use thalweg_types::{SequenceNumber, ShardId, StreamName, UnixMillis};
@@ -123,9 +123,9 @@ impl NodeMember {
         self.state.lock().image.group.job_name().unwrap_or_default().to_owned()
     }
 
-    /// When the first records arrived that the job reads; `None` for the oldest.
-    pub fn since(&self) -> Option<UnixMillis> {
-        self.state.lock().image.group.since
+    /// Where reading continues in a shard.
+    pub fn position(&self, held: &HeldShard) -> Position {
+        self.state.lock().image.position_after(held.done)
     }
 
     /// What keeps the node from its work, for operators; empty if nothing does.

@@ -12,7 +12,9 @@
 
 mod admin;
 mod choose;
+mod counts;
 mod runner;
 
 pub use admin::{FoundJob, JobAdmin};
+pub use counts::JobCounts;
 pub use runner::{Runner, Work};

@@ -1,8 +1,6 @@
 //! Counts what a node has done for triggers, for its metrics.
 
-use std::collections::BTreeMap;
-
-use parking_lot::Mutex;
+use thalweg_jobs::JobCounts;
 
 /// What this node has done for one trigger since it started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -20,18 +18,4 @@ pub struct Triggered {
 }
 
 /// The counts of all triggers, by name.
-#[derive(Debug, Default)]
-pub struct TriggerCounts(Mutex<BTreeMap<String, Triggered>>);
-
-impl TriggerCounts {
-    pub(crate) fn count(&self, trigger: &str, count: impl FnOnce(&mut Triggered)) {
-        count(self.0.lock().entry(trigger.to_owned()).or_default());
-    }
-
-    /// The counts of the triggers that exist.
-    pub fn all(&self, exists: impl Fn(&str) -> bool) -> BTreeMap<String, Triggered> {
-        let mut all = self.0.lock();
-        all.retain(|trigger, _| exists(trigger));
-        all.clone()
-    }
-}
+pub type TriggerCounts = JobCounts<Triggered>;

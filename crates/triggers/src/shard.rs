@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use thalweg_client::{DeadLetter, Position, UserRecord};
+use thalweg_client::{DeadLetter, UserRecord};
 use thalweg_groups::{HeldShard, Progress};
 use thalweg_lanes::{Answer, GivenUp, Incoming, Lanes, Task, Work};
 use thalweg_types::{HashKey, HashRange, SequenceNumber, ShardId};
@@ -64,11 +64,7 @@ impl ShardWork {
     /// Never ends.
     async fn read(&self, pages: mpsc::Sender<(Page, Reservation)>) {
         let (setup, shard, (stream, _)) = (&*self.setup, self.shard, self.setup.member.image());
-        let position = match (self.held.done, setup.member.since()) {
-            (Some(done), _) => Position::After(done),
-            (None, Some(time)) => Position::AtTime(time),
-            (None, None) => Position::TrimHorizon,
-        };
+        let position = setup.member.position(&self.held);
         let range = stream.visible_shard(shard).map_or(HashRange::FULL, |shard| shard.range);
         let (client, room, held) = (&setup.node.client, &setup.room, watch::Sender::new(0));
         let mut feed =

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use thalweg_client::{CallError, ConsumedRecord, HashRange, Position, TailOptions, UserRecord};
+use thalweg_client::{CallError, ConsumedRecord, HashRange, TailOptions, UserRecord};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::work_response::What;
 use thalweg_proto::v1::{self, Ack, AdvanceCursorRequest, Batch, Committed, Leased, Revoking, WorkRecord};
@@ -101,11 +101,7 @@ impl Lease {
 
     /// Delivers records. Ends only if the shard cannot be read.
     async fn follow(&self, done: Option<SequenceNumber>) -> LeaseEnd {
-        let position = match (done, self.image.group.since) {
-            (Some(done), _) => Position::After(done),
-            (None, Some(time)) => Position::AtTime(time),
-            (None, None) => Position::TrimHorizon,
-        };
+        let position = self.image.position_after(done);
         let stream = &self.image.stream;
         let options = TailOptions { incarnation: Some(stream.id), heartbeats: false, ..TailOptions::default() };
         let mut tail = self.context.parts.client.tail(&stream.name, self.shard, position, options);
