@@ -27,7 +27,7 @@ def change(**members):
 
 
 def sent(record):
-    """The path and the headers with which a record arrives. After a flush, all nodes have the newest settings."""
+    """The path and the headers with which a record arrives."""
     thalweg("deliver", "flush", STREAM)
     put(firehose, STREAM, [record])
     thalweg("deliver", "flush", STREAM)
@@ -97,6 +97,11 @@ thalweg("deliver", "flush", STREAM)
 # --- another address gets no key that was not given for it
 
 change(EndpointConfiguration={"Url": f"{receiver.url}/other"})
+# Without a buffer, a record may leave before the node that delivers has learned of the change.
+probes = (sent(f"probe {number}".encode())[0] for number in range(1_000_000))
+eventually("records go to the other address", lambda: next(probes) == "/other")
+keys = [seen["X-Amz-Firehose-Access-Key"] for path, seen in receiver.requests.values() if path == "/other"]
+assert set(keys) == {None}, keys
 path, headers = sent(b"fifth")
 assert (path, headers["X-Amz-Firehose-Access-Key"]) == ("/other", None), headers
 firehose.delete_delivery_stream(DeliveryStreamName=STREAM)
