@@ -15,6 +15,8 @@ pub(crate) struct Activity {
     group: GroupId,
     node: Arc<NodeContext>,
     awake: AtomicBool,
+    /// Whether this replica has slept as the leader since its last proposal.
+    has_leader_slept: AtomicBool,
     last_active: Mutex<Instant>,
     wake_count: AtomicU64,
 }
@@ -25,6 +27,7 @@ impl Activity {
             group,
             node,
             awake: AtomicBool::new(false),
+            has_leader_slept: AtomicBool::new(false),
             last_active: Mutex::new(Instant::now()),
             wake_count: AtomicU64::new(0),
         }
@@ -57,6 +60,17 @@ impl Activity {
         if !self.awake.swap(true, Ordering::AcqRel) {
             self.node.awake.lock().insert(self.group);
         }
+    }
+
+    /// Whether the leader lease may have ended during a sleep. Only the first call after the sleep returns true.
+    pub(super) fn take_leader_sleep(&self) -> bool {
+        self.has_leader_slept.swap(false, Ordering::AcqRel)
+    }
+
+    /// As [`Activity::sleep`], for the leader.
+    pub(crate) fn sleep_as_leader(&self) {
+        self.has_leader_slept.store(true, Ordering::Release);
+        self.sleep();
     }
 
     /// Stops the group's heartbeats. The pings between nodes detect a dead leader meanwhile.

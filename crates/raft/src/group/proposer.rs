@@ -47,9 +47,9 @@ impl Proposer {
     }
 
     /// Makes sure that this replica may take a command. A leader that slept has no leader lease, so a majority
-    /// must confirm it first.
+    /// must confirm it first. That also holds if a read has woken it: only the next heartbeat would renew the lease.
     async fn prepare_to_propose(&self) -> Result<(), ProposeError> {
-        if self.activity.is_awake() {
+        if !self.activity.take_leader_sleep() && self.activity.is_awake() {
             self.activity.note_activity();
             return Ok(());
         }

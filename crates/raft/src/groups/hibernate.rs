@@ -120,7 +120,7 @@ async fn put_to_sleep(core: &RaftCore, activity: &Activity, applier: &Applier) {
     let agreed = answers.iter().all(|answer| matches!(answer, Ok(Reply::Yes)));
     let majority = (up.len() + 1) * 2 > members.voter_ids().count();
     if agreed && majority && activity.wake_count() == wake_count && applier.last_applied() == last {
-        activity.sleep();
+        activity.sleep_as_leader();
     }
 }
 

@@ -263,18 +263,37 @@ fn present_voters_are_confirmed_while_the_log_grows() {
     while reports.recv_timeout(PATIENCE).expect("the node answers") != Progress::Ended {}
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_idle_group_falls_asleep_and_a_write_wakes_it() {
-    let cluster = Cluster::start(3).await;
-    let groups = cluster.open_all(1, &[1, 2, 3]).await;
-    let leader = leader_of(&groups).await;
-    put(&leader, "a").await;
+async fn wait_until_asleep(cluster: &Cluster) {
     let asleep = async {
         while cluster.nodes.iter().flatten().any(|node| node.groups.awake_count() > 0) {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
     tokio::time::timeout(PATIENCE, asleep).await.expect("all replicas fall asleep");
+}
+
+/// A reader that starts at the newest record of a quiet shard does this.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_a_read_has_woken_takes_the_next_write() {
+    /// Longer than openraft's leader lease.
+    const SLEEP: Duration = Duration::from_millis(6_500);
+    let cluster = Cluster::start(3).await;
+    let groups = cluster.open_all(1, &[1, 2, 3]).await;
+    put(&leader_of(&groups).await, "a").await;
+    wait_until_asleep(&cluster).await;
+    tokio::time::sleep(SLEEP).await;
+    let leader = leader_of(&groups).await;
+    leader.read_barrier().await.unwrap();
+    leader.propose(command("b")).await.unwrap().outcome().await.expect("the first attempt is not refused");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_group_falls_asleep_and_a_write_wakes_it() {
+    let cluster = Cluster::start(3).await;
+    let groups = cluster.open_all(1, &[1, 2, 3]).await;
+    let leader = leader_of(&groups).await;
+    put(&leader, "a").await;
+    wait_until_asleep(&cluster).await;
     tokio::time::sleep(Duration::from_secs(4)).await;
     assert!(leader.status().borrow().leading, "no replica campaigned while the group slept");
     let own = leader.status().borrow().leader.unwrap();
