@@ -8,7 +8,7 @@ use thalweg_client::{
     Client, GroupDescription, GroupShardState, GroupStart, ListEvents, ListShards, NodeId, Reason, Record, ShardFilter,
     ShardId, ShardStart, StreamName, WorkError,
 };
-use thalweg_proto::v1::{AdvanceCursorRequest, ClaimCursorRequest, GroupRef, ShardRef};
+use thalweg_proto::v1::{AdvanceCursorRequest, AdviseRequest, ClaimCursorRequest, GroupRef, MemberState, ShardRef};
 use thalweg_test_cluster::{CLOCK_AHEAD_HOURS, ClusterOptions, TestCluster, eventually, in_one_attempt};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -365,6 +365,28 @@ async fn a_claim_on_the_advice_of_a_new_adviser_takes_a_shard_from_no_other_work
     cursors.advance(release).await.unwrap();
     assert!(claim("two", true).await.unwrap() > token);
     claim("one", false).await.expect("the adviser knows that `two` is gone");
+}
+
+/// Otherwise two nodes would give out the children of the shard, and two workers would get their first records.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_leader_of_a_closed_shard_advises_no_more() {
+    let (_cluster, client, stream) = cluster_with(2).await;
+    let group = client.groups().create(&stream, GROUP, GroupStart::TrimHorizon).await.unwrap();
+    let report = AdviseRequest {
+        adviser_shard: Some(ShardRef { stream_id: client.streams().describe(&stream).await.unwrap().id.0, shard: 0 }),
+        group: Some(GroupRef { group: group.name, generation: group.generation }),
+        member: "one".to_owned(),
+        state: MemberState::Working.into(),
+        ..Default::default()
+    };
+    let cursors = client.cursors(&stream, PATIENCE);
+    let advises = async |held_shards: &[u32], expected: &[u32]| {
+        let report = AdviseRequest { held_shards: held_shards.to_vec(), ..report.clone() };
+        (cursors.advise(report).await.ok()?.shards == expected).then_some(())
+    };
+    eventually("the member gets both shards", PATIENCE, async || advises(&[], &[0, 1]).await).await.unwrap();
+    client.streams().split(&stream, ShardId(0), None).await.unwrap();
+    eventually("it only keeps what it holds", PATIENCE, async || advises(&[1], &[1]).await).await.unwrap();
 }
 
 /// The next records of a worker, by their text.

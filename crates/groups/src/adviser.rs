@@ -2,6 +2,9 @@
 //!
 //! Its knowledge is in memory. When another node becomes the adviser, it learns the owners of the shards from their
 //! cursors and the members from their next reports.
+//!
+//! Holds: knowledge counts for one [`Tenure`]. Between two of them another node may have given shards to members, and
+//! advice from the earlier knowledge would take them away while their records are being handled.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,11 +39,25 @@ const FORGET_AFTER: Duration = Duration::from_secs(60);
 #[derive(Clone)]
 pub struct AdviserApi {
     context: Arc<Context>,
-    groups: Arc<Mutex<BTreeMap<ConsumerGroupGeneration, Arc<AdvisedConsumerGroup>>>>,
+    groups: Arc<Mutex<BTreeMap<Tenure, Arc<AdvisedConsumerGroup>>>>,
 }
 
-/// One generation of a group in one incarnation of a stream.
-type ConsumerGroupGeneration = (StreamId, String, u64);
+/// The time in which this node advises one generation of a group: one term as the leader of one shard.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Tenure {
+    stream: StreamId,
+    group: String,
+    generation: u64,
+    shard: ShardId,
+    term: u64,
+}
+
+impl Tenure {
+    fn new(image: &ConsumerGroupImage, shard: ShardId, term: u64) -> Tenure {
+        let (stream, group, generation) = (image.stream.id, image.group.name.clone(), image.group.generation);
+        Tenure { stream, group, generation, shard, term }
+    }
+}
 
 struct AdvisedConsumerGroup {
     state: Mutex<State>,
@@ -81,9 +98,9 @@ impl AdviserApi {
 
     /// The members of a group, if this node advises it.
     pub(crate) fn members_of(&self, image: &ConsumerGroupImage) -> Option<Vec<GroupMember>> {
-        (self.context.parts.leads)(image.stream.id, image.adviser_shard()?).ok()?;
-        let id = (image.stream.id, image.group.name.clone(), image.group.generation);
-        let group = self.groups.lock().get(&id).cloned();
+        let shard = image.adviser_shard()?;
+        let term = (self.context.parts.leads)(image.stream.id, shard).ok()?;
+        let group = self.groups.lock().get(&Tenure::new(image, shard, term)).cloned();
         Some(group.map(|group| group.state.lock().members.describe(Instant::now())).unwrap_or_default())
     }
 
@@ -92,9 +109,9 @@ impl AdviserApi {
         &self,
         shard: Option<&ShardRef>,
         group: Option<GroupRef>,
-    ) -> Result<(ConsumerGroupGeneration, ConsumerGroupImage), WireError> {
+    ) -> Result<(Tenure, ConsumerGroupImage), WireError> {
         let (stream_id, shard) = shard_ref(shard)?;
-        (self.context.parts.leads)(stream_id, shard)?;
+        let term = (self.context.parts.leads)(stream_id, shard)?;
         let GroupRef { group, generation } = group.unwrap_or_default();
         let catalog = self.context.parts.catalog.borrow().clone();
         let stream = catalog.stream_by_id(stream_id).map(|stream| stream.name.clone());
@@ -102,23 +119,27 @@ impl AdviserApi {
         // This node's catalog may be older or newer than that of the caller, who then asks again.
         let other = || WireError::new(Reason::Unavailable, "this node has another revision of the consumer group");
         let image = image.filter(|image| image.group.generation == generation).ok_or_else(other)?;
-        Ok(((stream_id, group, generation), image))
+        Ok((Tenure::new(&image, shard, term), image))
     }
 
-    fn group(&self, id: ConsumerGroupGeneration) -> Arc<AdvisedConsumerGroup> {
+    fn group(&self, tenure: Tenure) -> Arc<AdvisedConsumerGroup> {
         let (mut groups, now) = (self.groups.lock(), Instant::now());
-        if !groups.contains_key(&id) {
+        if !groups.contains_key(&tenure) {
             groups.retain(|_, group| now.duration_since(group.state.lock().used_at) < FORGET_AFTER);
         }
-        let group = groups.entry(id).or_insert_with(|| Arc::new(AdvisedConsumerGroup::new(now))).clone();
+        let group = groups.entry(tenure).or_insert_with(|| Arc::new(AdvisedConsumerGroup::new(now))).clone();
         group.state.lock().used_at = now;
         group
     }
 
     async fn advise_one(&self, request: AdviseRequest) -> Result<AdviseResponse, WireError> {
         let state = request.state();
-        let (id, image) = self.advised(request.adviser_shard.as_ref(), request.group)?;
-        let group = self.group(id);
+        let (tenure, image) = self.advised(request.adviser_shard.as_ref(), request.group)?;
+        // After a split or merge, one of the two catalogs is older. The member keeps its shards until its next report.
+        if image.adviser_shard() != Some(tenure.shard) {
+            return Ok(AdviseResponse { shards: request.held_shards, replaced: false, only_free: true });
+        }
+        let group = self.group(tenure);
         group.note_moves(&image);
         // The member may not have noticed a move yet, after which it has not finished the shard. Older nodes name no
         // revision.

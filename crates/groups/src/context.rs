@@ -21,8 +21,8 @@ use crate::worker_calls::WorkerCalls;
 
 /// Carries out a change of the catalog, and resolves when this node's catalog contains it.
 pub type ChangeCatalog = Arc<dyn Fn(CatalogOperation) -> BoxFuture<'static, Result<Applied, WireError>> + Send + Sync>;
-/// Returns an error that names the leader if this node does not lead a shard.
-pub type CheckLeader = Arc<dyn Fn(StreamId, ShardId) -> Result<(), WireError> + Send + Sync>;
+/// Returns the term in which this node leads a shard, or else an error that names the leader.
+pub type CheckLeader = Arc<dyn Fn(StreamId, ShardId) -> Result<u64, WireError> + Send + Sync>;
 
 /// Returns what a group has left to do in a shard that this node leads; `None` if the shard does not answer. The generation
 /// of the group existed at the given time.

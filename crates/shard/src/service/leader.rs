@@ -27,9 +27,9 @@ impl LeaderCheck {
         LeaderCheck { host, directory }
     }
 
-    /// Returns an error that names the leader if this node does not lead the shard.
-    pub fn check(&self, stream: StreamId, shard: ShardId) -> Result<(), WireError> {
-        self.leader(stream, shard).map(drop)
+    /// The term in which this node leads the shard, or else an error that names the leader.
+    pub fn check(&self, stream: StreamId, shard: ShardId) -> Result<u64, WireError> {
+        self.leader(stream, shard).map(|replica| replica.status().term)
     }
 
     /// The replica of a shard, if it leads.
