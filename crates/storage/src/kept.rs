@@ -7,7 +7,7 @@
 //! ```
 //! The mover puts only references to large entries into the record store. When their segment leaves the log, its file
 //! is kept. It is given up when all its entries are dropped, or after [`unpack`](crate::mover::unpack) has copied the
-//! others into the record store.
+//! others into the record store. While the log is busy, a segment whose copy would gain nothing [stays](staying).
 //!
 //! Holds:
 //! - A commit that contains a reference also contains the segment's [`Contents`], so the next start knows which
@@ -15,6 +15,7 @@
 //! - Whether an entry is dropped follows from committed metadata of its group, never from changes that may be lost.
 
 pub(crate) mod contents;
+pub(crate) mod staying;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,6 +23,7 @@ use bytes::Bytes;
 use thalweg_types::GroupId;
 
 use self::contents::{Contents, Part};
+use self::staying::{Staying, Usage};
 use crate::store::Change;
 
 /// What committed metadata leaves of a group: earlier incarnations, and the entries of this one below `first`, are
@@ -48,6 +50,7 @@ pub(crate) struct KeptSegments {
     unsaved: BTreeSet<u64>,
     /// Segments with an entry that cannot be read until it is repaired.
     blocked: BTreeMap<u64, Blocked>,
+    staying: Staying,
 }
 
 /// How long a segment is not unpacked.
@@ -94,13 +97,28 @@ impl KeptSegments {
     /// Called when metadata was committed: `left` is what remains of the group.
     pub(crate) fn on_committed_group(&mut self, group: GroupId, left: Extent) {
         if self.left.insert(group, left) != Some(left) {
-            self.segments.values_mut().for_each(|contents| contents.drop_outside(group, left));
+            for (segment, contents) in &mut self.segments {
+                if contents.drop_outside(group, left) {
+                    self.staying.remove(*segment);
+                }
+            }
         }
     }
 
     /// The number of segments before this one.
     pub(crate) fn count_before(&self, segment: u64) -> u64 {
         self.segments.range(..segment).count() as u64
+    }
+
+    /// The number of segments that stay while the log is busy.
+    pub(crate) fn staying_count(&self) -> u64 {
+        self.staying.count()
+    }
+
+    /// Lets a segment that has left the log stay, if it is used so that a copy would gain nothing. Returns whether it stays.
+    pub(crate) fn let_stay(&mut self, segment: u64, usage: Usage, segment_bytes: u64) -> bool {
+        let parts = self.segments.get(&segment).map_or(0, |contents| contents.parts.len());
+        usage.is_dense(segment_bytes) && self.staying.insert(segment, parts)
     }
 
     /// Adds what a round of the mover has referred to.
@@ -137,6 +155,7 @@ impl KeptSegments {
             None => drop(contents.parts.remove(&key)),
         }
         self.unsaved.insert(segment);
+        self.staying.remove(segment);
     }
 
     /// The segment is given up.
@@ -145,6 +164,7 @@ impl KeptSegments {
             self.unsaved.insert(segment);
         }
         self.blocked.remove(&segment);
+        self.staying.remove(segment);
     }
 
     /// None of its entries could be copied.
@@ -164,10 +184,11 @@ impl KeptSegments {
         self.blocked.values_mut().for_each(|blocked| blocked.rounds = blocked.rounds.saturating_sub(1));
     }
 
-    /// The oldest segment that has anything to copy.
-    pub(crate) fn oldest_to_unpack(&self) -> Option<u64> {
+    /// The oldest segment that has anything to copy. Those that stay count only if the log is idle.
+    pub(crate) fn oldest_to_unpack(&self, is_idle: bool) -> Option<u64> {
         let mut filled = self.segments.iter().filter(|(_, contents)| !contents.parts.is_empty());
         let is_blocked = |segment| self.blocked.get(segment).is_some_and(|blocked| blocked.rounds > 0);
-        filled.find(|(segment, _)| !is_blocked(segment)).map(|(segment, _)| *segment)
+        let stays = |segment: &u64| !is_idle && self.staying.contains(*segment);
+        filled.find(|(segment, _)| !is_blocked(segment) && !stays(segment)).map(|(segment, _)| *segment)
     }
 }

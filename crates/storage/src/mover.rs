@@ -19,6 +19,7 @@
 
 mod copy;
 mod pace;
+mod page_cache;
 pub(crate) mod reclaim;
 mod relog;
 mod stage;
@@ -351,6 +352,7 @@ fn release_segments(shared: &Shared, groups: &[Arc<GroupMemory>], floor: u64, ba
         shared.mover.unreleased_wal_bytes.store(wal.bytes_in_use(), Relaxed);
     }
     unpack::give_up_emptied(shared, backlog);
+    backlog.page_cache.drop_old(shared);
     if lowest < floor {
         relog::free_old_segments(shared, groups, floor);
     }

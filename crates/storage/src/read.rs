@@ -88,7 +88,10 @@ fn read_some(
         let read = match location {
             Location::Memory(entries) => Ok(entries),
             Location::Wal(places) => read_wal(shared, group, from, places, &mut trial),
-            Location::Store { to } => read_store(shared, group, from, to, &mut trial),
+            Location::Store { to } => {
+                shared.counters.store_reads.fetch_add(1, Relaxed);
+                read_store(shared, group, from, to, &mut trial)
+            }
         };
         match read {
             Ok(entries) => {

@@ -65,6 +65,10 @@ pub trait DiskFile: Send + Sync {
     fn len(&self) -> io::Result<u64>;
     /// Truncates or extends the file; new bytes read as zero.
     fn set_len(&self, len: u64) -> io::Result<()>;
+    /// Tells the system that the file will not be read soon, so that it frees the memory with copies of its synced bytes.
+    fn drop_cache(&self) -> io::Result<()> {
+        Ok(())
+    }
     /// Whether the file has no bytes.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)

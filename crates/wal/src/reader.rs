@@ -96,6 +96,11 @@ impl WalReader {
         }
     }
 
+    /// Takes a segment out of the system's page cache. Its records are then read from the disk.
+    pub fn drop_cache(&self, segment: u64) -> io::Result<()> {
+        self.open(segment)?.map_or(Ok(()), |file| file.drop_cache())
+    }
+
     /// The file of a segment, which is part of the log or kept; none if the segment was given up.
     fn open(&self, segment: u64) -> io::Result<Option<Arc<dyn DiskFile>>> {
         // A segment gets the name of a kept one before it leaves the log, so it is found at any time.

@@ -40,13 +40,15 @@ impl Contents {
         }
     }
 
-    /// Removes what is not left of a group.
-    pub(crate) fn drop_outside(&mut self, group: GroupId, left: Extent) {
+    /// Removes the parts of a group of which nothing is left. Returns whether any of its entries here is dropped.
+    pub(crate) fn drop_outside(&mut self, group: GroupId, left: Extent) -> bool {
         let parts = self.parts.range((group, 0)..=(group, u64::MAX));
-        let dropped = parts.filter(|((_, incarnation), part)| !left.contains(*incarnation, part.last));
-        for key in dropped.map(|(key, _)| *key).collect::<Vec<_>>() {
-            self.parts.remove(&key);
+        let cut = parts.filter(|((_, incarnation), part)| !left.contains(*incarnation, part.first));
+        let cut: Vec<_> = cut.map(|(key, part)| (*key, part.last)).collect();
+        for (key, _) in cut.iter().filter(|((_, incarnation), last)| !left.contains(*incarnation, *last)) {
+            self.parts.remove(key);
         }
+        !cut.is_empty()
     }
 
     pub(crate) fn encode(&self) -> Bytes {

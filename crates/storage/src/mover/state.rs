@@ -9,6 +9,7 @@ use parking_lot::{Condvar, Mutex};
 
 use super::pace::LogSpeed;
 use crate::kept::KeptSegments;
+use crate::mover::page_cache::PageCache;
 use crate::recovery::node_meta::NodeMeta;
 
 /// A reclaim pass is worth its cost when this fraction of the live entries was dropped, or when the record
@@ -131,6 +132,7 @@ fn lead(appended_bytes: u64, copied_bytes: u64) -> i64 {
 pub(crate) struct Backlog {
     pub(crate) reclaim: ReclaimSchedule,
     pub(crate) kept: KeptSegments,
+    pub(crate) page_cache: PageCache,
     /// Disk space without which no kept segment is unpacked, because the last attempt had too little.
     pub(crate) unpacking_needs: u64,
     /// A group was fenced when the last round ended.

@@ -1,8 +1,9 @@
 //! Copies the entries of [kept segments](crate::kept) into the record store, and gives up the files.
 //!
 //! There they lie in the order of their logs, and take no more space than they need. The oldest segment is unpacked
-//! when the log is idle, or when the kept segments take half of the disk space that they may. Entries that are dropped
-//! before are never copied.
+//! when the log is idle, or when the kept segments take half of the disk space that they may. In the second case, a
+//! segment is measured first. If it [stays](crate::kept::staying), it counts as part of the record store from then on.
+//! Entries that are dropped before are never copied.
 //!
 //! Holds: a segment's file is given up only after a commit that leaves no reference to it.
 
@@ -17,12 +18,13 @@ use super::{commit, room};
 use crate::entry::ReadBudget;
 use crate::group::GroupMemory;
 use crate::kept::contents::Part;
+use crate::kept::staying::Usage;
 use crate::mover::state::Backlog;
 use crate::shared::Shared;
 use crate::store::{AtEntry, Reference};
 use crate::{Driver, Health, LogEntry, ReadError, StoreError, read, space};
 
-/// The most segments that are kept. Their list is in memory.
+/// The most segments that are kept, besides those that stay.
 const SEGMENTS_MAX: u64 = 512;
 /// Kept segments may take this share of the disk space that is free without them.
 const SHARE_OF_DISK: u64 = 2;
@@ -33,6 +35,8 @@ const CALL_BYTES: u64 = 16 * 1024 * 1024;
 /// Payload bytes put into the record store at once.
 const CHUNK_BYTES: usize = 1024 * 1024;
 const REFERENCES_MAX: usize = 1024;
+/// Segments that one call measures.
+const MEASURED_MAX: usize = 8;
 /// The log is idle if it grows more slowly.
 const IDLE_BYTES_PER_SECOND: f64 = 1024.0 * 1024.0;
 
@@ -45,6 +49,12 @@ struct Pressure {
 }
 
 impl Pressure {
+    fn of(shared: &Shared, backlog: &Backlog, is_idle: bool) -> Pressure {
+        let kept_bytes = bytes_to_unpack(shared, backlog, is_idle);
+        let free_bytes = space::bytes_for_store(&*shared.disk, &shared.options);
+        Pressure { kept_bytes, limit_bytes: limit_bytes(shared.options.segment_bytes, free_bytes, kept_bytes), is_idle }
+    }
+
     fn fullness(self) -> f64 {
         self.kept_bytes as f64 / self.limit_bytes.max(1) as f64
     }
@@ -52,6 +62,12 @@ impl Pressure {
     fn is_due(self) -> bool {
         self.kept_bytes > 0 && (self.is_idle || self.kept_bytes > self.limit_bytes / 2)
     }
+}
+
+/// The size of the kept segments; without those that stay, unless the log is idle.
+fn bytes_to_unpack(shared: &Shared, backlog: &Backlog, is_idle: bool) -> u64 {
+    let staying = if is_idle { 0 } else { backlog.kept.staying_count() };
+    shared.counters.kept_bytes.load(Relaxed).saturating_sub(staying * shared.options.segment_bytes)
 }
 
 /// Disk space that kept segments may take, of which they take `kept_bytes`.
@@ -104,18 +120,50 @@ pub(super) fn run_if_pressing(shared: &Shared, backlog: &mut Backlog) -> Result<
 }
 
 fn run(shared: &Shared, backlog: &mut Backlog, is_idle: bool) -> Result<bool, StoreError> {
-    let kept_bytes = shared.counters.kept_bytes.load(Relaxed);
-    let free_bytes = space::bytes_for_store(&*shared.disk, &shared.options);
-    let limit_bytes = limit_bytes(shared.options.segment_bytes, free_bytes, kept_bytes);
-    let pressure = Pressure { kept_bytes, limit_bytes, is_idle };
     let oldest = shared.wal.lock().as_ref().map_or(0, Wal::oldest_segment);
+    if !is_idle && passes_only_staying(shared, backlog, oldest) {
+        shared.mover.kept_brake.lock().release();
+        return Ok(true);
+    }
+    let pressure = Pressure::of(shared, backlog, is_idle);
     let has_room = room(shared) >= backlog.unpacking_needs;
     let worked =
         if pressure.is_due() && has_room { unpack_before(shared, backlog, oldest, pressure) } else { Ok(false) };
-    let is_full = worked == Ok(true) && shared.counters.kept_bytes.load(Relaxed) > limit_bytes;
+    let is_full = worked == Ok(true) && bytes_to_unpack(shared, backlog, is_idle) > pressure.limit_bytes;
     let [appended, copied] = shared.counters.appended_and_moved();
     shared.mover.kept_brake.lock().set(is_full, appended, copied, shared.options.segment_bytes / SLACK);
     worked
+}
+
+/// Measures the oldest segments before `end` for as long as one is due to be unpacked, and lets those stay that may. Stops at
+/// the first that may not. True if the call is over and all have stayed.
+fn passes_only_staying(shared: &Shared, backlog: &mut Backlog, end: u64) -> bool {
+    (0..MEASURED_MAX).all(|_| {
+        let is_due = Pressure::of(shared, backlog, false).is_due();
+        let segment = is_due.then(|| backlog.kept.oldest_to_unpack(false)).flatten().filter(|segment| *segment < end);
+        segment.is_some_and(|segment| {
+            // Unpacking reports references that cannot be read.
+            let usage = usage(shared, backlog, segment).unwrap_or_default();
+            backlog.kept.let_stay(segment, usage, shared.options.segment_bytes)
+        })
+    })
+}
+
+/// Counts the references of the record store to a segment.
+fn usage(shared: &Shared, backlog: &Backlog, segment: u64) -> Result<Usage, StoreError> {
+    let mut usage = Usage::default();
+    for ((group, _), part) in backlog.kept.parts(segment) {
+        let (mut next, to) = (part.first, part.last.saturating_add(1));
+        while next < to {
+            let references = shared.store.references(group, next, to, REFERENCES_MAX, AtEntry::GoOn)?;
+            for reference in references.iter().filter(|reference| reference.position.segment == segment) {
+                usage.entries += 1;
+                usage.bytes += u64::from(reference.position.len);
+            }
+            next = references.last().map_or(to, |last| last.index + 1);
+        }
+    }
+    Ok(usage)
 }
 
 fn is_idle(shared: &Shared) -> bool {
@@ -138,7 +186,7 @@ enum Obstacle {
 
 /// Copies entries of the oldest segment before `end` of which any can be copied. False if there is none.
 fn unpack_before(shared: &Shared, backlog: &mut Backlog, end: u64, pressure: Pressure) -> Result<bool, StoreError> {
-    while let Some(segment) = backlog.kept.oldest_to_unpack().filter(|segment| *segment < end) {
+    while let Some(segment) = backlog.kept.oldest_to_unpack(pressure.is_idle).filter(|segment| *segment < end) {
         let mut bytes = RoundBytes::unpacking(shared, CALL_BYTES, pressure.fullness());
         let (has_copied, obstacle) = unpack(shared, backlog, segment, &mut bytes)?;
         // The copies of a failed attempt still take disk space. What is left then is for votes.

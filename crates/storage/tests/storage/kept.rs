@@ -110,6 +110,59 @@ fn under_constant_load_kept_segments_take_only_their_share_of_the_disk() {
     assert_eq!(read_all(&node.log.group(A), 0, 100_000), entries(0..2000, BYTES));
 }
 
+const LARGE_BYTES: usize = 7000;
+
+/// Writes large entries of two groups, a segment at a time, so that a round is due each time.
+fn write_large(node: &Node, indexes: Range<u64>) {
+    for next in indexes.step_by(4) {
+        for group in [A, B] {
+            node.put(group, entries(next..next + 4, LARGE_BYTES));
+            node.log.group(group).set_applied(next + 3);
+        }
+        assert!(node.log.run_mover_once(), "a round is due each time");
+    }
+}
+
+/// A node with 80 such segments, which take more than half of its disk.
+fn with_staying() -> Node {
+    let node = Node::with(Options { segment_bytes: 68 * 1024, ..small_options() });
+    node.log.keep_segments();
+    node.disk.set_capacity(Some(8 * MIB));
+    write_large(&node, 0..320);
+    node
+}
+
+#[test]
+fn under_constant_load_large_entries_are_written_once_also_after_a_restart() {
+    let node = with_staying();
+    assert!(node.log.stats().kept_bytes > 5 * MIB && node.log.stats().moved_bytes == 0, "{:?}", node.log.stats());
+    let node = node.crash();
+    node.log.keep_segments();
+    write_large(&node, 320..360);
+    assert!(node.log.stats().moved_bytes < 100_000, "only the last segment before the crash may be half empty");
+    assert_eq!(read_all(&node.log.group(B), 0, 100_000), entries(0..360, LARGE_BYTES));
+}
+
+/// Otherwise a stream that is kept for a year would hold the disk space of one that is kept for a day.
+#[test]
+fn under_constant_load_a_segment_stays_only_until_much_of_it_is_dropped() {
+    let node = with_staying();
+    let oldest = files(&node, "kept-")[..20].to_vec();
+    node.log.group(A).trim(319, 1, ignored());
+    node.write();
+    write_large(&node, 320..440);
+    assert!(files(&node, "kept-").iter().all(|file| !oldest.contains(file)));
+    assert_eq!(read_all(&node.log.group(B), 0, 100_000), entries(0..440, LARGE_BYTES));
+}
+
+#[test]
+fn an_idle_log_also_copies_the_segments_that_stayed() {
+    let node = with_staying();
+    unpack_all(&node);
+    assert_eq!(node.log.stats().kept_bytes, 0);
+    assert_eq!(read_all(&node.log.group(A), 0, 100_000), entries(0..320, LARGE_BYTES));
+}
+
 /// Otherwise a disk that copies more slowly than it appends would fill with kept segments.
 #[test]
 fn a_slow_record_store_slows_down_the_writer_before_kept_segments_take_more_than_their_share() {
