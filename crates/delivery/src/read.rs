@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use thalweg_catalog::Stream;
-use thalweg_client::{Client, HashRange, Position, ReadError, ReadOptions, ReadPage};
+use thalweg_client::{Client, HashRange, Position, ReadError, ReadOptions};
 use thalweg_types::{SequenceNumber, ShardId};
 
 use crate::compute::compute;
@@ -53,7 +53,8 @@ impl Reader<'_> {
         };
         let left = |bytes: u64| bytes_max.unwrap_or(u64::MAX).saturating_sub(bytes);
         let mut part = ReadPart { last: None, is_end: false };
-        let mut page = self.page(shard, position, left(contents.bytes()), Duration::ZERO).await?;
+        let first = self.options(left(contents.bytes()), Duration::ZERO);
+        let mut page = self.client.read_page(&self.stream.name, shard, position, first).await?;
         loop {
             let mut records = std::mem::take(&mut page.records);
             let newest = records.last().map(|record| record.sequence_number);
@@ -66,9 +67,10 @@ impl Reader<'_> {
             };
             let adding = compute(move || (contents.add(records, &range, bytes_max), contents));
             let wait = if newest.is_none() { PAGE_WAIT } else { Duration::ZERO };
+            let (position, options) = (Position::Index(page.next_index), self.options(left, wait));
             let next = async {
                 match has_more && page.end.is_none() {
-                    true => self.page(shard, Position::Index(page.next_index), left, wait).await.map(Some),
+                    true => self.client.read_backlog_page(&self.stream.name, shard, position, options).await.map(Some),
                     false => Ok(None),
                 }
             };
@@ -80,15 +82,8 @@ impl Reader<'_> {
         }
     }
 
-    async fn page(
-        &self,
-        shard: ShardId,
-        position: Position,
-        bytes: u64,
-        wait: Duration,
-    ) -> Result<ReadPage, ReadError> {
+    fn options(&self, bytes: u64, wait: Duration) -> ReadOptions {
         let max_bytes = bytes.clamp(*PAGE_BYTES.start(), *PAGE_BYTES.end()) as u32;
-        let options = ReadOptions { incarnation: Some(self.stream.id), max_bytes, wait };
-        self.client.read_page(&self.stream.name, shard, position, options).await
+        ReadOptions { incarnation: Some(self.stream.id), max_bytes, wait }
     }
 }

@@ -59,7 +59,7 @@ const FRONTS: &[fn(&FrontParts<'_>) -> Front] = &[
 pub struct Calling {
     /// Calls other nodes with the credentials of this one.
     pub client: Client,
-    /// The address at which clients reach this node, for operators.
+    /// The address at which clients reach this node.
     pub address: String,
     /// Distinguishes the calls of this node from those of others.
     pub seed: u64,

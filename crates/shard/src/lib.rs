@@ -30,6 +30,6 @@ pub use load::{LoadError, LoadedBatch, LoadedPage};
 pub use options::Options;
 pub use replica::Replica;
 pub use service::{
-    Directory, LeaderCheck, Located, cursor_service, load_service, queue_shard_service, record_service, table_service,
-    traffic_service,
+    Directory, LeaderCheck, Located, RecordApi, cursor_service, load_service, queue_shard_service, record_service,
+    table_service, traffic_service,
 };

@@ -1,10 +1,12 @@
 //! For the fronts of the nodes, which call the cluster for other clients. Applications need none of it.
 //!
 //! [`producers`] lets concurrent requests to a node share batches. [`charge`] counts the requests of the Kinesis front,
-//! [`numbered`] appends plain records, and [`cursors`] keeps the positions of consumer groups.
+//! [`numbered`] appends plain records, and [`cursors`] keeps the positions of consumer groups. [`home`] reads from the
+//! node's own replicas.
 
 pub(crate) mod charge;
 pub mod cursors;
+pub(crate) mod home;
 pub mod numbered;
 pub mod producers;
 pub(crate) mod queue_shards;

@@ -117,6 +117,11 @@ impl Image {
         self.nodes.get(&node).map(String::as_str).filter(|address| !address.is_empty())
     }
 
+    /// Whether the node at this address has a replica of a shard.
+    pub(crate) fn has_replica_at(&self, shard: ShardId, address: &str) -> bool {
+        self.shard(shard).is_some_and(|shard| shard.replicas.iter().any(|node| self.address(*node) == Some(address)))
+    }
+
     /// The nodes to ask about a shard, in this order: its leader, its replicas, all others.
     pub fn candidates(&self, shard: ShardId) -> Vec<String> {
         let replicas = self.shards.get(&shard).map_or(&[][..], |shard| &shard.replicas);

@@ -409,7 +409,7 @@ fn is_too_large(status: &Status) -> bool {
     status.code() == Code::OutOfRange && status.details().is_empty()
 }
 
-fn request(stream: StreamId, shard: ShardId, position: Position, options: ReadOptions) -> v1::ReadRequest {
+pub(crate) fn request(stream: StreamId, shard: ShardId, position: Position, options: ReadOptions) -> v1::ReadRequest {
     v1::ReadRequest {
         shard: Some(to_shard_ref(stream, shard)),
         position: Some(position.into()),

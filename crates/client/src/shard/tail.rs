@@ -5,6 +5,8 @@
 //!      ▲  (pause, image, choice of node)  │
 //!      └───────── broken ─────────────────┘   definite error or the shard's end ──► Ended
 //! ```
+//! The client of a node reads a long [`backlog`] from the node's own replica, and then opens the tail again.
+//!
 //! Holds: after a failure, reading continues at the index that the last page named, so no record is missed or
 //! repeated. A connection counts as broken if it is silent for longer than a server ever is, or if its node has
 //! nothing for a while and may lack records. A tail follows one incarnation of its stream. A call of
@@ -13,6 +15,7 @@
 //! A tail reads only while it is polled. If it is not polled, it holds at most 1 MiB of received bytes in this
 //! process and one page at the node, and does not block other calls: see [`connections`].
 
+mod backlog;
 pub(crate) mod connections;
 mod open;
 mod route;
@@ -27,12 +30,14 @@ use thalweg_types::{ShardId, StreamId, StreamName};
 use tokio::time::Instant;
 
 use crate::client::Client;
+use crate::fronts::home::is_part_of_backlog;
 use crate::routing::{Routing, RoutingError};
 use crate::shard::read::{Position, ReadPage, decode, may_lack_records};
 use crate::transport::backoff::Backoff;
 use crate::transport::retry::{
     CATALOG_DELAY_MAX, Idempotency, RetryDecision, leader_hint, may_be_outdated, retry_decision,
 };
+use backlog::Backlog;
 use open::{OpenTail, TailAttempt, TailFailure};
 use route::Route;
 
@@ -131,6 +136,7 @@ pub struct Tail {
     position: Position,
     stream: Option<StreamId>,
     route: Route,
+    backlog: Backlog,
     backoff: Backoff,
     damaged: u32,
     missing_since: Option<Instant>,
@@ -141,6 +147,7 @@ pub struct Tail {
 enum TailStage {
     Opening(BoxFuture<'static, Result<OpenTail, TailFailure>>),
     OpenTail(Box<OpenTail>),
+    AtHome(BoxFuture<'static, Option<v1::ReadResponse>>),
     Ended,
 }
 
@@ -164,6 +171,7 @@ impl Tail {
         let mut tail = Tail {
             backoff: Backoff::seeded(client.random().seed()),
             route: Route::default(),
+            backlog: Backlog::default(),
             stream: options.incarnation,
             damaged: 0,
             missing_since: None,
@@ -204,12 +212,19 @@ impl Tail {
                     Err(broken) => broken,
                 },
                 TailStage::OpenTail(following) => match following.page().await {
-                    Ok(page) => match self.take(page) {
+                    Ok(page) => match self.take_from_node(page) {
                         Ok(taken) => return Some(Ok(taken)),
                         Err(broken) => broken,
                     },
                     Err(broken) => broken,
                 },
+                TailStage::AtHome(reading) => {
+                    let page = reading.await;
+                    match self.take_from_home(page) {
+                        Some(taken) => return Some(Ok(taken)),
+                        None => continue,
+                    }
+                }
             };
             self.stage = TailStage::Ended;
             if let Err(error) = self.note(broken) {
@@ -234,14 +249,50 @@ impl Tail {
         TailStage::Opening(Box::pin(attempt.run()))
     }
 
-    fn take(&mut self, page: v1::ReadResponse) -> Result<(ReadPage, usize), TailFailure> {
+    /// The read of the next page, if this process has a replica of the shard. Only a leader serves subscribers.
+    fn reading_at_home(&self) -> Option<TailStage> {
+        let (client, stream, shard, position) = (self.client.clone(), self.stream?, self.shard, self.position);
+        let has_replica = self.routing.image()?.has_replica_at(shard, client.home_address()?);
+        let max_bytes = self.options.max_bytes;
+        let reading = async move { client.page_at_home(stream, shard, position, max_bytes).await };
+        (has_replica && self.options.subscriber.is_none()).then(|| TailStage::AtHome(Box::pin(reading)))
+    }
+
+    fn take_from_node(&mut self, page: v1::ReadResponse) -> Result<(ReadPage, usize), TailFailure> {
+        let is_behind = is_part_of_backlog(&page) && page.end.is_none();
+        let taken = self.take(page).map_err(|what| self.damaged(what))?;
+        if self.backlog.on_page(is_behind)
+            && let Some(reading) = self.reading_at_home()
+        {
+            self.stage = reading;
+        }
+        Ok(taken)
+    }
+
+    /// Without an intact page, the tail returns to the leader.
+    fn take_from_home(&mut self, page: Option<v1::ReadResponse>) -> Option<(ReadPage, usize)> {
+        let taken = page.and_then(|page| self.take(page).ok());
+        if matches!(self.stage, TailStage::Ended) {
+            return taken;
+        }
+        if let Some(reading) = taken.as_ref().and_then(|_| self.reading_at_home()) {
+            self.backlog.on_page_at_home();
+            self.stage = reading;
+        } else {
+            self.backlog.on_return();
+            self.stage = self.opening(Duration::ZERO);
+        }
+        taken
+    }
+
+    fn take(&mut self, page: v1::ReadResponse) -> Result<(ReadPage, usize), String> {
         let from_index = match self.position {
             Position::Index(index) => index,
             _ => 0,
         };
         let bytes = page.batches.iter().map(|stored| uncompressed_len(&stored.batch)).sum();
         let informed = !may_lack_records(&page);
-        let page = decode(self.shard, page, from_index).map_err(|what| self.damaged(what))?;
+        let page = decode(self.shard, page, from_index)?;
         if informed {
             self.backoff.reset();
             self.route.reset();

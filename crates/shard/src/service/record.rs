@@ -60,7 +60,8 @@ pub(super) struct CheckedAppend {
 type Responses<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 impl RecordApi {
-    pub(super) fn new(host: ShardHost, directory: Arc<dyn Directory>) -> RecordApi {
+    /// For the shards of this host.
+    pub fn new(host: ShardHost, directory: Arc<dyn Directory>) -> RecordApi {
         RecordApi { host, directory, failures: Arc::default() }
     }
 
