@@ -9,7 +9,7 @@ import pytest
 from conftest import WAIT_SECONDS
 
 import thalweg
-from thalweg._delivery import Delivery, Position, wait_for_all
+from thalweg._delivery import Delivery, Position, keep, settle, wait_for_all
 
 WRITTEN = Position(3, "7")
 FAILED = thalweg.UnavailableError("no node", reason="TIMEOUT")
@@ -30,24 +30,23 @@ def seen(future):
 def test_the_first_look_finds_what_a_future_would_show(outcome, steps, cancels):
     ours, plain = delivery(), futures.Future()
     if steps >= 1:
-        assert ours._keep() == plain.set_running_or_notify_cancel()
+        assert bool(keep([ours])) == plain.set_running_or_notify_cancel()
     if steps >= 2:
-        ours._settle(outcome)
+        settle([(ours, outcome)])
         (plain.set_result if outcome is WRITTEN else plain.set_exception)(outcome)
     if cancels:
         assert ours.cancel() == plain.cancel()
     assert seen(ours) == seen(plain)
     if steps == 0:
-        assert ours._keep() == plain.set_running_or_notify_cancel()
+        assert bool(keep([ours])) == plain.set_running_or_notify_cancel()
 
 
 def test_each_function_is_called_once_while_outcomes_arrive():
     deliveries, called = [delivery() for _ in range(20_000)], []
 
     def settle_all():
-        for one in deliveries:
-            assert one._keep()
-            one._settle(WRITTEN)
+        for at in range(0, len(deliveries), 10):
+            settle([(one, WRITTEN) for one in keep(deliveries[at : at + 10])])
 
     interval = sys.getswitchinterval()
     sys.setswitchinterval(1e-6)
@@ -61,6 +60,15 @@ def test_each_function_is_called_once_while_outcomes_arrive():
     finally:
         sys.setswitchinterval(interval)
     assert sorted(map(id, called)) == sorted(map(id, deliveries))
+
+
+def test_a_function_is_called_before_later_records_have_their_outcome():
+    deliveries, done = [delivery() for _ in range(4)], []
+    deliveries[1].cancel()
+    deliveries[2].add_done_callback(lambda _: done.extend(one.done() for one in deliveries))
+    settle([(one, WRITTEN) for one in keep(deliveries)])
+    assert done == [True, True, True, False]
+    assert [seen(one)[3] for one in deliveries] == [WRITTEN, None, WRITTEN, WRITTEN]
 
 
 def test_an_unknown_attribute_is_an_error():

@@ -27,7 +27,7 @@ CONNECT_SECONDS = 5.0
 #: The usual time without a byte.
 SILENCE_SECONDS = 10.0
 _READ_BYTES = 256 * 1024
-_WRITE_BYTES = 64 * 1024
+_WRITE_BYTES = 512 * 1024
 
 #: Returns the next message to send.
 Source = Callable[[], "bytes | Sending"]
@@ -233,7 +233,7 @@ class Connection:
         while stream.outgoing:
             try:
                 # After an attempt that has to be repeated, TLS wants at least the same bytes: there are never fewer.
-                sent = self._socket.send(bytes(stream.outgoing[:_WRITE_BYTES]))
+                sent = self._socket.send(stream.outgoing[:_WRITE_BYTES])
             except (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError):
                 return False
             except (BrokenPipeError, ConnectionResetError):

@@ -48,7 +48,7 @@ class Delivery(Future[Position]):
 
     def __init__(self, content: Content, counted_bytes: int, deadline: float) -> None:
         """Waits for its request."""
-        self._content: Content | None = content
+        self._content = content
         self._bytes = counted_bytes + _RECORD_OVERHEAD_BYTES
         self._deadline = deadline
 
@@ -79,22 +79,6 @@ class Delivery(Future[Position]):
         self._is_seen = True
         super().add_done_callback(fn)
 
-    def _keep(self) -> bool:
-        """Whether the program still wants the record. From here on it cannot cancel it."""
-        with _noting:
-            if not self._is_future:
-                self._is_kept = True
-                return True
-        return self.set_running_or_notify_cancel()
-
-    def _settle(self, outcome: Position | ThalwegError) -> None:
-        """Tells the program."""
-        with _noting:
-            if not self._is_future:
-                self._outcome = outcome
-                return
-        _tell(self, outcome)
-
     def _settle_after_fork(self, outcome: Position | ThalwegError) -> None:
         """Sets the outcome in the child process, where nothing else does."""
         if not self._is_future:
@@ -109,6 +93,33 @@ class Delivery(Future[Position]):
 
 #: What is known about some records. Set outside of the lock, since it calls functions of the program.
 Outcomes = list[tuple[Delivery, Position | ThalwegError]]
+
+
+def keep(deliveries: list[Delivery]) -> list[Delivery]:
+    """Those that the program still wants. From here on it cannot cancel them."""
+    with _noting:
+        used = []
+        for delivery in deliveries:
+            if delivery._is_future:
+                used.append(delivery)
+            else:
+                delivery._is_kept = True
+    cancelled = {delivery for delivery in used if not delivery.set_running_or_notify_cancel()}
+    return [delivery for delivery in deliveries if delivery not in cancelled] if cancelled else deliveries
+
+
+def settle(outcomes: Outcomes) -> None:
+    """Tells the program, in their order."""
+    rest = iter(outcomes)
+    while True:
+        with _noting:
+            for delivery, outcome in rest:
+                if delivery._is_future:
+                    break
+                delivery._outcome = outcome
+            else:
+                return
+        _tell(delivery, outcome)
 
 
 def wait_for_all(deliveries: list[Delivery]) -> None:

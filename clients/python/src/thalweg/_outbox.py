@@ -17,10 +17,11 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable
-from itertools import chain
+from itertools import chain, islice
+from operator import attrgetter
 
 from thalweg import _errors, _fork
-from thalweg._delivery import Content, Delivery, Outcomes, Position
+from thalweg._delivery import Content, Delivery, Outcomes, Position, keep
 from thalweg._errors import CertificateError, ThalwegError, UnavailableError
 from thalweg._http2 import Sending
 from thalweg._proto.error_pb2 import Error
@@ -36,6 +37,10 @@ _LATER_MAX = 15
 _FAILURES_KEPT = 1_000
 # A node gives up this long before the deadline, so that its answer arrives in time. It names the cause.
 _ANSWER_SECONDS = 0.5
+# In place of the content of a record that is in a request.
+_SENT: Content = ("", b"", "")
+
+_bytes_of = attrgetter("_bytes")
 
 
 class _Request:
@@ -234,10 +239,11 @@ class Outbox:
             else:
                 call.has_worked = True
                 self._cause = None
+                # The constructor of a named tuple takes twice as long.
                 results = [
                     _error(result.failure, request_id)
                     if result.HasField("failure")
-                    else Position(result.shard, result.sequence_number)
+                    else tuple.__new__(Position, (result.shard, result.sequence_number))
                     for result in response.results
                 ]
                 missing = len(request.deliveries) - len(results)
@@ -309,25 +315,26 @@ class Outbox:
 
     def _gather(self) -> _Request | None:
         """The next request, with all that is waiting and fits."""
-        deliveries: list[Delivery] = []
-        message = PutRequest(stream_name=self._stream, producer_id=self._producer_id, number=self._last_number + 1)
-        add = message.records.add
+        taken: list[Delivery] = []
         left = _REQUEST_BYTES_MAX
-        while self._waiting and len(deliveries) < _REQUEST_RECORDS_MAX:
-            delivery = self._waiting[0]
+        for delivery in islice(self._waiting, _REQUEST_RECORDS_MAX):
             left -= delivery._bytes
-            if deliveries and left < 0:
+            if left < 0 and taken:
                 break
+            taken.append(delivery)
+        for _ in taken:
             self._waiting.popleft()
-            content, delivery._content = delivery._content, None
-            if content is not None and self._keep(delivery):
-                deliveries.append(delivery)
-                record = add()
-                record.partition_key, record.data, explicit_hash_key = content
-                if explicit_hash_key:
-                    record.explicit_hash_key = explicit_hash_key
+        deliveries = self._keep(taken)
         if not deliveries:
             return None
+        message = PutRequest(stream_name=self._stream, producer_id=self._producer_id, number=self._last_number + 1)
+        add = message.records.add
+        for delivery in deliveries:
+            record = add()
+            record.partition_key, record.data, explicit_hash_key = delivery._content
+            delivery._content = _SENT
+            if explicit_hash_key:
+                record.explicit_hash_key = explicit_hash_key
         self._last_number += 1
         request = _Request(self._last_number, message.SerializeToString(), deliveries)
         self._unanswered[request.number] = request
@@ -353,7 +360,7 @@ class Outbox:
         """Lets other requests follow."""
         del self._unanswered[request.number]
         self._call._unanswered.discard(request.number)
-        self._free(sum(delivery._bytes for delivery in request.deliveries))
+        self._free(sum(map(_bytes_of, request.deliveries)))
 
     def _free(self, number: int) -> None:
         self._buffered_bytes -= number
@@ -363,26 +370,25 @@ class Outbox:
             for wake in waiting:
                 wake()
 
-    def _keep(self, delivery: Delivery) -> bool:
-        """Whether the program still wants the record. If it does not, its room is free."""
-        is_wanted = delivery._keep()
-        if not is_wanted:
-            self._free(delivery._bytes)
-        return is_wanted
+    def _keep(self, deliveries: list[Delivery]) -> list[Delivery]:
+        """The records that the program still wants. The room of the others is free."""
+        wanted = keep(deliveries)
+        if len(wanted) < len(deliveries):
+            self._free(sum(map(_bytes_of, deliveries)) - sum(map(_bytes_of, wanted)))
+        return wanted
 
     def _take_waiting(self, is_over: Callable[[Delivery], bool]) -> list[Delivery]:
         """Removes the first records that wait, as long as the condition holds."""
         taken = []
         while self._waiting and is_over(self._waiting[0]):
-            delivery = self._waiting.popleft()
-            if self._keep(delivery):
-                self._free(delivery._bytes)
-                taken.append(delivery)
-        return taken
+            taken.append(self._waiting.popleft())
+        if wanted := self._keep(taken):
+            self._free(sum(map(_bytes_of, wanted)))
+        return wanted
 
     def _noted(self, outcomes: Outcomes) -> Outcomes:
         self._latest[threading.get_ident()] = outcomes
-        self._failed += [delivery for delivery, outcome in outcomes if isinstance(outcome, ThalwegError)]
+        self._failed += [delivery for delivery, outcome in outcomes if type(outcome) is not Position]
         return outcomes
 
     def _timeout_error(self, *, perhaps_applied: bool) -> ThalwegError:

@@ -16,7 +16,7 @@ from thalweg import _errors, _exit
 from thalweg._attempts import Attempts
 from thalweg._cluster import Cluster
 from thalweg._connection import CONNECT_SECONDS, Connection
-from thalweg._delivery import Delivery, Outcomes, wait_for_all
+from thalweg._delivery import Delivery, settle, wait_for_all
 from thalweg._errors import ThalwegError
 from thalweg._outbox import Call, Outbox
 from thalweg._proto.plain_pb2 import PutResponse
@@ -112,7 +112,7 @@ class Sender:
             if call.has_worked:
                 attempts.worked()
             is_final = attempts.is_final(error, time.monotonic())
-            _settle(self.outbox.end_call(call, error, is_final=is_final))
+            settle(self.outbox.end_call(call, error, is_final=is_final))
             if is_final:
                 # The stream or the access key may be created before the next record, and a node may learn of it late.
                 attempts.worked()
@@ -130,7 +130,7 @@ class Sender:
             self.outbox.connected(call)
             for response in connection.exchange(partial(self.outbox.next_request, call)):
                 request_id = connection.headers.get("x-request-id", "")
-                _settle(self.outbox.receive(call, PutResponse.FromString(response), request_id))
+                settle(self.outbox.receive(call, PutResponse.FromString(response), request_id))
             return _errors.from_reason("UNAVAILABLE", f"the node at {connection.address} has ended the call")
         except ThalwegError as error:
             return error
@@ -143,12 +143,7 @@ class Sender:
         pause = 0.0
         while not self._closing.wait(pause):
             outcomes, pause, is_stuck = self.outbox.expire()
-            _settle(outcomes)
+            settle(outcomes)
             if is_stuck and self._current is not None:
                 # Another node may answer.
                 self._current.cancel()
-
-
-def _settle(outcomes: Outcomes) -> None:
-    for delivery, outcome in outcomes:
-        delivery._settle(outcome)
