@@ -29,6 +29,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const SMALL_BYTES: u64 = 24 * 1024 * 1024;
 /// Maximum number of attempts until the log survives a full disk.
 const FULL_ATTEMPTS: u32 = 5;
+/// The log looks at the free space several times within this.
+const FILL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A fault of a disk, and its expected effect.
 pub struct Scenario {
@@ -169,11 +171,11 @@ fn disk_full(sandbox: &Sandbox, kind: FileSystem) -> anyhow::Result<()> {
             return Ok(());
         }
     }
-    bail!("a full disk ended the log, or went unnoticed, {FULL_ATTEMPTS} times")
+    bail!("a full disk ended the log {FULL_ATTEMPTS} times")
 }
 
 /// Returns `false` if the disk filled up during a move, which stops the log. Nothing is lost then,
-/// and the attempt ends. The same holds if the disk did not stay full: XFS frees space in the background.
+/// and the attempt ends.
 fn fill_under(sandbox: &Sandbox, kind: FileSystem) -> anyhow::Result<bool> {
     let bytes = if kind == FileSystem::Xfs { 320 * 1024 * 1024 } else { SMALL_BYTES };
     let volume = Volume::make(sandbox, &format!("full-{}", kind.name()), kind, bytes)?;
@@ -185,8 +187,8 @@ fn fill_under(sandbox: &Sandbox, kind: FileSystem) -> anyhow::Result<bool> {
     work.node.log.flush()?;
     fill(&ballast)?;
     work.calls(40);
-    let is_noticed = work.wait_for("with a full disk", |health| *health != Health::Ok).is_ok();
-    if !is_noticed || matches!(*work.node.log.health().borrow(), Health::Failed(_)) {
+    keep_full(&work, &ballast)?;
+    if matches!(*work.node.log.health().borrow(), Health::Failed(_)) {
         std::fs::remove_file(&ballast)?;
         return work.nothing_lost(&dir).map(|()| false);
     }
@@ -203,10 +205,23 @@ fn fill_under(sandbox: &Sandbox, kind: FileSystem) -> anyhow::Result<bool> {
     work.nothing_lost(&dir).map(|()| true)
 }
 
+/// Waits until the log has noticed the full disk. Fills it again meanwhile, because XFS frees space in the background.
+fn keep_full(work: &Work, ballast: &Path) -> anyhow::Result<()> {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        wait(FILL_INTERVAL);
+        if *work.node.log.health().borrow() != Health::Ok {
+            return Ok(());
+        }
+        ensure!(Instant::now() < deadline, "the log does not notice a full disk");
+        fill(ballast)?;
+    }
+}
+
 /// Fills the disk except for less than the log's reserve.
 fn fill(path: &Path) -> anyhow::Result<()> {
     use std::io::Write;
-    let mut file = std::fs::File::create(path)?;
+    let mut file = std::fs::File::options().create(true).append(true).open(path)?;
     let chunk = vec![1; 64 * 1024];
     loop {
         match file.write_all(&chunk) {
