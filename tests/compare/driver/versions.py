@@ -31,6 +31,7 @@ LATENCY_LOADS = {
     "reader": ["roundtrip", "--rate", "10MB/s", "--batch-records", "16"],
 }
 HEAVY_LOADS = {
+    "spread": ["produce", "--stream", "many", "--one-record-per-call", "--rate", "1000"],
     "kinesis": ["produce", "--api", "kinesis", "--concurrency", "8"],
     "maximum": ["produce"],
     "many shards": ["produce", "--stream", "many"],
@@ -45,6 +46,7 @@ ROWS = (
     Row("server CPU-s/GB", lambda said: said["many shards"]["servers"]["cpu_s_per_gb"]),
     Row("one record a call, acknowledged, p99 ms", lambda said: said["single"]["ack_latency_us"]["p99"] / 1e3),
     Row("server CPU-ms a record", lambda said: said["single"]["servers"]["cpu_s_per_gb"] * 1024 / 1e6),
+    Row("the same in 1,000 shards", lambda said: said["spread"]["servers"]["cpu_s_per_gb"] * 1024 / 1e6),
     Row("10 MB/s, at the reader, p99 ms", lambda said: said["reader"]["end_to_end_latency_us"]["p99"] / 1e3),
     Row("from acknowledgement to reader, p99 ms", lambda said: said["reader"]["after_ack_latency_us"]["p99"] / 1e3),
     Row("PutRecords, MB/s", lambda said: said["kinesis"]["mb_per_s"]),
