@@ -108,10 +108,11 @@ def measure_servers(system: System, run: str, nth: int, seconds: float, rate: in
     written = system.write(f"maximum-{nth}", Load(2, seconds))
     time.sleep(SETTLE_SECONDS)
     cpu, on_disk_after = cpu_seconds(pids) - cpu, written_bytes(disk)
-    system.delete(f"maximum-{nth}")
 
     system.create(f"steady-{nth}")
     steady = system.write(f"steady-{nth}", Load(1, seconds, rate, BURST))
+    # Not earlier: a disk that discards the blocks of deleted files delays syncs, also those of the other systems.
+    system.delete(f"maximum-{nth}")
     system.delete(f"steady-{nth}")
     disk_bytes = None
     if on_disk is not None and on_disk_after is not None:
