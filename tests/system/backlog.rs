@@ -1,4 +1,4 @@
-//! A node that reads a long backlog for a client takes it from its own replica, also if another node leads.
+//! A node that follows a stream for a client takes a long backlog from its own replica, also if another node leads.
 
 use std::time::Duration;
 
@@ -22,9 +22,10 @@ async fn read_bytes(node: &TestNode) -> usize {
 async fn read_through(node: &TestNode, stream: &StreamName) -> Vec<Record> {
     let client = Client::connect(Options::new([node.public_address()])).unwrap();
     let (start, filter) = (GroupStart::TrimHorizon, String::new());
-    let options = FollowOptions { start, end: Some(None), shard: None, filter, whole_records: false };
+    let options = FollowOptions { start, end: None, shard: None, filter, whole_records: false };
     let (mut follow, mut read) = (client.follow(stream, options), Vec::new());
-    while let Some(records) = follow.next().await.unwrap() {
+    while read.len() < RECORDS {
+        let records = tokio::time::timeout(PATIENCE, follow.next()).await.unwrap().unwrap().unwrap();
         read.extend(records.into_iter().map(|record| Record::new(record.partition_key, record.data)));
     }
     read
