@@ -1,7 +1,8 @@
 //! The names of the objects of one plan. Pure.
 //!
-//! Holds: two objects of a plan never have the same name, even if their prefixes are the same to the storage. The name of an
-//! object in the error output tells to which delivery it belongs.
+//! Holds: two objects of a plan never have the same name, even if their prefixes are the same to the storage. An object
+//! that is made again has the same name, also if some of its records have expired. The name of an object in the error output
+//! tells to which delivery it belongs.
 
 use std::collections::BTreeMap;
 
@@ -50,13 +51,15 @@ impl Names {
     /// Whether storage takes the name of an object with these values, whatever the delivery is called.
     pub(crate) fn fits(&self, values: &Values, time: UnixMillis) -> bool {
         let (delivery, version) = ("x".repeat(JOB_NAME_CHARS_MAX), u64::from(u32::MAX));
-        storage::is_short_enough(&self.object(&delivery, version, &self.facts(values, time, 0)))
+        storage::is_short_enough(&self.object(&delivery, version, &self.facts(values, time, 0), time))
     }
 
-    fn object(&self, delivery: &str, version: u64, facts: &NameFacts<'_>) -> String {
+    /// The time of `facts` chooses the folder, and `planned` follows the version.
+    fn object(&self, delivery: &str, version: u64, facts: &NameFacts<'_>, planned: UnixMillis) -> String {
+        let (prefix, facts) = (self.records.evaluate(facts), &NameFacts { time: planned, ..*facts });
         match self.is_short {
-            true => short_object_name(&self.records.evaluate(facts), facts, &self.extension),
-            false => object_name(&self.records.evaluate(facts), delivery, version, facts, &self.extension),
+            true => short_object_name(&prefix, facts, &self.extension),
+            false => object_name(&prefix, delivery, version, facts, &self.extension),
         }
     }
 }
@@ -67,7 +70,7 @@ impl Naming {
         // No value contains a line break.
         let folder = values.values().fold(period.to_owned(), |folder, value| folder + "\n" + value);
         let number = self.number ^ HashKey::of_partition_key(&folder).0 as u64;
-        self.names.object(&self.delivery, self.version, &self.names.facts(values, oldest, number))
+        self.names.object(&self.delivery, self.version, &self.names.facts(values, oldest, number), self.time)
     }
 
     /// The objects with records that cannot be delivered, one for each cause.
@@ -115,6 +118,14 @@ mod tests {
         let failed = |cause| Failed::new(record(0, 0, "").into(), cause, String::new());
         let naming = Naming { delivery: delivery.to_owned(), ..naming(&definition) };
         naming.errors(Cause::ALL.map(failed).into()).into_iter().map(|object| object.name).collect()
+    }
+
+    /// Otherwise the records that are left would be in two objects.
+    #[test]
+    fn an_object_keeps_its_name_when_its_oldest_records_have_expired() {
+        let naming = naming(&Definition { to: "s3://lake/".into(), ..Definition::default() });
+        let name = |oldest| naming.object(&naming.names.period(oldest), &Values::new(), oldest);
+        assert_eq!(name(UnixMillis(1_000)), name(UnixMillis(9_000)));
     }
 
     #[test]
