@@ -46,7 +46,9 @@ def test_each_function_is_called_once_while_outcomes_arrive():
 
     def settle_all():
         for at in range(0, len(deliveries), 10):
-            settle([(one, WRITTEN) for one in keep(deliveries[at : at + 10])])
+            request = deliveries[at : at + 10]
+            assert keep(request) == request
+            settle([(one, WRITTEN) for one in request])
 
     interval = sys.getswitchinterval()
     sys.setswitchinterval(1e-6)
