@@ -1,9 +1,13 @@
 //! Copies the entries of [kept segments](crate::kept) into the record store, and gives up the files.
 //!
-//! There they lie in the order of their logs, and take no more space than they need. The oldest segment is unpacked
-//! when the log is idle, or when the kept segments take half of the disk space that they may. In the second case, a
-//! segment is measured first. If it [stays](crate::kept::staying), it counts as part of the record store from then on.
-//! Entries that are dropped before are never copied.
+//! There they lie in the order of their logs, and take no more space than they need. Entries that are dropped before are
+//! never copied. What is unpacked depends on the [`Load`] of the log, whose syncs wait for the copies:
+//!
+//! | load | the oldest segment is unpacked |
+//! |---|---|
+//! | idle | always |
+//! | light | unless it [stays](crate::kept::staying), and so counts as part of the record store |
+//! | heavy | the same, but only when the kept segments take half of the disk space that they may |
 //!
 //! Holds: a segment's file is given up only after a commit that leaves no reference to it.
 
@@ -38,21 +42,49 @@ const REFERENCES_MAX: usize = 1024;
 /// Segments that one call measures.
 const MEASURED_MAX: usize = 8;
 /// The log is idle if it grows more slowly.
-const IDLE_BYTES_PER_SECOND: f64 = 1024.0 * 1024.0;
+const IDLE_BYTES_PER_SECOND: f64 = 16.0 * 1024.0;
+/// Its load is light if it grows more slowly.
+const LIGHT_BYTES_PER_SECOND: f64 = 1024.0 * 1024.0;
+
+/// How fast the log grows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Load {
+    Idle,
+    Light,
+    Heavy,
+}
+
+impl Load {
+    fn of(shared: &Shared) -> Load {
+        let appended = shared.counters.appended_bytes.load(Relaxed);
+        match shared.driver {
+            Driver::Threads => Load::at(shared.mover.log_speed.lock().at(Instant::now(), appended)),
+            Driver::Manual if shared.mover.appended_before.swap(appended, Relaxed) == appended => Load::Idle,
+            Driver::Manual => Load::Heavy,
+        }
+    }
+
+    fn at(bytes_per_second: f64) -> Load {
+        match bytes_per_second {
+            speed if speed < IDLE_BYTES_PER_SECOND => Load::Idle,
+            speed if speed < LIGHT_BYTES_PER_SECOND => Load::Light,
+            _ => Load::Heavy,
+        }
+    }
+}
 
 /// The state of the kept segments when the mover has nothing more urgent to do.
 #[derive(Clone, Copy, Debug)]
 struct Pressure {
     kept_bytes: u64,
     limit_bytes: u64,
-    is_idle: bool,
+    load: Load,
 }
 
 impl Pressure {
-    fn of(shared: &Shared, backlog: &Backlog, is_idle: bool) -> Pressure {
-        let kept_bytes = bytes_to_unpack(shared, backlog, is_idle);
-        let free_bytes = space::bytes_for_store(&*shared.disk, &shared.options);
-        Pressure { kept_bytes, limit_bytes: limit_bytes(shared.options.segment_bytes, free_bytes, kept_bytes), is_idle }
+    fn of(shared: &Shared, backlog: &Backlog, load: Load, free_bytes: u64) -> Pressure {
+        let kept_bytes = bytes_to_unpack(shared, backlog, load);
+        Pressure { kept_bytes, limit_bytes: limit_bytes(shared.options.segment_bytes, free_bytes, kept_bytes), load }
     }
 
     fn fullness(self) -> f64 {
@@ -60,13 +92,13 @@ impl Pressure {
     }
 
     fn is_due(self) -> bool {
-        self.kept_bytes > 0 && (self.is_idle || self.kept_bytes > self.limit_bytes / 2)
+        self.kept_bytes > 0 && (self.load != Load::Heavy || self.kept_bytes > self.limit_bytes / 2)
     }
 }
 
 /// The size of the kept segments; without those that stay, unless the log is idle.
-fn bytes_to_unpack(shared: &Shared, backlog: &Backlog, is_idle: bool) -> u64 {
-    let staying = if is_idle { 0 } else { backlog.kept.staying_count() };
+fn bytes_to_unpack(shared: &Shared, backlog: &Backlog, load: Load) -> u64 {
+    let staying = if load == Load::Idle { 0 } else { backlog.kept.staying_count() };
     shared.counters.kept_bytes.load(Relaxed).saturating_sub(staying * shared.options.segment_bytes)
 }
 
@@ -109,44 +141,72 @@ fn note_commit(shared: &Shared, commit: u64) -> bool {
 
 /// Copies a part of the oldest kept segment, if it is time for that. False if there was nothing to do.
 pub(super) fn run_if_due(shared: &Shared, backlog: &mut Backlog) -> Result<bool, StoreError> {
+    let load = Load::of(shared);
     // What damage has cut off stays as long as possible while a group lacks entries.
-    let is_idle = is_idle(shared) && !backlog.any_fenced;
-    run(shared, backlog, is_idle)
+    run(shared, backlog, if backlog.any_fenced { Load::Heavy } else { load })
 }
 
 /// Does the same only if kept segments take much space.
 pub(super) fn run_if_pressing(shared: &Shared, backlog: &mut Backlog) -> Result<bool, StoreError> {
-    run(shared, backlog, false)
+    run(shared, backlog, Load::Heavy)
 }
 
-fn run(shared: &Shared, backlog: &mut Backlog, is_idle: bool) -> Result<bool, StoreError> {
-    let oldest = shared.wal.lock().as_ref().map_or(0, Wal::oldest_segment);
-    if !is_idle && passes_only_staying(shared, backlog, oldest) {
-        shared.mover.kept_brake.lock().release();
-        return Ok(true);
-    }
-    let pressure = Pressure::of(shared, backlog, is_idle);
-    let has_room = room(shared) >= backlog.unpacking_needs;
-    let worked =
-        if pressure.is_due() && has_room { unpack_before(shared, backlog, oldest, pressure) } else { Ok(false) };
-    let is_full = worked == Ok(true) && bytes_to_unpack(shared, backlog, is_idle) > pressure.limit_bytes;
+/// What a call has done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Work {
+    None,
+    /// It has let as many segments stay as one call may.
+    Measured,
+    /// It has copied entries. Kept segments may take so many bytes.
+    Copied {
+        limit_bytes: u64,
+    },
+}
+
+fn run(shared: &Shared, backlog: &mut Backlog, load: Load) -> Result<bool, StoreError> {
+    let work = unpack_oldest(shared, backlog, load);
+    let is_full =
+        matches!(work, Ok(Work::Copied { limit_bytes }) if bytes_to_unpack(shared, backlog, load) > limit_bytes);
     let [appended, copied] = shared.counters.appended_and_moved();
     shared.mover.kept_brake.lock().set(is_full, appended, copied, shared.options.segment_bytes / SLACK);
-    worked
+    work.map(|work| work != Work::None)
 }
 
-/// Measures the oldest segments before `end` for as long as one is due to be unpacked, and lets those stay that may. Stops at
-/// the first that may not. True if the call is over and all have stayed.
-fn passes_only_staying(shared: &Shared, backlog: &mut Backlog, end: u64) -> bool {
-    (0..MEASURED_MAX).all(|_| {
-        let is_due = Pressure::of(shared, backlog, false).is_due();
-        let segment = is_due.then(|| backlog.kept.oldest_to_unpack(false)).flatten().filter(|segment| *segment < end);
-        segment.is_some_and(|segment| {
-            // Unpacking reports references that cannot be read.
-            let usage = usage(shared, backlog, segment).unwrap_or_default();
-            backlog.kept.let_stay(segment, usage, shared.options.segment_bytes)
-        })
-    })
+/// While a segment is due, lets the oldest one stay if it may, and otherwise copies entries of it.
+fn unpack_oldest(shared: &Shared, backlog: &mut Backlog, load: Load) -> Result<Work, StoreError> {
+    let in_log = shared.wal.lock().as_ref().map_or(0, Wal::oldest_segment);
+    let free_bytes = space::bytes_for_store(&*shared.disk, &shared.options);
+    let mut measured = 0;
+    while measured < MEASURED_MAX {
+        let pressure = Pressure::of(shared, backlog, load, free_bytes);
+        let oldest = pressure.is_due().then(|| backlog.kept.oldest_to_unpack(load == Load::Idle)).flatten();
+        let Some(segment) = oldest.filter(|segment| *segment < in_log) else { return Ok(Work::None) };
+        if load != Load::Idle && let_stay(shared, backlog, segment) {
+            measured += 1;
+            continue;
+        }
+        if room(shared) < backlog.unpacking_needs {
+            return Ok(Work::None);
+        }
+        let mut bytes = RoundBytes::unpacking(shared, CALL_BYTES, pressure.fullness());
+        let (has_copied, obstacle) = unpack(shared, backlog, segment, &mut bytes)?;
+        // The copies of a failed attempt still take disk space. What is left then is for votes.
+        let lacks_room = !has_copied && obstacle == Some(Obstacle::DiskIsFull);
+        backlog.unpacking_needs = if lacks_room { shared.options.segment_bytes } else { 0 };
+        match obstacle {
+            _ if has_copied => return Ok(Work::Copied { limit_bytes: pressure.limit_bytes }),
+            Some(Obstacle::Damage) => backlog.kept.block(segment),
+            _ => return Ok(Work::None),
+        }
+    }
+    Ok(Work::Measured)
+}
+
+/// Measures a segment. True if it stays.
+fn let_stay(shared: &Shared, backlog: &mut Backlog, segment: u64) -> bool {
+    // Unpacking reports references that cannot be read.
+    let usage = usage(shared, backlog, segment).unwrap_or_default();
+    backlog.kept.let_stay(segment, usage, shared.options.segment_bytes)
 }
 
 /// Counts the references of the record store to a segment.
@@ -166,14 +226,6 @@ fn usage(shared: &Shared, backlog: &Backlog, segment: u64) -> Result<Usage, Stor
     Ok(usage)
 }
 
-fn is_idle(shared: &Shared) -> bool {
-    let appended = shared.counters.appended_bytes.load(Relaxed);
-    match shared.driver {
-        Driver::Threads => shared.mover.log_speed.lock().at(Instant::now(), appended) < IDLE_BYTES_PER_SECOND,
-        Driver::Manual => shared.mover.appended_before.swap(appended, Relaxed) == appended,
-    }
-}
-
 /// Why the record store still refers to a segment after an attempt to unpack it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Obstacle {
@@ -182,22 +234,6 @@ enum Obstacle {
     /// An entry cannot be read.
     Damage,
     DiskIsFull,
-}
-
-/// Copies entries of the oldest segment before `end` of which any can be copied. False if there is none.
-fn unpack_before(shared: &Shared, backlog: &mut Backlog, end: u64, pressure: Pressure) -> Result<bool, StoreError> {
-    while let Some(segment) = backlog.kept.oldest_to_unpack(pressure.is_idle).filter(|segment| *segment < end) {
-        let mut bytes = RoundBytes::unpacking(shared, CALL_BYTES, pressure.fullness());
-        let (has_copied, obstacle) = unpack(shared, backlog, segment, &mut bytes)?;
-        // The copies of a failed attempt still take disk space. What is left then is for votes.
-        let lacks_room = !has_copied && obstacle == Some(Obstacle::DiskIsFull);
-        backlog.unpacking_needs = if lacks_room { shared.options.segment_bytes } else { 0 };
-        if has_copied || obstacle != Some(Obstacle::Damage) {
-            return Ok(has_copied);
-        }
-        backlog.kept.block(segment);
-    }
-    Ok(false)
 }
 
 /// Copies entries of a segment. Returns whether it has copied any, and the last obstacle.
@@ -311,8 +347,15 @@ mod tests {
     }
 
     #[test]
-    fn segments_are_unpacked_when_the_log_is_idle_or_their_space_is_half_full() {
-        let due = |kept_bytes, is_idle| Pressure { kept_bytes, limit_bytes: 10, is_idle }.is_due();
-        assert_eq!([due(0, true), due(1, true), due(5, false), due(6, false)], [false, true, false, true]);
+    fn under_heavy_load_segments_are_unpacked_only_when_their_space_is_half_full() {
+        let due = |load| [0, 1, 5, 6].map(|kept_bytes| Pressure { kept_bytes, limit_bytes: 10, load }.is_due());
+        assert_eq!(due(Load::Heavy), [false, false, false, true]);
+        assert_eq!([due(Load::Idle), due(Load::Light)], [[false, true, true, true]; 2]);
+    }
+
+    /// Their syncs would wait for the copies of all that a burst has written before.
+    #[test]
+    fn a_log_that_takes_some_records_a_second_is_not_idle() {
+        assert_eq!([100.0, 50e3, 1e6, 2e6].map(Load::at), [Load::Idle, Load::Light, Load::Light, Load::Heavy]);
     }
 }

@@ -155,6 +155,28 @@ fn under_constant_load_a_segment_stays_only_until_much_of_it_is_dropped() {
     assert_eq!(read_all(&node.log.group(B), 0, 100_000), entries(0..440, LARGE_BYTES));
 }
 
+/// Otherwise its syncs would wait for the copies.
+#[test]
+#[expect(clippy::disallowed_methods, reason = "the pauses set the speed of the load")]
+fn under_light_load_large_entries_are_written_once() {
+    let options = Options { segment_bytes: 68 * 1024, ..small_options() };
+    let (disk, store) = (Arc::new(SimDisk::new(1)), Arc::new(MemoryStore::new()));
+    let (log, _) = NodeLog::open(options, disk, store, Driver::Threads).unwrap();
+    log.keep_segments();
+    let group = log.group(A);
+    for next in 0..120 {
+        let (callback, answer) = done();
+        group.append(entries(next..next + 1, LARGE_BYTES), true, callback);
+        answer.recv().unwrap().unwrap();
+        group.set_applied(next);
+        // At most 280 kB a second.
+        std::thread::sleep(Duration::from_millis(25));
+    }
+    let stats = log.stats();
+    assert!(stats.kept_bytes > 400_000 && stats.moved_bytes < 200_000, "{stats:?}");
+    log.close().unwrap();
+}
+
 #[test]
 fn an_idle_log_also_copies_the_segments_that_stayed() {
     let node = with_staying();
