@@ -212,8 +212,9 @@ impl Identities {
     /// `a` learns the run of `b`. If `b` lacks a run or records that `a` remembers, one of them is fenced.
     fn learn(&self, state: &mut State, a: usize, b: usize, new: Option<usize>) {
         let (other, (run, length)) = (state.folders[b], state.folders[a].known[b % 3]);
-        if !self.has(Bug::RunsIgnored) && (other.runs >> run & 1 == 0 || length > other.log.len()) {
-            let is_stranger = self.works(state, b, a, new) && !self.works(state, a, b, new);
+        let lacks_run = other.runs >> run & 1 == 0;
+        if !self.has(Bug::RunsIgnored) && (lacks_run || length > other.log.len()) {
+            let is_stranger = lacks_run && self.works(state, b, a, new) && !self.works(state, a, b, new);
             state.folders[if is_stranger { a } else { b }].fence = Fence::Gap;
         }
         state.folders[a].known[b % 3] = (other.run, other.log.len());

@@ -34,7 +34,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, warn};
 
-use super::past::{self, OwnRun};
+use super::past::{self, Missing, OwnRun};
 use super::place::{self, Place};
 use super::{Refused, recovery};
 use crate::agent::find::all_addresses;
@@ -219,7 +219,7 @@ fn missing(runs: &[OwnRun], known: &PeerRecord) -> Option<String> {
             this.starts, known.run.starts
         ));
     }
-    past::missing(runs, known)
+    past::missing(runs, known).map(|missing| missing.to_string())
 }
 
 async fn fence(node: &Node, missing: &str, known: &[PeerRecord]) -> Result<(), Refused> {
@@ -324,9 +324,9 @@ pub(crate) async fn answer(
 }
 
 /// Compares what the caller remembers of this node with this node's past. If something is missing here, no other node
-/// could tell when this one started, and it starts again with a fence. If it works with a majority even so, the caller
-/// has its memory from elsewhere. A caller that does not answer at its own address may be a copy, which remembers the
-/// runs of other copies.
+/// could tell when this one started, and it starts again with a fence. If a whole run is missing and this node works with
+/// a majority even so, the caller has its memory from elsewhere. A caller that does not answer at its own address may be
+/// a copy, which remembers the runs of other copies.
 async fn compare_own_past(forwarder: &Forwarder, request: &IntroduceRequest, answer: &mut IntroduceResponse) {
     let node = &forwarder.node;
     let Some(known) = request.known.iter().find(|known| known.node_id == node.id().0) else { return };
@@ -337,13 +337,13 @@ async fn compare_own_past(forwarder: &Forwarder, request: &IntroduceRequest, ans
     if !answers_at(&node.dialer, address.as_deref(), request.token).await {
         return;
     }
-    if works_with_majority(forwarder).await {
-        warn!(caller = request.node_id, missing, "a node that starts remembers what never was in this cluster");
+    if matches!(missing, Missing::Run(_)) && works_with_majority(forwarder).await {
+        warn!(caller = request.node_id, %missing, "a node that starts remembers what never was in this cluster");
         answer.is_stranger = true;
         return;
     }
     answer.starts_again = true;
-    fence_and_restart(node, &missing, known).await;
+    fence_and_restart(node, missing, known).await;
 }
 
 /// What this node knows of the others, from their pings or from an earlier run.
@@ -411,10 +411,10 @@ pub(crate) async fn settle_missing_runs(forwarder: Arc<Forwarder>, mut missing: 
         let Some(known) = known else { continue };
         let Some(what) = past::missing(&node.keeper.get().runs, &known) else { continue };
         if works_with_majority(&forwarder).await {
-            warn!(other = %known.node, missing = what, "a node remembers what never was in this cluster");
+            warn!(other = %known.node, missing = %what, "a node remembers what never was in this cluster");
             account_for(node, &[known]).unwrap_or_else(|error| warn!(%error, "cannot save that a run is settled"));
         } else {
-            fence_and_restart(node, &what, known).await;
+            fence_and_restart(node, what, known).await;
         }
     }
 }
@@ -431,8 +431,8 @@ async fn works_with_majority(forwarder: &Forwarder) -> bool {
 }
 
 /// Fences the replicas of a node that is running already, and starts it again with the fence.
-async fn fence_and_restart(node: &Node, missing: &str, known: PeerRecord) {
-    match fence(node, missing, &[known]).await {
+async fn fence_and_restart(node: &Node, missing: Missing, known: PeerRecord) {
+    match fence(node, &missing.to_string(), &[known]).await {
         Ok(()) => {
             node.groups.close_all().await;
             node.restart.send_replace(true);

@@ -40,12 +40,23 @@ pub(crate) fn begin(runs: &mut Vec<OwnRun>, run: OwnRun) {
     runs.drain(..runs.len().saturating_sub(RUNS_MAX));
 }
 
+/// What another node remembers of this directory, and the directory lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Missing {
+    /// Either this directory is older than the run, or the other node has worked with a copy of it.
+    #[error("run {0} of this node is missing here, but others have worked with it")]
+    Run(Run),
+    /// The other node has heard of the block from a run of this directory, so the loss is certainly here.
+    #[error("the log ended at block {ended_at}, but others know block {known}")]
+    Blocks { ended_at: u64, known: u64 },
+}
+
 /// What is missing here, given what another node knows; `None` if nothing is.
-pub(crate) fn missing(runs: &[OwnRun], known: &PeerRecord) -> Option<String> {
+pub(crate) fn missing(runs: &[OwnRun], known: &PeerRecord) -> Option<Missing> {
     let PeerRecord { run, durable_block, .. } = known;
     let listed_at = runs.iter().position(|own| own.token == run.nonce);
     if listed_at.is_none() && runs.first().is_some_and(|first| run.starts >= first.starts) {
-        return Some(format!("run {run} of this node is missing here, but others have worked with it"));
+        return Some(Missing::Run(*run));
     }
     let next = match listed_at {
         Some(at) => runs.get(at + 1),
@@ -53,7 +64,7 @@ pub(crate) fn missing(runs: &[OwnRun], known: &PeerRecord) -> Option<String> {
         None => runs.iter().find(|own| own.starts > run.starts),
     };
     let next = next.filter(|next| next.from_block < *durable_block)?;
-    Some(format!("the log ended at block {}, but others know block {durable_block}", next.from_block))
+    Some(Missing::Blocks { ended_at: next.from_block, known: *durable_block })
 }
 
 /// Notes that the replicas have been fenced for what is missing according to `known`.
@@ -97,7 +108,7 @@ mod tests {
             (known(2, 20, 11), "block 10", "earlier than the list, with blocks that are missing"),
         ];
         for (known, expected, case) in cases {
-            let missing = missing(&list, &known).unwrap_or_default();
+            let missing = missing(&list, &known).map(|missing| missing.to_string()).unwrap_or_default();
             assert_eq!(missing.is_empty(), expected.is_empty(), "{case}: {missing}");
             assert!(missing.contains(expected), "{case}: {missing}");
         }
