@@ -21,8 +21,8 @@ use thalweg_kinesis::error::excerpt;
 use thalweg_kinesis::{ApiError, ErrorKind};
 use thalweg_proto::v1::KclReport;
 
+use crate::Gateway;
 use crate::authorization::signature;
-use crate::{Gateway, http};
 pub(crate) use protocol::Protocol;
 
 /// Takes what applications of the KCL have reported to this node.
@@ -42,16 +42,7 @@ pub(crate) async fn perform(
     parts: &Parts,
     body: &Bytes,
 ) -> Result<Vec<KclReport>, ApiError> {
-    let key = match signature::authenticate(gateway, SCOPE, parts, body, gateway.now()) {
-        Ok(signed) => signed.access_key,
-        Err(error) => {
-            gateway.slow_down(parts, &error).await;
-            return Err(error);
-        }
-    };
-    if key.is_none() {
-        http::check_page(parts, &gateway.config().web_origins)?;
-    }
+    let key = signature::identify(gateway, SCOPE, parts, body).await?.access_key;
     let body = request::unpacked(parts.headers.get(CONTENT_ENCODING).map(|value| value.as_bytes()), body)?;
     let operation = protocol.operation(parts, &body);
     if operation != OPERATION {

@@ -347,7 +347,6 @@ impl Gateway {
     ) -> Response<Body> {
         let work = async {
             let body = self.inner.bodies.read(body, &parts.headers).await?;
-            self.catalog().cluster().ok_or_else(not_formed)?;
             cloudwatch::perform(self, protocol, parts, &body.bytes).await.map(&*self.kcl_reports)
         };
         let (request_id, outcome) = (stamp.request_id(), work.await);

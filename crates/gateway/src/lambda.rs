@@ -24,7 +24,6 @@ use tracing::Instrument;
 
 use crate::authorization::signature;
 use crate::call::{Call, RegionScope};
-use crate::gateway::not_formed;
 use crate::{Gateway, http};
 use error::LambdaError;
 use manage::Mappings;
@@ -89,18 +88,8 @@ async fn answer(
 }
 
 async fn identify(gateway: &Gateway, parts: &Parts, body: &Bytes) -> Result<Call, ApiError> {
-    gateway.catalog().cluster().ok_or_else(not_formed)?;
+    let caller = signature::identify(gateway, SERVICE, parts, body).await?;
     let (config, now) = (gateway.config(), gateway.now());
-    let caller = match signature::authenticate(gateway, SERVICE, parts, body, now) {
-        Ok(caller) => caller,
-        Err(error) => {
-            gateway.slow_down(parts, &error).await;
-            return Err(error);
-        }
-    };
-    if caller.access_key.is_none() {
-        http::check_page(parts, &config.web_origins)?;
-    }
     let region = caller.region.unwrap_or_else(|| config.region.clone());
     Ok(Call {
         // What a mapping does to its stream.

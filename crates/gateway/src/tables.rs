@@ -15,11 +15,9 @@ mod policies;
 use ::http::request::Parts;
 use ::http::{Method, Response};
 use axum::body::Body;
-use bytes::Bytes;
 use thalweg_client::tables::{Operation, Refusal, Request, limits};
-use thalweg_kinesis::ApiError;
 
-use crate::authorization::signature::{self, SignatureInfo};
+use crate::authorization::signature;
 use crate::{Gateway, Regions, http};
 use answer::Failure;
 use authorize::TableCall;
@@ -58,7 +56,7 @@ pub(crate) async fn serve(gateway: &Gateway, operation: &str, parts: &Parts, bod
 
 async fn perform(gateway: &Gateway, name: &str, parts: &Parts, body: Body) -> Result<Response<Body>, Failure> {
     let body = gateway.bodies().read(body, &parts.headers).await?;
-    let signed = identify(gateway, parts, &body.bytes).await?;
+    let signed = signature::identify(gateway, SERVICE, parts, &body.bytes).await?;
     let operation = Operation::of_dynamodb(name)?;
     let request = Request::parse(operation, &body.bytes)?;
     let region = region(gateway, signed.region.as_deref())?;
@@ -78,17 +76,6 @@ async fn perform(gateway: &Gateway, name: &str, parts: &Parts, body: Body) -> Re
     }
     let describes = operation.changes_table() || operation == Operation::DescribeTable;
     Ok(answer::respond(if describes { answer::with_arns(outcome?, |table| call.arn(table)) } else { outcome? }, room))
-}
-
-async fn identify(gateway: &Gateway, parts: &Parts, body: &Bytes) -> Result<SignatureInfo, ApiError> {
-    gateway.catalog().cluster().ok_or_else(crate::gateway::not_formed)?;
-    let signed = signature::authenticate(gateway, SERVICE, parts, body, gateway.now());
-    match &signed {
-        Ok(SignatureInfo { access_key: None, .. }) => http::check_page(parts, &gateway.config().web_origins)?,
-        Ok(_) => {}
-        Err(error) => gateway.slow_down(parts, error).await,
-    }
-    signed
 }
 
 /// The region that the answer names. Applications of the same name in separate regions must not share their leases.

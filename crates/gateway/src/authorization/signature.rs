@@ -13,7 +13,8 @@ use thalweg_kinesis::ApiError;
 use thalweg_kinesis::sign::{AUTHORITY, Authorization, BodyHash, Expected, RequestParts, missing_token};
 use thalweg_types::UnixMillis;
 
-use crate::Gateway;
+use crate::gateway::not_formed;
+use crate::{Gateway, http};
 
 /// The result of checking a request's signature.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,6 +23,24 @@ pub(crate) struct SignatureInfo {
     pub(crate) access_key: Option<String>,
     /// The region that the signature names.
     pub(crate) region: Option<String>,
+}
+
+/// Identifies the caller of a service. Answers late if the signature is wrong, and refuses a foreign web page that calls
+/// without a key.
+pub(crate) async fn identify(
+    gateway: &Gateway,
+    service: &'static str,
+    parts: &Parts,
+    body: &Bytes,
+) -> Result<SignatureInfo, ApiError> {
+    gateway.catalog().cluster().ok_or_else(not_formed)?;
+    let signed = authenticate(gateway, service, parts, body, gateway.now());
+    match &signed {
+        Ok(SignatureInfo { access_key: None, .. }) => http::check_page(parts, &gateway.config().web_origins)?,
+        Ok(_) => {}
+        Err(error) => gateway.slow_down(parts, error).await,
+    }
+    signed
 }
 
 /// Checks the signature for a service as strictly as the setting `auth` demands.
