@@ -39,7 +39,7 @@ impl fmt::Display for PrefixKind {
 /// What the name of an object is made of.
 #[derive(Clone, Copy, Debug)]
 pub struct NameFacts<'a> {
-    /// The arrival of the oldest record in the object.
+    /// The time that the name tells.
     pub time: UnixMillis,
     /// The time zone of the times in the name.
     pub zone: &'a TimeZone,
