@@ -9,17 +9,16 @@ CARGO := .ci/cargo
 LOCKED := $(if $(CI),--locked)
 KEEP_GOING := $(if $(CI),--no-fail-fast)
 
-# The dev profile shares its builds with `make test` and so starts soonest; its dependencies
-# are optimised all the same. For figures use PROFILE=release, as `make bench` does.
-PROFILE ?= $(if $(SQL),sql,dev)
+# The dev profile starts soonest. For figures use PROFILE=release, as `make bench` does.
+PROFILE ?= dev
 BIN := $(CARGO_TARGET_DIR)/$(if $(filter dev,$(PROFILE)),debug,$(PROFILE))
 ARGS ?=
 OUT ?= dist
-# DataFusion doubles the time of a build, so only releases, `test-sql` and `SQL=1` have it.
+# DataFusion doubles the time of a build, so only releases, tests and `SQL=1` have it.
 WITH_SQL := --features thalweg/sql
 
 .DEFAULT_GOAL := help
-.PHONY: help dev test test-sql unsteady soak simulate simulate-seed chaos models planted crash dist crates kubernetes verify fmt-check layering planted-places clippy docs fix bench compare install
+.PHONY: help dev test test-sql unsteady soak simulate build-simulation simulate-seed chaos models planted crash dist crates kubernetes verify fmt-check layering planted-places clippy docs fix bench compare install
 
 help: ## say what there is
 	@echo "Thalweg: make TARGET [ARGS=...] [PROFILE=release]"
@@ -40,16 +39,14 @@ test: ## run every test, and simulate two hours of clusters in the time that the
 ifeq ($(ARGS),)
 	$(BUILD_SIMULATE)
 	BESIDE="$(SWEEP) --hours 2 --minutes 60 --twice 3" .ci/tests $(LOCKED)
-	@$(MAKE) --no-print-directory test-sql
 else
-	$(CARGO) test $(LOCKED) $(KEEP_GOING) --workspace --exclude thalweg-sql $(ARGS)
+	$(CARGO) test $(LOCKED) $(KEEP_GOING) --workspace $(WITH_SQL) $(ARGS)
 endif
 
-# With `--examples` the binary gets the features that tests need, and so shares all crates with them.
-test-sql: ## test `thalweg sql`, also beside DuckDB and with the clients of Postgres (ARGS="-k schedule")
-	$(CARGO) test $(LOCKED) --profile sql -p thalweg -p thalweg-sql $(WITH_SQL) --lib
-	$(CARGO) build $(LOCKED) --profile sql -p thalweg -p thalweg-sql $(WITH_SQL) --bins --examples
-	tests/sql/run $(CARGO_TARGET_DIR)/sql/thalweg $(ARGS)
+# With `--examples` the binary gets the features that tests need, and so shares all crates with `make test`.
+test-sql: ## test the command `thalweg sql`, also beside DuckDB and with the clients of Postgres (ARGS="-k schedule")
+	$(CARGO) build $(LOCKED) --workspace $(WITH_SQL) --bin thalweg --examples
+	tests/sql/run $(CARGO_TARGET_DIR)/debug/thalweg $(ARGS)
 
 unsteady: ## repeat a test program under load until it fails (NAME=conformance ARGS=every_language MINUTES=30)
 	@MINUTES=$(MINUTES) .ci/tests unsteady $(NAME) $(ARGS)
@@ -84,6 +81,9 @@ simulate: ## simulate whole clusters under faults, seed by seed (HOURS=10 or SEE
 	@$(SWEEP) $(if $(HOURS),--hours $(HOURS)) \
 		$(if $(SEEDS),--seeds $(SEEDS)) $(if $(MINUTES),--minutes $(MINUTES)) $(ARGS)
 
+build-simulation:
+	$(BUILD_SIMULATE)
+
 simulate-seed: ## simulate one seed, or shrink it (ARGS="--seed 17 --trace trace.txt", ARGS="shrink --seed 17")
 	$(BUILD_SIMULATE)
 	@$(SIMULATE) $(ARGS)
@@ -104,9 +104,12 @@ planted-places:
 clippy:
 	$(CARGO) clippy --locked --workspace $(WITH_SQL) --all-targets -- -D warnings
 
-# Private items are documented too: module docs point at them.
+# Private items are documented too: module docs point at them. With `--examples`, dependencies have the features with
+# which clippy has checked them. The programs that are left out have the name of their library.
+PROGRAMS := thalweg thalweg-agent thalweg-chaos thalweg-check thalweg-rust-page thalweg-simulate
 docs:
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --workspace $(WITH_SQL) --no-deps --document-private-items
+	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --workspace $(WITH_SQL) --no-deps --document-private-items \
+		--lib --examples $(addprefix --bin ,$(PROGRAMS))
 
 fix: ## format, and apply what clippy can fix by itself
 	$(CARGO) clippy --fix --allow-dirty --allow-staged --workspace $(WITH_SQL) --all-targets
