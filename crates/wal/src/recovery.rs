@@ -238,6 +238,10 @@ fn continue_log(
         slot.damage.is_some() && *segment >= prefix.first && !replaced
     };
     remove_others(&files, listing, &prefix, cut_off, &mut spares).map_err(during(&files, "tidying"))?;
+    // A start without the fence file begins with the oldest segment, which must not be one that was cut off.
+    if slot.damage.is_some() {
+        files.sync_names().map_err(during(&files, "syncing the names of the segments"))?;
+    }
 
     let open = Arc::new(OpenSegments::default());
     let mut used: BTreeMap<u64, u64> = prefix.live.iter().map(|live| (live.segment, live.used_bytes)).collect();

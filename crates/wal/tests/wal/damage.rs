@@ -108,6 +108,21 @@ fn a_lost_fence_is_damage_though_every_record_is_there() {
 }
 
 #[test]
+fn segments_that_damage_cut_off_do_not_return_when_power_and_fence_file_are_lost() {
+    for seed in 0..16 {
+        let disk = SimDisk::new(seed);
+        let mut log = open(&disk);
+        fill(&mut log.wal, 0..COUNT);
+        log.wal.close().unwrap();
+        disk.lose(&segment_path(1));
+        fill(&mut open(&disk).wal, COUNT..COUNT + 1);
+        disk.crash();
+        disk.lose(&fence_path());
+        assert_eq!(open(&disk).records(), records(COUNT..COUNT + 1), "seed {seed}");
+    }
+}
+
+#[test]
 fn two_bad_fence_slots_are_damage_and_one_is_not() {
     let (disk, _) = closed_log();
     disk.flip_bit(&fence_path(), 20, 1);
