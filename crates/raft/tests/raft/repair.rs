@@ -356,6 +356,8 @@ async fn an_entry_that_cannot_leave_the_write_ahead_log_is_given_back() {
     cluster.node(3).log.flush().unwrap();
     assert!(group.log().state().moved_end > last);
     assert_eq!(stored(&cluster.node(3).log, last), stored(&cluster.node(1).log, last));
+    // A repair is counted after the log has it.
+    until_repaired(cluster.node(3)).await;
     assert_eq!(cluster.node(3).groups.repair_counts().repaired, 1);
 }
 
