@@ -106,7 +106,7 @@ clippy:
 
 # Private items are documented too: module docs point at them. With `--examples`, dependencies have the features with
 # which clippy has checked them. The programs that are left out have the name of their library.
-PROGRAMS := thalweg thalweg-agent thalweg-chaos thalweg-check thalweg-rust-page thalweg-simulate
+PROGRAMS := thalweg thalweg-agent thalweg-chaos thalweg-check thalweg-planted thalweg-rust-page thalweg-simulate
 docs:
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --workspace $(WITH_SQL) --no-deps --document-private-items \
 		--lib --examples $(addprefix --bin ,$(PROGRAMS))
