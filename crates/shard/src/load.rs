@@ -56,7 +56,13 @@ pub struct LoadedPage {
 /// Why batches were not loaded. None of those of the request that the answer did not confirm need to exist.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
-    /// This node has no such shard to load.
+    /// The catalog of this node has no replica of the shard here. It may be outdated.
+    #[error("{shard} is not placed on this node")]
+    NotPlaced {
+        /// The shard.
+        shard: ShardId,
+    },
+    /// The shard was not restored from a backup, or its restore has ended.
     #[error("{shard} is not being restored on this node")]
     NotLoading {
         /// The shard.
@@ -135,8 +141,8 @@ impl ShardHost {
 }
 
 fn loading_spec(host: &Host, stream: StreamId, shard: ShardId) -> Result<Arc<ReplicaSpec>, LoadError> {
-    let found = host.find_spec(stream, shard).filter(|spec| spec.loading);
-    found.ok_or(LoadError::NotLoading { shard })
+    let spec = host.find_spec(stream, shard).ok_or(LoadError::NotPlaced { shard })?;
+    if spec.loading { Ok(spec) } else { Err(LoadError::NotLoading { shard }) }
 }
 
 impl Load {

@@ -49,9 +49,7 @@ impl LoadApi {
         };
         let loaded = self.host.load(stream, shard, page).await;
         let next_index = loaded.map_err(|error| match error {
-            LoadError::NotLoading { .. } if !self.host.expects(stream, shard) => {
-                wire::absent(&*self.directory, stream, shard, false)
-            }
+            LoadError::NotPlaced { .. } => wire::absent(&*self.directory, stream, shard, false),
             error => WireError::new(reason(&error), error.to_string()),
         })?;
         Ok(LoadBatchesResponse { next_index })
@@ -119,6 +117,7 @@ fn cursor(position: GroupPosition) -> Result<CursorChange, WireError> {
 
 fn reason(error: &LoadError) -> Reason {
     match error {
+        LoadError::NotPlaced { .. } => Reason::ShardNotFound,
         LoadError::NotLoading { .. } => Reason::InUse,
         LoadError::Batch { .. } => Reason::CorruptBatch,
         LoadError::Misplaced { .. } => Reason::InvalidArgument,

@@ -61,6 +61,17 @@ async fn restored_batches_keep_their_places_through_a_restart_and_on_new_replica
     }
 }
 
+/// The restore gives up on a shard that is not loading, and the catalog may arrive before the answer is made.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_shard_of_which_a_node_has_not_heard_yet_does_not_count_as_restored() {
+    let cluster = Cluster::start(1).await;
+    let first = page(vec![loaded(FIRST, "a")]);
+    assert!(matches!(load(&cluster, first.clone()).await, Err(LoadError::NotPlaced { .. })));
+    let loading = ReplicaSpec { loading: true, bootstrap: false, writable: false, ..spec(1, &[1]) };
+    cluster.node(1).host.apply_specs(vec![loading]);
+    assert_eq!(load(&cluster, first).await.unwrap(), FIRST + 1);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_checkpoint_after_the_last_restored_record_continues_with_the_children() {
     let cluster = Cluster::start(1).await;
