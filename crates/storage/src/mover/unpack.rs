@@ -157,16 +157,16 @@ enum Work {
     None,
     /// It has let as many segments stay as one call may.
     Measured,
-    /// It has copied entries. Kept segments may take so many bytes.
+    /// It has copied entries.
     Copied {
-        limit_bytes: u64,
+        /// Whether kept segments still take more space than they may.
+        is_full: bool,
     },
 }
 
 fn run(shared: &Shared, backlog: &mut Backlog, load: Load) -> Result<bool, StoreError> {
     let work = unpack_oldest(shared, backlog, load);
-    let is_full =
-        matches!(work, Ok(Work::Copied { limit_bytes }) if bytes_to_unpack(shared, backlog, load) > limit_bytes);
+    let is_full = matches!(work, Ok(Work::Copied { is_full: true }));
     let [appended, copied] = shared.counters.appended_and_moved();
     shared.mover.kept_brake.lock().set(is_full, appended, copied, shared.options.segment_bytes / SLACK);
     work.map(|work| work != Work::None)
@@ -174,6 +174,9 @@ fn run(shared: &Shared, backlog: &mut Backlog, load: Load) -> Result<bool, Store
 
 /// While a segment is due, lets the oldest one stay if it may, and otherwise copies entries of it.
 fn unpack_oldest(shared: &Shared, backlog: &mut Backlog, load: Load) -> Result<Work, StoreError> {
+    if bytes_to_unpack(shared, backlog, load) == 0 {
+        return Ok(Work::None);
+    }
     let in_log = shared.wal.lock().as_ref().map_or(0, Wal::oldest_segment);
     let free_bytes = space::bytes_for_store(&*shared.disk, &shared.options);
     let mut measured = 0;
@@ -194,7 +197,9 @@ fn unpack_oldest(shared: &Shared, backlog: &mut Backlog, load: Load) -> Result<W
         let lacks_room = !has_copied && obstacle == Some(Obstacle::DiskIsFull);
         backlog.unpacking_needs = if lacks_room { shared.options.segment_bytes } else { 0 };
         match obstacle {
-            _ if has_copied => return Ok(Work::Copied { limit_bytes: pressure.limit_bytes }),
+            _ if has_copied => {
+                return Ok(Work::Copied { is_full: bytes_to_unpack(shared, backlog, load) > pressure.limit_bytes });
+            }
             Some(Obstacle::Damage) => backlog.kept.block(segment),
             _ => return Ok(Work::None),
         }
