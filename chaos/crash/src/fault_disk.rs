@@ -338,23 +338,34 @@ fn half_of(parts: &[IoSlice<'_>]) -> Vec<u8> {
     all[..half].to_vec()
 }
 
-impl DiskFile for FaultFile {
-    fn write_vectored_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
+impl FaultFile {
+    /// Calls `write` with all of the parts, with half of their bytes, or not at all.
+    fn write(&self, parts: &[IoSlice<'_>], write: impl FnOnce(&[IoSlice<'_>]) -> io::Result<()>) -> io::Result<()> {
         match self.faults.step(Step::Write)? {
             How::Whole => {
-                self.inner.write_vectored_at(parts, offset)?;
+                write(parts)?;
                 self.faults.check_power(())
             }
             How::Faulty(fault) if fault.is_half() => {
-                self.inner.write_vectored_at(&[IoSlice::new(&half_of(parts))], offset)?;
+                write(&[IoSlice::new(&half_of(parts))])?;
                 Err(self.faults.end(fault))
             }
             How::Faulty(fault) if fault.is_done() => {
-                self.inner.write_vectored_at(parts, offset)?;
+                write(parts)?;
                 Err(self.faults.end(fault))
             }
             How::Faulty(fault) => Err(fault.error()),
         }
+    }
+}
+
+impl DiskFile for FaultFile {
+    fn write_vectored_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
+        self.write(parts, |parts| self.inner.write_vectored_at(parts, offset))
+    }
+
+    fn write_uncached_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
+        self.write(parts, |parts| self.inner.write_uncached_at(parts, offset))
     }
 
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {

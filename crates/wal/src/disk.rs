@@ -55,6 +55,11 @@ pub trait DiskFile: Send + Sync {
     /// Writes all parts one after the other, starting at `offset`. After an error any of the bytes may
     /// have been written.
     fn write_vectored_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()>;
+    /// Does the same past the system's page cache, if the file system can do that for this range. This costs less
+    /// processor time, but waits for the disk, and so does a later read. The bytes still need [`Self::sync_data`].
+    fn write_uncached_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
+        self.write_vectored_at(parts, offset)
+    }
     /// Reads into `buf` from `offset` on. Returns fewer bytes than fit only at the end of the file.
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;
     /// Returns when all written bytes and the length of the file are on stable storage.

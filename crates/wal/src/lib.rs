@@ -34,7 +34,7 @@ mod segments;
 mod wal;
 
 pub use disk::{Disk, DiskFile, OpenMode, RealDisk, SimDisk, is_exhausted};
-pub use options::Options;
+pub use options::{Options, PageCache};
 pub use reader::{ReadError, WalReader};
 pub use record::{RecordKind, WalPosition, WalRecord};
 pub use recovery::{Integrity, OpenError, RecoveryReport};

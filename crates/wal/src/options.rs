@@ -5,6 +5,15 @@ use std::path::PathBuf;
 
 use crate::format::{PAGE_BYTES, block_bytes_max};
 
+/// Whether a block is written through the system's page cache.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PageCache {
+    /// The write returns at once, and readers find the block in memory.
+    Use,
+    /// See [`crate::DiskFile::write_uncached_at`].
+    Bypass,
+}
+
 /// How a log is laid out.
 #[derive(Clone, Debug)]
 pub struct Options {

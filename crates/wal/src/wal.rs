@@ -1,7 +1,7 @@
 //! Writes the log: blocks, syncs, segment switches and releases.
 //!
 //! Holds:
-//! - A block is written with one vectored write, directly from the records' bytes.
+//! - A block is given to the disk in one vectored write, directly from the records' bytes.
 //! - A segment is synced before the next one exists.
 //! - After a failed write or sync the log accepts nothing more, because the content of the disk is
 //!   unknown until the next start has read it. There is one exception: if the disk is full, either
@@ -22,7 +22,7 @@ use crate::format::block::{BLOCK_HEADER_BYTES, BlockHeader, FRAME_HEADER_BYTES, 
 use crate::format::fence_slot::FenceSlot;
 use crate::format::segment_header::SegmentHeader;
 use crate::format::{PAGE_BYTES, page_ceil};
-use crate::options::Options;
+use crate::options::{Options, PageCache};
 use crate::reader::{OpenSegments, WalReader};
 use crate::record::{WalPosition, WalRecord};
 use crate::recovery::{self, OpenError, RecoveryReport};
@@ -92,6 +92,11 @@ impl Wal {
     /// Writes `records` as one block. They are readable at once, and durable after [`Wal::sync`]. After a
     /// crash either the whole block exists or none of it.
     pub fn append(&mut self, records: &[WalRecord]) -> Result<Vec<WalPosition>, AppendError> {
+        self.append_with(records, PageCache::Use)
+    }
+
+    /// Does the same as [`Wal::append`], which uses the page cache.
+    pub fn append_with(&mut self, records: &[WalRecord], cache: PageCache) -> Result<Vec<WalPosition>, AppendError> {
         self.check().map_err(|reason| AppendError::Failed { reason })?;
         if records.is_empty() {
             return Ok(Vec::new());
@@ -108,7 +113,7 @@ impl Wal {
         }
         let header = self.block_header(records, bytes as u32);
         let (header, chain) = header.encode();
-        if let Err(error) = self.write_block(&header, records, bytes) {
+        if let Err(error) = self.write_block(&header, records, bytes, cache) {
             return Err(self.withdraw_block(error));
         }
         let positions = self.positions(records);
@@ -136,7 +141,7 @@ impl Wal {
         }
     }
 
-    fn write_block(&self, header: &[u8], records: &[WalRecord], bytes: u64) -> io::Result<()> {
+    fn write_block(&self, header: &[u8], records: &[WalRecord], bytes: u64, cache: PageCache) -> io::Result<()> {
         let mut parts = Vec::with_capacity(2 + 3 * records.len());
         parts.push(IoSlice::new(header));
         for (record, frame_header) in records.iter().zip(self.frame_headers.chunks_exact(FRAME_HEADER_BYTES)) {
@@ -144,7 +149,10 @@ impl Wal {
             parts.extend([&record.head, &record.body].into_iter().filter(|b| !b.is_empty()).map(|b| IoSlice::new(b)));
         }
         parts.push(IoSlice::new(&ZEROS[..(page_ceil(bytes) - bytes) as usize]));
-        self.file.write_vectored_at(&parts, self.offset)
+        match cache {
+            PageCache::Use => self.file.write_vectored_at(&parts, self.offset),
+            PageCache::Bypass => self.file.write_uncached_at(&parts, self.offset),
+        }
     }
 
     fn positions(&self, records: &[WalRecord]) -> Vec<WalPosition> {

@@ -1,5 +1,7 @@
 //! The file system of the machine, through positioned vectored writes, `fdatasync` and `fallocate`.
 
+mod direct;
+
 use std::fs::{self, File};
 use std::io::{self, IoSlice};
 use std::os::unix::fs::FileExt;
@@ -9,6 +11,7 @@ use std::sync::Arc;
 use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate, fdatasync, statvfs};
 use rustix::io::{Errno, pwritev};
 
+use self::direct::DirectWriter;
 use super::{Disk, DiskFile, OpenMode};
 
 /// Maximum number of parts that one `pwritev` takes (`IOV_MAX` on Linux).
@@ -18,7 +21,10 @@ const PARTS_MAX: usize = 1024;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealDisk;
 
-struct RealFile(File);
+struct RealFile {
+    file: File,
+    direct: DirectWriter,
+}
 
 impl Disk for RealDisk {
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
@@ -31,7 +37,7 @@ impl Disk for RealDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let mut options = File::options();
         options.read(true).write(mode != OpenMode::Read).create_new(mode == OpenMode::CreateNew);
-        Ok(Arc::new(RealFile(options.open(path)?)))
+        Ok(Arc::new(RealFile { file: options.open(path)?, direct: DirectWriter::default() }))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
@@ -69,15 +75,19 @@ impl Disk for RealDisk {
 impl DiskFile for RealFile {
     fn write_vectored_at(&self, parts: &[IoSlice<'_>], mut offset: u64) -> io::Result<()> {
         for chunk in parts.chunks(PARTS_MAX) {
-            offset = write_chunk(&self.0, chunk, offset)?;
+            offset = write_chunk(&self.file, chunk, offset)?;
         }
         Ok(())
+    }
+
+    fn write_uncached_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
+        self.direct.try_write(&self.file, parts, offset).unwrap_or_else(|| self.write_vectored_at(parts, offset))
     }
 
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         let mut filled = 0;
         while filled < buf.len() {
-            match self.0.read_at(&mut buf[filled..], offset + filled as u64) {
+            match self.file.read_at(&mut buf[filled..], offset + filled as u64) {
                 Ok(0) => break,
                 Ok(read) => filled += read,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -88,28 +98,28 @@ impl DiskFile for RealFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        Ok(fdatasync(&self.0)?)
+        Ok(fdatasync(&self.file)?)
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        match fallocate(&self.0, FallocateFlags::empty(), 0, len) {
+        match fallocate(&self.file, FallocateFlags::empty(), 0, len) {
             // A file system that cannot reserve space gets a sparse file, which is slower.
-            Err(Errno::OPNOTSUPP) if self.len()? < len => self.0.set_len(len),
+            Err(Errno::OPNOTSUPP) if self.len()? < len => self.file.set_len(len),
             Err(Errno::OPNOTSUPP) => Ok(()),
             done => Ok(done?),
         }
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
+        Ok(self.file.metadata()?.len())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
+        self.file.set_len(len)
     }
 
     fn drop_cache(&self) -> io::Result<()> {
-        Ok(fadvise(&self.0, 0, None, Advice::DontNeed)?)
+        Ok(fadvise(&self.file, 0, None, Advice::DontNeed)?)
     }
 }
 

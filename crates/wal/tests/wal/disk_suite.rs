@@ -33,6 +33,22 @@ fn more_parts_than_one_call_takes_are_written(disk: &dyn Disk, dir: &Path) {
     assert_eq!(buf[..whole.len()], whole);
 }
 
+/// Whole pages, more than one call takes, and a range that no disk takes past the page cache.
+fn uncached_writes_replace_what_was_read_and_written_before(disk: &dyn Disk, dir: &Path) {
+    let file = disk.open(&dir.join("uncached"), OpenMode::CreateNew).unwrap();
+    let mut expected = vec![1; 10 << 20];
+    file.write_vectored_at(&slices(&[&expected]), 0).unwrap();
+    for (offset, len) in [(4096, 8192), (8192, (9 << 20) + 4096), (5, 100), (0, 0)] {
+        let bytes: Vec<u8> = (0..len).map(|at| ((at + offset / 7) % 251) as u8).collect();
+        let (first, rest) = bytes.split_at(len / 3);
+        file.write_uncached_at(&slices(&[first, b"", rest]), offset as u64).unwrap();
+        expected[offset..offset + len].copy_from_slice(&bytes);
+        let mut found = vec![0; expected.len() + 1];
+        assert_eq!(file.read_at(&mut found, 0).unwrap(), expected.len());
+        assert!(found[..expected.len()] == expected, "{len} bytes at {offset}");
+    }
+}
+
 fn length_follows_allocation_and_cuts(disk: &dyn Disk, dir: &Path) {
     let file = disk.open(&dir.join("length"), OpenMode::CreateNew).unwrap();
     assert!(file.is_empty().unwrap());
@@ -76,12 +92,14 @@ fn a_file_opened_for_reading_is_not_written(disk: &dyn Disk, dir: &Path) {
     disk.open(&dir.join("read"), OpenMode::CreateNew).unwrap();
     let file = disk.open(&dir.join("read"), OpenMode::Read).unwrap();
     assert!(file.write_vectored_at(&slices(&[b"x"]), 0).is_err());
+    assert!(file.write_uncached_at(&slices(&[&[0; 4096]]), 0).is_err());
 }
 
 fn suite(disk: &dyn Disk, dir: &Path) {
     disk.create_dir_all(dir).unwrap();
     bytes_are_read_where_they_were_written(disk, dir);
     more_parts_than_one_call_takes_are_written(disk, dir);
+    uncached_writes_replace_what_was_read_and_written_before(disk, dir);
     length_follows_allocation_and_cuts(disk, dir);
     names_come_and_go(disk, dir);
     a_file_opened_for_reading_is_not_written(disk, dir);
