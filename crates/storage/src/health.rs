@@ -79,8 +79,8 @@ pub(crate) struct Counters {
     pub(crate) moves: AtomicU64,
     pub(crate) wal_bytes: AtomicU64,
     pub(crate) kept_bytes: AtomicU64,
-    /// Reads by readers and peers that are so far behind that their entries have moved.
-    pub(crate) store_reads: AtomicU64,
+    /// Reads of entries that are not in memory any more, from the write-ahead log or the record store.
+    pub(crate) file_reads: AtomicU64,
     /// Bytes that fit into the write-ahead log's files as they are.
     pub(crate) wal_room: AtomicU64,
     pub(crate) corrupt_entries: AtomicU64,

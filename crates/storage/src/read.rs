@@ -85,13 +85,13 @@ fn read_some(
         let mut trial = *budget;
         let location = locate(&group.lock(), from, to, &mut trial)?;
         let wal_position = location.wal_position();
+        if !matches!(location, Location::Memory(_)) {
+            shared.counters.file_reads.fetch_add(1, Relaxed);
+        }
         let read = match location {
             Location::Memory(entries) => Ok(entries),
             Location::Wal(places) => read_wal(shared, group, from, places, &mut trial),
-            Location::Store { to } => {
-                shared.counters.store_reads.fetch_add(1, Relaxed);
-                read_store(shared, group, from, to, &mut trial)
-            }
+            Location::Store { to } => read_store(shared, group, from, to, &mut trial),
         };
         match read {
             Ok(entries) => {

@@ -19,6 +19,7 @@ use crate::mover::store_outage::StoreOutage;
 use crate::recovery::node_meta::NodeMeta;
 use crate::writer::busy_share::WriteLoad;
 use crate::writer::cache::Cache;
+use crate::writer::cache_bypass::CacheBypass;
 use crate::writer::queue::{Job, Queue, WrittenBatch};
 use crate::writer::resource_shortage::ResourceShortage;
 use crate::{Done, Driver, Fence, Health, Options, RecordStore, StorageError};
@@ -50,6 +51,7 @@ pub(crate) struct Shared {
     pub(crate) resource_shortage: ResourceShortage,
     pub(crate) store_outage: StoreOutage,
     pub(crate) cache: Cache,
+    pub(crate) cache_bypass: Mutex<CacheBypass>,
     pub(crate) gauges: Arc<Gauges>,
     pub(crate) counters: Counters,
     pub(crate) write_load: WriteLoad,
@@ -90,6 +92,7 @@ impl Shared {
             entry_bytes_max: parts.options.wal().block_bytes_max().saturating_sub(FRAME_BYTES_MAX),
             groups: RwLock::new(parts.groups.into_iter().map(group).collect()),
             cache: Cache::new(parts.options.cache_bytes, gauges.clone()),
+            cache_bypass: Mutex::new(CacheBypass::new(&parts.options)),
             damage_mark: AtomicU64::new(parts.node.damage_mark),
             fences_unknown_below: AtomicU64::new(parts.node.fences_unknown_below.0),
             has_gap: AtomicBool::new(parts.node.unknown_fence == Fence::Gap),

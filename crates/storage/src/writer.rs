@@ -13,6 +13,7 @@
 
 pub(crate) mod busy_share;
 pub(crate) mod cache;
+pub(crate) mod cache_bypass;
 pub(crate) mod control_records;
 pub(crate) mod queue;
 pub(crate) mod resource_shortage;
@@ -23,6 +24,7 @@ use std::time::{Duration, Instant};
 
 use thalweg_wal::{AppendError, FenceError, RecordKind, Wal, WalPosition, WalRecord};
 
+use self::cache_bypass::Block;
 use self::queue::{AnsweredJobs, Job, NumberedJobs, QueuedJob, WrittenBatch};
 use crate::group::GroupMemory;
 use crate::shared::{PanicGuard, Shared};
@@ -213,7 +215,7 @@ fn write(shared: &Shared, jobs: NumberedJobs) -> WriteResult {
     let Some(wal) = guard.as_mut() else {
         return WriteResult { written: Vec::new(), rest: jobs, error: Some(StorageError::Closed) };
     };
-    let positions = match append_blocks(shared, wal, &blocks) {
+    let positions = match append_blocks(shared, wal, &blocks, needs_sync(&jobs)) {
         Ok(positions) => positions,
         Err(error) => {
             remove_refused(shared, &jobs);
@@ -246,9 +248,13 @@ fn split(jobs: NumberedJobs, mut records: usize) -> (NumberedJobs, NumberedJobs)
     (written, rest)
 }
 
+fn needs_sync(jobs: &[(usize, QueuedJob)]) -> bool {
+    jobs.iter().any(|(_, job)| job.job.needs_sync())
+}
+
 /// Syncs the log if any of the jobs needs it.
 fn sync(shared: &Shared, jobs: &[(usize, QueuedJob)]) -> Result<(), StorageError> {
-    if !jobs.iter().any(|(_, job)| job.job.needs_sync()) {
+    if !needs_sync(jobs) {
         return Ok(());
     }
     let mut guard = shared.wal.lock();
@@ -305,10 +311,17 @@ fn blocks(jobs: &[(usize, QueuedJob)], limit: u64) -> Vec<Vec<WalRecord>> {
 }
 
 /// Appends the blocks. If the process lacks a resource, it stops before the block that needs it.
-fn append_blocks(shared: &Shared, wal: &mut Wal, blocks: &[Vec<WalRecord>]) -> Result<Vec<WalPosition>, StorageError> {
+fn append_blocks(
+    shared: &Shared,
+    wal: &mut Wal,
+    blocks: &[Vec<WalRecord>],
+    needs_sync: bool,
+) -> Result<Vec<WalPosition>, StorageError> {
     let mut positions = Vec::new();
     for block in blocks {
-        match wal.append(block) {
+        let (bytes, file_reads) = (Wal::block_bytes(block), shared.counters.file_reads.load(Relaxed));
+        let cache = shared.cache_bypass.lock().decide(Block { bytes, needs_sync, file_reads });
+        match wal.append_with(block, cache) {
             Ok(more) => positions.extend(more),
             Err(AppendError::Exhausted { source }) => {
                 shared.resource_shortage.on_failure(&source);
@@ -381,7 +394,7 @@ fn note_commits(shared: &Shared) {
     let mut guard = shared.wal.lock();
     let Some(wal) = guard.as_mut().filter(|_| !blocks.is_empty()) else { return };
     // A refusal loses nothing but the note.
-    if append_blocks(shared, wal, &blocks).is_ok() && shared.failure().is_none() {
+    if append_blocks(shared, wal, &blocks, true).is_ok() && shared.failure().is_none() {
         let _ = wal.sync().map_err(|error| shared.fail(error.to_string()));
     }
     shared.counters.measure(wal);

@@ -18,25 +18,25 @@ const CACHED_SEGMENTS: u64 = 6;
 /// How far the kept segments were taken out of the page cache.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct PageCache {
-    /// The first segment that was not decided about, and the number of reads from the record store at that time.
+    /// The first segment that was not decided about, and the number of reads from files at that time.
     decided: Option<(u64, u64)>,
 }
 
 impl PageCache {
     /// The segments to take out, if the log now begins with `oldest` and there were so many reads in all.
-    fn due(&mut self, oldest: u64, store_reads: u64) -> Range<u64> {
+    fn due(&mut self, oldest: u64, file_reads: u64) -> Range<u64> {
         let end = oldest.saturating_sub(CACHED_SEGMENTS);
-        let (first, reads_before) = *self.decided.get_or_insert((end, store_reads));
+        let (first, reads_before) = *self.decided.get_or_insert((end, file_reads));
         if end > first {
-            self.decided = Some((end, store_reads));
+            self.decided = Some((end, file_reads));
         }
-        if store_reads == reads_before { first..end } else { end..end }
+        if file_reads == reads_before { first..end } else { end..end }
     }
 
     /// Called after segments have left the log.
     pub(super) fn drop_old(&mut self, shared: &Shared) {
         let Some(oldest) = shared.wal.lock().as_ref().map(Wal::oldest_segment) else { return };
-        for segment in self.due(oldest, shared.counters.store_reads.load(Relaxed)) {
+        for segment in self.due(oldest, shared.counters.file_reads.load(Relaxed)) {
             if let Err(error) = shared.reader.drop_cache(segment) {
                 tracing::debug!(segment, %error, "a kept segment stays in the page cache");
             }
