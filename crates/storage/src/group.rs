@@ -9,6 +9,7 @@ pub(crate) mod log_index;
 pub(crate) mod meta;
 pub(crate) mod recent_entries;
 pub(crate) mod repair;
+mod shrink;
 pub(crate) mod term_runs;
 
 use std::sync::Arc;

@@ -146,7 +146,7 @@ fn locate(state: &LogState, from: u64, to: u64, budget: &mut ReadBudget) -> Resu
         return Ok(Location::Store { to: to.min(state.log.moved_end()) });
     }
     let hot = (from..to).take(POSITIONS_MAX).map_while(|index| state.log.hot(index));
-    Ok(Location::Wal(hot.map_while(|hot| Some((hot.position?, hot.peer_copy.clone()))).collect()))
+    Ok(Location::Wal(hot.map_while(|hot| Some((hot.position?, hot.peer_copy.as_deref().cloned()))).collect()))
 }
 
 fn read_wal(

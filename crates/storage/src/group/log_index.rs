@@ -10,6 +10,7 @@ use std::collections::VecDeque;
 use thalweg_wal::WalPosition;
 
 use super::meta::GroupMeta;
+use super::shrink::shrink_if_sparse;
 use super::term_runs::TermRuns;
 use crate::LogEntry;
 
@@ -22,7 +23,8 @@ pub(crate) struct HotEntry {
     pub(crate) append_id: u64,
     pub(crate) bytes: u32,
     /// An intact copy from a peer, which replaces the damaged bytes at `position`.
-    pub(crate) peer_copy: Option<LogEntry>,
+    /// It is rare, and would make each entry more than twice as large.
+    pub(crate) peer_copy: Option<Box<LogEntry>>,
 }
 
 /// Payload bytes of the hot tail: all, and the movable part.
@@ -172,6 +174,7 @@ impl LogIndex {
             self.bytes.movable -= u64::from(hot.bytes);
             self.moved_end += 1;
         }
+        shrink_if_sparse(&mut self.hot);
     }
 
     /// Makes everything up to `index` unreadable. `index` may lie past the end: then the log is empty.

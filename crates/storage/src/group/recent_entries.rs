@@ -6,6 +6,7 @@
 
 use std::collections::VecDeque;
 
+use super::shrink::shrink_if_sparse;
 use crate::LogEntry;
 use crate::entry::ReadBudget;
 
@@ -91,6 +92,7 @@ impl RecentEntries {
         let Some((entry, _)) = self.entries.pop_front() else { return false };
         self.bytes -= memory_bytes(&entry);
         self.first += 1;
+        shrink_if_sparse(&mut self.entries);
         true
     }
 }

@@ -171,7 +171,7 @@ fn stage_repairs(shared: &Shared, group: &GroupMemory) -> Result<Vec<Repair>, St
                 return None;
             }
             match state.log.hot_mut(index) {
-                Some(hot) => hot.peer_copy = Some(entry.clone()),
+                Some(hot) => hot.peer_copy = Some(Box::new(entry.clone())),
                 None => return Some(true),
             }
             Some(false)
