@@ -14,6 +14,10 @@ use crate::replica::spec::ReplicaRules;
 
 /// Changes that come this close together are published as one.
 const COALESCE: Duration = Duration::from_millis(1);
+/// Each publication causes work here and in the controller that grows with the number of replicas. So the next one waits
+/// this long for each replica, up to the maximum. That matters when thousands of them elect leaders at once.
+const REST_A_REPLICA: Duration = Duration::from_micros(20);
+const REST_MAX: Duration = Duration::from_millis(100);
 
 impl Host {
     pub(super) fn observe(&self, replica: &Replica) {
@@ -66,6 +70,10 @@ pub(super) async fn publish(host: Arc<Host>) {
         host.observed_changed.notified().await;
         tokio::time::sleep(COALESCE).await;
         let observed = Arc::new(host.observed.lock().clone());
+        let rest = REST_A_REPLICA.saturating_mul(observed.len().try_into().unwrap_or(u32::MAX)).min(REST_MAX);
         host.observations.send_replace(observed);
+        if rest > COALESCE {
+            tokio::time::sleep(rest - COALESCE).await;
+        }
     }
 }
