@@ -56,7 +56,8 @@ persistence:
   # Default: the cluster's default storage class.
   storageClass: ""
 
-# A node's caches and queues follow its memory limit. Give it at least 256Mi: with less, it may be killed under load.
+# A node's caches and queues follow its memory limit. Give it at least 256Mi, and 2Mi for each of its replicas:
+# with less, it may be killed under load.
 resources:
   requests:
     cpu: 250m

@@ -28,6 +28,7 @@
 //! | takes no command and no change of voters if the leader lease ended while the group slept | `group/proposer.rs` and `group.rs` have a majority confirm the leader first | `crates/raft/tests/raft/group.rs`: `an_idle_group_falls_asleep_and_a_write_wakes_it` | none known |
 //! | names a replica as the leader in its metrics after its core has ended | `group/core.rs` notes the end | `election/hand_over.rs`: `a_replica_whose_core_has_ended_does_not_lead` | none known |
 //! | publishes its metrics later than it sends | [`network`] waits for them; `read/read_index.rs` asks the core | none | none known |
+//! | allocates rings of 4,096 commands and 1,024 answers for each group, and in time touches all their 784 KiB | none; `crates/server/src/memory.rs` warns | none | 0.10.2 lets them grow |
 //! | passes on only the text of a storage error | `recovery/repair.rs` keeps the damaged entry | none | none known |
 //! | logs an error for each message to a group that was closed in order | `crates/thalweg/src/commands/logging.rs` drops that line | `of_groups_that_end_only_those_that_were_closed_in_order_are_not_logged` | none known |
 //! | asserts, in debug builds, that no snapshot ends in an earlier term than the log that it replaces | `Cargo.toml` turns its debug assertions off | seed 702049 of `chaos/simulation/seeds.txt` | related: [#1894] |

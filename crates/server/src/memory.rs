@@ -11,11 +11,16 @@
 //! ```
 //! Holds: these parts together leave a tenth of the memory free, for what is not counted, such as the copies of a
 //! request that exist while it is decoded. `tests/system/small_memory.rs` runs nodes with the least memory.
+//!
+//! Replicas come on top, with up to [`REPLICA_BYTES`] each. No bound limits their number, so the node only warns.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use thalweg_catalog::ReplicaReports;
 use thalweg_gateway::FrontMemory;
 use thalweg_storage::RocksStore;
+use tokio::sync::watch;
 
 use crate::Config;
 
@@ -24,6 +29,8 @@ const MIB: u64 = 1024 * 1024;
 pub(crate) const MEMORY_BYTES_MIN: u64 = 256 * MIB;
 /// What a node needs before the first request: about 35 MiB of its own, its code, and buffers of connections.
 const PROCESS_BYTES: u64 = 96 * MIB;
+/// What a replica takes once it has had some thousand entries. Most of it are openraft's queues, see `raft/src/adapter.rs`.
+const REPLICA_BYTES: u64 = MIB;
 /// The largest request.
 const PART_BYTES_MIN: u64 = 16 * MIB;
 /// Enough to deliver from two busy shards at the same time.
@@ -98,6 +105,34 @@ pub(crate) fn shortage(memory_bytes: u64) -> Option<String> {
     })
 }
 
+/// What to tell an operator whose node has so many replicas that they can take more than half of its memory.
+fn replica_shortage(memory_bytes: u64, replicas: u64) -> Option<String> {
+    let needed = 2 * replicas * REPLICA_BYTES;
+    (memory_bytes < needed).then(|| {
+        format!(
+            "this node may use {} MiB of memory, and its {replicas} replicas take up to {} MiB when they get records: the \
+             system may end it then. Raise its memory limit to {} MiB, add nodes, or use fewer shards",
+            memory_bytes / MIB,
+            replicas * REPLICA_BYTES / MIB,
+            needed / MIB
+        )
+    })
+}
+
+/// Logs a [`replica_shortage`], and again whenever the replicas have grown by half.
+pub(crate) async fn warn_of_replicas(mut reports: watch::Receiver<Arc<ReplicaReports>>, memory_bytes: u64) {
+    let mut told = 0;
+    while reports.changed().await.is_ok() {
+        let replicas = reports.borrow_and_update().len() as u64;
+        if replicas > told + told / 2
+            && let Some(shortage) = replica_shortage(memory_bytes, replicas)
+        {
+            tracing::warn!("{shortage}");
+            told = replicas;
+        }
+    }
+}
+
 /// The memory that this process may use: the least limit of its control groups, or else all of the machine.
 pub fn available_memory_bytes() -> u64 {
     let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
@@ -152,6 +187,13 @@ mod tests {
         assert!(
             shortage(128 * MIB).is_some_and(|told| told.contains("128 MiB") && told.contains("Raise the memory limit"))
         );
+    }
+
+    #[test]
+    fn too_many_replicas_are_named_with_the_memory_that_they_need() {
+        assert_eq!(replica_shortage(2048 * MIB, 1024), None);
+        let told = replica_shortage(2048 * MIB, 3000).unwrap();
+        assert!(told.contains("3000 replicas") && told.contains("limit to 6000 MiB"), "{told}");
     }
 
     #[test]

@@ -76,7 +76,8 @@ impl Node {
     ) -> Result<Node, StartError> {
         descriptors::raise_limit();
         // The same for all parts, also if the limit of the container changes meanwhile.
-        if let Some(shortage) = memory::shortage(*config.memory_bytes.get_or_insert_with(available_memory_bytes)) {
+        let memory_bytes = *config.memory_bytes.get_or_insert_with(available_memory_bytes);
+        if let Some(shortage) = memory::shortage(memory_bytes) {
             tracing::warn!("{shortage}");
         }
         data::check_writable(&config)?;
@@ -118,6 +119,7 @@ impl Node {
         let demands =
             client_demands::follow(config.clone(), tls.clone(), catalog.clone(), core.controller().problems());
         core.add_task(tokio::spawn(demands));
+        core.add_task(tokio::spawn(memory::warn_of_replicas(core.reports(), memory_bytes)));
         let operator_key = OperatorKeyFile::keep(&config, (sealing, sealing_keys), catalog);
         let fronts =
             fronts::build(&mut core, &calling, Some(HttpParts { config: &config, access: &access, tls: tls.as_ref() }));
