@@ -1,0 +1,36 @@
+package thalweg
+
+import (
+	"sync"
+
+	"google.golang.org/grpc/encoding"
+	protocodec "google.golang.org/grpc/encoding/proto"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/protobuf/proto"
+)
+
+// codec is gRPC's own for protobuf, with other buffers for large messages: gRPC clears a whole megabyte for each of them,
+// which takes a sixth of a reader's time.
+type codec struct{ encoding.CodecV2 }
+
+// Decoded messages keep nothing of these buffers.
+var messageBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+func newCodec() codec { return codec{encoding.GetCodecV2(protocodec.Name)} }
+
+// Name leaves the content type as it is without a codec.
+func (codec) Name() string { return "" }
+
+func (c codec) Unmarshal(parts mem.BufferSlice, into any) error {
+	message, ok := into.(proto.Message)
+	if !ok || len(parts) <= 1 {
+		return c.CodecV2.Unmarshal(parts, into)
+	}
+	buffer := messageBuffers.Get().(*[]byte)
+	defer messageBuffers.Put(buffer)
+	*buffer = (*buffer)[:0]
+	for _, part := range parts {
+		*buffer = append(*buffer, part.ReadOnlyData()...)
+	}
+	return proto.Unmarshal(*buffer, message)
+}
