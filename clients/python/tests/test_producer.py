@@ -12,6 +12,7 @@ from conftest import WAIT_SECONDS, DevCluster
 from fake_node import REQUEST_ID, Answer, FakeCluster, FakeNode, refuse
 
 import thalweg
+from thalweg import _put_record
 from thalweg._outbox import Outbox
 from thalweg._proto.error_pb2 import Error
 from thalweg._proto.plain_pb2 import PutFailure, PutRequest, PutResponse, PutResult
@@ -81,11 +82,11 @@ def test_an_unanswered_request_is_followed_by_as_many_as_a_shard_remembers() -> 
     outbox.connected(call)
     call.has_worked = True
     for number in range(1, 17):
-        outbox.add(("k", b"", ""), 1, only_if_room=False)
+        outbox.add(_put_record.encode(b"k", b""), 1, only_if_room=False)
         assert PutRequest.FromString(outbox.next_request(call)).number == number
         if number > 1:
             outbox.receive(call, PutResponse(number=number, results=[PutResult(sequence_number="1")]), "")
-    outbox.add(("k", b"", ""), 1, only_if_room=False)
+    outbox.add(_put_record.encode(b"k", b""), 1, only_if_room=False)
     assert not outbox._may_gather()
 
 

@@ -233,7 +233,8 @@ class Connection:
         while stream.outgoing:
             try:
                 # After an attempt that has to be repeated, TLS wants at least the same bytes: there are never fewer.
-                sent = self._socket.send(stream.outgoing[:_WRITE_BYTES])
+                with memoryview(stream.outgoing) as outgoing, outgoing[:_WRITE_BYTES] as part:
+                    sent = self._socket.send(part)
             except (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError):
                 return False
             except (BrokenPipeError, ConnectionResetError):

@@ -23,9 +23,6 @@ _RECORD_OVERHEAD_BYTES = 200
 # Guards the change from notes to the state of a `Future`. No other lock is taken while it is held.
 _noting = threading.RLock()
 
-#: Partition key, data, and the explicit hash key, which is usually empty.
-Content = tuple[str, bytes, str]
-
 
 class Position(NamedTuple):
     """Where a record was written."""
@@ -46,8 +43,9 @@ class Delivery(Future[Position]):
     #: Whether the program has asked for the outcome.
     _is_seen = False
 
-    def __init__(self, content: Content, counted_bytes: int, deadline: float) -> None:
+    def __init__(self, content: bytes, counted_bytes: int, deadline: float) -> None:
         """Waits for its request."""
+        #: The encoded record, until it is in a request.
         self._content = content
         self._bytes = counted_bytes + _RECORD_OVERHEAD_BYTES
         self._deadline = deadline

@@ -21,7 +21,7 @@ from itertools import chain, islice
 from operator import attrgetter
 
 from thalweg import _errors, _fork
-from thalweg._delivery import Content, Delivery, Outcomes, Position, keep
+from thalweg._delivery import Delivery, Outcomes, Position, keep
 from thalweg._errors import CertificateError, ThalwegError, UnavailableError
 from thalweg._http2 import Sending
 from thalweg._proto.error_pb2 import Error
@@ -37,8 +37,6 @@ _LATER_MAX = 15
 _FAILURES_KEPT = 1_000
 # A node gives up this long before the deadline, so that its answer arrives in time. It names the cause.
 _ANSWER_SECONDS = 0.5
-# In place of the content of a record that is in a request.
-_SENT: Content = ("", b"", "")
 
 _bytes_of = attrgetter("_bytes")
 
@@ -50,7 +48,7 @@ class _Request:
 
     def __init__(self, number: int, message: bytes, deliveries: list[Delivery]) -> None:
         self.number = number
-        #: All that stays the same when it is sent again.
+        #: As it is sent the first time.
         self.message = message
         self.deliveries = deliveries
         #: How many of the records have failed at their deadline.
@@ -114,8 +112,8 @@ class Outbox:
         self._on_room: list[Callable[[], None]] = []
         _fork.watch(self, lock)
 
-    def add(self, content: Content, counted_bytes: int, *, only_if_room: bool) -> Delivery:
-        """Takes a record. If there is too much in the buffer then, the caller has to wait."""
+    def add(self, content: bytes, counted_bytes: int, *, only_if_room: bool) -> Delivery:
+        """Takes an encoded record. If there is too much in the buffer then, the caller has to wait."""
         with self._lock:
             if self._is_closed:
                 raise _errors.InvalidRequestError("the producer is closed", reason="INVALID_ARGUMENT")
@@ -215,7 +213,7 @@ class Outbox:
                 call._unanswered.add(request.number)
                 if call._silent_since is None:
                     call._silent_since = time.monotonic()
-                message = request.message + self._changing_fields(request)
+                message = _repeated(request) if request.was_sent else request.message
                 request.was_sent = True
                 return message
             return Sending.NONE_YET
@@ -327,28 +325,20 @@ class Outbox:
         deliveries = self._keep(taken)
         if not deliveries:
             return None
-        message = PutRequest(stream_name=self._stream, producer_id=self._producer_id, number=self._last_number + 1)
-        add = message.records.add
-        for delivery in deliveries:
-            record = add()
-            record.partition_key, record.data, explicit_hash_key = delivery._content
-            delivery._content = _SENT
-            if explicit_hash_key:
-                record.explicit_hash_key = explicit_hash_key
         self._last_number += 1
-        request = _Request(self._last_number, message.SerializeToString(), deliveries)
+        head = PutRequest(stream_name=self._stream, producer_id=self._producer_id, number=self._last_number)
+        head.timeout_ms = _timeout_ms(deliveries)
+        parts = [head.SerializeToString()]
+        for delivery in deliveries:
+            parts.append(delivery._content)
+            delivery._content = b""
+        request = _Request(self._last_number, b"".join(parts), deliveries)
         self._unanswered[request.number] = request
         return request
 
     def _may_gather(self) -> bool:
         oldest = next(iter(self._unanswered), self._last_number)
         return bool(self._waiting) and self._last_number - oldest < _LATER_MAX
-
-    def _changing_fields(self, request: _Request) -> bytes:
-        """Joined to the rest of the message, which Protobuf allows."""
-        left = max(0.0, request.deliveries[-1]._deadline - time.monotonic())
-        milliseconds = int((left - min(left / 10, _ANSWER_SECONDS)) * 1000)
-        return PutRequest(is_retry=request.was_sent, timeout_ms=max(1, milliseconds)).SerializeToString()
 
     def _fail(self, request: _Request, error: ThalwegError) -> Outcomes:
         """The same error for all records of a request that is refused."""
@@ -400,6 +390,17 @@ class Outbox:
         )
         request_id = self._cause.request_id if self._cause is not None else ""
         return UnavailableError(message, reason="TIMEOUT", perhaps_applied=perhaps_applied, request_id=request_id)
+
+
+def _timeout_ms(deliveries: list[Delivery]) -> int:
+    """How long a node may try to write a request from now on."""
+    left = max(0.0, deliveries[-1]._deadline - time.monotonic())
+    return max(1, int((left - min(left / 10, _ANSWER_SECONDS)) * 1000))
+
+
+def _repeated(request: _Request) -> bytes:
+    """The message of a request that is sent again. In Protobuf, a later field replaces an earlier one."""
+    return request.message + PutRequest(is_retry=True, timeout_ms=_timeout_ms(request.deliveries)).SerializeToString()
 
 
 def _error(failure: PutFailure, request_id: str) -> ThalwegError:

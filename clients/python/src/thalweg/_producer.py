@@ -16,8 +16,9 @@ from contextlib import suppress
 from functools import partial
 from types import TracebackType
 
+from thalweg import _put_record
 from thalweg._cluster import Cluster
-from thalweg._delivery import Content, Delivery, Position
+from thalweg._delivery import Delivery, Position
 from thalweg._errors import InvalidRequestError, ThalwegError
 from thalweg._sender import Sender
 
@@ -187,8 +188,8 @@ class Producer:
         return sender, sender.outbox.add(record, size, only_if_room=only_if_room)
 
 
-def _record(partition_key: str, data: bytes | str, explicit_hash_key: int | str | None) -> tuple[Content, int]:
-    """The record and its bytes. Refuses what no stream takes."""
+def _record(partition_key: str, data: bytes | str, explicit_hash_key: int | str | None) -> tuple[bytes, int]:
+    """The encoded record, and the bytes that count. Refuses what no stream takes."""
     if not isinstance(partition_key, str):
         raise TypeError(f"the partition key is a {type(partition_key).__name__}: give it as a string")
     if not isinstance(data, (bytes, str)):
@@ -196,21 +197,21 @@ def _record(partition_key: str, data: bytes | str, explicit_hash_key: int | str 
     if not 1 <= len(partition_key) <= _KEY_CHARACTERS_MAX:
         message = f"the partition key has {len(partition_key)} characters: give it 1 to {_KEY_CHARACTERS_MAX}"
         raise InvalidRequestError(message, reason="INVALID_ARGUMENT")
-    content = data.encode() if isinstance(data, str) else data
-    size = len(partition_key.encode()) + len(content)
+    key, content = partition_key.encode(), data.encode() if isinstance(data, str) else data
+    size = len(key) + len(content)
     if size > _RECORD_BYTES_MAX:
         message = (
             f"the record has {size} bytes, and no stream takes more than {_RECORD_BYTES_MAX}: split it, or write where "
             "its data is"
         )
         raise InvalidRequestError(message, reason="INVALID_ARGUMENT")
-    return (partition_key, content, "" if explicit_hash_key is None else _hash_key(explicit_hash_key)), size
+    return _put_record.encode(key, content, b"" if explicit_hash_key is None else _hash_key(explicit_hash_key)), size
 
 
-def _hash_key(given: int | str) -> str:
+def _hash_key(given: int | str) -> bytes:
     text = str(given).strip()
     if text.isascii() and text.isdigit() and int(text) < _HASH_KEYS:
-        return text
+        return text.encode()
     raise InvalidRequestError(
         f"{given!r} is no hash key: give a whole number from 0 to 2^128 - 1", reason="INVALID_ARGUMENT"
     )

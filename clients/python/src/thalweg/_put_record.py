@@ -1,0 +1,33 @@
+"""A record as it stands in a `PutRequest`.
+
+Messages of Protobuf may be joined, so a request is its other fields followed by these bytes. That takes a third of the
+time in which Protobuf's library makes an object for the record and copies its data into it and out again.
+"""
+
+from functools import lru_cache
+
+# The number of a field, followed by three bits that announce a length.
+_RECORDS = b"\x12"
+_PARTITION_KEY = b"\x0a"
+_DATA = b"\x12"
+_EXPLICIT_HASH_KEY = b"\x1a"
+
+
+def encode(partition_key: bytes, data: bytes, explicit_hash_key: bytes = b"") -> bytes:
+    """The same as a serialized `PutRequest` that has only this record."""
+    key = _head(_PARTITION_KEY, len(partition_key)) + partition_key
+    if explicit_hash_key:
+        key += _head(_EXPLICIT_HASH_KEY, len(explicit_hash_key)) + explicit_hash_key
+    before_data = key + _head(_DATA, len(data))
+    return _head(_RECORDS, len(before_data) + len(data)) + before_data + data
+
+
+@lru_cache(maxsize=4096)
+def _head(tag: bytes, length: int) -> bytes:
+    """What precedes the bytes of a field: its tag, and their number in groups of seven bits, the lowest first."""
+    head = bytearray(tag)
+    while length >= 0x80:
+        head.append(length & 0x7F | 0x80)
+        length >>= 7
+    head.append(length)
+    return bytes(head)
