@@ -13,7 +13,7 @@ def reports(mb_per_s: float) -> Reports:
         "end_to_end_latency_us": {"p99": 3000},
         "after_ack_latency_us": {"p99": 1000},
     }
-    loads = dict.fromkeys(("maximum", "many shards", "single", "spread", "reader", "kinesis"), load)
+    loads = dict.fromkeys(("maximum", "after", "many shards", "single", "spread", "reader", "kinesis"), load)
     return loads | {"open": {"seconds": 1.0}, "memory": {"mebibytes": 300.0}}
 
 

@@ -34,6 +34,7 @@ HEAVY_LOADS = {
     "spread": ["produce", "--stream", "many", "--one-record-per-call", "--rate", "1000"],
     "kinesis": ["produce", "--api", "kinesis", "--concurrency", "8"],
     "maximum": ["produce"],
+    "after": ["roundtrip", "--rate", "1000", "--batch-records", "10"],
     "many shards": ["produce", "--stream", "many"],
 }
 
@@ -42,6 +43,7 @@ ROWS = (
     Row("16 shards, MB/s", lambda said: said["maximum"]["mb_per_s"]),
     Row("server CPU-s/GB", lambda said: said["maximum"]["servers"]["cpu_s_per_gb"]),
     Row("disk bytes a byte and replica", lambda said: said["maximum"]["servers"]["device_bytes_per_byte_and_replica"]),
+    Row("1,000 records a second after it, p99 ms", lambda said: said["after"]["ack_latency_us"]["p99"] / 1e3),
     Row("1,000 shards, MB/s", lambda said: said["many shards"]["mb_per_s"]),
     Row("server CPU-s/GB", lambda said: said["many shards"]["servers"]["cpu_s_per_gb"]),
     Row("one record a call, acknowledged, p99 ms", lambda said: said["single"]["ack_latency_us"]["p99"] / 1e3),
@@ -98,7 +100,8 @@ def compare(before: Thalweg, now: Thalweg, options: argparse.Namespace, say: Cal
     for nth in range(1, options.rounds + 1):
         reports = {}
         with tempfile.TemporaryDirectory(prefix="thalweg-compare-", dir=options.dir) as folder:
-            for name, system in versions.items():
+            # The disk is still busy with the first build's load when the second begins, so they swap places.
+            for name, system in list(versions.items())[:: 1 if nth % 2 else -1]:
                 say(f"round {nth} of {options.rounds}: {name}")
                 try:
                     reports[name] = measure(system, Path(folder) / name, options.seconds)
