@@ -57,6 +57,28 @@ fn groups_written_by_many_threads_are_whole_after_close_and_reopen() {
 }
 
 #[test]
+fn blocks_that_bypass_the_page_cache_and_others_are_read_alike() {
+    let dir = tempfile::tempdir().unwrap();
+    let (log, _) = open(dir.path());
+    let (group, mut written) = (log.group(A), Vec::new());
+    for round in 0..4 {
+        for bytes in [100, 400_000, 5_000, 300_000].repeat(4) {
+            let next = written.len() as u64;
+            let (entry, (callback, answer)) = (entries(next..next + 1, bytes), done());
+            written.extend(entry.clone());
+            group.append(entry, true, callback);
+            answer.recv().unwrap().unwrap();
+        }
+        assert!(read_all(&group, 0, 1 << 20) == written, "round {round}");
+    }
+    log.close().unwrap();
+    drop((group, log));
+    let (log, report) = open(dir.path());
+    assert_eq!((report.damaged, report.torn_tail), (None, false));
+    assert!(read_all(&log.group(A), 0, 1 << 20) == written);
+}
+
+#[test]
 fn readers_find_every_entry_while_segments_are_unpacked() {
     let dir = tempfile::tempdir().unwrap();
     let store = Arc::new(RocksStore::open(&dir.path().join("records")).unwrap());
