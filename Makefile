@@ -105,11 +105,10 @@ clippy:
 	$(CARGO) clippy --locked --workspace $(WITH_SQL) --all-targets -- -D warnings
 
 # Private items are documented too: module docs point at them. With `--examples`, dependencies have the features with
-# which clippy has checked them. The programs that are left out have the name of their library.
-PROGRAMS := thalweg thalweg-agent thalweg-chaos thalweg-check thalweg-planted thalweg-rust-page thalweg-simulate
+# which clippy has checked them.
 docs:
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --workspace $(WITH_SQL) --no-deps --document-private-items \
-		--lib --examples $(addprefix --bin ,$(PROGRAMS))
+		--lib --examples $$($(CARGO) metadata --locked --no-deps --format-version 1 | .ci/programs)
 
 fix: ## format, and apply what clippy can fix by itself
 	$(CARGO) clippy --fix --allow-dirty --allow-staged --workspace $(WITH_SQL) --all-targets
