@@ -1,7 +1,7 @@
 """A record as it stands in a `PutRequest`.
 
-Messages of Protobuf may be joined, so a request is its other fields followed by these bytes. That takes a third of the
-time in which Protobuf's library makes an object for the record and copies its data into it and out again.
+Messages of Protobuf may be joined, so a request is its other fields followed by these bytes. Protobuf's library would
+make an object for each record, and copy its data into it and out again.
 """
 
 from functools import lru_cache
