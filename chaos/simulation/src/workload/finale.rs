@@ -114,7 +114,7 @@ async fn take_drains_back(world: &World, client: &Client) {
 }
 
 async fn read_all(world: &Arc<World>, client: &Client) -> Vec<ShardDescription> {
-    let reader = world.recorder.reader();
+    let mut reader = world.recorder.reader();
     let shards = loop {
         match client.streams().list_shards(&stream(), ListShards::default()).await {
             Ok(shards) => break shards,
@@ -123,10 +123,10 @@ async fn read_all(world: &Arc<World>, client: &Client) -> Vec<ShardDescription> 
         sleep(Duration::from_millis(500)).await;
     };
     for shard in &shards {
-        let mut reader = reader;
         while let Err(error) = readers::read_shard(world, client, reader, shard.id, true, !shard.is_open()).await {
             world.trace(format_args!("app: {} is not read: {error}", shard.id));
-            // What was read so far stays in the history. The next attempt counts as another reader.
+            // What was read so far stays in the history. The next attempt counts as another reader, which also
+            // reads the children: the earlier one has not reached the end of their parent.
             reader = world.recorder.reader();
             sleep(Duration::from_millis(500)).await;
         }
