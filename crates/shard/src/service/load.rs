@@ -11,7 +11,7 @@ use thalweg_proto::v1::{
     ReadUnconfirmedRequest, ReadUnconfirmedResponse, StoredBatch,
 };
 use thalweg_raft::LoadError as LogError;
-use thalweg_types::UnixMillis;
+use thalweg_types::{ShardId, StreamId, UnixMillis};
 use tonic::{Request, Response, Status};
 
 use super::cursor::{consumer_group_key, to_message};
@@ -48,11 +48,23 @@ impl LoadApi {
             continue_at: request.continue_at,
         };
         let loaded = self.host.load(stream, shard, page).await;
-        let next_index = loaded.map_err(|error| match error {
-            LoadError::NotPlaced { .. } => wire::absent(&*self.directory, stream, shard, false),
-            error => WireError::new(reason(&error), error.to_string()),
-        })?;
+        let next_index = loaded.map_err(|error| self.refusal(stream, shard, &error))?;
         Ok(LoadBatchesResponse { next_index })
+    }
+
+    fn refusal(&self, stream: StreamId, shard: ShardId, error: &LoadError) -> WireError {
+        let reason = match error {
+            LoadError::NotPlaced { .. } => return wire::absent(&*self.directory, stream, shard, false),
+            LoadError::NotLoading { .. } => Reason::InUse,
+            LoadError::Batch { .. } => Reason::CorruptBatch,
+            LoadError::Misplaced { .. } => Reason::InvalidArgument,
+            LoadError::Log(LogError::DiskFull) => Reason::DiskFull,
+            LoadError::NotUpgraded(_) => Reason::Unavailable,
+            LoadError::Log(LogError::Busy) => Reason::Throttled,
+            // A repeated request writes nothing twice.
+            LoadError::Log(LogError::Log(_)) | LoadError::Open(_) => Reason::Unavailable,
+        };
+        WireError::new(reason, error.to_string())
     }
 
     fn positions(&self, request: &ListPositionsRequest) -> Result<ListPositionsResponse, WireError> {
@@ -113,20 +125,6 @@ fn cursor(position: GroupPosition) -> Result<CursorChange, WireError> {
     let cursor =
         Cursor { generation, token, owner: String::new(), released: true, done, finished, note: Default::default() };
     Ok(CursorChange::Set { group, cursor })
-}
-
-fn reason(error: &LoadError) -> Reason {
-    match error {
-        LoadError::NotPlaced { .. } => Reason::ShardNotFound,
-        LoadError::NotLoading { .. } => Reason::InUse,
-        LoadError::Batch { .. } => Reason::CorruptBatch,
-        LoadError::Misplaced { .. } => Reason::InvalidArgument,
-        LoadError::Log(LogError::DiskFull) => Reason::DiskFull,
-        LoadError::NotUpgraded(_) => Reason::Unavailable,
-        LoadError::Log(LogError::Busy) => Reason::Throttled,
-        // A repeated request writes nothing twice.
-        LoadError::Log(LogError::Log(_)) | LoadError::Open(_) => Reason::Unavailable,
-    }
 }
 
 #[tonic::async_trait]
