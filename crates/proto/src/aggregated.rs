@@ -10,9 +10,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use md5::{Digest, Md5};
 use prost::Message;
-use thalweg_types::HashKey;
+use thalweg_types::{HashKey, PACKED_MAGIC};
 
-const MAGIC: [u8; 4] = [0xf3, 0x89, 0x9a, 0xc2];
 const DIGEST_BYTES: usize = 16;
 /// Characters of a partition key at most. Bounds what a table of long keys could grow to.
 const PARTITION_KEY_CHARS_MAX: usize = 256;
@@ -58,12 +57,12 @@ impl PackedRecord {
 
 /// Whether [`unpack`] may find records in this data. It costs only a look at the first bytes.
 pub fn looks_packed(data: &[u8]) -> bool {
-    data.starts_with(&MAGIC)
+    data.starts_with(&PACKED_MAGIC)
 }
 
 /// The user records in `data`; nothing if it is no aggregate.
 pub fn unpack(data: &Bytes) -> Option<Vec<PackedRecord>> {
-    let rest = data.strip_prefix(&MAGIC)?;
+    let rest = data.strip_prefix(&PACKED_MAGIC)?;
     let (message, digest) = rest.split_at_checked(rest.len().checked_sub(DIGEST_BYTES)?)?;
     if message.is_empty() || Md5::digest(message).as_slice() != digest {
         return None;
@@ -101,7 +100,7 @@ pub fn pack(records: &[PackedRecord]) -> Bytes {
     }
     let message = aggregate.encode_to_vec();
     let digest = Md5::digest(&message);
-    [&MAGIC[..], &message, digest.as_slice()].concat().into()
+    [&PACKED_MAGIC[..], &message, digest.as_slice()].concat().into()
 }
 
 fn index_of(table: &mut Vec<String>, text: &str) -> u64 {
@@ -135,7 +134,7 @@ mod tests {
     }
 
     fn sealed(message: &[u8]) -> Bytes {
-        [&MAGIC[..], message, Md5::digest(message).as_slice()].concat().into()
+        [&PACKED_MAGIC[..], message, Md5::digest(message).as_slice()].concat().into()
     }
 
     #[test]
@@ -214,7 +213,7 @@ mod tests {
             records in prop::collection::vec(any_record(), 1..8), at: prop::sample::Index, byte: u8,
         ) {
             let whole = pack(&records);
-            let mut message = whole[MAGIC.len()..whole.len() - DIGEST_BYTES].to_vec();
+            let mut message = whole[PACKED_MAGIC.len()..whole.len() - DIGEST_BYTES].to_vec();
             let at = at.index(message.len());
             message[at] = byte;
             if let Some(unpacked) = unpack(&sealed(&message)) {

@@ -8,17 +8,18 @@
 //! header, 64 bytes, little endian
 //!   0  magic "TWB1"           16  lowest hash key  (u128)
 //!   4  crc32c of bytes 8..    32  highest hash key (u128)
-//!   8  length of all bytes    48  reserved, zero
-//!  12  record count
+//!   8  length of all bytes    48  zero unless compressed
+//!  12  record count           52  flags u8, then zeros
 //! record: data length u32 │ key length u16 │ flags u8 │ key │ [hash key u128 when flag 1] │ data
 //! ```
-//! The records may be compressed: see [`compression`].
+//! The records may be compressed: see [`compression`]. [`BatchSummary`] explains the flags of the header.
 //!
 //! Holds: a [`RecordBatch`] always has a correct checksum and well-formed records, and never changes.
 //! Arrival time and sequence numbers are not part of it; they come from the entry of the shard's log
 //! that contains the batch.
 
 pub mod compression;
+mod summary;
 
 use std::sync::OnceLock;
 
@@ -26,6 +27,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::limits::{BATCH_BYTES_MAX, BATCH_RECORDS_MAX, PARTITION_KEY_CHARS_MAX, RECORD_BYTES_MAX};
 use crate::{HashKey, HashRange};
+pub use summary::{BatchSummary, PACKED_MAGIC};
 
 const MAGIC: [u8; 4] = *b"TWB1";
 const HEADER_BYTES: usize = 64;
@@ -110,6 +112,7 @@ pub struct BatchBuilder {
     count: usize,
     low: HashKey,
     high: HashKey,
+    may_have_packed: bool,
 }
 
 impl BatchBuilder {
@@ -117,7 +120,7 @@ impl BatchBuilder {
     pub fn with_capacity(capacity: usize) -> BatchBuilder {
         let mut bytes = BytesMut::with_capacity(capacity.max(HEADER_BYTES));
         bytes.put_bytes(0, HEADER_BYTES);
-        BatchBuilder { bytes, count: 0, low: HashKey::MAX, high: HashKey::MIN }
+        BatchBuilder { bytes, count: 0, low: HashKey::MAX, high: HashKey::MIN, may_have_packed: false }
     }
 
     /// Records so far.
@@ -148,6 +151,7 @@ impl BatchBuilder {
         }
         self.bytes.put_slice(&record.data);
         self.count += 1;
+        self.may_have_packed |= record.data.starts_with(&PACKED_MAGIC);
         self.low = self.low.min(hash_key);
         self.high = self.high.max(hash_key);
         Ok(())
@@ -167,6 +171,7 @@ impl BatchBuilder {
         header[12..16].copy_from_slice(&(self.count as u32).to_le_bytes());
         header[16..32].copy_from_slice(&self.low.0.to_le_bytes());
         header[32..48].copy_from_slice(&self.high.0.to_le_bytes());
+        header[summary::FLAGS_AT] = if self.may_have_packed { 0 } else { summary::FLAG_NONE_PACKED };
         finish_header(&mut self.bytes, MAGIC);
         Some(RecordBatch::of(self.bytes.freeze()))
     }
@@ -219,12 +224,8 @@ impl RecordBatch {
     /// Parses a batch, and checks the header, the checksum and the frame of every record.
     pub fn parse(bytes: Bytes) -> Result<RecordBatch, BatchError> {
         check_header(&bytes)?;
+        check_checksum(&bytes)?;
         let batch = RecordBatch::of(bytes);
-        let expected = u32::from_le_bytes(batch.array(4));
-        let found = crc32c(&batch.bytes[8..]);
-        if expected != found {
-            return Err(BatchError::Corrupt { expected, found });
-        }
         if compression::is_compressed(&batch.bytes) {
             let _ = batch.decompressed.set(compression::decompress(&batch.bytes)?);
         }
@@ -355,6 +356,13 @@ fn check_header(bytes: &[u8]) -> Result<(), BatchError> {
     Ok(())
 }
 
+/// For a batch whose header was checked.
+fn check_checksum(bytes: &[u8]) -> Result<(), BatchError> {
+    let expected = u32::from_le_bytes(bytes[4..8].try_into().expect("four bytes"));
+    let found = crc32c(&bytes[8..]);
+    if expected == found { Ok(()) } else { Err(BatchError::Corrupt { expected, found }) }
+}
+
 /// The positions of the parts of one record, relative to its first byte.
 struct Frame {
     data_len: usize,
@@ -477,6 +485,7 @@ mod tests {
             let mut bytes = batch.bytes().to_vec();
             let at = at.index(bytes.len());
             bytes[at] ^= 1 << bit;
+            prop_assert!(BatchSummary::of(&bytes).is_err());
             prop_assert!(RecordBatch::parse(bytes.into()).is_err());
         }
 
@@ -485,6 +494,7 @@ mod tests {
             if valid_header && bytes.len() >= HEADER_BYTES {
                 finish_header(&mut bytes, if compressed { compression::MAGIC_COMPRESSED } else { MAGIC });
             }
+            let _ = BatchSummary::of(&bytes);
             let _ = RecordBatch::parse(bytes.into());
         }
 

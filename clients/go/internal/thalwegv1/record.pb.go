@@ -14,7 +14,10 @@
 //          12  number of records, 4 bytes
 //          16  lowest hash key of the records, 16 bytes
 //          32  highest hash key of the records, 16 bytes
-//          48  16 zero bytes
+//          48  4 zero bytes
+//          52  1 if the data of no record begins with F3 89 9A C2, as one that the Kinesis Producer Library has packed
+//              does; 0 if that is not known. With 1, a node may pass the batch to a worker without looking into it
+//          53  11 zero bytes
 //   record: length of the data (4 bytes), length of the partition key (2), flags (1), the partition key in UTF-8, the
 //           explicit hash key (16 bytes, if flag 1 is set), the data
 // The hash key of a record is its explicit hash key, or else the MD5 of its partition key, as a big-endian number.

@@ -1,0 +1,67 @@
+//! What the header of a batch tells, for a node that passes the batch on without decompressing it.
+
+use super::{BatchError, check_checksum, check_header, compression};
+
+/// The first bytes of a record in which the Kinesis Producer Library has packed others.
+pub const PACKED_MAGIC: [u8; 4] = [0xf3, 0x89, 0x9a, 0xc2];
+
+pub(super) const FLAGS_AT: usize = 52;
+/// No record begins with [`PACKED_MAGIC`]. A packer may leave it out, and readers may ignore it.
+pub(super) const FLAG_NONE_PACKED: u8 = 1;
+
+/// The header of a batch whose checksum is correct.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BatchSummary {
+    /// At least one.
+    pub record_count: u32,
+    /// Length of the encoded batch without compression.
+    pub uncompressed_len: usize,
+    /// False if the packer says that the Kinesis Producer Library has packed no other records into any of them.
+    pub may_have_packed: bool,
+}
+
+impl BatchSummary {
+    /// Checks the header and the checksum, but not the records. The leader has checked those of a stored batch.
+    pub fn of(batch: &[u8]) -> Result<BatchSummary, BatchError> {
+        check_header(batch)?;
+        check_checksum(batch)?;
+        Ok(BatchSummary {
+            record_count: u32::from_le_bytes(batch[12..16].try_into().expect("four bytes")),
+            uncompressed_len: compression::uncompressed_len(batch),
+            may_have_packed: batch[FLAGS_AT] & FLAG_NONE_PACKED == 0,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::batch::{BatchBuilder, MAGIC, Record, RecordBatch, finish_header};
+
+    fn batch(data: &[&[u8]]) -> RecordBatch {
+        let mut builder = BatchBuilder::with_capacity(0);
+        data.iter().for_each(|data| builder.push(&Record::new("k", data.to_vec())).unwrap());
+        builder.finish().unwrap()
+    }
+
+    #[test]
+    fn a_compressed_batch_has_the_summary_of_the_plain_one() {
+        let plain = batch(&[&[7; 1000], b"x"]);
+        let summary = BatchSummary { record_count: 2, uncompressed_len: plain.bytes().len(), may_have_packed: false };
+        assert_eq!(BatchSummary::of(plain.bytes()), Ok(summary));
+        assert_eq!(BatchSummary::of(plain.into_compressed().bytes()), Ok(summary));
+    }
+
+    #[test]
+    fn one_record_that_looks_packed_counts_for_its_batch() {
+        assert!(BatchSummary::of(batch(&[b"x", &PACKED_MAGIC, b"y"]).bytes()).unwrap().may_have_packed);
+    }
+
+    #[test]
+    fn a_batch_without_flags_may_have_packed_records() {
+        let mut bytes = batch(&[b"x"]).bytes().to_vec();
+        bytes[FLAGS_AT] = 0;
+        finish_header(&mut bytes, MAGIC);
+        assert!(BatchSummary::of(&bytes).unwrap().may_have_packed);
+    }
+}
