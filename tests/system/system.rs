@@ -22,6 +22,7 @@ mod functions;
 mod groups;
 mod groups_packed;
 mod groups_scale;
+mod groups_unopened;
 mod identity;
 mod lease_tables;
 mod many_shards;

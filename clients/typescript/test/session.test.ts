@@ -42,7 +42,7 @@ class Scene {
   }
 
   records(lease: bigint, ...records: WorkRecord[]): void {
-    this.receive({ $case: "batch", value: { lease, records, millisBehindLatest: 0n } });
+    this.receive({ $case: "batch", value: { lease, records, millisBehindLatest: 0n, unopened: [] } });
   }
 
   revoke(lease: bigint): void {
@@ -196,7 +196,7 @@ test("each record tells how far it is behind, and only the newest of the shard i
   const arrivals = [10n, 40n, 40n, 40n];
   const batch = (millisBehindLatest: bigint): void => {
     const records = arrivals.map((arrivedMs) => ({ ...scene.record("a"), arrivedMs }));
-    scene.receive({ $case: "batch", value: { lease: 1n, records, millisBehindLatest } });
+    scene.receive({ $case: "batch", value: { lease: 1n, records, millisBehindLatest, unopened: [] } });
   };
   batch(500n);
   batch(0n);

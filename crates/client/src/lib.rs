@@ -101,6 +101,7 @@ pub use fronts::cursors::Cursors;
 pub use fronts::numbered::NumberedAppendError;
 pub use fronts::producers::Producers;
 pub use fronts::queue_shards::QueueShards;
+pub use fronts::unopened::UnopenedBatch;
 pub use options::Options;
 pub use producer::append::AppendError;
 pub use producer::{CloseReport, Deliveries, Delivery, ProduceError, Producer, ProducerBuilder, RecordPosition};

@@ -16,9 +16,6 @@ use crate::shard::read::ConsumedRecord;
 /// The partition key under which the Kinesis Producer Library writes the records in which it packs others.
 const LIBRARY_KEY: &str = "a";
 
-/// Bytes that a gRPC message needs for a record besides its data and its key.
-const MESSAGE_OVERHEAD_BYTES: usize = 128;
-
 /// A record as the application wrote it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -53,6 +50,9 @@ pub struct UserRecords {
 }
 
 impl UserRecord {
+    /// Bytes that a gRPC message needs for a record besides its data and its key.
+    pub const OVERHEAD_BYTES: usize = 128;
+
     /// The record of a message, which names its shard elsewhere.
     pub fn from_wire(shard: ShardId, record: v1::WorkRecord) -> Result<UserRecord, WireError> {
         Ok(UserRecord {
@@ -73,7 +73,7 @@ impl UserRecord {
 
     /// Bytes of the record in a gRPC message, at most.
     pub fn message_bytes(&self) -> usize {
-        self.data.len() + self.partition_key.len() + MESSAGE_OVERHEAD_BYTES
+        self.data.len() + self.partition_key.len() + UserRecord::OVERHEAD_BYTES
     }
 
     /// The user records in a record of the shard that has, or had, this range.

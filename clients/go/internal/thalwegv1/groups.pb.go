@@ -1263,7 +1263,10 @@ type Join struct {
 	WholeRecords bool `protobuf:"varint,6,opt,name=whole_records,json=wholeRecords,proto3" json:"whole_records,omitempty"`
 	// The name was made up for this process, so nobody returns under it when the process has ended. When the connection of
 	// the member ends, its shards wait only a second for it, in which it can connect again.
-	OneProcess    bool `protobuf:"varint,7,opt,name=one_process,json=oneProcess,proto3" json:"one_process,omitempty"`
+	OneProcess bool `protobuf:"varint,7,opt,name=one_process,json=oneProcess,proto3" json:"one_process,omitempty"`
+	// The member can open record batches itself, also compressed ones. It may then get `unopened` in place of `records`,
+	// which saves the node most of its work, and the network what compression has saved.
+	OpensBatches  bool `protobuf:"varint,8,opt,name=opens_batches,json=opensBatches,proto3" json:"opens_batches,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1343,6 +1346,13 @@ func (x *Join) GetWholeRecords() bool {
 func (x *Join) GetOneProcess() bool {
 	if x != nil {
 		return x.OneProcess
+	}
+	return false
+}
+
+func (x *Join) GetOpensBatches() bool {
+	if x != nil {
+		return x.OpensBatches
 	}
 	return false
 }
@@ -1679,12 +1689,15 @@ func (x *Leased) GetPosition() string {
 type Batch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	// At least one.
+	// At least one, unless there are `unopened`.
 	Records []*WorkRecord `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"`
 	// How far the last of them is behind the newest record of the shard.
 	MillisBehindLatest uint64 `protobuf:"varint,3,opt,name=millis_behind_latest,json=millisBehindLatest,proto3" json:"millis_behind_latest,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// In place of `records`, and only for a member that `opens_batches`. The node still opens a batch if it has to filter,
+	// unpack or divide it.
+	Unopened      []*UnopenedBatch `protobuf:"bytes,4,rep,name=unopened,proto3" json:"unopened,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Batch) Reset() {
@@ -1738,6 +1751,77 @@ func (x *Batch) GetMillisBehindLatest() uint64 {
 	return 0
 }
 
+func (x *Batch) GetUnopened() []*UnopenedBatch {
+	if x != nil {
+		return x.Unopened
+	}
+	return nil
+}
+
+// Records as they were written together. They are acknowledged one by one, as any others, but count towards
+// `max_unacked_bytes` until the last of them is.
+type UnopenedBatch struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// That of each further record is 2^80 higher.
+	FirstSequenceNumber string `protobuf:"bytes,1,opt,name=first_sequence_number,json=firstSequenceNumber,proto3" json:"first_sequence_number,omitempty"`
+	ArrivedMs           uint64 `protobuf:"varint,2,opt,name=arrived_ms,json=arrivedMs,proto3" json:"arrived_ms,omitempty"`
+	// In the format that record.proto describes. At most 1 MiB before compression.
+	Batch         []byte `protobuf:"bytes,3,opt,name=batch,proto3" json:"batch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnopenedBatch) Reset() {
+	*x = UnopenedBatch{}
+	mi := &file_thalweg_v1_groups_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnopenedBatch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnopenedBatch) ProtoMessage() {}
+
+func (x *UnopenedBatch) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_groups_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnopenedBatch.ProtoReflect.Descriptor instead.
+func (*UnopenedBatch) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *UnopenedBatch) GetFirstSequenceNumber() string {
+	if x != nil {
+		return x.FirstSequenceNumber
+	}
+	return ""
+}
+
+func (x *UnopenedBatch) GetArrivedMs() uint64 {
+	if x != nil {
+		return x.ArrivedMs
+	}
+	return 0
+}
+
+func (x *UnopenedBatch) GetBatch() []byte {
+	if x != nil {
+		return x.Batch
+	}
+	return nil
+}
+
 type WorkRecord struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	SequenceNumber string                 `protobuf:"bytes,1,opt,name=sequence_number,json=sequenceNumber,proto3" json:"sequence_number,omitempty"`
@@ -1755,7 +1839,7 @@ type WorkRecord struct {
 
 func (x *WorkRecord) Reset() {
 	*x = WorkRecord{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[21]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1767,7 +1851,7 @@ func (x *WorkRecord) String() string {
 func (*WorkRecord) ProtoMessage() {}
 
 func (x *WorkRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[21]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1780,7 +1864,7 @@ func (x *WorkRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkRecord.ProtoReflect.Descriptor instead.
 func (*WorkRecord) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{21}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *WorkRecord) GetSequenceNumber() string {
@@ -1837,7 +1921,7 @@ type Revoking struct {
 
 func (x *Revoking) Reset() {
 	*x = Revoking{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[22]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1849,7 +1933,7 @@ func (x *Revoking) String() string {
 func (*Revoking) ProtoMessage() {}
 
 func (x *Revoking) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[22]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1862,7 +1946,7 @@ func (x *Revoking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoking.ProtoReflect.Descriptor instead.
 func (*Revoking) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{22}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Revoking) GetLease() uint64 {
@@ -1890,7 +1974,7 @@ type Lost struct {
 
 func (x *Lost) Reset() {
 	*x = Lost{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[23]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1902,7 +1986,7 @@ func (x *Lost) String() string {
 func (*Lost) ProtoMessage() {}
 
 func (x *Lost) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[23]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1915,7 +1999,7 @@ func (x *Lost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lost.ProtoReflect.Descriptor instead.
 func (*Lost) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{23}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Lost) GetLease() uint64 {
@@ -1944,7 +2028,7 @@ type Committed struct {
 
 func (x *Committed) Reset() {
 	*x = Committed{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[24]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1956,7 +2040,7 @@ func (x *Committed) String() string {
 func (*Committed) ProtoMessage() {}
 
 func (x *Committed) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[24]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1969,7 +2053,7 @@ func (x *Committed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Committed.ProtoReflect.Descriptor instead.
 func (*Committed) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{24}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Committed) GetLease() uint64 {
@@ -1996,7 +2080,7 @@ type Finished struct {
 
 func (x *Finished) Reset() {
 	*x = Finished{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[25]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2008,7 +2092,7 @@ func (x *Finished) String() string {
 func (*Finished) ProtoMessage() {}
 
 func (x *Finished) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[25]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2021,7 +2105,7 @@ func (x *Finished) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finished.ProtoReflect.Descriptor instead.
 func (*Finished) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{25}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Finished) GetLease() uint64 {
@@ -2042,7 +2126,7 @@ type PeekDeadLettersRequest struct {
 
 func (x *PeekDeadLettersRequest) Reset() {
 	*x = PeekDeadLettersRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[26]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2054,7 +2138,7 @@ func (x *PeekDeadLettersRequest) String() string {
 func (*PeekDeadLettersRequest) ProtoMessage() {}
 
 func (x *PeekDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[26]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2067,7 +2151,7 @@ func (x *PeekDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*PeekDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{26}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PeekDeadLettersRequest) GetQueue() string {
@@ -2094,7 +2178,7 @@ type PeekDeadLettersResponse struct {
 
 func (x *PeekDeadLettersResponse) Reset() {
 	*x = PeekDeadLettersResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[27]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2106,7 +2190,7 @@ func (x *PeekDeadLettersResponse) String() string {
 func (*PeekDeadLettersResponse) ProtoMessage() {}
 
 func (x *PeekDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[27]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2119,7 +2203,7 @@ func (x *PeekDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*PeekDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{27}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *PeekDeadLettersResponse) GetLetters() []*PeekedDeadLetter {
@@ -2143,7 +2227,7 @@ type PeekedDeadLetter struct {
 
 func (x *PeekedDeadLetter) Reset() {
 	*x = PeekedDeadLetter{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[28]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2155,7 +2239,7 @@ func (x *PeekedDeadLetter) String() string {
 func (*PeekedDeadLetter) ProtoMessage() {}
 
 func (x *PeekedDeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[28]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2168,7 +2252,7 @@ func (x *PeekedDeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekedDeadLetter.ProtoReflect.Descriptor instead.
 func (*PeekedDeadLetter) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{28}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PeekedDeadLetter) GetSequenceNumber() string {
@@ -2213,7 +2297,7 @@ type QueueSettings struct {
 
 func (x *QueueSettings) Reset() {
 	*x = QueueSettings{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[29]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2225,7 +2309,7 @@ func (x *QueueSettings) String() string {
 func (*QueueSettings) ProtoMessage() {}
 
 func (x *QueueSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[29]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2238,7 +2322,7 @@ func (x *QueueSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueSettings.ProtoReflect.Descriptor instead.
 func (*QueueSettings) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{29}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *QueueSettings) GetVisibilityMs() uint64 {
@@ -2271,7 +2355,7 @@ type Queue struct {
 
 func (x *Queue) Reset() {
 	*x = Queue{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[30]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2283,7 +2367,7 @@ func (x *Queue) String() string {
 func (*Queue) ProtoMessage() {}
 
 func (x *Queue) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[30]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2296,7 +2380,7 @@ func (x *Queue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Queue.ProtoReflect.Descriptor instead.
 func (*Queue) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{30}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Queue) GetName() string {
@@ -2366,7 +2450,7 @@ type CreateQueueRequest struct {
 
 func (x *CreateQueueRequest) Reset() {
 	*x = CreateQueueRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[31]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2378,7 +2462,7 @@ func (x *CreateQueueRequest) String() string {
 func (*CreateQueueRequest) ProtoMessage() {}
 
 func (x *CreateQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[31]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2391,7 +2475,7 @@ func (x *CreateQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateQueueRequest.ProtoReflect.Descriptor instead.
 func (*CreateQueueRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{31}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CreateQueueRequest) GetQueue() string {
@@ -2447,7 +2531,7 @@ type CreateQueueResponse struct {
 
 func (x *CreateQueueResponse) Reset() {
 	*x = CreateQueueResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[32]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2459,7 +2543,7 @@ func (x *CreateQueueResponse) String() string {
 func (*CreateQueueResponse) ProtoMessage() {}
 
 func (x *CreateQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[32]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2472,7 +2556,7 @@ func (x *CreateQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateQueueResponse.ProtoReflect.Descriptor instead.
 func (*CreateQueueResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{32}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *CreateQueueResponse) GetQueue() *Queue {
@@ -2501,7 +2585,7 @@ type UpdateQueueRequest struct {
 
 func (x *UpdateQueueRequest) Reset() {
 	*x = UpdateQueueRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[33]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2513,7 +2597,7 @@ func (x *UpdateQueueRequest) String() string {
 func (*UpdateQueueRequest) ProtoMessage() {}
 
 func (x *UpdateQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[33]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2526,7 +2610,7 @@ func (x *UpdateQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateQueueRequest.ProtoReflect.Descriptor instead.
 func (*UpdateQueueRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{33}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *UpdateQueueRequest) GetQueue() string {
@@ -2566,7 +2650,7 @@ type UpdateQueueResponse struct {
 
 func (x *UpdateQueueResponse) Reset() {
 	*x = UpdateQueueResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[34]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2578,7 +2662,7 @@ func (x *UpdateQueueResponse) String() string {
 func (*UpdateQueueResponse) ProtoMessage() {}
 
 func (x *UpdateQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[34]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2591,7 +2675,7 @@ func (x *UpdateQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateQueueResponse.ProtoReflect.Descriptor instead.
 func (*UpdateQueueResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{34}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *UpdateQueueResponse) GetQueue() *Queue {
@@ -2612,7 +2696,7 @@ type DescribeQueueRequest struct {
 
 func (x *DescribeQueueRequest) Reset() {
 	*x = DescribeQueueRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[35]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2624,7 +2708,7 @@ func (x *DescribeQueueRequest) String() string {
 func (*DescribeQueueRequest) ProtoMessage() {}
 
 func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[35]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2637,7 +2721,7 @@ func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueRequest.ProtoReflect.Descriptor instead.
 func (*DescribeQueueRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{35}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *DescribeQueueRequest) GetQueue() string {
@@ -2669,7 +2753,7 @@ type DescribeQueueResponse struct {
 
 func (x *DescribeQueueResponse) Reset() {
 	*x = DescribeQueueResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[36]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2681,7 +2765,7 @@ func (x *DescribeQueueResponse) String() string {
 func (*DescribeQueueResponse) ProtoMessage() {}
 
 func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[36]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2694,7 +2778,7 @@ func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueResponse.ProtoReflect.Descriptor instead.
 func (*DescribeQueueResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{36}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *DescribeQueueResponse) GetQueue() *Queue {
@@ -2745,7 +2829,7 @@ type QueueCounts struct {
 
 func (x *QueueCounts) Reset() {
 	*x = QueueCounts{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[37]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2757,7 +2841,7 @@ func (x *QueueCounts) String() string {
 func (*QueueCounts) ProtoMessage() {}
 
 func (x *QueueCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[37]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2770,7 +2854,7 @@ func (x *QueueCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueCounts.ProtoReflect.Descriptor instead.
 func (*QueueCounts) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{37}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *QueueCounts) GetVisible() uint64 {
@@ -2825,7 +2909,7 @@ type ListQueuesRequest struct {
 
 func (x *ListQueuesRequest) Reset() {
 	*x = ListQueuesRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[38]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2837,7 +2921,7 @@ func (x *ListQueuesRequest) String() string {
 func (*ListQueuesRequest) ProtoMessage() {}
 
 func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[38]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2850,7 +2934,7 @@ func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesRequest.ProtoReflect.Descriptor instead.
 func (*ListQueuesRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{38}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ListQueuesRequest) GetStreamName() string {
@@ -2869,7 +2953,7 @@ type ListQueuesResponse struct {
 
 func (x *ListQueuesResponse) Reset() {
 	*x = ListQueuesResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[39]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2881,7 +2965,7 @@ func (x *ListQueuesResponse) String() string {
 func (*ListQueuesResponse) ProtoMessage() {}
 
 func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[39]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2894,7 +2978,7 @@ func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesResponse.ProtoReflect.Descriptor instead.
 func (*ListQueuesResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{39}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ListQueuesResponse) GetQueues() []*Queue {
@@ -2914,7 +2998,7 @@ type SeekQueueRequest struct {
 
 func (x *SeekQueueRequest) Reset() {
 	*x = SeekQueueRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[40]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2926,7 +3010,7 @@ func (x *SeekQueueRequest) String() string {
 func (*SeekQueueRequest) ProtoMessage() {}
 
 func (x *SeekQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[40]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2939,7 +3023,7 @@ func (x *SeekQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekQueueRequest.ProtoReflect.Descriptor instead.
 func (*SeekQueueRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{40}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SeekQueueRequest) GetQueue() string {
@@ -2965,7 +3049,7 @@ type SeekQueueResponse struct {
 
 func (x *SeekQueueResponse) Reset() {
 	*x = SeekQueueResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[41]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2977,7 +3061,7 @@ func (x *SeekQueueResponse) String() string {
 func (*SeekQueueResponse) ProtoMessage() {}
 
 func (x *SeekQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[41]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2990,7 +3074,7 @@ func (x *SeekQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekQueueResponse.ProtoReflect.Descriptor instead.
 func (*SeekQueueResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{41}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SeekQueueResponse) GetQueue() *Queue {
@@ -3009,7 +3093,7 @@ type DeleteQueueRequest struct {
 
 func (x *DeleteQueueRequest) Reset() {
 	*x = DeleteQueueRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[42]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3021,7 +3105,7 @@ func (x *DeleteQueueRequest) String() string {
 func (*DeleteQueueRequest) ProtoMessage() {}
 
 func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[42]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3034,7 +3118,7 @@ func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueRequest.ProtoReflect.Descriptor instead.
 func (*DeleteQueueRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{42}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *DeleteQueueRequest) GetQueue() string {
@@ -3052,7 +3136,7 @@ type DeleteQueueResponse struct {
 
 func (x *DeleteQueueResponse) Reset() {
 	*x = DeleteQueueResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[43]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3064,7 +3148,7 @@ func (x *DeleteQueueResponse) String() string {
 func (*DeleteQueueResponse) ProtoMessage() {}
 
 func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[43]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3077,7 +3161,7 @@ func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueResponse.ProtoReflect.Descriptor instead.
 func (*DeleteQueueResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{43}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{44}
 }
 
 type ReceiveRequest struct {
@@ -3100,7 +3184,7 @@ type ReceiveRequest struct {
 
 func (x *ReceiveRequest) Reset() {
 	*x = ReceiveRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[44]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3112,7 +3196,7 @@ func (x *ReceiveRequest) String() string {
 func (*ReceiveRequest) ProtoMessage() {}
 
 func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[44]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3125,7 +3209,7 @@ func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveRequest.ProtoReflect.Descriptor instead.
 func (*ReceiveRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{44}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ReceiveRequest) GetQueue() string {
@@ -3184,7 +3268,7 @@ type ReceiveResponse struct {
 
 func (x *ReceiveResponse) Reset() {
 	*x = ReceiveResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[45]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3196,7 +3280,7 @@ func (x *ReceiveResponse) String() string {
 func (*ReceiveResponse) ProtoMessage() {}
 
 func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[45]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3209,7 +3293,7 @@ func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveResponse.ProtoReflect.Descriptor instead.
 func (*ReceiveResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{45}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ReceiveResponse) GetRecords() []*ReceivedRecord {
@@ -3252,7 +3336,7 @@ type ReceivedRecord struct {
 
 func (x *ReceivedRecord) Reset() {
 	*x = ReceivedRecord{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[46]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3264,7 +3348,7 @@ func (x *ReceivedRecord) String() string {
 func (*ReceivedRecord) ProtoMessage() {}
 
 func (x *ReceivedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[46]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3277,7 +3361,7 @@ func (x *ReceivedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceivedRecord.ProtoReflect.Descriptor instead.
 func (*ReceivedRecord) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{46}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ReceivedRecord) GetReceipt() string {
@@ -3335,7 +3419,7 @@ type AckRequest struct {
 
 func (x *AckRequest) Reset() {
 	*x = AckRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[47]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3347,7 +3431,7 @@ func (x *AckRequest) String() string {
 func (*AckRequest) ProtoMessage() {}
 
 func (x *AckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[47]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3360,7 +3444,7 @@ func (x *AckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckRequest.ProtoReflect.Descriptor instead.
 func (*AckRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{47}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *AckRequest) GetQueue() string {
@@ -3397,7 +3481,7 @@ type ExtendRequest struct {
 
 func (x *ExtendRequest) Reset() {
 	*x = ExtendRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[48]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3409,7 +3493,7 @@ func (x *ExtendRequest) String() string {
 func (*ExtendRequest) ProtoMessage() {}
 
 func (x *ExtendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[48]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3422,7 +3506,7 @@ func (x *ExtendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendRequest.ProtoReflect.Descriptor instead.
 func (*ExtendRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{48}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ExtendRequest) GetQueue() string {
@@ -3471,7 +3555,7 @@ type RejectRequest struct {
 
 func (x *RejectRequest) Reset() {
 	*x = RejectRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[49]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3483,7 +3567,7 @@ func (x *RejectRequest) String() string {
 func (*RejectRequest) ProtoMessage() {}
 
 func (x *RejectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[49]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3496,7 +3580,7 @@ func (x *RejectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectRequest.ProtoReflect.Descriptor instead.
 func (*RejectRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{49}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RejectRequest) GetQueue() string {
@@ -3552,7 +3636,7 @@ type RestoreRequest struct {
 
 func (x *RestoreRequest) Reset() {
 	*x = RestoreRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[50]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3564,7 +3648,7 @@ func (x *RestoreRequest) String() string {
 func (*RestoreRequest) ProtoMessage() {}
 
 func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[50]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3577,7 +3661,7 @@ func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRequest.ProtoReflect.Descriptor instead.
 func (*RestoreRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{50}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RestoreRequest) GetQueue() string {
@@ -3604,7 +3688,7 @@ type ReceiptsResponse struct {
 
 func (x *ReceiptsResponse) Reset() {
 	*x = ReceiptsResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[51]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3616,7 +3700,7 @@ func (x *ReceiptsResponse) String() string {
 func (*ReceiptsResponse) ProtoMessage() {}
 
 func (x *ReceiptsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[51]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3629,7 +3713,7 @@ func (x *ReceiptsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiptsResponse.ProtoReflect.Descriptor instead.
 func (*ReceiptsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{51}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ReceiptsResponse) GetFailed() []*FailedReceipt {
@@ -3651,7 +3735,7 @@ type FailedReceipt struct {
 
 func (x *FailedReceipt) Reset() {
 	*x = FailedReceipt{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[52]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3663,7 +3747,7 @@ func (x *FailedReceipt) String() string {
 func (*FailedReceipt) ProtoMessage() {}
 
 func (x *FailedReceipt) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[52]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3676,7 +3760,7 @@ func (x *FailedReceipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailedReceipt.ProtoReflect.Descriptor instead.
 func (*FailedReceipt) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{52}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *FailedReceipt) GetIndex() uint32 {
@@ -3789,7 +3873,7 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"\x04join\x18\x01 \x01(\v2\x10.thalweg.v1.JoinH\x00R\x04join\x12#\n" +
 	"\x03ack\x18\x02 \x01(\v2\x0f.thalweg.v1.AckH\x00R\x03ack\x12/\n" +
 	"\arelease\x18\x03 \x01(\v2\x13.thalweg.v1.ReleaseH\x00R\areleaseB\x06\n" +
-	"\x04what\"\xe6\x01\n" +
+	"\x04what\"\x8b\x02\n" +
 	"\x04Join\x12\x1f\n" +
 	"\vstream_name\x18\x01 \x01(\tR\n" +
 	"streamName\x12\x14\n" +
@@ -3800,7 +3884,8 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"max_shards\x18\x05 \x01(\rR\tmaxShards\x12#\n" +
 	"\rwhole_records\x18\x06 \x01(\bR\fwholeRecords\x12\x1f\n" +
 	"\vone_process\x18\a \x01(\bR\n" +
-	"oneProcess\"`\n" +
+	"oneProcess\x12#\n" +
+	"\ropens_batches\x18\b \x01(\bR\fopensBatches\"`\n" +
 	"\x03Ack\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x13\n" +
 	"\x05up_to\x18\x02 \x01(\tR\x04upTo\x12.\n" +
@@ -3819,11 +3904,17 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x14\n" +
 	"\x05token\x18\x03 \x01(\x04R\x05token\x12\x1a\n" +
-	"\bposition\x18\x04 \x01(\tR\bposition\"\x81\x01\n" +
+	"\bposition\x18\x04 \x01(\tR\bposition\"\xb8\x01\n" +
 	"\x05Batch\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x120\n" +
 	"\arecords\x18\x02 \x03(\v2\x16.thalweg.v1.WorkRecordR\arecords\x120\n" +
-	"\x14millis_behind_latest\x18\x03 \x01(\x04R\x12millisBehindLatest\"\x86\x02\n" +
+	"\x14millis_behind_latest\x18\x03 \x01(\x04R\x12millisBehindLatest\x125\n" +
+	"\bunopened\x18\x04 \x03(\v2\x19.thalweg.v1.UnopenedBatchR\bunopened\"x\n" +
+	"\rUnopenedBatch\x122\n" +
+	"\x15first_sequence_number\x18\x01 \x01(\tR\x13firstSequenceNumber\x12\x1d\n" +
+	"\n" +
+	"arrived_ms\x18\x02 \x01(\x04R\tarrivedMs\x12\x14\n" +
+	"\x05batch\x18\x03 \x01(\fR\x05batch\"\x86\x02\n" +
 	"\n" +
 	"WorkRecord\x12'\n" +
 	"\x0fsequence_number\x18\x01 \x01(\tR\x0esequenceNumber\x12\x1d\n" +
@@ -4025,7 +4116,7 @@ func file_thalweg_v1_groups_proto_rawDescGZIP() []byte {
 }
 
 var file_thalweg_v1_groups_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_thalweg_v1_groups_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
+var file_thalweg_v1_groups_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
 var file_thalweg_v1_groups_proto_goTypes = []any{
 	(GroupShardState)(0),            // 0: thalweg.v1.GroupShardState
 	(ReceiptFailure)(0),             // 1: thalweg.v1.ReceiptFailure
@@ -4050,42 +4141,43 @@ var file_thalweg_v1_groups_proto_goTypes = []any{
 	(*WorkResponse)(nil),            // 20: thalweg.v1.WorkResponse
 	(*Leased)(nil),                  // 21: thalweg.v1.Leased
 	(*Batch)(nil),                   // 22: thalweg.v1.Batch
-	(*WorkRecord)(nil),              // 23: thalweg.v1.WorkRecord
-	(*Revoking)(nil),                // 24: thalweg.v1.Revoking
-	(*Lost)(nil),                    // 25: thalweg.v1.Lost
-	(*Committed)(nil),               // 26: thalweg.v1.Committed
-	(*Finished)(nil),                // 27: thalweg.v1.Finished
-	(*PeekDeadLettersRequest)(nil),  // 28: thalweg.v1.PeekDeadLettersRequest
-	(*PeekDeadLettersResponse)(nil), // 29: thalweg.v1.PeekDeadLettersResponse
-	(*PeekedDeadLetter)(nil),        // 30: thalweg.v1.PeekedDeadLetter
-	(*QueueSettings)(nil),           // 31: thalweg.v1.QueueSettings
-	(*Queue)(nil),                   // 32: thalweg.v1.Queue
-	(*CreateQueueRequest)(nil),      // 33: thalweg.v1.CreateQueueRequest
-	(*CreateQueueResponse)(nil),     // 34: thalweg.v1.CreateQueueResponse
-	(*UpdateQueueRequest)(nil),      // 35: thalweg.v1.UpdateQueueRequest
-	(*UpdateQueueResponse)(nil),     // 36: thalweg.v1.UpdateQueueResponse
-	(*DescribeQueueRequest)(nil),    // 37: thalweg.v1.DescribeQueueRequest
-	(*DescribeQueueResponse)(nil),   // 38: thalweg.v1.DescribeQueueResponse
-	(*QueueCounts)(nil),             // 39: thalweg.v1.QueueCounts
-	(*ListQueuesRequest)(nil),       // 40: thalweg.v1.ListQueuesRequest
-	(*ListQueuesResponse)(nil),      // 41: thalweg.v1.ListQueuesResponse
-	(*SeekQueueRequest)(nil),        // 42: thalweg.v1.SeekQueueRequest
-	(*SeekQueueResponse)(nil),       // 43: thalweg.v1.SeekQueueResponse
-	(*DeleteQueueRequest)(nil),      // 44: thalweg.v1.DeleteQueueRequest
-	(*DeleteQueueResponse)(nil),     // 45: thalweg.v1.DeleteQueueResponse
-	(*ReceiveRequest)(nil),          // 46: thalweg.v1.ReceiveRequest
-	(*ReceiveResponse)(nil),         // 47: thalweg.v1.ReceiveResponse
-	(*ReceivedRecord)(nil),          // 48: thalweg.v1.ReceivedRecord
-	(*AckRequest)(nil),              // 49: thalweg.v1.AckRequest
-	(*ExtendRequest)(nil),           // 50: thalweg.v1.ExtendRequest
-	(*RejectRequest)(nil),           // 51: thalweg.v1.RejectRequest
-	(*RestoreRequest)(nil),          // 52: thalweg.v1.RestoreRequest
-	(*ReceiptsResponse)(nil),        // 53: thalweg.v1.ReceiptsResponse
-	(*FailedReceipt)(nil),           // 54: thalweg.v1.FailedReceipt
-	nil,                             // 55: thalweg.v1.Queue.TagsEntry
-	nil,                             // 56: thalweg.v1.CreateQueueRequest.TagsEntry
-	nil,                             // 57: thalweg.v1.UpdateQueueRequest.SetTagsEntry
-	(*GroupMember)(nil),             // 58: thalweg.v1.GroupMember
+	(*UnopenedBatch)(nil),           // 23: thalweg.v1.UnopenedBatch
+	(*WorkRecord)(nil),              // 24: thalweg.v1.WorkRecord
+	(*Revoking)(nil),                // 25: thalweg.v1.Revoking
+	(*Lost)(nil),                    // 26: thalweg.v1.Lost
+	(*Committed)(nil),               // 27: thalweg.v1.Committed
+	(*Finished)(nil),                // 28: thalweg.v1.Finished
+	(*PeekDeadLettersRequest)(nil),  // 29: thalweg.v1.PeekDeadLettersRequest
+	(*PeekDeadLettersResponse)(nil), // 30: thalweg.v1.PeekDeadLettersResponse
+	(*PeekedDeadLetter)(nil),        // 31: thalweg.v1.PeekedDeadLetter
+	(*QueueSettings)(nil),           // 32: thalweg.v1.QueueSettings
+	(*Queue)(nil),                   // 33: thalweg.v1.Queue
+	(*CreateQueueRequest)(nil),      // 34: thalweg.v1.CreateQueueRequest
+	(*CreateQueueResponse)(nil),     // 35: thalweg.v1.CreateQueueResponse
+	(*UpdateQueueRequest)(nil),      // 36: thalweg.v1.UpdateQueueRequest
+	(*UpdateQueueResponse)(nil),     // 37: thalweg.v1.UpdateQueueResponse
+	(*DescribeQueueRequest)(nil),    // 38: thalweg.v1.DescribeQueueRequest
+	(*DescribeQueueResponse)(nil),   // 39: thalweg.v1.DescribeQueueResponse
+	(*QueueCounts)(nil),             // 40: thalweg.v1.QueueCounts
+	(*ListQueuesRequest)(nil),       // 41: thalweg.v1.ListQueuesRequest
+	(*ListQueuesResponse)(nil),      // 42: thalweg.v1.ListQueuesResponse
+	(*SeekQueueRequest)(nil),        // 43: thalweg.v1.SeekQueueRequest
+	(*SeekQueueResponse)(nil),       // 44: thalweg.v1.SeekQueueResponse
+	(*DeleteQueueRequest)(nil),      // 45: thalweg.v1.DeleteQueueRequest
+	(*DeleteQueueResponse)(nil),     // 46: thalweg.v1.DeleteQueueResponse
+	(*ReceiveRequest)(nil),          // 47: thalweg.v1.ReceiveRequest
+	(*ReceiveResponse)(nil),         // 48: thalweg.v1.ReceiveResponse
+	(*ReceivedRecord)(nil),          // 49: thalweg.v1.ReceivedRecord
+	(*AckRequest)(nil),              // 50: thalweg.v1.AckRequest
+	(*ExtendRequest)(nil),           // 51: thalweg.v1.ExtendRequest
+	(*RejectRequest)(nil),           // 52: thalweg.v1.RejectRequest
+	(*RestoreRequest)(nil),          // 53: thalweg.v1.RestoreRequest
+	(*ReceiptsResponse)(nil),        // 54: thalweg.v1.ReceiptsResponse
+	(*FailedReceipt)(nil),           // 55: thalweg.v1.FailedReceipt
+	nil,                             // 56: thalweg.v1.Queue.TagsEntry
+	nil,                             // 57: thalweg.v1.CreateQueueRequest.TagsEntry
+	nil,                             // 58: thalweg.v1.UpdateQueueRequest.SetTagsEntry
+	(*GroupMember)(nil),             // 59: thalweg.v1.GroupMember
 }
 var file_thalweg_v1_groups_proto_depIdxs = []int32{
 	2,  // 0: thalweg.v1.Group.start:type_name -> thalweg.v1.GroupStart
@@ -4100,7 +4192,7 @@ var file_thalweg_v1_groups_proto_depIdxs = []int32{
 	2,  // 9: thalweg.v1.DescribeGroupRequest.if_moved_to:type_name -> thalweg.v1.GroupStart
 	8,  // 10: thalweg.v1.DescribeGroupRequest.if_shard_moved_to:type_name -> thalweg.v1.ShardStart
 	3,  // 11: thalweg.v1.DescribeGroupResponse.group:type_name -> thalweg.v1.Group
-	58, // 12: thalweg.v1.DescribeGroupResponse.members:type_name -> thalweg.v1.GroupMember
+	59, // 12: thalweg.v1.DescribeGroupResponse.members:type_name -> thalweg.v1.GroupMember
 	15, // 13: thalweg.v1.DescribeGroupResponse.shards:type_name -> thalweg.v1.GroupShard
 	0,  // 14: thalweg.v1.GroupShard.state:type_name -> thalweg.v1.GroupShardState
 	17, // 15: thalweg.v1.WorkRequest.join:type_name -> thalweg.v1.Join
@@ -4108,72 +4200,73 @@ var file_thalweg_v1_groups_proto_depIdxs = []int32{
 	19, // 17: thalweg.v1.WorkRequest.release:type_name -> thalweg.v1.Release
 	21, // 18: thalweg.v1.WorkResponse.leased:type_name -> thalweg.v1.Leased
 	22, // 19: thalweg.v1.WorkResponse.batch:type_name -> thalweg.v1.Batch
-	24, // 20: thalweg.v1.WorkResponse.revoking:type_name -> thalweg.v1.Revoking
-	25, // 21: thalweg.v1.WorkResponse.lost:type_name -> thalweg.v1.Lost
-	26, // 22: thalweg.v1.WorkResponse.committed:type_name -> thalweg.v1.Committed
-	27, // 23: thalweg.v1.WorkResponse.finished:type_name -> thalweg.v1.Finished
-	23, // 24: thalweg.v1.Batch.records:type_name -> thalweg.v1.WorkRecord
-	30, // 25: thalweg.v1.PeekDeadLettersResponse.letters:type_name -> thalweg.v1.PeekedDeadLetter
-	31, // 26: thalweg.v1.Queue.settings:type_name -> thalweg.v1.QueueSettings
-	2,  // 27: thalweg.v1.Queue.start:type_name -> thalweg.v1.GroupStart
-	55, // 28: thalweg.v1.Queue.tags:type_name -> thalweg.v1.Queue.TagsEntry
-	31, // 29: thalweg.v1.CreateQueueRequest.settings:type_name -> thalweg.v1.QueueSettings
-	2,  // 30: thalweg.v1.CreateQueueRequest.start:type_name -> thalweg.v1.GroupStart
-	56, // 31: thalweg.v1.CreateQueueRequest.tags:type_name -> thalweg.v1.CreateQueueRequest.TagsEntry
-	32, // 32: thalweg.v1.CreateQueueResponse.queue:type_name -> thalweg.v1.Queue
-	31, // 33: thalweg.v1.UpdateQueueRequest.settings:type_name -> thalweg.v1.QueueSettings
-	57, // 34: thalweg.v1.UpdateQueueRequest.set_tags:type_name -> thalweg.v1.UpdateQueueRequest.SetTagsEntry
-	32, // 35: thalweg.v1.UpdateQueueResponse.queue:type_name -> thalweg.v1.Queue
-	32, // 36: thalweg.v1.DescribeQueueResponse.queue:type_name -> thalweg.v1.Queue
-	39, // 37: thalweg.v1.DescribeQueueResponse.counts:type_name -> thalweg.v1.QueueCounts
-	32, // 38: thalweg.v1.ListQueuesResponse.queues:type_name -> thalweg.v1.Queue
-	2,  // 39: thalweg.v1.SeekQueueRequest.start:type_name -> thalweg.v1.GroupStart
-	32, // 40: thalweg.v1.SeekQueueResponse.queue:type_name -> thalweg.v1.Queue
-	48, // 41: thalweg.v1.ReceiveResponse.records:type_name -> thalweg.v1.ReceivedRecord
-	23, // 42: thalweg.v1.ReceivedRecord.records:type_name -> thalweg.v1.WorkRecord
-	54, // 43: thalweg.v1.ReceiptsResponse.failed:type_name -> thalweg.v1.FailedReceipt
-	1,  // 44: thalweg.v1.FailedReceipt.failure:type_name -> thalweg.v1.ReceiptFailure
-	4,  // 45: thalweg.v1.GroupService.CreateGroup:input_type -> thalweg.v1.CreateGroupRequest
-	13, // 46: thalweg.v1.GroupService.DescribeGroup:input_type -> thalweg.v1.DescribeGroupRequest
-	6,  // 47: thalweg.v1.GroupService.ListGroups:input_type -> thalweg.v1.ListGroupsRequest
-	9,  // 48: thalweg.v1.GroupService.SeekGroup:input_type -> thalweg.v1.SeekGroupRequest
-	11, // 49: thalweg.v1.GroupService.DeleteGroup:input_type -> thalweg.v1.DeleteGroupRequest
-	16, // 50: thalweg.v1.GroupService.Work:input_type -> thalweg.v1.WorkRequest
-	33, // 51: thalweg.v1.QueueService.CreateQueue:input_type -> thalweg.v1.CreateQueueRequest
-	35, // 52: thalweg.v1.QueueService.UpdateQueue:input_type -> thalweg.v1.UpdateQueueRequest
-	37, // 53: thalweg.v1.QueueService.DescribeQueue:input_type -> thalweg.v1.DescribeQueueRequest
-	40, // 54: thalweg.v1.QueueService.ListQueues:input_type -> thalweg.v1.ListQueuesRequest
-	42, // 55: thalweg.v1.QueueService.SeekQueue:input_type -> thalweg.v1.SeekQueueRequest
-	44, // 56: thalweg.v1.QueueService.DeleteQueue:input_type -> thalweg.v1.DeleteQueueRequest
-	46, // 57: thalweg.v1.QueueService.Receive:input_type -> thalweg.v1.ReceiveRequest
-	49, // 58: thalweg.v1.QueueService.Ack:input_type -> thalweg.v1.AckRequest
-	50, // 59: thalweg.v1.QueueService.Extend:input_type -> thalweg.v1.ExtendRequest
-	51, // 60: thalweg.v1.QueueService.Reject:input_type -> thalweg.v1.RejectRequest
-	52, // 61: thalweg.v1.QueueService.Restore:input_type -> thalweg.v1.RestoreRequest
-	28, // 62: thalweg.v1.QueueService.PeekDeadLetters:input_type -> thalweg.v1.PeekDeadLettersRequest
-	5,  // 63: thalweg.v1.GroupService.CreateGroup:output_type -> thalweg.v1.CreateGroupResponse
-	14, // 64: thalweg.v1.GroupService.DescribeGroup:output_type -> thalweg.v1.DescribeGroupResponse
-	7,  // 65: thalweg.v1.GroupService.ListGroups:output_type -> thalweg.v1.ListGroupsResponse
-	10, // 66: thalweg.v1.GroupService.SeekGroup:output_type -> thalweg.v1.SeekGroupResponse
-	12, // 67: thalweg.v1.GroupService.DeleteGroup:output_type -> thalweg.v1.DeleteGroupResponse
-	20, // 68: thalweg.v1.GroupService.Work:output_type -> thalweg.v1.WorkResponse
-	34, // 69: thalweg.v1.QueueService.CreateQueue:output_type -> thalweg.v1.CreateQueueResponse
-	36, // 70: thalweg.v1.QueueService.UpdateQueue:output_type -> thalweg.v1.UpdateQueueResponse
-	38, // 71: thalweg.v1.QueueService.DescribeQueue:output_type -> thalweg.v1.DescribeQueueResponse
-	41, // 72: thalweg.v1.QueueService.ListQueues:output_type -> thalweg.v1.ListQueuesResponse
-	43, // 73: thalweg.v1.QueueService.SeekQueue:output_type -> thalweg.v1.SeekQueueResponse
-	45, // 74: thalweg.v1.QueueService.DeleteQueue:output_type -> thalweg.v1.DeleteQueueResponse
-	47, // 75: thalweg.v1.QueueService.Receive:output_type -> thalweg.v1.ReceiveResponse
-	53, // 76: thalweg.v1.QueueService.Ack:output_type -> thalweg.v1.ReceiptsResponse
-	53, // 77: thalweg.v1.QueueService.Extend:output_type -> thalweg.v1.ReceiptsResponse
-	53, // 78: thalweg.v1.QueueService.Reject:output_type -> thalweg.v1.ReceiptsResponse
-	53, // 79: thalweg.v1.QueueService.Restore:output_type -> thalweg.v1.ReceiptsResponse
-	29, // 80: thalweg.v1.QueueService.PeekDeadLetters:output_type -> thalweg.v1.PeekDeadLettersResponse
-	63, // [63:81] is the sub-list for method output_type
-	45, // [45:63] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	25, // 20: thalweg.v1.WorkResponse.revoking:type_name -> thalweg.v1.Revoking
+	26, // 21: thalweg.v1.WorkResponse.lost:type_name -> thalweg.v1.Lost
+	27, // 22: thalweg.v1.WorkResponse.committed:type_name -> thalweg.v1.Committed
+	28, // 23: thalweg.v1.WorkResponse.finished:type_name -> thalweg.v1.Finished
+	24, // 24: thalweg.v1.Batch.records:type_name -> thalweg.v1.WorkRecord
+	23, // 25: thalweg.v1.Batch.unopened:type_name -> thalweg.v1.UnopenedBatch
+	31, // 26: thalweg.v1.PeekDeadLettersResponse.letters:type_name -> thalweg.v1.PeekedDeadLetter
+	32, // 27: thalweg.v1.Queue.settings:type_name -> thalweg.v1.QueueSettings
+	2,  // 28: thalweg.v1.Queue.start:type_name -> thalweg.v1.GroupStart
+	56, // 29: thalweg.v1.Queue.tags:type_name -> thalweg.v1.Queue.TagsEntry
+	32, // 30: thalweg.v1.CreateQueueRequest.settings:type_name -> thalweg.v1.QueueSettings
+	2,  // 31: thalweg.v1.CreateQueueRequest.start:type_name -> thalweg.v1.GroupStart
+	57, // 32: thalweg.v1.CreateQueueRequest.tags:type_name -> thalweg.v1.CreateQueueRequest.TagsEntry
+	33, // 33: thalweg.v1.CreateQueueResponse.queue:type_name -> thalweg.v1.Queue
+	32, // 34: thalweg.v1.UpdateQueueRequest.settings:type_name -> thalweg.v1.QueueSettings
+	58, // 35: thalweg.v1.UpdateQueueRequest.set_tags:type_name -> thalweg.v1.UpdateQueueRequest.SetTagsEntry
+	33, // 36: thalweg.v1.UpdateQueueResponse.queue:type_name -> thalweg.v1.Queue
+	33, // 37: thalweg.v1.DescribeQueueResponse.queue:type_name -> thalweg.v1.Queue
+	40, // 38: thalweg.v1.DescribeQueueResponse.counts:type_name -> thalweg.v1.QueueCounts
+	33, // 39: thalweg.v1.ListQueuesResponse.queues:type_name -> thalweg.v1.Queue
+	2,  // 40: thalweg.v1.SeekQueueRequest.start:type_name -> thalweg.v1.GroupStart
+	33, // 41: thalweg.v1.SeekQueueResponse.queue:type_name -> thalweg.v1.Queue
+	49, // 42: thalweg.v1.ReceiveResponse.records:type_name -> thalweg.v1.ReceivedRecord
+	24, // 43: thalweg.v1.ReceivedRecord.records:type_name -> thalweg.v1.WorkRecord
+	55, // 44: thalweg.v1.ReceiptsResponse.failed:type_name -> thalweg.v1.FailedReceipt
+	1,  // 45: thalweg.v1.FailedReceipt.failure:type_name -> thalweg.v1.ReceiptFailure
+	4,  // 46: thalweg.v1.GroupService.CreateGroup:input_type -> thalweg.v1.CreateGroupRequest
+	13, // 47: thalweg.v1.GroupService.DescribeGroup:input_type -> thalweg.v1.DescribeGroupRequest
+	6,  // 48: thalweg.v1.GroupService.ListGroups:input_type -> thalweg.v1.ListGroupsRequest
+	9,  // 49: thalweg.v1.GroupService.SeekGroup:input_type -> thalweg.v1.SeekGroupRequest
+	11, // 50: thalweg.v1.GroupService.DeleteGroup:input_type -> thalweg.v1.DeleteGroupRequest
+	16, // 51: thalweg.v1.GroupService.Work:input_type -> thalweg.v1.WorkRequest
+	34, // 52: thalweg.v1.QueueService.CreateQueue:input_type -> thalweg.v1.CreateQueueRequest
+	36, // 53: thalweg.v1.QueueService.UpdateQueue:input_type -> thalweg.v1.UpdateQueueRequest
+	38, // 54: thalweg.v1.QueueService.DescribeQueue:input_type -> thalweg.v1.DescribeQueueRequest
+	41, // 55: thalweg.v1.QueueService.ListQueues:input_type -> thalweg.v1.ListQueuesRequest
+	43, // 56: thalweg.v1.QueueService.SeekQueue:input_type -> thalweg.v1.SeekQueueRequest
+	45, // 57: thalweg.v1.QueueService.DeleteQueue:input_type -> thalweg.v1.DeleteQueueRequest
+	47, // 58: thalweg.v1.QueueService.Receive:input_type -> thalweg.v1.ReceiveRequest
+	50, // 59: thalweg.v1.QueueService.Ack:input_type -> thalweg.v1.AckRequest
+	51, // 60: thalweg.v1.QueueService.Extend:input_type -> thalweg.v1.ExtendRequest
+	52, // 61: thalweg.v1.QueueService.Reject:input_type -> thalweg.v1.RejectRequest
+	53, // 62: thalweg.v1.QueueService.Restore:input_type -> thalweg.v1.RestoreRequest
+	29, // 63: thalweg.v1.QueueService.PeekDeadLetters:input_type -> thalweg.v1.PeekDeadLettersRequest
+	5,  // 64: thalweg.v1.GroupService.CreateGroup:output_type -> thalweg.v1.CreateGroupResponse
+	14, // 65: thalweg.v1.GroupService.DescribeGroup:output_type -> thalweg.v1.DescribeGroupResponse
+	7,  // 66: thalweg.v1.GroupService.ListGroups:output_type -> thalweg.v1.ListGroupsResponse
+	10, // 67: thalweg.v1.GroupService.SeekGroup:output_type -> thalweg.v1.SeekGroupResponse
+	12, // 68: thalweg.v1.GroupService.DeleteGroup:output_type -> thalweg.v1.DeleteGroupResponse
+	20, // 69: thalweg.v1.GroupService.Work:output_type -> thalweg.v1.WorkResponse
+	35, // 70: thalweg.v1.QueueService.CreateQueue:output_type -> thalweg.v1.CreateQueueResponse
+	37, // 71: thalweg.v1.QueueService.UpdateQueue:output_type -> thalweg.v1.UpdateQueueResponse
+	39, // 72: thalweg.v1.QueueService.DescribeQueue:output_type -> thalweg.v1.DescribeQueueResponse
+	42, // 73: thalweg.v1.QueueService.ListQueues:output_type -> thalweg.v1.ListQueuesResponse
+	44, // 74: thalweg.v1.QueueService.SeekQueue:output_type -> thalweg.v1.SeekQueueResponse
+	46, // 75: thalweg.v1.QueueService.DeleteQueue:output_type -> thalweg.v1.DeleteQueueResponse
+	48, // 76: thalweg.v1.QueueService.Receive:output_type -> thalweg.v1.ReceiveResponse
+	54, // 77: thalweg.v1.QueueService.Ack:output_type -> thalweg.v1.ReceiptsResponse
+	54, // 78: thalweg.v1.QueueService.Extend:output_type -> thalweg.v1.ReceiptsResponse
+	54, // 79: thalweg.v1.QueueService.Reject:output_type -> thalweg.v1.ReceiptsResponse
+	54, // 80: thalweg.v1.QueueService.Restore:output_type -> thalweg.v1.ReceiptsResponse
+	30, // 81: thalweg.v1.QueueService.PeekDeadLetters:output_type -> thalweg.v1.PeekDeadLettersResponse
+	64, // [64:82] is the sub-list for method output_type
+	46, // [46:64] is the sub-list for method input_type
+	46, // [46:46] is the sub-list for extension type_name
+	46, // [46:46] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_groups_proto_init() }
@@ -4206,17 +4299,17 @@ func file_thalweg_v1_groups_proto_init() {
 		(*WorkResponse_Committed)(nil),
 		(*WorkResponse_Finished)(nil),
 	}
-	file_thalweg_v1_groups_proto_msgTypes[21].OneofWrappers = []any{}
-	file_thalweg_v1_groups_proto_msgTypes[29].OneofWrappers = []any{}
-	file_thalweg_v1_groups_proto_msgTypes[44].OneofWrappers = []any{}
-	file_thalweg_v1_groups_proto_msgTypes[49].OneofWrappers = []any{}
+	file_thalweg_v1_groups_proto_msgTypes[22].OneofWrappers = []any{}
+	file_thalweg_v1_groups_proto_msgTypes[30].OneofWrappers = []any{}
+	file_thalweg_v1_groups_proto_msgTypes[45].OneofWrappers = []any{}
+	file_thalweg_v1_groups_proto_msgTypes[50].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_groups_proto_rawDesc), len(file_thalweg_v1_groups_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   56,
+			NumMessages:   57,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

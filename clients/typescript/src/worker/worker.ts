@@ -164,6 +164,7 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
       maxShards: atLeast(0, "maxShards", options.maxShards ?? 0),
       wholeRecords: options.wholeRecords ?? false,
       oneProcess: options.member === undefined,
+      opensBatches: false,
     };
     this.#options = { cluster, join, connectTimeoutMs };
     const { visibilityMs, maxReceives } = options;

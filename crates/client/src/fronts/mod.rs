@@ -2,7 +2,7 @@
 //!
 //! [`producers`] lets concurrent requests to a node share batches. [`charge`] counts the requests of the Kinesis front,
 //! [`numbered`] appends plain records, and [`cursors`] keeps the positions of consumer groups. [`home`] reads from the
-//! node's own replicas.
+//! node's own replicas, and [`unopened`] leaves batches to clients that open them.
 
 pub(crate) mod charge;
 pub mod cursors;
@@ -10,3 +10,4 @@ pub(crate) mod home;
 pub mod numbered;
 pub mod producers;
 pub(crate) mod queue_shards;
+pub(crate) mod unopened;

@@ -169,27 +169,38 @@ fn decode_up_to(
     for stored in wire.batches.into_iter().filter(|stored| stored.index >= from_index) {
         let batch =
             RecordBatch::parse(stored.batch.clone()).map_err(|error| format!("index {}: {error}", stored.index))?;
-        for (place, record) in (0u32..).zip(batch.records()).skip(stored.skip_records as usize) {
+        let arrived = UnixMillis(stored.arrived_ms);
+        let first = SequenceNumber::new(created, shard, stored.index, 0, arrived);
+        for record in records_of(&batch, first, arrived).skip(stored.skip_records as usize) {
             if records.len() == records_max {
                 let (next_index, millis_behind_latest) = (stored.index, wire.millis_behind_latest.max(1));
                 let end = None;
                 return Ok(ReadPage { shard, records, next_index, millis_behind_latest, end, shard_created: created });
             }
-            let arrived = UnixMillis(stored.arrived_ms);
-            records.push(ConsumedRecord {
-                shard,
-                sequence_number: SequenceNumber::new(created, shard, stored.index, place, arrived),
-                arrived,
-                partition_key: record.partition_key,
-                explicit_hash_key: record.explicit_hash_key,
-                data: record.data,
-            });
+            records.push(record);
         }
     }
     let end = wire.end.map(|end| end.child_shards.into_iter().map(ShardId).collect());
     let next_index = wire.next_index.max(from_index);
     let millis_behind_latest = wire.millis_behind_latest;
     Ok(ReadPage { shard, records, next_index, millis_behind_latest, end, shard_created: created })
+}
+
+/// The records of a stored batch, whose first one has the number `first`.
+pub(crate) fn records_of(
+    batch: &RecordBatch,
+    first: SequenceNumber,
+    arrived: UnixMillis,
+) -> impl Iterator<Item = ConsumedRecord> {
+    let shard = first.shard();
+    (0u32..).zip(batch.records()).map(move |(place, record)| ConsumedRecord {
+        shard,
+        sequence_number: first.later_in_batch(place),
+        arrived,
+        partition_key: record.partition_key,
+        explicit_hash_key: record.explicit_hash_key,
+        data: record.data,
+    })
 }
 
 impl Client {

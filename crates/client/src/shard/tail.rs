@@ -144,6 +144,9 @@ pub struct Tail {
     stage: TailStage,
 }
 
+/// Decodes a page of a shard without the batches below an index, and adds what the caller wants to know of it.
+type Decode<'a, T> = dyn Fn(ShardId, v1::ReadResponse, u64) -> Result<(ReadPage, T), String> + Sync + 'a;
+
 enum TailStage {
     Opening(BoxFuture<'static, Result<OpenTail, TailFailure>>),
     OpenTail(Box<OpenTail>),
@@ -200,6 +203,15 @@ impl Tail {
 
     /// The next page, also if it is empty, and the size of its batches in bytes.
     pub(crate) async fn next_sized(&mut self) -> Option<Result<(ReadPage, usize), TailError>> {
+        self.next_decoded(&|shard, page: v1::ReadResponse, from_index| {
+            let bytes = page.batches.iter().map(|stored| uncompressed_len(&stored.batch)).sum::<usize>();
+            Ok((decode(shard, page, from_index)?, bytes))
+        })
+        .await
+    }
+
+    /// The next page that `decode` accepts. One that it refuses counts as damaged, and is read from another node.
+    pub(crate) async fn next_decoded<T>(&mut self, decode: &Decode<'_, T>) -> Option<Result<(ReadPage, T), TailError>> {
         loop {
             let broken = match &mut self.stage {
                 TailStage::Ended => return None,
@@ -212,7 +224,7 @@ impl Tail {
                     Err(broken) => broken,
                 },
                 TailStage::OpenTail(following) => match following.page().await {
-                    Ok(page) => match self.take_from_node(page) {
+                    Ok(page) => match self.take_from_node(page, decode) {
                         Ok(taken) => return Some(Ok(taken)),
                         Err(broken) => broken,
                     },
@@ -220,7 +232,7 @@ impl Tail {
                 },
                 TailStage::AtHome(reading) => {
                     let page = reading.await;
-                    match self.take_from_home(page) {
+                    match self.take_from_home(page, decode) {
                         Some(taken) => return Some(Ok(taken)),
                         None => continue,
                     }
@@ -258,9 +270,13 @@ impl Tail {
         (has_replica && self.options.subscriber.is_none()).then(|| TailStage::AtHome(Box::pin(reading)))
     }
 
-    fn take_from_node(&mut self, page: v1::ReadResponse) -> Result<(ReadPage, usize), TailFailure> {
+    fn take_from_node<T>(
+        &mut self,
+        page: v1::ReadResponse,
+        decode: &Decode<'_, T>,
+    ) -> Result<(ReadPage, T), TailFailure> {
         let is_behind = is_part_of_backlog(&page) && page.end.is_none();
-        let taken = self.take(page).map_err(|what| self.damaged(what))?;
+        let taken = self.take(page, decode).map_err(|what| self.damaged(what))?;
         if self.backlog.on_page(is_behind)
             && let Some(reading) = self.reading_at_home()
         {
@@ -270,8 +286,8 @@ impl Tail {
     }
 
     /// Without an intact page, the tail returns to the leader.
-    fn take_from_home(&mut self, page: Option<v1::ReadResponse>) -> Option<(ReadPage, usize)> {
-        let taken = page.and_then(|page| self.take(page).ok());
+    fn take_from_home<T>(&mut self, page: Option<v1::ReadResponse>, decode: &Decode<'_, T>) -> Option<(ReadPage, T)> {
+        let taken = page.and_then(|page| self.take(page, decode).ok());
         if matches!(self.stage, TailStage::Ended) {
             return taken;
         }
@@ -285,14 +301,13 @@ impl Tail {
         taken
     }
 
-    fn take(&mut self, page: v1::ReadResponse) -> Result<(ReadPage, usize), String> {
+    fn take<T>(&mut self, page: v1::ReadResponse, decode: &Decode<'_, T>) -> Result<(ReadPage, T), String> {
         let from_index = match self.position {
             Position::Index(index) => index,
             _ => 0,
         };
-        let bytes = page.batches.iter().map(|stored| uncompressed_len(&stored.batch)).sum();
         let informed = !may_lack_records(&page);
-        let page = decode(self.shard, page, from_index)?;
+        let (page, addition) = decode(self.shard, page, from_index)?;
         if informed {
             self.backoff.reset();
             self.route.reset();
@@ -302,7 +317,7 @@ impl Tail {
         if page.end.is_some() {
             self.stage = TailStage::Ended;
         }
-        Ok((page, bytes))
+        Ok((page, addition))
     }
 
     fn damaged(&self, what: String) -> TailFailure {

@@ -1,24 +1,22 @@
-//! One shard in the hands of one member: claims it, delivers its records, and passes acknowledgements on.
+//! One shard in the hands of one member: claims it, [delivers](super::delivery) its records, and passes acknowledgements on.
 //!
 //! Holds: nothing is delivered before the shard's log names the member as the owner, and nothing after a stop. The
 //! newest acknowledgement is repeated to the shard's leader until it is replicated there.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use thalweg_client::{CallError, ConsumedRecord, HashRange, TailOptions, UserRecord};
-use thalweg_filter::Filter;
+use thalweg_client::CallError;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::work_response::What;
-use thalweg_proto::v1::{self, Ack, AdvanceCursorRequest, Batch, Committed, Leased, Revoking, WorkRecord};
+use thalweg_proto::v1::{self, Ack, AdvanceCursorRequest, Committed, Leased, Revoking};
 use thalweg_types::{SequenceNumber, ShardId};
-use tokio::sync::{Notify, SemaphorePermit};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::outbox::Outbox;
-use super::progress::{Delivery, Due, NotDelivered, Progress, Stop};
+use super::progress::{Due, NotDelivered, Progress, Stop};
 use crate::claim::claim;
 use crate::context::{ConsumerGroupImage, Context};
 
@@ -29,8 +27,6 @@ const CONFIRM_INTERVAL: Duration = Duration::from_secs(3);
 const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 /// The pause after the leader did not answer.
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
-/// Bytes of the records in one message. Most gRPC clients accept 4 MiB. A larger record comes alone.
-const BATCH_BYTES: u32 = 1024 * 1024;
 
 /// How a lease ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,9 +43,6 @@ pub(super) enum LeaseEnd {
     Over,
 }
 
-/// A record and what the client gets of it.
-type Prepared = (Delivery, Option<WorkRecord>);
-
 pub(super) struct Lease {
     pub(super) context: Arc<Context>,
     pub(super) image: ConsumerGroupImage,
@@ -61,6 +54,8 @@ pub(super) struct Lease {
     pub(super) only_free: bool,
     /// Whether packed records are delivered as they lie in the shard.
     pub(super) whole_records: bool,
+    /// Whether the client opens record batches itself.
+    pub(super) opens_batches: bool,
     pub(super) outbox: Outbox,
     pub(super) progress: Mutex<Progress>,
     pub(super) changed: Notify,
@@ -98,130 +93,6 @@ impl Lease {
         };
         self.outbox.room.give_back(self.progress.lock().end());
         end
-    }
-
-    /// Delivers records. Ends only if the shard cannot be read.
-    async fn follow(&self, done: Option<SequenceNumber>) -> LeaseEnd {
-        let filter = match Filter::optional(self.image.group.filter.as_deref().unwrap_or_default()) {
-            Ok(filter) => filter,
-            Err(error) => return LeaseEnd::Lost(error.to_string()),
-        };
-        let position = self.image.position_after(done);
-        let stream = &self.image.stream;
-        let options = TailOptions { incarnation: Some(stream.id), heartbeats: false, ..TailOptions::default() };
-        let mut tail = self.context.parts.client.tail(&stream.name, self.shard, position, options);
-        while let Some(page) = tail.next().await {
-            let page = match page {
-                Ok(page) => page,
-                // A shard that is not found was removed by retention, or is new to the node that answered. It does not
-                // count as finished: the catalog shows which is the case.
-                Err(error) => return LeaseEnd::Lost(error.to_string()),
-            };
-            self.deliver(page.records, filter.as_ref(), page.millis_behind_latest).await;
-            if self.progress.lock().stopped().is_some() {
-                break;
-            }
-            if page.end.is_some() {
-                self.progress.lock().end_of_shard();
-                self.changed.notify_one();
-            }
-        }
-        std::future::pending().await
-    }
-
-    /// Sends records as soon as the client has room for them.
-    async fn deliver(&self, records: Vec<ConsumedRecord>, filter: Option<&Filter>, millis_behind_latest: u64) {
-        let range = self.image.stream.visible_shard(self.shard).map_or(HashRange::FULL, |shard| shard.range);
-        let newest = records.last().map_or(0, |record| record.arrived.0);
-        let mut prepared = Vec::with_capacity(records.len());
-        records.into_iter().for_each(|record| self.prepare(record, &range, filter, &mut prepared));
-        let mut waiting = VecDeque::from(prepared);
-        while !waiting.is_empty() {
-            let Some((borrowed, bytes)) = self.next_room(&waiting).await else { return };
-            let count = count_within(&waiting, bytes);
-            let (deliveries, records): (Vec<_>, Vec<_>) = waiting.drain(..count).unzip();
-            let mut progress = self.progress.lock();
-            let borrowed_bytes = borrowed.as_ref().map_or(0, SemaphorePermit::num_permits);
-            if !progress.deliver(deliveries.into_iter(), borrowed_bytes, Instant::now()) {
-                return;
-            }
-            borrowed.into_iter().for_each(SemaphorePermit::forget);
-            // Records that are not sent may be done at once.
-            if records.first().is_some_and(Option::is_none) {
-                self.changed.notify_one();
-            }
-            let records: Vec<WorkRecord> = records.into_iter().flatten().collect();
-            // Sent under the lock, so that no batch comes after a message that revokes the lease.
-            if let Some(last) = records.last() {
-                let until_newest = newest.saturating_sub(last.arrived_ms).max(u64::from(!waiting.is_empty()));
-                let millis_behind_latest = millis_behind_latest + until_newest;
-                self.outbox.send(What::Batch(Batch { lease: self.id, records, millis_behind_latest }));
-            }
-        }
-    }
-
-    /// Waits until the client has room for the next batch. Returns what was borrowed for it, and the bytes that it may
-    /// have; `None` if the lease was stopped.
-    async fn next_room(&self, waiting: &VecDeque<Prepared>) -> Option<(Option<SemaphorePermit<'_>>, u32)> {
-        let room = &self.outbox.room;
-        let first = waiting.front().map_or(0, |(first, _)| first.bytes);
-        let count = count_within(waiting, BATCH_BYTES.min(room.common_bytes()));
-        let wanted = waiting.iter().take(count).map(|(delivery, _)| delivery.bytes).sum();
-        loop {
-            if let Some(borrowed) = room.try_borrow(wanted) {
-                return Some((Some(borrowed), wanted));
-            }
-            {
-                let progress = self.progress.lock();
-                if progress.stopped().is_some() {
-                    return None;
-                }
-                let left = room.share_bytes().saturating_sub(progress.own_bytes());
-                // A record that is larger than the share needs common room.
-                if left >= first as usize {
-                    return Some((None, u32::try_from(left).unwrap_or(u32::MAX).min(BATCH_BYTES).max(first)));
-                }
-            }
-            tokio::select! {
-                borrowed = room.borrow(wanted) => return Some((borrowed.ok(), wanted)),
-                () = self.freed.notified() => {}
-            }
-        }
-    }
-
-    /// Appends a record as the client gets it, or those that are packed in it, if they pass the filter.
-    fn prepare(
-        &self,
-        record: ConsumedRecord,
-        range: &HashRange,
-        filter: Option<&Filter>,
-        prepared: &mut Vec<Prepared>,
-    ) {
-        let (number, before) = (record.sequence_number, prepared.len());
-        let mut add = |record: UserRecord| {
-            if filter.is_none_or(|filter| filter.passes(record.view())) {
-                prepared.push(self.sized(record));
-            }
-        };
-        match if self.whole_records { None } else { UserRecord::packed_in(&record, range) } {
-            None => add(record.into()),
-            Some(packed) => packed.records.into_iter().for_each(add),
-        }
-        match prepared[before..].last_mut() {
-            Some((last, _)) => last.is_last = true,
-            None => prepared.push((Delivery { place: (number, 0), is_last: true, is_sent: false, bytes: 0 }, None)),
-        }
-    }
-
-    fn sized(&self, record: UserRecord) -> Prepared {
-        let bytes = record.message_bytes();
-        let delivery = Delivery {
-            place: (record.sequence_number, record.sub_sequence_number.unwrap_or_default()),
-            is_last: false,
-            is_sent: true,
-            bytes: u32::try_from(bytes).unwrap_or(u32::MAX).min(self.outbox.room.bytes()),
-        };
-        (delivery, Some(record.into()))
     }
 
     /// Passes acknowledgements on to the shard's leader, and notices another owner.
@@ -338,16 +209,6 @@ impl Lease {
         self.freed.notify_one();
         self.changed.notify_one();
     }
-}
-
-/// How many of the first records have at most so many bytes; at least one.
-fn count_within(records: &VecDeque<Prepared>, bytes_max: u32) -> usize {
-    let mut bytes = 0_u32;
-    let fits = records.iter().take_while(|(delivery, _)| {
-        bytes = bytes.saturating_add(delivery.bytes);
-        bytes <= bytes_max
-    });
-    fits.count().max(1)
 }
 
 fn end_of(due: &Due) -> Option<LeaseEnd> {

@@ -295,6 +295,7 @@ impl MemberSession {
                 member: self.join.member.clone(),
                 only_free: advice.only_free,
                 whole_records: self.join.whole_records,
+                opens_batches: self.join.opens_batches,
                 outbox: self.outbox.clone(),
                 progress: Default::default(),
                 changed: Notify::new(),

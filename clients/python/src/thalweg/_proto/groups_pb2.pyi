@@ -194,7 +194,7 @@ class WorkRequest(_message.Message):
     def __init__(self, join: _Optional[_Union[Join, _Mapping]] = ..., ack: _Optional[_Union[Ack, _Mapping]] = ..., release: _Optional[_Union[Release, _Mapping]] = ...) -> None: ...
 
 class Join(_message.Message):
-    __slots__ = ("stream_name", "group", "member", "max_unacked_bytes", "max_shards", "whole_records", "one_process")
+    __slots__ = ("stream_name", "group", "member", "max_unacked_bytes", "max_shards", "whole_records", "one_process", "opens_batches")
     STREAM_NAME_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
@@ -202,6 +202,7 @@ class Join(_message.Message):
     MAX_SHARDS_FIELD_NUMBER: _ClassVar[int]
     WHOLE_RECORDS_FIELD_NUMBER: _ClassVar[int]
     ONE_PROCESS_FIELD_NUMBER: _ClassVar[int]
+    OPENS_BATCHES_FIELD_NUMBER: _ClassVar[int]
     stream_name: str
     group: str
     member: str
@@ -209,7 +210,8 @@ class Join(_message.Message):
     max_shards: int
     whole_records: bool
     one_process: bool
-    def __init__(self, stream_name: _Optional[str] = ..., group: _Optional[str] = ..., member: _Optional[str] = ..., max_unacked_bytes: _Optional[int] = ..., max_shards: _Optional[int] = ..., whole_records: bool = ..., one_process: bool = ...) -> None: ...
+    opens_batches: bool
+    def __init__(self, stream_name: _Optional[str] = ..., group: _Optional[str] = ..., member: _Optional[str] = ..., max_unacked_bytes: _Optional[int] = ..., max_shards: _Optional[int] = ..., whole_records: bool = ..., one_process: bool = ..., opens_batches: bool = ...) -> None: ...
 
 class Ack(_message.Message):
     __slots__ = ("lease", "up_to", "sub_sequence_number")
@@ -256,14 +258,26 @@ class Leased(_message.Message):
     def __init__(self, lease: _Optional[int] = ..., shard: _Optional[int] = ..., token: _Optional[int] = ..., position: _Optional[str] = ...) -> None: ...
 
 class Batch(_message.Message):
-    __slots__ = ("lease", "records", "millis_behind_latest")
+    __slots__ = ("lease", "records", "millis_behind_latest", "unopened")
     LEASE_FIELD_NUMBER: _ClassVar[int]
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     MILLIS_BEHIND_LATEST_FIELD_NUMBER: _ClassVar[int]
+    UNOPENED_FIELD_NUMBER: _ClassVar[int]
     lease: int
     records: _containers.RepeatedCompositeFieldContainer[WorkRecord]
     millis_behind_latest: int
-    def __init__(self, lease: _Optional[int] = ..., records: _Optional[_Iterable[_Union[WorkRecord, _Mapping]]] = ..., millis_behind_latest: _Optional[int] = ...) -> None: ...
+    unopened: _containers.RepeatedCompositeFieldContainer[UnopenedBatch]
+    def __init__(self, lease: _Optional[int] = ..., records: _Optional[_Iterable[_Union[WorkRecord, _Mapping]]] = ..., millis_behind_latest: _Optional[int] = ..., unopened: _Optional[_Iterable[_Union[UnopenedBatch, _Mapping]]] = ...) -> None: ...
+
+class UnopenedBatch(_message.Message):
+    __slots__ = ("first_sequence_number", "arrived_ms", "batch")
+    FIRST_SEQUENCE_NUMBER_FIELD_NUMBER: _ClassVar[int]
+    ARRIVED_MS_FIELD_NUMBER: _ClassVar[int]
+    BATCH_FIELD_NUMBER: _ClassVar[int]
+    first_sequence_number: str
+    arrived_ms: int
+    batch: bytes
+    def __init__(self, first_sequence_number: _Optional[str] = ..., arrived_ms: _Optional[int] = ..., batch: _Optional[bytes] = ...) -> None: ...
 
 class WorkRecord(_message.Message):
     __slots__ = ("sequence_number", "arrived_ms", "partition_key", "data", "explicit_hash_key", "sub_sequence_number")

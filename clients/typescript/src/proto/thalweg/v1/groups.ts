@@ -149,6 +149,7 @@ export interface Join {
   maxShards: number;
   wholeRecords: boolean;
   oneProcess: boolean;
+  opensBatches: boolean;
 }
 
 export interface Ack {
@@ -183,6 +184,13 @@ export interface Batch {
   lease: bigint;
   records: WorkRecord[];
   millisBehindLatest: bigint;
+  unopened: UnopenedBatch[];
+}
+
+export interface UnopenedBatch {
+  firstSequenceNumber: string;
+  arrivedMs: bigint;
+  batch: Buffer;
 }
 
 export interface WorkRecord {
@@ -1705,6 +1713,7 @@ function createBaseJoin(): Join {
     maxShards: 0,
     wholeRecords: false,
     oneProcess: false,
+    opensBatches: false,
   };
 }
 
@@ -1733,6 +1742,9 @@ export const Join: MessageFns<Join> = {
     }
     if (message.oneProcess !== false) {
       writer.uint32(56).bool(message.oneProcess);
+    }
+    if (message.opensBatches !== false) {
+      writer.uint32(64).bool(message.opensBatches);
     }
     return writer;
   },
@@ -1806,6 +1818,14 @@ export const Join: MessageFns<Join> = {
             message.oneProcess = reader.bool();
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.opensBatches = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1832,6 +1852,7 @@ export const Join: MessageFns<Join> = {
     message.maxShards = object.maxShards ?? 0;
     message.wholeRecords = object.wholeRecords ?? false;
     message.oneProcess = object.oneProcess ?? false;
+    message.opensBatches = object.opensBatches ?? false;
     return message;
   },
 };
@@ -2223,7 +2244,7 @@ export const Leased: MessageFns<Leased> = {
 };
 
 function createBaseBatch(): Batch {
-  return { lease: 0n, records: [], millisBehindLatest: 0n };
+  return { lease: 0n, records: [], millisBehindLatest: 0n, unopened: [] };
 }
 
 export const Batch: MessageFns<Batch> = {
@@ -2242,6 +2263,9 @@ export const Batch: MessageFns<Batch> = {
         throw new globalThis.Error("value provided for field message.millisBehindLatest of type uint64 too large");
       }
       writer.uint32(24).uint64(message.millisBehindLatest);
+    }
+    for (const v of message.unopened) {
+      UnopenedBatch.encode(v!, writer.uint32(34).fork()).join();
     }
     return writer;
   },
@@ -2283,6 +2307,14 @@ export const Batch: MessageFns<Batch> = {
             message.millisBehindLatest = reader.uint64() as bigint;
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.unopened.push(UnopenedBatch.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2305,6 +2337,89 @@ export const Batch: MessageFns<Batch> = {
     message.millisBehindLatest = (object.millisBehindLatest !== undefined && object.millisBehindLatest !== null)
       ? BigInt(object.millisBehindLatest)
       : 0n;
+    message.unopened = object.unopened?.map((e) => UnopenedBatch.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseUnopenedBatch(): UnopenedBatch {
+  return { firstSequenceNumber: "", arrivedMs: 0n, batch: Buffer.alloc(0) };
+}
+
+export const UnopenedBatch: MessageFns<UnopenedBatch> = {
+  encode(message: UnopenedBatch, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.firstSequenceNumber !== "") {
+      writer.uint32(10).string(message.firstSequenceNumber);
+    }
+    if (message.arrivedMs !== 0n) {
+      if (BigInt.asUintN(64, message.arrivedMs) !== message.arrivedMs) {
+        throw new globalThis.Error("value provided for field message.arrivedMs of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.arrivedMs);
+    }
+    if (message.batch.length !== 0) {
+      writer.uint32(26).bytes(message.batch);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): UnopenedBatch {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseUnopenedBatch();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.firstSequenceNumber = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.arrivedMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.batch = Buffer.from(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<UnopenedBatch>): UnopenedBatch {
+    return UnopenedBatch.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<UnopenedBatch>): UnopenedBatch {
+    const message = createBaseUnopenedBatch();
+    message.firstSequenceNumber = object.firstSequenceNumber ?? "";
+    message.arrivedMs = (object.arrivedMs !== undefined && object.arrivedMs !== null) ? BigInt(object.arrivedMs) : 0n;
+    message.batch = object.batch ?? Buffer.alloc(0);
     return message;
   },
 };

@@ -1,0 +1,250 @@
+//! Sends the records of a lease to its client: one by one, or in their record batches if the client opens those.
+//!
+//! Holds: what is sent and not acknowledged fits into the client's [room](super::room), in either form.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use thalweg_client::{ConsumedRecord, HashRange, TailOptions, UnopenedBatch, UserRecord};
+use thalweg_filter::Filter;
+use thalweg_proto::v1::work_response::What;
+use thalweg_proto::v1::{Batch, WorkRecord};
+use thalweg_types::{BatchError, BatchSummary, SequenceNumber};
+use tokio::sync::SemaphorePermit;
+use tokio::time::Instant;
+
+use super::lease::{Lease, LeaseEnd};
+use super::progress::Delivery;
+
+/// Bytes of the records in one message. Most gRPC clients accept 4 MiB. A larger record comes alone.
+const BATCH_BYTES: u32 = 1024 * 1024;
+/// How long an unopened batch waits for room. Then it is opened, because single records fit into the share of its shard
+/// even if another shard keeps all common room.
+const UNOPENED_WAIT: Duration = Duration::from_millis(50);
+
+/// A record and what the client gets of it.
+type Prepared = (Delivery, Option<WorkRecord>);
+
+/// What waits for room at the client.
+trait Waiting {
+    fn bytes(&self) -> u32;
+}
+
+impl Waiting for Prepared {
+    fn bytes(&self) -> u32 {
+        self.0.bytes
+    }
+}
+
+impl Waiting for UnopenedBatch {
+    fn bytes(&self) -> u32 {
+        opened_bytes(&self.summary)
+    }
+}
+
+impl Lease {
+    /// Delivers records. Ends only if the shard cannot be read.
+    pub(super) async fn follow(&self, done: Option<SequenceNumber>) -> LeaseEnd {
+        let filter = match Filter::optional(self.image.group.filter.as_deref().unwrap_or_default()) {
+            Ok(filter) => filter,
+            Err(error) => return LeaseEnd::Lost(error.to_string()),
+        };
+        let position = self.image.position_after(done);
+        let stream = &self.image.stream;
+        let options = TailOptions { incarnation: Some(stream.id), ..TailOptions::default() };
+        let mut tail = self.context.parts.client.tail(&stream.name, self.shard, position, options);
+        let passes_on = self.opens_batches && filter.is_none();
+        let may_stay = |summary: &BatchSummary| {
+            passes_on
+                && (self.whole_records || !summary.may_have_packed)
+                && opened_bytes(summary) <= self.message_bytes_max()
+        };
+        while let Some(page) = tail.next_unopened(may_stay).await {
+            let (page, unopened) = match page {
+                Ok(page) => page,
+                // A shard that is not found was removed by retention, or is new to the node that answered. It does not
+                // count as finished: the catalog shows which is the case.
+                Err(error) => return LeaseEnd::Lost(error.to_string()),
+            };
+            self.deliver(page.records, filter.as_ref(), page.millis_behind_latest).await;
+            if let Err(error) = self.deliver_unopened(unopened.into(), page.millis_behind_latest).await {
+                return LeaseEnd::Lost(error.to_string());
+            }
+            if self.progress.lock().stopped().is_some() {
+                break;
+            }
+            if page.end.is_some() {
+                self.progress.lock().end_of_shard();
+                self.changed.notify_one();
+            }
+        }
+        std::future::pending().await
+    }
+
+    /// Sends records as soon as the client has room for them.
+    async fn deliver(&self, records: Vec<ConsumedRecord>, filter: Option<&Filter>, millis_behind_latest: u64) {
+        let range = self.image.stream.visible_shard(self.shard).map_or(HashRange::FULL, |shard| shard.range);
+        let newest = records.last().map_or(0, |record| record.arrived.0);
+        let mut prepared = Vec::with_capacity(records.len());
+        records.into_iter().for_each(|record| self.prepare(record, &range, filter, &mut prepared));
+        let mut waiting = VecDeque::from(prepared);
+        while !waiting.is_empty() {
+            let Some((borrowed, bytes)) = self.next_room(&waiting).await else { return };
+            let count = count_within(&waiting, bytes);
+            let (deliveries, records): (Vec<_>, Vec<_>) = waiting.drain(..count).unzip();
+            let mut progress = self.progress.lock();
+            let borrowed_bytes = borrowed.as_ref().map_or(0, SemaphorePermit::num_permits);
+            if !progress.deliver(deliveries.into_iter(), borrowed_bytes, Instant::now()) {
+                return;
+            }
+            borrowed.into_iter().for_each(SemaphorePermit::forget);
+            // Records that are not sent may be done at once.
+            if records.first().is_some_and(Option::is_none) {
+                self.changed.notify_one();
+            }
+            let records: Vec<WorkRecord> = records.into_iter().flatten().collect();
+            // Sent under the lock, so that no batch comes after a message that revokes the lease.
+            if let Some(last) = records.last() {
+                let until_newest = newest.saturating_sub(last.arrived_ms).max(u64::from(!waiting.is_empty()));
+                let millis_behind_latest = millis_behind_latest + until_newest;
+                self.outbox.send(What::Batch(Batch {
+                    lease: self.id,
+                    records,
+                    millis_behind_latest,
+                    unopened: Vec::new(),
+                }));
+            }
+        }
+    }
+
+    /// As [`Self::deliver`], for batches that the client opens.
+    async fn deliver_unopened(
+        &self,
+        mut waiting: VecDeque<UnopenedBatch>,
+        millis_behind_latest: u64,
+    ) -> Result<(), BatchError> {
+        let newest = waiting.back().map_or(0, |batch| batch.arrived.0);
+        while !waiting.is_empty() {
+            let Ok(room) = tokio::time::timeout(UNOPENED_WAIT, self.next_room(&waiting)).await else {
+                let records = waiting.iter().map(UnopenedBatch::open).collect::<Result<Vec<_>, _>>()?;
+                self.deliver(records.into_iter().flatten().collect(), None, millis_behind_latest).await;
+                break;
+            };
+            let Some((borrowed, bytes)) = room else { break };
+            let batches: Vec<_> = waiting.drain(..count_within(&waiting, bytes)).collect();
+            let mut progress = self.progress.lock();
+            let borrowed_bytes = borrowed.as_ref().map_or(0, SemaphorePermit::num_permits);
+            if !progress.deliver(batches.iter().flat_map(deliveries_of), borrowed_bytes, Instant::now()) {
+                break;
+            }
+            borrowed.into_iter().for_each(SemaphorePermit::forget);
+            let last = batches.last().map_or(newest, |batch| batch.arrived.0);
+            let millis_behind_latest =
+                millis_behind_latest + newest.saturating_sub(last).max(u64::from(!waiting.is_empty()));
+            let unopened = batches.into_iter().map(Into::into).collect();
+            // Sent under the lock, so that no batch comes after a message that revokes the lease.
+            self.outbox.send(What::Batch(Batch {
+                lease: self.id,
+                records: Vec::new(),
+                millis_behind_latest,
+                unopened,
+            }));
+        }
+        Ok(())
+    }
+
+    fn message_bytes_max(&self) -> u32 {
+        BATCH_BYTES.min(self.outbox.room.common_bytes())
+    }
+
+    /// Waits until the client has room for the next batch. Returns what was borrowed for it, and the bytes that it may
+    /// have; `None` if the lease was stopped.
+    async fn next_room(&self, waiting: &VecDeque<impl Waiting>) -> Option<(Option<SemaphorePermit<'_>>, u32)> {
+        let room = &self.outbox.room;
+        let first = waiting.front().map_or(0, Waiting::bytes);
+        let count = count_within(waiting, self.message_bytes_max());
+        let wanted = waiting.iter().take(count).map(Waiting::bytes).sum();
+        loop {
+            if let Some(borrowed) = room.try_borrow(wanted) {
+                return Some((Some(borrowed), wanted));
+            }
+            {
+                let progress = self.progress.lock();
+                if progress.stopped().is_some() {
+                    return None;
+                }
+                let left = room.share_bytes().saturating_sub(progress.own_bytes());
+                // A record that is larger than the share needs common room.
+                if left >= first as usize {
+                    return Some((None, u32::try_from(left).unwrap_or(u32::MAX).min(BATCH_BYTES).max(first)));
+                }
+            }
+            tokio::select! {
+                borrowed = room.borrow(wanted) => return Some((borrowed.ok(), wanted)),
+                () = self.freed.notified() => {}
+            }
+        }
+    }
+
+    /// Appends a record as the client gets it, or those that are packed in it, if they pass the filter.
+    fn prepare(
+        &self,
+        record: ConsumedRecord,
+        range: &HashRange,
+        filter: Option<&Filter>,
+        prepared: &mut Vec<Prepared>,
+    ) {
+        let (number, before) = (record.sequence_number, prepared.len());
+        let mut add = |record: UserRecord| {
+            if filter.is_none_or(|filter| filter.passes(record.view())) {
+                prepared.push(self.sized(record));
+            }
+        };
+        match if self.whole_records { None } else { UserRecord::packed_in(&record, range) } {
+            None => add(record.into()),
+            Some(packed) => packed.records.into_iter().for_each(add),
+        }
+        match prepared[before..].last_mut() {
+            Some((last, _)) => last.is_last = true,
+            None => prepared.push((Delivery { place: (number, 0), is_last: true, is_sent: false, bytes: 0 }, None)),
+        }
+    }
+
+    fn sized(&self, record: UserRecord) -> Prepared {
+        let bytes = record.message_bytes();
+        let delivery = Delivery {
+            place: (record.sequence_number, record.sub_sequence_number.unwrap_or_default()),
+            is_last: false,
+            is_sent: true,
+            bytes: u32::try_from(bytes).unwrap_or(u32::MAX).min(self.outbox.room.bytes()),
+        };
+        (delivery, Some(record.into()))
+    }
+}
+
+/// The room that the records of a batch take.
+fn opened_bytes(summary: &BatchSummary) -> u32 {
+    let bytes = summary.uncompressed_len + summary.record_count as usize * UserRecord::OVERHEAD_BYTES;
+    u32::try_from(bytes).unwrap_or(u32::MAX)
+}
+
+/// The records of an unopened batch. The last one has all bytes, because they share the client's memory.
+fn deliveries_of(batch: &UnopenedBatch) -> impl Iterator<Item = Delivery> {
+    let count = batch.summary.record_count;
+    (0..count).map(move |place| Delivery {
+        place: (batch.first.later_in_batch(place), 0),
+        is_last: true,
+        is_sent: true,
+        bytes: if place + 1 == count { batch.bytes() } else { 0 },
+    })
+}
+
+/// How many of the first ones have at most so many bytes; at least one.
+fn count_within(waiting: &VecDeque<impl Waiting>, bytes_max: u32) -> usize {
+    let mut bytes = 0_u32;
+    let fits = waiting.iter().take_while(|next| {
+        bytes = bytes.saturating_add(next.bytes());
+        bytes <= bytes_max
+    });
+    fits.count().max(1)
+}
