@@ -3,6 +3,7 @@ module thalweg
 go 1.24.0
 
 require (
+	github.com/klauspost/compress v1.19.2
 	google.golang.org/grpc v1.79.3
 	google.golang.org/protobuf v1.36.11
 )

@@ -3,8 +3,6 @@ package thalweg
 import (
 	"context"
 	"sync"
-
-	"thalweg/internal/thalwegv1"
 )
 
 // inbox has the records that the cluster has delivered to a worker, until they are acknowledged. It knows no network:
@@ -143,9 +141,7 @@ func (in *inbox) acknowledge(done *delivery) {
 	}
 	if count > 0 {
 		last := of.unacked[count-1].record
-		of.session.acks[of.id] = &thalwegv1.Ack{
-			Lease: of.id, UpTo: last.SequenceNumber, SubSequenceNumber: last.SubSequenceNumber,
-		}
+		of.session.acks[of.id] = place{last.SequenceNumber, last.SubSequenceNumber}
 		of.unacked = of.unacked[count:]
 		of.releaseIfHandled()
 		of.session.wake()
@@ -170,11 +166,10 @@ func (in *inbox) dropUntaken(of *lease) {
 	of.unacked = of.unacked[:count]
 }
 
-func (in *inbox) receive(to *lease, batch *thalwegv1.Batch) {
-	records := recordsOf(batch.GetRecords(), to.shard, batch.GetMillisBehindLatest())
+func (in *inbox) receive(to *lease, records []Record) {
 	deliveries := make([]delivery, len(records))
 	for i := range records {
-		records[i].Token, records[i].delivery = to.token, &deliveries[i]
+		records[i].Shard, records[i].Token, records[i].delivery = to.shard, to.token, &deliveries[i]
 		deliveries[i] = delivery{lease: to, record: &records[i]}
 		to.unacked = append(to.unacked, &deliveries[i])
 		in.lanes.add(&deliveries[i])

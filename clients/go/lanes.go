@@ -9,6 +9,8 @@ type lanes struct {
 	known map[laneID]*lane
 	// Lanes that may have waiting records, and none that a handler has.
 	ready []*lane
+	// The lane of the last record that was added. Most records follow one of the same lane.
+	latest *lane
 }
 
 // laneID is a shard, or a partition key in any shard: its records move to other shards when these split or merge.
@@ -29,12 +31,16 @@ func (l *lanes) add(one *delivery) {
 	if l.byKey {
 		id = laneID{key: one.record.PartitionKey}
 	}
-	to := l.known[id]
+	to := l.latest
+	// A lane without waiting records may be forgotten.
+	if to == nil || to.id != id || len(to.waiting) == 0 {
+		to = l.known[id]
+	}
 	if to == nil {
 		to = &lane{id: id}
 		l.known[id] = to
 	}
-	one.lane = to
+	one.lane, l.latest = to, to
 	to.waiting = append(to.waiting, one)
 	l.offer(to)
 }

@@ -10,8 +10,12 @@ import (
 	"thalweg/internal/thalwegv1"
 )
 
-// How long the cluster may take to save the last acknowledgements when the worker leaves.
-const leaveTimeout = 10 * time.Second
+const (
+	// How long the cluster may take to save the last acknowledgements when the worker leaves.
+	leaveTimeout = 10 * time.Second
+	// While records wait for a handler, acknowledgements are collected for this long. A message costs more than a record.
+	ackInterval = 2 * time.Millisecond
+)
 
 // membership keeps a worker a member of its consumer group, by one Work call after the other.
 type membership struct {
@@ -118,7 +122,9 @@ func (m *membership) makeCall(ctx context.Context, address string) (wasAccepted 
 		if failed != nil {
 			return len(header.Get("x-request-id")) > 0, conn.failure(failed, orMetadata(header, call.Trailer()))
 		}
-		session.receive(response)
+		if damage := session.receive(response); damage != nil {
+			return true, newError(ErrUnavailable, false, "the node at "+address+" has sent a damaged batch: "+damage.Error())
+		}
 	}
 }
 
@@ -147,6 +153,9 @@ func (m *membership) send(call thalwegv1.GroupService_WorkClient, session *sessi
 		if isLast {
 			_ = call.CloseSend()
 			return
+		}
+		if session.hasBacklog() {
+			time.Sleep(ackInterval)
 		}
 	}
 }

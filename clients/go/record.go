@@ -11,7 +11,9 @@ import (
 type Record struct {
 	// PartitionKey determines the shard. Records of one key stay in the order in which they were written.
 	PartitionKey string
-	Data         []byte
+	// Data of a record that a worker delivers may share up to 1 MiB of memory with other records. A program that keeps few
+	// of many records should keep a copy.
+	Data []byte
 	// ExplicitHashKey determines the shard in place of the partition key: a number below 2^128, in decimal. Usually empty.
 	ExplicitHashKey string
 
@@ -59,11 +61,6 @@ func (r *Record) String() string {
 func recordsOf(messages []*thalwegv1.WorkRecord, shard uint32, millisBehindLatest uint64) []Record {
 	records := make([]Record, len(messages))
 	for i, one := range messages {
-		behind := durationOf(millisBehindLatest)
-		if last := messages[len(messages)-1]; one != last {
-			// It is behind at least the last one.
-			behind += durationOf(max(1, last.GetArrivedMs()-min(one.GetArrivedMs(), last.GetArrivedMs())))
-		}
 		records[i] = Record{
 			PartitionKey:      one.GetPartitionKey(),
 			Data:              one.GetData(),
@@ -72,8 +69,24 @@ func recordsOf(messages []*thalwegv1.WorkRecord, shard uint32, millisBehindLates
 			SequenceNumber:    one.GetSequenceNumber(),
 			SubSequenceNumber: one.GetSubSequenceNumber(),
 			Arrived:           timeOf(one.GetArrivedMs()),
-			BehindLatest:      behind,
 		}
 	}
+	setBehindLatest(records, millisBehindLatest)
 	return records
+}
+
+// setBehindLatest is for the records of one message. `millis` is how far the last one is behind.
+func setBehindLatest(records []Record, millis uint64) {
+	last := len(records) - 1
+	var behind time.Duration
+	for i := range records {
+		switch {
+		case i == last:
+			behind = durationOf(millis)
+		case i == 0 || !records[i].Arrived.Equal(records[i-1].Arrived):
+			// It is behind at least the last one.
+			behind = durationOf(millis) + max(time.Millisecond, records[last].Arrived.Sub(records[i].Arrived))
+		}
+		records[i].BehindLatest = behind
+	}
 }

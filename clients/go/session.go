@@ -8,11 +8,17 @@ type session struct {
 	inbox  *inbox
 	leases map[uint64]*lease
 	// The newest acknowledgement of each lease that is not sent yet.
-	acks      map[uint64]*thalwegv1.Ack
+	acks      map[uint64]place
 	releases  []uint64
 	isLeaving bool
 	// Has a value when there are messages to send.
 	due chan struct{}
+}
+
+// place names a record in its shard.
+type place struct {
+	sequenceNumber    string
+	subSequenceNumber uint32
 }
 
 // lease is one shard in the hands of this worker.
@@ -29,11 +35,16 @@ type lease struct {
 }
 
 func newSession(of *inbox) *session {
-	return &session{inbox: of, leases: map[uint64]*lease{}, acks: map[uint64]*thalwegv1.Ack{}, due: make(chan struct{}, 1)}
+	return &session{inbox: of, leases: map[uint64]*lease{}, acks: map[uint64]place{}, due: make(chan struct{}, 1)}
 }
 
-// receive notes a message of the node. Later versions may send further ones.
-func (s *session) receive(response *thalwegv1.WorkResponse) {
+// receive notes a message of the node. Later versions may send further ones. It fails for a damaged record batch.
+func (s *session) receive(response *thalwegv1.WorkResponse) error {
+	// Without the lock, so that handlers go on meanwhile.
+	records, err := recordsIn(response.GetBatch())
+	if err != nil {
+		return err
+	}
 	s.inbox.mu.Lock()
 	defer s.inbox.mu.Unlock()
 	switch what := response.GetWhat().(type) {
@@ -45,7 +56,7 @@ func (s *session) receive(response *thalwegv1.WorkResponse) {
 	case *thalwegv1.WorkResponse_Batch:
 		to := s.leases[what.Batch.GetLease()]
 		if to != nil && !to.isRevoked && !s.inbox.isStopping {
-			s.inbox.receive(to, what.Batch)
+			s.inbox.receive(to, records)
 		}
 	case *thalwegv1.WorkResponse_Revoking:
 		if revoked := s.leases[what.Revoking.GetLease()]; revoked != nil {
@@ -59,6 +70,14 @@ func (s *session) receive(response *thalwegv1.WorkResponse) {
 	case *thalwegv1.WorkResponse_Finished:
 		s.end(what.Finished.GetLease())
 	}
+	return nil
+}
+
+// hasBacklog tells whether records wait for a handler.
+func (s *session) hasBacklog() bool {
+	s.inbox.mu.Lock()
+	defer s.inbox.mu.Unlock()
+	return s.inbox.lanes.hasWaiting()
 }
 
 // isIdle tells whether the worker has no shard, and still wants one.
@@ -72,7 +91,8 @@ func (s *session) isIdle() bool {
 func (s *session) take() (messages []*thalwegv1.WorkRequest, isLast bool) {
 	s.inbox.mu.Lock()
 	defer s.inbox.mu.Unlock()
-	for _, ack := range s.acks {
+	for id, upTo := range s.acks {
+		ack := &thalwegv1.Ack{Lease: id, UpTo: upTo.sequenceNumber, SubSequenceNumber: upTo.subSequenceNumber}
 		messages = append(messages, &thalwegv1.WorkRequest{What: &thalwegv1.WorkRequest_Ack{Ack: ack}})
 	}
 	for _, id := range s.releases {

@@ -232,6 +232,7 @@ func (w Worker) join(ctx context.Context, byKey bool) (*inbox, func(), error) {
 			MaxShards:       uint32(w.MaxShards),
 			WholeRecords:    w.WholeRecords,
 			OneProcess:      w.Member == "",
+			OpensBatches:    true,
 		},
 		connectTimeout: w.ConnectTimeout,
 	}
