@@ -146,10 +146,8 @@ async fn open(host: &Arc<Host>, spec: Arc<ReplicaSpec>) -> Result<(), String> {
 
 async fn remove(host: &Arc<Host>, group: GroupId) -> Result<(), String> {
     let replica = host.running.read().by_group.get(&group).cloned();
-    match &replica {
-        Some(replica) => replica.mark_removed(),
-        None => tracing::info!(%group, "deletes a replica that was released while it did not run"),
-    }
+    tracing::info!(%group, was_running = replica.is_some(), "deletes a replica that was released");
+    replica.iter().for_each(|replica| replica.mark_removed());
     host.loads.end(group).await;
     host.groups.destroy(group).await.map_err(|error| error.to_string())?;
     replica.iter().for_each(|replica| host.unregister(replica));
