@@ -11,6 +11,7 @@ use thalweg_proto::v1::work_response::What;
 use thalweg_proto::v1::{Ack, Batch, Join, PutRecord, PutRequest, WorkRequest, WorkResponse, work_request};
 use thalweg_test_cluster::{ClusterOptions, TestCluster};
 use thalweg_types::RecordBatch;
+use thalweg_types::compression::is_compressed;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Streaming;
@@ -119,6 +120,7 @@ async fn a_batch_comes_as_it_is_stored_and_its_records_are_acknowledged_one_by_o
     let mut member = setting.join(0).await;
     let batch = member.next_batch().await;
     assert_eq!((batch.records.len(), batch.unopened.len()), (0, 1));
+    assert!(is_compressed(&batch.unopened[0].batch));
     assert_eq!(numbers_in(&batch), written);
 
     member.acknowledge(batch.lease, &written[1]);

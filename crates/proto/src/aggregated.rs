@@ -55,11 +55,6 @@ impl PackedRecord {
     }
 }
 
-/// Whether [`unpack`] may find records in this data. It costs only a look at the first bytes.
-pub fn looks_packed(data: &[u8]) -> bool {
-    data.starts_with(&PACKED_MAGIC)
-}
-
 /// The user records in `data`; nothing if it is no aggregate.
 pub fn unpack(data: &Bytes) -> Option<Vec<PackedRecord>> {
     let rest = data.strip_prefix(&PACKED_MAGIC)?;

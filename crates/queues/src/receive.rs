@@ -142,7 +142,7 @@ fn unpack_all(deliveries: &mut Vec<ReceivedRecord>, range: &HashRange) -> Vec<Re
 
 /// `None` if the record was written alone.
 fn unpack(record: &WorkRecord, shard: ShardId, range: &HashRange) -> Option<Vec<UserRecord>> {
-    if !thalweg_proto::aggregated::looks_packed(&record.data) {
+    if !thalweg_types::looks_packed(&record.data) {
         return None;
     }
     let record = UserRecord::from_wire(shard, record.clone()).ok()?.into();

@@ -27,7 +27,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::limits::{BATCH_BYTES_MAX, BATCH_RECORDS_MAX, PARTITION_KEY_CHARS_MAX, RECORD_BYTES_MAX};
 use crate::{HashKey, HashRange};
-pub use summary::{BatchSummary, PACKED_MAGIC};
+pub use summary::{BatchSummary, PACKED_MAGIC, looks_packed};
 
 const MAGIC: [u8; 4] = *b"TWB1";
 const HEADER_BYTES: usize = 64;
@@ -151,7 +151,7 @@ impl BatchBuilder {
         }
         self.bytes.put_slice(&record.data);
         self.count += 1;
-        self.may_have_packed |= record.data.starts_with(&PACKED_MAGIC);
+        self.may_have_packed |= looks_packed(&record.data);
         self.low = self.low.min(hash_key);
         self.high = self.high.max(hash_key);
         Ok(())
@@ -347,13 +347,17 @@ fn check_header(bytes: &[u8]) -> Result<(), BatchError> {
     if word(8) as usize != bytes.len() {
         return Err(BatchError::Malformed("its length disagrees with the bytes received"));
     }
-    if word(12) == 0 || word(12) as usize > BATCH_RECORDS_MAX {
+    if !(1..=BATCH_RECORDS_MAX).contains(&(record_count(bytes) as usize)) {
         return Err(BatchError::Malformed("its record count is out of range"));
     }
     if wide(16) > wide(32) {
         return Err(BatchError::Malformed("its hash range is empty"));
     }
     Ok(())
+}
+
+fn record_count(header: &[u8]) -> u32 {
+    u32::from_le_bytes(header[12..16].try_into().expect("four bytes"))
 }
 
 /// For a batch whose header was checked.

@@ -21,7 +21,9 @@ mod stream_name;
 mod visible;
 
 pub use batch::compression;
-pub use batch::{BatchBuilder, BatchError, BatchSummary, PACKED_MAGIC, Record, RecordBatch, Records, crc32c};
+pub use batch::{
+    BatchBuilder, BatchError, BatchSummary, PACKED_MAGIC, Record, RecordBatch, Records, crc32c, looks_packed,
+};
 pub use bucket::Bucket;
 pub use clock::{Agreement, Clock, ManualClock, SystemClock, UnixMillis};
 pub use hash_key::{HashKey, HashKeyError, HashRange};

@@ -60,7 +60,9 @@ fn unopened(
 ) -> Option<Vec<UnopenedBatch>> {
     let one = |stored: &v1::StoredBatch| {
         let is_wanted = stored.index >= from_index && stored.skip_records == 0;
-        let summary = BatchSummary::of(&stored.batch).ok().filter(|summary| is_wanted && may_stay(summary))?;
+        // The header decides first, because a batch that is opened has its checksum checked then.
+        BatchSummary::of_header(&stored.batch).ok().filter(|summary| is_wanted && may_stay(summary))?;
+        let summary = BatchSummary::of(&stored.batch).ok()?;
         let arrived = UnixMillis(stored.arrived_ms);
         let first = SequenceNumber::new(UnixMillis(page.shard_created_ms), shard, stored.index, 0, arrived);
         Some(UnopenedBatch { first, arrived, summary, bytes: stored.batch.clone() })
@@ -98,7 +100,9 @@ mod tests {
     fn a_page_is_opened_if_a_batch_is_damaged_or_not_wanted_as_a_whole() {
         let (mut begun, mut damaged) = (page(), page());
         begun.batches[0].skip_records = 1;
-        damaged.batches[1].batch.truncate(70);
+        let mut bytes = damaged.batches[1].batch.to_vec();
+        bytes[70] ^= 1;
+        damaged.batches[1].batch = bytes.into();
         assert!(unopened(SHARD, &begun, 0, &|_| true).is_none());
         assert!(unopened(SHARD, &damaged, 0, &|_| true).is_none());
         assert!(unopened(SHARD, &page(), 5, &|_| true).is_none());

@@ -81,7 +81,7 @@ impl HeavyKeys {
             let Some(record) = records.nth(place - next) else { break };
             next = place + 1;
             let traffic = Traffic { bytes: record.counted_bytes() as f64, records: 1.0 } * stands_for as f64;
-            match aggregated::looks_packed(&record.data) {
+            match thalweg_types::looks_packed(&record.data) {
                 true => self.note_packed(&record, traffic),
                 false => self.count(&record.partition_key, record.explicit_hash_key, traffic),
             }

@@ -1,15 +1,20 @@
 //! What the header of a batch tells, for a node that passes the batch on without decompressing it.
 
-use super::{BatchError, check_checksum, check_header, compression};
+use super::{BatchError, check_checksum, check_header, compression, record_count};
 
 /// The first bytes of a record in which the Kinesis Producer Library has packed others.
 pub const PACKED_MAGIC: [u8; 4] = [0xf3, 0x89, 0x9a, 0xc2];
+
+/// Whether the Kinesis Producer Library may have packed records into this data. It costs only a look at the first bytes.
+pub fn looks_packed(data: &[u8]) -> bool {
+    data.starts_with(&PACKED_MAGIC)
+}
 
 pub(super) const FLAGS_AT: usize = 52;
 /// No record begins with [`PACKED_MAGIC`]. A packer may leave it out, and readers may ignore it.
 pub(super) const FLAG_NONE_PACKED: u8 = 1;
 
-/// The header of a batch whose checksum is correct.
+/// The header of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchSummary {
     /// At least one.
@@ -23,10 +28,16 @@ pub struct BatchSummary {
 impl BatchSummary {
     /// Checks the header and the checksum, but not the records. The leader has checked those of a stored batch.
     pub fn of(batch: &[u8]) -> Result<BatchSummary, BatchError> {
-        check_header(batch)?;
+        let summary = BatchSummary::of_header(batch)?;
         check_checksum(batch)?;
+        Ok(summary)
+    }
+
+    /// Checks only the form of the header, so the result may be that of a damaged batch.
+    pub fn of_header(batch: &[u8]) -> Result<BatchSummary, BatchError> {
+        check_header(batch)?;
         Ok(BatchSummary {
-            record_count: u32::from_le_bytes(batch[12..16].try_into().expect("four bytes")),
+            record_count: record_count(batch),
             uncompressed_len: compression::uncompressed_len(batch),
             may_have_packed: batch[FLAGS_AT] & FLAG_NONE_PACKED == 0,
         })
