@@ -137,12 +137,11 @@ impl fmt::Display for SequenceNumber {
         let (high, low) = self.0.into_words();
         let mut words = [high as u64, (low >> 64) as u64, low as u64];
         let mut digits = [b'0'; DIGITS];
+        let mut buffer = itoa::Buffer::new();
         for chunk in digits.rchunks_mut(WORD_DIGITS) {
-            let mut rest = divide(&mut words, 10u64.pow(WORD_DIGITS as u32));
-            for digit in chunk.iter_mut().rev() {
-                *digit += (rest % 10) as u8;
-                rest /= 10;
-            }
+            let rest = divide(&mut words, 10u64.pow(WORD_DIGITS as u32)) % 10u64.pow(chunk.len() as u32);
+            let (text, end) = (buffer.format(rest).as_bytes(), chunk.len());
+            chunk[end - text.len()..].copy_from_slice(text);
         }
         f.pad(std::str::from_utf8(&digits).expect("digits are ASCII"))
     }
