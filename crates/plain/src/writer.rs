@@ -286,14 +286,15 @@ impl Context {
     }
 }
 
-/// All records fit into one batch, because the check of the request bounds their number and size.
+/// All records fit into one batch, because the check of the request bounds their number and size. Nodes that know the
+/// numbers of requests also know compressed batches.
 fn pack(records: &[Placed]) -> RecordBatch {
     let bytes = records.iter().map(|one| one.record.counted_bytes() + 32).sum::<usize>();
     let mut batch = BatchBuilder::with_capacity(bytes + 64);
     for one in records {
         batch.push_hashed(&one.record, one.hash_key).expect("the request was checked");
     }
-    batch.finish().expect("a shard gets at least one record")
+    batch.finish().expect("a shard gets at least one record").into_compressed()
 }
 
 fn not_open() -> WireError {

@@ -58,8 +58,6 @@ impl Client {
         tag: &ProducerTag,
         timeout: Duration,
     ) -> Result<AppendResponse, NumberedAppendError> {
-        let accepts_compressed = self.routing(stream).image().is_some_and(|image| image.accepts_compressed());
-        let batch = &if accepts_compressed { batch.clone().into_compressed() } else { batch.clone() };
         let attempts = &Mutex::new(AppendAttempts { is_doubtful: tag.is_retry, ..AppendAttempts::default() });
         let answer = ask_leader(self, stream, shard, timeout, |stream_id, line| {
             let request = {
