@@ -3,7 +3,6 @@
 //! Holds: what is sent and not acknowledged fits into the client's [room](super::room), in either form.
 
 use std::collections::VecDeque;
-use std::time::Duration;
 
 use thalweg_client::{ConsumedRecord, HashRange, TailOptions, UnopenedBatch, UserRecord};
 use thalweg_filter::Filter;
@@ -18,9 +17,6 @@ use super::progress::Delivery;
 
 /// Bytes of the records in one message. Most gRPC clients accept 4 MiB. A larger record comes alone.
 const BATCH_BYTES: u32 = 1024 * 1024;
-/// How long an unopened batch waits for room. Then it is opened, because single records fit into the share of its shard
-/// even if another shard keeps all common room.
-const UNOPENED_WAIT: Duration = Duration::from_millis(50);
 
 /// A record and what the client gets of it.
 type Prepared = (Delivery, Option<WorkRecord>);
@@ -92,27 +88,21 @@ impl Lease {
             let Some((borrowed, bytes)) = self.next_room(&waiting).await else { return };
             let count = count_within(&waiting, bytes);
             let (deliveries, records): (Vec<_>, Vec<_>) = waiting.drain(..count).unzip();
-            let mut progress = self.progress.lock();
-            let borrowed_bytes = borrowed.as_ref().map_or(0, SemaphorePermit::num_permits);
-            if !progress.deliver(deliveries.into_iter(), borrowed_bytes, Instant::now()) {
+            let begins_unsent = records.first().is_some_and(Option::is_none);
+            let records: Vec<WorkRecord> = records.into_iter().flatten().collect();
+            let behind = |last: &WorkRecord| millis_behind_latest + millis_until(newest, last.arrived_ms, &waiting);
+            let batch = records.last().map(behind).map(|millis_behind_latest| Batch {
+                lease: self.id,
+                records,
+                millis_behind_latest,
+                unopened: Vec::new(),
+            });
+            if !self.send(deliveries.into_iter(), borrowed, batch) {
                 return;
             }
-            borrowed.into_iter().for_each(SemaphorePermit::forget);
             // Records that are not sent may be done at once.
-            if records.first().is_some_and(Option::is_none) {
+            if begins_unsent {
                 self.changed.notify_one();
-            }
-            let records: Vec<WorkRecord> = records.into_iter().flatten().collect();
-            // Sent under the lock, so that no batch comes after a message that revokes the lease.
-            if let Some(last) = records.last() {
-                let until_newest = newest.saturating_sub(last.arrived_ms).max(u64::from(!waiting.is_empty()));
-                let millis_behind_latest = millis_behind_latest + until_newest;
-                self.outbox.send(What::Batch(Batch {
-                    lease: self.id,
-                    records,
-                    millis_behind_latest,
-                    unopened: Vec::new(),
-                }));
             }
         }
     }
@@ -124,33 +114,45 @@ impl Lease {
         millis_behind_latest: u64,
     ) -> Result<(), BatchError> {
         let newest = waiting.back().map_or(0, |batch| batch.arrived.0);
-        while !waiting.is_empty() {
-            let Ok(room) = tokio::time::timeout(UNOPENED_WAIT, self.next_room(&waiting)).await else {
+        while let Some(first) = waiting.front() {
+            let Some(room) = self.outbox.room.unless_stalled(first.bytes(), self.next_room(&waiting)).await else {
+                // Single records fit into the share of their shard even if another shard keeps all common room.
                 let records = waiting.iter().map(UnopenedBatch::open).collect::<Result<Vec<_>, _>>()?;
                 self.deliver(records.into_iter().flatten().collect(), None, millis_behind_latest).await;
                 break;
             };
             let Some((borrowed, bytes)) = room else { break };
             let batches: Vec<_> = waiting.drain(..count_within(&waiting, bytes)).collect();
-            let mut progress = self.progress.lock();
-            let borrowed_bytes = borrowed.as_ref().map_or(0, SemaphorePermit::num_permits);
-            if !progress.deliver(batches.iter().flat_map(deliveries_of), borrowed_bytes, Instant::now()) {
-                break;
-            }
-            borrowed.into_iter().for_each(SemaphorePermit::forget);
             let last = batches.last().map_or(newest, |batch| batch.arrived.0);
-            let millis_behind_latest =
-                millis_behind_latest + newest.saturating_sub(last).max(u64::from(!waiting.is_empty()));
-            let unopened = batches.into_iter().map(Into::into).collect();
-            // Sent under the lock, so that no batch comes after a message that revokes the lease.
-            self.outbox.send(What::Batch(Batch {
+            let batch = Batch {
                 lease: self.id,
                 records: Vec::new(),
-                millis_behind_latest,
-                unopened,
-            }));
+                millis_behind_latest: millis_behind_latest + millis_until(newest, last, &waiting),
+                unopened: batches.iter().cloned().map(Into::into).collect(),
+            };
+            if !self.send(batches.iter().flat_map(deliveries_of), borrowed, Some(batch)) {
+                break;
+            }
         }
         Ok(())
+    }
+
+    /// Notes that records take their room, and sends the message with those that the client gets. Returns `false` if the
+    /// lease was stopped.
+    fn send(
+        &self,
+        deliveries: impl Iterator<Item = Delivery>,
+        borrowed: Option<SemaphorePermit<'_>>,
+        batch: Option<Batch>,
+    ) -> bool {
+        let mut progress = self.progress.lock();
+        if !progress.deliver(deliveries, borrowed.as_ref().map_or(0, SemaphorePermit::num_permits), Instant::now()) {
+            return false;
+        }
+        borrowed.into_iter().for_each(SemaphorePermit::forget);
+        // Sent under the lock, so that no batch comes after a message that revokes the lease.
+        batch.into_iter().for_each(|batch| self.outbox.send(What::Batch(batch)));
+        true
     }
 
     fn message_bytes_max(&self) -> u32 {
@@ -220,6 +222,11 @@ impl Lease {
         };
         (delivery, Some(record.into()))
     }
+}
+
+/// How much later than the last record of a message the newest one of its page has arrived; at least 1 if more are waiting.
+fn millis_until(newest_ms: u64, last_ms: u64, waiting: &VecDeque<impl Waiting>) -> u64 {
+    newest_ms.saturating_sub(last_ms).max(u64::from(!waiting.is_empty()))
 }
 
 /// The room that the records of a batch take.

@@ -3,22 +3,30 @@
 //! Half of it is common to all shards of the call. The other half is divided among them, so that a shard whose records
 //! are handled slowly, or never, leaves room to the others.
 
+use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
 use tokio::sync::{AcquireError, Semaphore, SemaphorePermit};
+
+/// The common room counts as stalled if too little of it comes back in this time.
+const STALL: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Debug)]
 pub(super) struct Room {
     bytes: u32,
     common: Arc<Semaphore>,
     shards: Arc<AtomicU32>,
+    /// All bytes that were given back.
+    returned: Arc<AtomicU64>,
 }
 
 impl Room {
     pub(super) fn new(bytes: u64) -> Room {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-        Room { bytes, common: Arc::new(Semaphore::new(half(bytes) as usize)), shards: Arc::default() }
+        let common = Arc::new(Semaphore::new(half(bytes) as usize));
+        Room { bytes, common, shards: Arc::default(), returned: Arc::default() }
     }
 
     /// All of it.
@@ -53,7 +61,22 @@ impl Room {
 
     /// Gives borrowed bytes back.
     pub(super) fn give_back(&self, bytes: usize) {
+        self.returned.fetch_add(bytes as u64, Relaxed);
         self.common.add_permits(bytes);
+    }
+
+    /// Waits for `turn` as long as so many bytes come back in each [`STALL`]. Then the shards only stand in line for a
+    /// busy client. Otherwise one of them may keep the common room, and the result is `None`.
+    pub(super) async fn unless_stalled<T>(&self, bytes: u32, turn: impl Future<Output = T>) -> Option<T> {
+        let mut turn = pin!(turn);
+        loop {
+            let before = self.returned.load(Relaxed);
+            match tokio::time::timeout(STALL, &mut turn).await {
+                Ok(got) => return Some(got),
+                Err(_) if self.returned.load(Relaxed) - before < u64::from(bytes) => return None,
+                Err(_) => {}
+            }
+        }
     }
 }
 
@@ -77,6 +100,22 @@ mod tests {
         // A large record takes all of it, and waits until it is free.
         room.borrow(9_999).await.unwrap().forget();
         assert!(room.try_borrow(1).is_none());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_long_line_is_no_stall_but_a_trickle_is() {
+        for (returned, is_stalled) in [(100, false), (10, true)] {
+            let room = Room::new(10_000);
+            room.try_borrow(5_000).unwrap().forget();
+            let client = async {
+                for _ in 0..50 {
+                    tokio::time::sleep(STALL / 3).await;
+                    room.give_back(returned);
+                }
+            };
+            let (got, ()) = tokio::join!(room.unless_stalled(100, room.borrow(5_000)), client);
+            assert_eq!(got.is_none(), is_stalled);
+        }
     }
 
     #[test]
