@@ -228,6 +228,27 @@ async fn a_plain_client_learns_what_is_wrong_and_what_was_written() {
     assert_eq!(WireError::from_status(&missing).reason, Reason::ShardNotFound);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_of_the_advised_size_is_written_once_also_if_it_is_repeated_at_another_node() {
+    let (mut cluster, _) = cluster_with(8).await;
+    let nodes = [1, 2].map(|id| cluster.node(NodeId(id)).public_address());
+    let (mut service, mut number) = (connect(&nodes[0]).await.unwrap(), 0);
+    // A new cluster takes a moment to find out what all its nodes know.
+    let advice = async || {
+        number += 1;
+        service.put(request(1, number, "small")).await.ok()?.into_inner().advised
+    };
+    let advised = eventually("a response with advice", PATIENCE, advice).await.unwrap();
+    assert_eq!(advised.records, 4_000);
+
+    let small = request(2, 1, "large");
+    let records = small.records.iter().cycle().take(advised.records as usize).cloned().collect();
+    let large = PutRequest { records, ..small };
+    let results = put(&nodes[..1], large.clone()).await;
+    assert_eq!(results.len(), 4_000);
+    assert_eq!(put(&nodes[1..], PutRequest { is_retry: true, ..large }).await, results);
+}
+
 /// Otherwise its clients would wait as long as it does, although another node can serve them.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_is_cut_off_sends_its_clients_away() {

@@ -20,6 +20,7 @@ mod put_stream;
 mod reader;
 mod request;
 mod service;
+mod size;
 mod turns;
 mod writer;
 

@@ -61,13 +61,12 @@ async fn run(
             Ok(write) => {
                 let (responses, origin) = (responses.clone(), Origin::current());
                 writes.spawn(origin.run(async move {
-                    let response = PutResponse { number, results: write.await, refused: None };
-                    let _ = responses.send(Ok(response)).await;
+                    let _ = responses.send(Ok(write.await)).await;
                 }));
             }
             Err(error) => {
                 let refused = Some(failure(&error, error.perhaps_applied()));
-                let _ = responses.send(Ok(PutResponse { number, results: Vec::new(), refused })).await;
+                let _ = responses.send(Ok(PutResponse { number, refused, ..PutResponse::default() })).await;
             }
         }
     }

@@ -5,13 +5,11 @@ use std::time::Duration;
 use thalweg_proto::convert::{optional_hash_key, stream_name};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::{ProducerTag, PutFailure, PutRecord, PutRequest, PutResult, error};
-use thalweg_types::limits::{PARTITION_KEY_CHARS_MAX, RECORD_BYTES_MAX};
+use thalweg_types::limits::PARTITION_KEY_CHARS_MAX;
 use thalweg_types::{HashKey, Record, StreamName};
 
-/// Most records of a request.
-const RECORDS_MAX: usize = 2_000;
-/// Most bytes of a request's records, so that they fit into one batch.
-const BYTES_MAX: usize = RECORD_BYTES_MAX;
+use crate::size;
+
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
@@ -56,12 +54,7 @@ impl Put {
             ms => Duration::from_millis(u64::from(ms)).min(TIMEOUT_MAX),
         };
         let (count, bytes) = (request.records.len(), request.records.iter().map(bytes_of).sum::<usize>());
-        if !(1..=RECORDS_MAX).contains(&count) {
-            return Err(invalid(format!("the request has {count} records; it must have 1 to {RECORDS_MAX}")));
-        }
-        if bytes > BYTES_MAX && count > 1 {
-            let text =
-                format!("the request has {bytes} bytes of records; it may have {BYTES_MAX}: send fewer at a time");
+        if let Some(text) = size::refusal(count, bytes) {
             return Err(invalid(text));
         }
         let (mut records, mut results) = (Vec::with_capacity(count), vec![None; count]);
@@ -76,10 +69,7 @@ impl Put {
 
     /// Takes out the records that are larger than their stream allows.
     pub(crate) fn refuse_above(&mut self, limit: usize) {
-        let (fit, large) =
-            std::mem::take(&mut self.records).into_iter().partition(|one| one.record.counted_bytes() <= limit);
-        self.records = fit;
-        for Placed { place, record, .. } in large {
+        for Placed { place, record, .. } in self.records.extract_if(.., |one| one.record.counted_bytes() > limit) {
             let (data, key) = (record.data.len(), record.partition_key.len());
             let text = format!(
                 "the record has {} bytes ({data} of data and {key} of partition key); the stream allows {limit}",
@@ -154,8 +144,8 @@ mod tests {
     #[test]
     fn a_request_says_what_is_wrong_with_it() {
         let says = |request: PutRequest| Put::of(request).unwrap_err().message;
-        assert!(says(request(&[])).contains("1 to 2000"));
-        assert!(says(request(&vec!["a"; 2_001])).contains("2001 records"));
+        assert!(says(request(&[])).contains("1 to 10000"));
+        assert!(says(request(&vec!["a"; 10_001])).contains("10001 records"));
         assert!(says(PutRequest { producer_id: vec![1; 3].into(), ..request(&["a"]) }).contains("it must have 16"));
         assert!(says(PutRequest { producer_id: vec![1; 16].into(), ..request(&["a"]) }).contains("starts at 1"));
         assert!(says(PutRequest { stream_name: "a b".to_owned(), ..request(&["a"]) }).contains("a b"));

@@ -10,7 +10,7 @@ use thalweg_client::{ProduceError, Producers};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::{CallerPermit, RecordUse};
 use thalweg_proto::v1::plain_record_service_server::{PlainRecordService, PlainRecordServiceServer};
-use thalweg_proto::v1::{FollowRequest, FollowResponse, PutRequest, PutResponse, PutResult};
+use thalweg_proto::v1::{FollowRequest, FollowResponse, PutRequest, PutResponse, PutResult, PutSize};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
@@ -19,7 +19,7 @@ use crate::context::Parts;
 use crate::request::{Placed, Put, complete, failed};
 use crate::turns::Turns;
 use crate::writer::Writer;
-use crate::{put_stream, reader};
+use crate::{put_stream, reader, size};
 
 /// Largest message: 10 MiB of records and their frames.
 const MESSAGE_BYTES_MAX: usize = 12 * 1024 * 1024;
@@ -54,12 +54,15 @@ impl Shared {
         permit: &CallerPermit,
         request: PutRequest,
         turns: &Turns,
-    ) -> Result<BoxFuture<'static, Vec<PutResult>>, WireError> {
+    ) -> Result<BoxFuture<'static, PutResponse>, WireError> {
+        let number = request.number;
         let mut put = Put::of(request)?;
         let stream = self.parts.stream(&put.stream).await?;
         permit.check(stream.id, RecordUse::Append)?;
         put.refuse_above(stream.record_bytes_max as usize);
         let bytes = put.records.iter().map(|one| one.record.counted_bytes()).sum::<usize>() as u32;
+        let advised = self.advice(&stream);
+        let response = move |results| PutResponse { number, results, refused: None, advised };
         if let Some(tag) = put.tag.take() {
             self.parts.must_be_upgraded().await?;
             let began = Instant::now();
@@ -69,7 +72,7 @@ impl Shared {
             return Ok(Box::pin(async move {
                 let results = writer.run().await;
                 drop(room);
-                results
+                response(results)
             }));
         }
         let Put { timeout, records, mut results, .. } = put;
@@ -91,8 +94,13 @@ impl Shared {
                     Err(error) => failed(&to_wire(&error), error.perhaps_applied()),
                 });
             }
-            complete(results)
+            response(complete(results))
         }))
+    }
+
+    fn advice(&self, stream: &thalweg_catalog::Stream) -> Option<PutSize> {
+        let level = self.parts.catalog.borrow().feature_level();
+        size::advice(stream.shards.open_count(), stream.settings.limits.shard_limits(), level, self.parts.room_bytes)
     }
 
     /// Reserves memory for the records of a request. Until it has some, its call reads no further request.
@@ -123,9 +131,7 @@ impl PlainRecordService for PlainRecordApi {
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
         let (permit, request) = (CallerPermit::of(&request), request.into_inner());
-        let number = request.number;
-        let results = self.0.accept(&permit, request, &Turns::default()).await?.await;
-        Ok(Response::new(PutResponse { number, results, refused: None }))
+        Ok(Response::new(self.0.accept(&permit, request, &Turns::default()).await?.await))
     }
 
     async fn put_stream(

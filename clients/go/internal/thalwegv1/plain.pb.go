@@ -96,8 +96,8 @@ func (x *PutRecord) GetExplicitHashKey() string {
 type PutRequest struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	StreamName string                 `protobuf:"bytes,1,opt,name=stream_name,json=streamName,proto3" json:"stream_name,omitempty"`
-	// 1 to 2,000 records with at most 10 MiB together, data and partition keys. A single record may have as many bytes as
-	// the stream allows: 1 MiB if it was not changed.
+	// 1 to 2,000 records with at most 10 MiB together, data and partition keys; or as many as a response has advised. A
+	// single record may have as many bytes as the stream allows: 1 MiB if it was not changed.
 	Records []*PutRecord `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"`
 	// 16 random bytes, which a client draws once when it starts. If it is empty, a request that is sent again may write
 	// its records twice.
@@ -192,7 +192,10 @@ type PutResponse struct {
 	Results []*PutResult `protobuf:"bytes,2,rep,name=results,proto3" json:"results,omitempty"`
 	// Set in place of the results if the request itself is refused. Nothing of it is written, except by earlier attempts.
 	// Only PutStream uses this: a refused Put fails.
-	Refused       *PutFailure `protobuf:"bytes,3,opt,name=refused,proto3" json:"refused,omitempty"`
+	Refused *PutFailure `protobuf:"bytes,3,opt,name=refused,proto3" json:"refused,omitempty"`
+	// Set if the stream takes records faster in larger requests than those of 2,000 records and 4 MiB. From then on, all
+	// nodes accept requests of this size.
+	Advised       *PutSize `protobuf:"bytes,4,opt,name=advised,proto3" json:"advised,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -248,6 +251,68 @@ func (x *PutResponse) GetRefused() *PutFailure {
 	return nil
 }
 
+func (x *PutResponse) GetAdvised() *PutSize {
+	if x != nil {
+		return x.Advised
+	}
+	return nil
+}
+
+// The most that a request should have.
+type PutSize struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 10,000.
+	Records uint32 `protobuf:"varint,1,opt,name=records,proto3" json:"records,omitempty"`
+	// Of data and partition keys. At most 8 MiB.
+	Bytes         uint32 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PutSize) Reset() {
+	*x = PutSize{}
+	mi := &file_thalweg_v1_plain_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PutSize) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PutSize) ProtoMessage() {}
+
+func (x *PutSize) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_plain_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PutSize.ProtoReflect.Descriptor instead.
+func (*PutSize) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *PutSize) GetRecords() uint32 {
+	if x != nil {
+		return x.Records
+	}
+	return 0
+}
+
+func (x *PutSize) GetBytes() uint32 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
 type PutResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The shard that has the record.
@@ -262,7 +327,7 @@ type PutResult struct {
 
 func (x *PutResult) Reset() {
 	*x = PutResult{}
-	mi := &file_thalweg_v1_plain_proto_msgTypes[3]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -274,7 +339,7 @@ func (x *PutResult) String() string {
 func (*PutResult) ProtoMessage() {}
 
 func (x *PutResult) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_plain_proto_msgTypes[3]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -287,7 +352,7 @@ func (x *PutResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutResult.ProtoReflect.Descriptor instead.
 func (*PutResult) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{3}
+	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PutResult) GetShard() uint32 {
@@ -324,7 +389,7 @@ type PutFailure struct {
 
 func (x *PutFailure) Reset() {
 	*x = PutFailure{}
-	mi := &file_thalweg_v1_plain_proto_msgTypes[4]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -336,7 +401,7 @@ func (x *PutFailure) String() string {
 func (*PutFailure) ProtoMessage() {}
 
 func (x *PutFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_plain_proto_msgTypes[4]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -349,7 +414,7 @@ func (x *PutFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutFailure.ProtoReflect.Descriptor instead.
 func (*PutFailure) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{4}
+	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *PutFailure) GetReason() Error_Reason {
@@ -389,7 +454,7 @@ type FollowPosition struct {
 
 func (x *FollowPosition) Reset() {
 	*x = FollowPosition{}
-	mi := &file_thalweg_v1_plain_proto_msgTypes[5]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -401,7 +466,7 @@ func (x *FollowPosition) String() string {
 func (*FollowPosition) ProtoMessage() {}
 
 func (x *FollowPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_plain_proto_msgTypes[5]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -414,7 +479,7 @@ func (x *FollowPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowPosition.ProtoReflect.Descriptor instead.
 func (*FollowPosition) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{5}
+	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *FollowPosition) GetShard() uint32 {
@@ -461,7 +526,7 @@ type FollowEnd struct {
 
 func (x *FollowEnd) Reset() {
 	*x = FollowEnd{}
-	mi := &file_thalweg_v1_plain_proto_msgTypes[6]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -473,7 +538,7 @@ func (x *FollowEnd) String() string {
 func (*FollowEnd) ProtoMessage() {}
 
 func (x *FollowEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_plain_proto_msgTypes[6]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -486,7 +551,7 @@ func (x *FollowEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowEnd.ProtoReflect.Descriptor instead.
 func (*FollowEnd) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{6}
+	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *FollowEnd) GetAt() isFollowEnd_At {
@@ -567,7 +632,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_thalweg_v1_plain_proto_msgTypes[7]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -579,7 +644,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_plain_proto_msgTypes[7]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -592,7 +657,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{7}
+	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *FollowRequest) GetStreamName() string {
@@ -676,7 +741,7 @@ type FollowResponse struct {
 
 func (x *FollowResponse) Reset() {
 	*x = FollowResponse{}
-	mi := &file_thalweg_v1_plain_proto_msgTypes[8]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -688,7 +753,7 @@ func (x *FollowResponse) String() string {
 func (*FollowResponse) ProtoMessage() {}
 
 func (x *FollowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_plain_proto_msgTypes[8]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -701,7 +766,7 @@ func (x *FollowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowResponse.ProtoReflect.Descriptor instead.
 func (*FollowResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{8}
+	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *FollowResponse) GetRecords() []*WorkRecord {
@@ -759,11 +824,15 @@ const file_thalweg_v1_plain_proto_rawDesc = "" +
 	"\x06number\x18\x04 \x01(\x04R\x06number\x12\x19\n" +
 	"\bis_retry\x18\x05 \x01(\bR\aisRetry\x12\x1d\n" +
 	"\n" +
-	"timeout_ms\x18\x06 \x01(\rR\ttimeoutMs\"\x88\x01\n" +
+	"timeout_ms\x18\x06 \x01(\rR\ttimeoutMs\"\xb7\x01\n" +
 	"\vPutResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12/\n" +
 	"\aresults\x18\x02 \x03(\v2\x15.thalweg.v1.PutResultR\aresults\x120\n" +
-	"\arefused\x18\x03 \x01(\v2\x16.thalweg.v1.PutFailureR\arefused\"|\n" +
+	"\arefused\x18\x03 \x01(\v2\x16.thalweg.v1.PutFailureR\arefused\x12-\n" +
+	"\aadvised\x18\x04 \x01(\v2\x13.thalweg.v1.PutSizeR\aadvised\"9\n" +
+	"\aPutSize\x12\x18\n" +
+	"\arecords\x18\x01 \x01(\rR\arecords\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\rR\x05bytes\"|\n" +
 	"\tPutResult\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12'\n" +
 	"\x0fsequence_number\x18\x02 \x01(\tR\x0esequenceNumber\x120\n" +
@@ -821,45 +890,47 @@ func file_thalweg_v1_plain_proto_rawDescGZIP() []byte {
 	return file_thalweg_v1_plain_proto_rawDescData
 }
 
-var file_thalweg_v1_plain_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_thalweg_v1_plain_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_thalweg_v1_plain_proto_goTypes = []any{
 	(*PutRecord)(nil),      // 0: thalweg.v1.PutRecord
 	(*PutRequest)(nil),     // 1: thalweg.v1.PutRequest
 	(*PutResponse)(nil),    // 2: thalweg.v1.PutResponse
-	(*PutResult)(nil),      // 3: thalweg.v1.PutResult
-	(*PutFailure)(nil),     // 4: thalweg.v1.PutFailure
-	(*FollowPosition)(nil), // 5: thalweg.v1.FollowPosition
-	(*FollowEnd)(nil),      // 6: thalweg.v1.FollowEnd
-	(*FollowRequest)(nil),  // 7: thalweg.v1.FollowRequest
-	(*FollowResponse)(nil), // 8: thalweg.v1.FollowResponse
-	(Error_Reason)(0),      // 9: thalweg.v1.Error.Reason
-	(*GroupStart)(nil),     // 10: thalweg.v1.GroupStart
-	(*WorkRecord)(nil),     // 11: thalweg.v1.WorkRecord
+	(*PutSize)(nil),        // 3: thalweg.v1.PutSize
+	(*PutResult)(nil),      // 4: thalweg.v1.PutResult
+	(*PutFailure)(nil),     // 5: thalweg.v1.PutFailure
+	(*FollowPosition)(nil), // 6: thalweg.v1.FollowPosition
+	(*FollowEnd)(nil),      // 7: thalweg.v1.FollowEnd
+	(*FollowRequest)(nil),  // 8: thalweg.v1.FollowRequest
+	(*FollowResponse)(nil), // 9: thalweg.v1.FollowResponse
+	(Error_Reason)(0),      // 10: thalweg.v1.Error.Reason
+	(*GroupStart)(nil),     // 11: thalweg.v1.GroupStart
+	(*WorkRecord)(nil),     // 12: thalweg.v1.WorkRecord
 }
 var file_thalweg_v1_plain_proto_depIdxs = []int32{
 	0,  // 0: thalweg.v1.PutRequest.records:type_name -> thalweg.v1.PutRecord
-	3,  // 1: thalweg.v1.PutResponse.results:type_name -> thalweg.v1.PutResult
-	4,  // 2: thalweg.v1.PutResponse.refused:type_name -> thalweg.v1.PutFailure
-	4,  // 3: thalweg.v1.PutResult.failure:type_name -> thalweg.v1.PutFailure
-	9,  // 4: thalweg.v1.PutFailure.reason:type_name -> thalweg.v1.Error.Reason
-	5,  // 5: thalweg.v1.FollowEnd.positions:type_name -> thalweg.v1.FollowPosition
-	10, // 6: thalweg.v1.FollowRequest.start:type_name -> thalweg.v1.GroupStart
-	5,  // 7: thalweg.v1.FollowRequest.positions:type_name -> thalweg.v1.FollowPosition
-	6,  // 8: thalweg.v1.FollowRequest.end:type_name -> thalweg.v1.FollowEnd
-	11, // 9: thalweg.v1.FollowResponse.records:type_name -> thalweg.v1.WorkRecord
-	5,  // 10: thalweg.v1.FollowResponse.positions:type_name -> thalweg.v1.FollowPosition
-	5,  // 11: thalweg.v1.FollowResponse.ends:type_name -> thalweg.v1.FollowPosition
-	1,  // 12: thalweg.v1.PlainRecordService.Put:input_type -> thalweg.v1.PutRequest
-	1,  // 13: thalweg.v1.PlainRecordService.PutStream:input_type -> thalweg.v1.PutRequest
-	7,  // 14: thalweg.v1.PlainRecordService.Follow:input_type -> thalweg.v1.FollowRequest
-	2,  // 15: thalweg.v1.PlainRecordService.Put:output_type -> thalweg.v1.PutResponse
-	2,  // 16: thalweg.v1.PlainRecordService.PutStream:output_type -> thalweg.v1.PutResponse
-	8,  // 17: thalweg.v1.PlainRecordService.Follow:output_type -> thalweg.v1.FollowResponse
-	15, // [15:18] is the sub-list for method output_type
-	12, // [12:15] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	4,  // 1: thalweg.v1.PutResponse.results:type_name -> thalweg.v1.PutResult
+	5,  // 2: thalweg.v1.PutResponse.refused:type_name -> thalweg.v1.PutFailure
+	3,  // 3: thalweg.v1.PutResponse.advised:type_name -> thalweg.v1.PutSize
+	5,  // 4: thalweg.v1.PutResult.failure:type_name -> thalweg.v1.PutFailure
+	10, // 5: thalweg.v1.PutFailure.reason:type_name -> thalweg.v1.Error.Reason
+	6,  // 6: thalweg.v1.FollowEnd.positions:type_name -> thalweg.v1.FollowPosition
+	11, // 7: thalweg.v1.FollowRequest.start:type_name -> thalweg.v1.GroupStart
+	6,  // 8: thalweg.v1.FollowRequest.positions:type_name -> thalweg.v1.FollowPosition
+	7,  // 9: thalweg.v1.FollowRequest.end:type_name -> thalweg.v1.FollowEnd
+	12, // 10: thalweg.v1.FollowResponse.records:type_name -> thalweg.v1.WorkRecord
+	6,  // 11: thalweg.v1.FollowResponse.positions:type_name -> thalweg.v1.FollowPosition
+	6,  // 12: thalweg.v1.FollowResponse.ends:type_name -> thalweg.v1.FollowPosition
+	1,  // 13: thalweg.v1.PlainRecordService.Put:input_type -> thalweg.v1.PutRequest
+	1,  // 14: thalweg.v1.PlainRecordService.PutStream:input_type -> thalweg.v1.PutRequest
+	8,  // 15: thalweg.v1.PlainRecordService.Follow:input_type -> thalweg.v1.FollowRequest
+	2,  // 16: thalweg.v1.PlainRecordService.Put:output_type -> thalweg.v1.PutResponse
+	2,  // 17: thalweg.v1.PlainRecordService.PutStream:output_type -> thalweg.v1.PutResponse
+	9,  // 18: thalweg.v1.PlainRecordService.Follow:output_type -> thalweg.v1.FollowResponse
+	16, // [16:19] is the sub-list for method output_type
+	13, // [13:16] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_plain_proto_init() }
@@ -869,18 +940,18 @@ func file_thalweg_v1_plain_proto_init() {
 	}
 	file_thalweg_v1_error_proto_init()
 	file_thalweg_v1_groups_proto_init()
-	file_thalweg_v1_plain_proto_msgTypes[6].OneofWrappers = []any{
+	file_thalweg_v1_plain_proto_msgTypes[7].OneofWrappers = []any{
 		(*FollowEnd_Now)(nil),
 		(*FollowEnd_AtTimestampMs)(nil),
 	}
-	file_thalweg_v1_plain_proto_msgTypes[7].OneofWrappers = []any{}
+	file_thalweg_v1_plain_proto_msgTypes[8].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_plain_proto_rawDesc), len(file_thalweg_v1_plain_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

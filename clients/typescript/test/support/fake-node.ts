@@ -110,6 +110,7 @@ export class FakeNode {
         number: request.number,
         results: this.log.write(request),
         refused: undefined,
+        advised: undefined,
       });
       answered = answered.then(async () => {
         if (!this.#calls.has(call)) return;
@@ -316,5 +317,5 @@ export function listen(server: Server, port: number): Promise<string> {
 /** The response that refuses a request. */
 export function refusal(request: PutRequest, reason: keyof typeof Error_Reason, message: string): PutResponse {
   const refused = { reason: Error_Reason[reason], message, perhapsApplied: false };
-  return { number: request.number, results: [], refused };
+  return { number: request.number, results: [], refused, advised: undefined };
 }

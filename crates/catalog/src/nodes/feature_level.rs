@@ -27,6 +27,8 @@ impl FeatureLevel {
     pub const INCIDENTS: FeatureLevel = FeatureLevel(3);
     /// The nodes have [jobs](crate::Job), whose cursors have notes, and places outside the cluster.
     pub const JOBS: FeatureLevel = FeatureLevel(3);
+    /// The nodes accept requests with more than 2,000 plain records.
+    pub const LARGE_REQUESTS: FeatureLevel = FeatureLevel(3);
     /// The level of this version.
     pub const CURRENT: FeatureLevel = FeatureLevel::INCIDENTS;
 

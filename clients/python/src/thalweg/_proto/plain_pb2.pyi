@@ -34,14 +34,24 @@ class PutRequest(_message.Message):
     def __init__(self, stream_name: _Optional[str] = ..., records: _Optional[_Iterable[_Union[PutRecord, _Mapping]]] = ..., producer_id: _Optional[bytes] = ..., number: _Optional[int] = ..., is_retry: bool = ..., timeout_ms: _Optional[int] = ...) -> None: ...
 
 class PutResponse(_message.Message):
-    __slots__ = ("number", "results", "refused")
+    __slots__ = ("number", "results", "refused", "advised")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     RESULTS_FIELD_NUMBER: _ClassVar[int]
     REFUSED_FIELD_NUMBER: _ClassVar[int]
+    ADVISED_FIELD_NUMBER: _ClassVar[int]
     number: int
     results: _containers.RepeatedCompositeFieldContainer[PutResult]
     refused: PutFailure
-    def __init__(self, number: _Optional[int] = ..., results: _Optional[_Iterable[_Union[PutResult, _Mapping]]] = ..., refused: _Optional[_Union[PutFailure, _Mapping]] = ...) -> None: ...
+    advised: PutSize
+    def __init__(self, number: _Optional[int] = ..., results: _Optional[_Iterable[_Union[PutResult, _Mapping]]] = ..., refused: _Optional[_Union[PutFailure, _Mapping]] = ..., advised: _Optional[_Union[PutSize, _Mapping]] = ...) -> None: ...
+
+class PutSize(_message.Message):
+    __slots__ = ("records", "bytes")
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    BYTES_FIELD_NUMBER: _ClassVar[int]
+    records: int
+    bytes: int
+    def __init__(self, records: _Optional[int] = ..., bytes: _Optional[int] = ...) -> None: ...
 
 class PutResult(_message.Message):
     __slots__ = ("shard", "sequence_number", "failure")

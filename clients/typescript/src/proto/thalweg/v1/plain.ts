@@ -45,6 +45,12 @@ export interface PutResponse {
   number: bigint;
   results: PutResult[];
   refused: PutFailure | undefined;
+  advised: PutSize | undefined;
+}
+
+export interface PutSize {
+  records: number;
+  bytes: number;
 }
 
 export interface PutResult {
@@ -289,7 +295,7 @@ export const PutRequest: MessageFns<PutRequest> = {
 };
 
 function createBasePutResponse(): PutResponse {
-  return { number: 0n, results: [], refused: undefined };
+  return { number: 0n, results: [], refused: undefined, advised: undefined };
 }
 
 export const PutResponse: MessageFns<PutResponse> = {
@@ -305,6 +311,9 @@ export const PutResponse: MessageFns<PutResponse> = {
     }
     if (message.refused !== undefined) {
       PutFailure.encode(message.refused, writer.uint32(26).fork()).join();
+    }
+    if (message.advised !== undefined) {
+      PutSize.encode(message.advised, writer.uint32(34).fork()).join();
     }
     return writer;
   },
@@ -346,6 +355,14 @@ export const PutResponse: MessageFns<PutResponse> = {
             message.refused = PutFailure.decode(reader, reader.uint32());
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.advised = PutSize.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -368,6 +385,76 @@ export const PutResponse: MessageFns<PutResponse> = {
     message.refused = (object.refused !== undefined && object.refused !== null)
       ? PutFailure.fromPartial(object.refused)
       : undefined;
+    message.advised = (object.advised !== undefined && object.advised !== null)
+      ? PutSize.fromPartial(object.advised)
+      : undefined;
+    return message;
+  },
+};
+
+function createBasePutSize(): PutSize {
+  return { records: 0, bytes: 0 };
+}
+
+export const PutSize: MessageFns<PutSize> = {
+  encode(message: PutSize, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.records !== 0) {
+      writer.uint32(8).uint32(message.records);
+    }
+    if (message.bytes !== 0) {
+      writer.uint32(16).uint32(message.bytes);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PutSize {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePutSize();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.records = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.bytes = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PutSize>): PutSize {
+    return PutSize.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PutSize>): PutSize {
+    const message = createBasePutSize();
+    message.records = object.records ?? 0;
+    message.bytes = object.bytes ?? 0;
     return message;
   },
 };
