@@ -9,10 +9,9 @@ import (
 )
 
 const (
-	requestRecordsMax = 2000
-	// A larger record has a request of its own.
-	requestBytesMax = 4 << 20
-	unansweredMax   = 8
+	unansweredMax = 8
+	// A node is busy with so many requests that have so many records together.
+	busyRequests, busyRecords = 2, 1000
 	// A shard recognises a repeated request as long as at most 15 later ones were sent.
 	laterMax = 15
 	// What a record needs in memory besides its data and partition key.
@@ -22,6 +21,9 @@ const (
 	// A node gives up this long before the deadline, so that its answer arrives in time. It names the cause.
 	answerTime = 500 * time.Millisecond
 )
+
+// usualSize is that of a full request unless the node advises another. A larger record has a request of its own.
+var usualSize = &thalwegv1.PutSize{Records: 2000, Bytes: 4 << 20}
 
 // outbox has the records of a producer that have no outcome. It knows no network: messages go in and out.
 //
@@ -46,6 +48,7 @@ type outbox struct {
 	due chan struct{}
 
 	mu         sync.Mutex
+	full       *thalwegv1.PutSize
 	lastNumber uint64
 	waiting    []*Result
 	unanswered []*putRequest
@@ -63,6 +66,7 @@ type outbox struct {
 type putRequest struct {
 	message *thalwegv1.PutRequest
 	results []*Result
+	bytes   int
 	// The number of records that have failed at their deadline.
 	expired int
 	wasSent bool
@@ -88,7 +92,7 @@ type putCall struct {
 func newOutbox(stream string, timeout time.Duration, bytesMax int) *outbox {
 	made := &outbox{
 		stream: stream, timeout: timeout, patience: max(timeout/3, time.Second), bytesMax: bytesMax, producerID: make([]byte, 16),
-		due: make(chan struct{}, 1), room: make(chan struct{}), call: &putCall{},
+		due: make(chan struct{}, 1), room: make(chan struct{}), call: &putCall{}, full: usualSize,
 	}
 	// Never fails: the runtime ends the program if the system has no random numbers.
 	_, _ = rand.Read(made.producerID)
@@ -119,7 +123,10 @@ func (o *outbox) add(record *thalwegv1.PutRecord, err *Error, onlyIfRoom bool) (
 	}
 	o.bytes += made.bytes
 	o.waiting = append(o.waiting, made)
-	o.wake()
+	// Otherwise the sender is awake, or waits for an answer.
+	if len(o.waiting) == 1 {
+		o.wake()
+	}
 	if o.bytes > o.bytesMax {
 		return made, o.room
 	}
@@ -163,26 +170,36 @@ func (o *outbox) next(call *putCall) *thalwegv1.PutRequest {
 
 // gather makes a request of all that is waiting and fits.
 func (o *outbox) gather() *putRequest {
-	count, bytes := 0, 0
-	for count < min(len(o.waiting), requestRecordsMax) {
-		bytes += o.waiting[count].bytes
-		if count > 0 && bytes > requestBytesMax {
-			break
-		}
-		count++
-	}
-	if count == 0 || len(o.unanswered) > 0 && o.lastNumber-o.unanswered[0].message.GetNumber() >= laterMax {
+	if len(o.waiting) == 0 || o.waitsForMore() ||
+		len(o.unanswered) > 0 && o.lastNumber-o.unanswered[0].message.GetNumber() >= laterMax {
 		return nil
 	}
+	count, bytes := 1, o.waiting[0].bytes
+	for count < min(len(o.waiting), int(o.full.GetRecords())) && bytes+o.waiting[count].bytes <= int(o.full.GetBytes()) {
+		bytes += o.waiting[count].bytes
+		count++
+	}
 	o.lastNumber++
-	made := &putRequest{message: &thalwegv1.PutRequest{Number: o.lastNumber}, results: o.waiting[:count:count]}
+	message := &thalwegv1.PutRequest{Number: o.lastNumber, Records: make([]*thalwegv1.PutRecord, count)}
+	made := &putRequest{message: message, results: o.waiting[:count:count], bytes: bytes}
 	o.waiting = o.waiting[count:]
-	for _, one := range made.results {
-		made.message.Records = append(made.message.Records, one.record)
-		one.record = nil
+	for i, one := range made.results {
+		message.Records[i], one.record = one.record, nil
 	}
 	o.unanswered = append(o.unanswered, made)
 	return made
+}
+
+// waitsForMore tells whether the node is busy and the next request is not full. It would wait for its turn at the node,
+// and each request costs the cluster a batch in each of its shards.
+func (o *outbox) waitsForMore() bool {
+	sentRecords, waitingBytes := 0, o.bytes
+	for _, request := range o.unanswered {
+		sentRecords += len(request.results)
+		waitingBytes -= request.bytes
+	}
+	isBusy := len(o.unanswered) >= busyRequests && sentRecords >= busyRecords
+	return isBusy && len(o.waiting) < int(o.full.GetRecords()) && waitingBytes < int(o.full.GetBytes())
 }
 
 // outstanding returns the records without an outcome.

@@ -27,3 +27,62 @@ func TestAnUnansweredRequestIsFollowedByAsManyAsAShardRemembers(t *testing.T) {
 		t.Fatalf("%d requests were sent while the first was unanswered", sent)
 	}
 }
+
+// sending is an outbox with a call that has worked.
+type sending struct {
+	*outbox
+	call *putCall
+}
+
+func newSending() sending {
+	outbox := newOutbox("orders", time.Minute, 1<<30)
+	call := outbox.begin(nil)
+	call.hasWorked = true
+	return sending{outbox, call}
+}
+
+func (s sending) addRecords(count, bytes int) {
+	record := &thalwegv1.PutRecord{PartitionKey: "k", Data: make([]byte, bytes)}
+	for range count {
+		s.add(record, nil, false)
+	}
+}
+
+// expect takes the next request, which must have so many records. With 0, there must be none.
+func (s sending) expect(t *testing.T, count int) *thalwegv1.PutRequest {
+	t.Helper()
+	request := s.next(s.call)
+	if len(request.GetRecords()) != count {
+		t.Fatalf("the request has %d records instead of %d", len(request.GetRecords()), count)
+	}
+	return request
+}
+
+func (s sending) answer(request *thalwegv1.PutRequest, advised *thalwegv1.PutSize) {
+	results := make([]*thalwegv1.PutResult, len(request.GetRecords()))
+	s.receive(s.call, &thalwegv1.PutResponse{Number: request.GetNumber(), Results: results, Advised: advised}, "")
+}
+
+func TestRequestsHaveTheSizeThatTheLatestResponseAdvises(t *testing.T) {
+	s := newSending()
+	s.addRecords(1, 1)
+	s.answer(s.expect(t, 1), &thalwegv1.PutSize{Records: 3000, Bytes: 8 << 20})
+	s.addRecords(6000, 1500)
+	s.answer(s.expect(t, 3000), nil)
+	s.expect(t, 2000)
+}
+
+func TestABusyNodeGetsOnlyFullRequests(t *testing.T) {
+	s := newSending()
+	s.addRecords(4001, 1)
+	first, second := s.expect(t, 2000), s.expect(t, 2000)
+	s.expect(t, 0)
+	s.addRecords(2000, 1)
+	s.expect(t, 2000)
+	s.answer(first, nil)
+	s.expect(t, 0)
+	s.answer(second, nil)
+	s.expect(t, 1)
+	s.addRecords(1, 4<<20)
+	s.expect(t, 1)
+}

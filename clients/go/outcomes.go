@@ -1,6 +1,7 @@
 package thalweg
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -44,6 +45,7 @@ func (o *outbox) receive(call *putCall, response *thalwegv1.PutResponse, request
 	}
 	call.hasWorked = true
 	o.cause = nil
+	o.full = cmp.Or(response.GetAdvised(), usualSize)
 	results := response.GetResults()
 	canWrite := false
 	for _, result := range results {

@@ -12,7 +12,6 @@ from conftest import WAIT_SECONDS, DevCluster
 from fake_node import REQUEST_ID, Answer, FakeCluster, FakeNode, refuse
 
 import thalweg
-from thalweg import _put_record
 from thalweg._outbox import Outbox
 from thalweg._proto.error_pb2 import Error
 from thalweg._proto.plain_pb2 import PutFailure, PutRequest, PutResponse, PutResult
@@ -74,20 +73,6 @@ def test_nothing_is_written_twice_or_out_of_order_when_calls_break_and_answers_a
     assert any(request.is_retry for request in cluster.requests)
     for key, texts in numbers(10_000).items():
         assert cluster.written[key] == numbers(500)[key] * 10 + texts
-
-
-def test_an_unanswered_request_is_followed_by_as_many_as_a_shard_remembers() -> None:
-    outbox = Outbox("orders", 60, 1024 * 1024)
-    call = outbox.begin_call()
-    outbox.connected(call)
-    call.has_worked = True
-    for number in range(1, 17):
-        outbox.add(_put_record.encode(b"k", b""), 1, only_if_room=False)
-        assert PutRequest.FromString(outbox.next_request(call)).number == number
-        if number > 1:
-            outbox.receive(call, PutResponse(number=number, results=[PutResult(sequence_number="1")]), "")
-    outbox.add(_put_record.encode(b"k", b""), 1, only_if_room=False)
-    assert not outbox._may_gather()
 
 
 def test_a_record_that_never_left_is_not_applied_at_its_deadline() -> None:

@@ -25,12 +25,14 @@ from thalweg._delivery import Delivery, Outcomes, Position, keep
 from thalweg._errors import CertificateError, ThalwegError, UnavailableError
 from thalweg._http2 import Sending
 from thalweg._proto.error_pb2 import Error
-from thalweg._proto.plain_pb2 import PutFailure, PutRequest, PutResponse
+from thalweg._proto.plain_pb2 import PutFailure, PutRequest, PutResponse, PutSize
 
-_REQUEST_RECORDS_MAX = 2_000
-# A larger record has a request of its own.
-_REQUEST_BYTES_MAX = 4 * 1024 * 1024
+# That of a full request unless the node advises another. A larger record has a request of its own.
+_USUAL_SIZE = PutSize(records=2_000, bytes=4 * 1024 * 1024)
 _UNANSWERED_MAX = 8
+# A node is busy with so many requests that have so many records together.
+_BUSY_REQUESTS = 2
+_BUSY_RECORDS = 1_000
 # A shard recognises a repeated request as long as at most so many later ones were sent.
 _LATER_MAX = 15
 # Failed records that `unseen_failures` looks at.
@@ -44,13 +46,15 @@ _bytes_of = attrgetter("_bytes")
 class _Request:
     """Records that travel together."""
 
-    __slots__ = ("deliveries", "expired", "is_doubtful", "message", "number", "was_sent")
+    __slots__ = ("deliveries", "expired", "is_doubtful", "message", "number", "size", "was_sent")
 
     def __init__(self, number: int, message: bytes, deliveries: list[Delivery]) -> None:
         self.number = number
         #: As it is sent the first time.
         self.message = message
         self.deliveries = deliveries
+        #: What they take in the buffer.
+        self.size: int = sum(map(_bytes_of, deliveries))
         #: How many of the records have failed at their deadline.
         self.expired = 0
         self.was_sent = False
@@ -92,6 +96,7 @@ class Outbox:
         self._max_buffered_bytes = max_buffered_bytes
         self._producer_id = secrets.token_bytes(16)
         self._last_number = 0
+        self._full = _USUAL_SIZE
         self._waiting: deque[Delivery] = deque()
         self._unanswered: dict[int, _Request] = {}
         self._buffered_bytes = 0
@@ -237,6 +242,7 @@ class Outbox:
             else:
                 call.has_worked = True
                 self._cause = None
+                self._full = response.advised if response.HasField("advised") else _USUAL_SIZE
                 # The constructor of a named tuple takes twice as long.
                 results = [
                     _error(result.failure, request_id)
@@ -314,8 +320,8 @@ class Outbox:
     def _gather(self) -> _Request | None:
         """The next request, with all that is waiting and fits."""
         taken: list[Delivery] = []
-        left = _REQUEST_BYTES_MAX
-        for delivery in islice(self._waiting, _REQUEST_RECORDS_MAX):
+        left = self._full.bytes
+        for delivery in islice(self._waiting, self._full.records):
             left -= delivery._bytes
             if left < 0 and taken:
                 break
@@ -338,7 +344,17 @@ class Outbox:
 
     def _may_gather(self) -> bool:
         oldest = next(iter(self._unanswered), self._last_number)
-        return bool(self._waiting) and self._last_number - oldest < _LATER_MAX
+        return bool(self._waiting) and self._last_number - oldest < _LATER_MAX and not self._waits_for_more()
+
+    def _waits_for_more(self) -> bool:
+        """Whether the node is busy and the next request is not full.
+
+        It would wait for its turn at the node, and each request costs the cluster a batch in each of its shards.
+        """
+        sent = self._unanswered.values()
+        is_busy = len(sent) >= _BUSY_REQUESTS and sum(len(request.deliveries) for request in sent) >= _BUSY_RECORDS
+        waiting_bytes = self._buffered_bytes - sum(request.size for request in sent)
+        return is_busy and len(self._waiting) < self._full.records and waiting_bytes < self._full.bytes
 
     def _fail(self, request: _Request, error: ThalwegError) -> Outcomes:
         """The same error for all records of a request that is refused."""
@@ -350,7 +366,7 @@ class Outbox:
         """Lets other requests follow."""
         del self._unanswered[request.number]
         self._call._unanswered.discard(request.number)
-        self._free(sum(map(_bytes_of, request.deliveries)))
+        self._free(request.size)
 
     def _free(self, number: int) -> None:
         self._buffered_bytes -= number

@@ -13,11 +13,13 @@
 import Denque from "denque";
 
 import { fromFailure, ThalwegError } from "../errors.js";
-import type { PutFailure, PutRecord, PutResult } from "../proto/thalweg/v1/plain.js";
+import type { PutFailure, PutRecord, PutResponse, PutSize } from "../proto/thalweg/v1/plain.js";
 
-const REQUEST_RECORDS_MAX = 2_000;
-const REQUEST_BYTES_MAX = 4 * 1024 * 1024;
+/** That of a full request unless the node advises another. A larger record has a request of its own. */
+const USUAL_SIZE: PutSize = { records: 2_000, bytes: 4 * 1024 * 1024 };
 const UNANSWERED_MAX = 8;
+/** A node is busy with so many requests that have so many records together. */
+const BUSY = { requests: 2, records: 1_000 };
 /** A shard remembers the last 16 requests of a producer. No more follow one that may have to be repeated. */
 const NUMBERS_MAX = 16n;
 /** What a record takes in memory besides its data and its key, about. */
@@ -69,7 +71,10 @@ export class Outbox {
   /** Requests of a broken call, which leave before any new one. */
   readonly #repeated = new Denque<Request>();
   #lastNumber = 0n;
+  #full = USUAL_SIZE;
   #bytes = 0;
+  /** Of the records that are in no request. */
+  #waitingBytes = 0;
 
   /** Calls `onSettled` when `bytes` or `nextDeadline` have changed because records got their results. */
   constructor(onSettled: () => void) {
@@ -98,6 +103,7 @@ export class Outbox {
       const state = { request: undefined, isSettled: false, whenFlushed: undefined };
       const pending: Pending = { message, bytes, deadline, resolve, reject, ...state };
       this.#bytes += bytes;
+      this.#waitingBytes += bytes;
       this.#pending.push(pending);
       this.#waiting.push(pending);
     });
@@ -105,7 +111,7 @@ export class Outbox {
 
   /** The next request to send, with as many records as are waiting and fit. */
   next(): Request | undefined {
-    const request = this.#repeated.shift() ?? (this.#mayBegin() ? this.#gather() : undefined);
+    const request = this.#repeated.shift() ?? (this.#mayBegin() && !this.#waitsForMore() ? this.#gather() : undefined);
     if (request === undefined) return undefined;
     request.wasPerhapsApplied = request.perhapsApplied;
     request.perhapsApplied = true;
@@ -113,7 +119,8 @@ export class Outbox {
   }
 
   /** Notes the results of a request. `requestId` names the call in the errors of its records. */
-  answer(number: bigint, results: readonly PutResult[], requestId: string | undefined): void {
+  answer({ number, results, advised }: PutResponse, requestId: string | undefined): void {
+    this.#full = advised ?? USUAL_SIZE;
     const request = this.#unanswered.get(number);
     if (request === undefined) return;
     this.#unanswered.delete(number);
@@ -193,14 +200,25 @@ export class Outbox {
     return this.#unanswered.size < UNANSWERED_MAX && this.#lastNumber + 1n - oldest < NUMBERS_MAX;
   }
 
+  /**
+   * Whether the node is busy and the next request is not full. It would wait for its turn at the node, and each request
+   * costs the cluster a batch in each of its shards.
+   */
+  #waitsForMore(): boolean {
+    const sentRecords = [...this.#unanswered.values()].reduce((sum, request) => sum + request.pending.length, 0);
+    const isBusy = this.#unanswered.size >= BUSY.requests && sentRecords >= BUSY.records;
+    return isBusy && this.#waiting.length < this.#full.records && this.#waitingBytes < this.#full.bytes;
+  }
+
   #gather(): Request | undefined {
     const pending: Pending[] = [];
     let bytes = 0;
     for (let next = this.#waiting.peekFront(); next; next = this.#waiting.peekFront()) {
       bytes += next.bytes;
-      if (pending.length > 0 && (bytes > REQUEST_BYTES_MAX || pending.length === REQUEST_RECORDS_MAX)) break;
+      if (pending.length > 0 && (bytes > this.#full.bytes || pending.length === this.#full.records)) break;
       pending.push(next);
       this.#waiting.shift();
+      this.#waitingBytes -= next.bytes;
     }
     const last = pending.at(-1);
     if (last === undefined) return undefined;
@@ -222,6 +240,7 @@ export class Outbox {
     if (pending.isSettled) return;
     pending.isSettled = true;
     this.#bytes -= pending.bytes;
+    if (pending.request === undefined) this.#waitingBytes -= pending.bytes;
   }
 
   #removeSettled(): void {

@@ -213,7 +213,7 @@ export class Sender {
       this.#lastError = undefined;
       this.#backoff.reset();
       if (response.results.some(showsThatNodeCanWrite)) this.#silentSince = undefined;
-      this.#outbox.answer(number, response.results, this.#call?.requestId);
+      this.#outbox.answer(response, this.#call?.requestId);
       return;
     }
     this.#outbox.refuse(number, refused);

@@ -11,6 +11,7 @@ import thalweg.PendingRecord.Outcome;
 import thalweg.proto.v1.PutFailure;
 import thalweg.proto.v1.PutResponse;
 import thalweg.proto.v1.PutResult;
+import thalweg.proto.v1.PutSize;
 
 /**
  * The records that a producer has accepted and that have no result yet. No network, no clock, no threads.
@@ -26,10 +27,15 @@ final class Outbox {
     /** A node may be silent for this long at least. */
     private static final Duration SILENCE_MIN = Duration.ofSeconds(1);
 
-    static final int RECORDS_MAX = 2000;
-    static final int BYTES_MAX = 4 << 20;
+    /** That of a full request unless the node advises another. A larger record has a request of its own. */
+    static final PutSize USUAL_SIZE = PutSize.newBuilder().setRecords(2000).setBytes(4 << 20).build();
 
     static final int UNANSWERED_MAX = 8;
+
+    /** A node is busy with so many requests that have {@link #BUSY_RECORDS} together. */
+    private static final int BUSY_REQUESTS = 2;
+
+    private static final int BUSY_RECORDS = 1000;
 
     /** A shard recognises a repeated request while at most this many later ones were sent. */
     static final int LATER_MAX = 15;
@@ -40,6 +46,8 @@ final class Outbox {
     /** Ordered by number. */
     private final ArrayDeque<PutBatch> unanswered = new ArrayDeque<>();
 
+    private PutSize full = USUAL_SIZE;
+    private long gatheringBytes;
     private long newest;
     private long lastNumber;
     private long memory;
@@ -101,6 +109,7 @@ final class Outbox {
     void add(PendingRecord record) {
         record.order = ++newest;
         gathering.add(record);
+        gatheringBytes += record.bytes;
         memory += record.memory();
     }
 
@@ -121,17 +130,17 @@ final class Outbox {
     }
 
     private Optional<PutBatch> gather() {
-        if (!unanswered.isEmpty() && lastNumber - unanswered.peek().number >= LATER_MAX) {
+        if (!unanswered.isEmpty() && lastNumber - unanswered.peek().number >= LATER_MAX || waitsForMore()) {
             return Optional.empty();
         }
-        List<PendingRecord> records = new ArrayList<>(Math.min(gathering.size(), RECORDS_MAX));
+        List<PendingRecord> records = new ArrayList<>(Math.min(gathering.size(), full.getRecords()));
         long bytes = 0;
-        while (!gathering.isEmpty() && records.size() < RECORDS_MAX) {
+        while (!gathering.isEmpty() && records.size() < full.getRecords()) {
             bytes += gathering.peek().bytes;
-            if (bytes > BYTES_MAX && !records.isEmpty()) {
+            if (bytes > full.getBytes() && !records.isEmpty()) {
                 break;
             }
-            records.add(gathering.poll());
+            records.add(takeGathered());
         }
         if (records.isEmpty()) {
             return Optional.empty();
@@ -139,6 +148,22 @@ final class Outbox {
         PutBatch batch = new PutBatch(++lastNumber, records);
         unanswered.add(batch);
         return Optional.of(batch);
+    }
+
+    /**
+     * Whether the node is busy and the next request is not full. It would wait for its turn at the node, and each
+     * request costs the cluster a batch in each of its shards.
+     */
+    private boolean waitsForMore() {
+        int sentRecords = unanswered.stream().mapToInt(batch -> batch.records.size()).sum();
+        boolean isBusy = unanswered.size() >= BUSY_REQUESTS && sentRecords >= BUSY_RECORDS;
+        return isBusy && gathering.size() < full.getRecords() && gatheringBytes < full.getBytes();
+    }
+
+    private PendingRecord takeGathered() {
+        PendingRecord record = gathering.remove();
+        gatheringBytes -= record.bytes;
+        return record;
     }
 
     /** Notes a response of the present call. */
@@ -165,6 +190,7 @@ final class Outbox {
                             .formatted(response.getResultsCount(), batch.records.size());
             return new Answer(List.of(), Optional.of(Errors.create("INTERNAL", message, true, requestId)));
         }
+        full = response.hasAdvised() ? response.getAdvised() : USUAL_SIZE;
         boolean canWrite =
                 response.getResultsList().stream()
                         .anyMatch(
@@ -225,7 +251,7 @@ final class Outbox {
         // Those of the present call count as unanswered for the node until it answers or the call ends.
         unanswered.stream().filter(batch -> !batch.isOnCall && batch.hasExpired()).toList().forEach(this::remove);
         while (!gathering.isEmpty() && gathering.peek().deadline - now <= 0) {
-            PendingRecord record = gathering.poll();
+            PendingRecord record = takeGathered();
             memory -= record.memory();
             outcomes.add(record.failed(tooLate(cause, false)));
         }
@@ -255,6 +281,7 @@ final class Outbox {
         ThalwegException unsent = Errors.copy(error, false);
         gathering.forEach(record -> outcomes.add(record.failed(unsent)));
         gathering.clear();
+        gatheringBytes = 0;
         unanswered.clear();
         memory = 0;
         return outcomes;

@@ -17,6 +17,7 @@ import thalweg.proto.v1.PutRecord;
 import thalweg.proto.v1.PutRequest;
 import thalweg.proto.v1.PutResponse;
 import thalweg.proto.v1.PutResult;
+import thalweg.proto.v1.PutSize;
 
 /** How records become requests. */
 class OutboxTest {
@@ -42,7 +43,11 @@ class OutboxTest {
     }
 
     private List<Outcome> answer(PutBatch batch) {
-        PutResponse.Builder response = PutResponse.newBuilder().setNumber(batch.number);
+        return answer(batch, PutResponse.newBuilder());
+    }
+
+    private List<Outcome> answer(PutBatch batch, PutResponse.Builder response) {
+        response.setNumber(batch.number);
         batch.records.forEach(record -> response.addResults(PutResult.newBuilder().setSequenceNumber("1")));
         return outbox.answer(response.build(), "", 0).outcomes();
     }
@@ -73,15 +78,44 @@ class OutboxTest {
 
     @Test
     void requestsKeepTheLimitsAndALargeRecordGoesAlone() {
-        add(Outbox.RECORDS_MAX + 1, 1, 0);
+        add(2001, 1, 0);
         PutBatch first = outbox.next(0).orElseThrow();
-        assertEquals(Outbox.RECORDS_MAX, first.records.size());
+        assertEquals(2000, first.records.size());
         answer(first);
         assertEquals(1, outbox.next(0).orElseThrow().records.size());
         add(1, 5 << 20, 0);
         add(9, 1 << 20, 0);
         assertEquals(1, outbox.next(0).orElseThrow().records.size());
         assertEquals(3, outbox.next(0).orElseThrow().records.size());
+    }
+
+    @Test
+    void requestsHaveTheSizeThatTheLatestResponseAdvises() {
+        add(1, 1, 0);
+        PutSize advised = PutSize.newBuilder().setRecords(3000).setBytes(8 << 20).build();
+        answer(outbox.next(0).orElseThrow(), PutResponse.newBuilder().setAdvised(advised));
+        add(6000, 2000, 0);
+        PutBatch large = outbox.next(0).orElseThrow();
+        assertEquals(3000, large.records.size());
+        answer(large);
+        assertEquals(2000, outbox.next(0).orElseThrow().records.size());
+    }
+
+    @Test
+    void aBusyNodeGetsOnlyFullRequests() {
+        add(1, 1, 0);
+        answer(outbox.next(0).orElseThrow());
+        add(4001, 1, 0);
+        List<PutBatch> sent = new ArrayList<>(List.of(outbox.next(0).orElseThrow(), outbox.next(0).orElseThrow()));
+        assertEquals(List.of(), send(0));
+        add(2000, 1, 0);
+        sent.add(outbox.next(0).orElseThrow());
+        answer(sent.get(0));
+        assertEquals(List.of(), send(0));
+        answer(sent.get(1));
+        assertEquals(1, outbox.next(0).orElseThrow().records.size());
+        add(1, 4 << 20, 0);
+        assertEquals(1, send(0).size());
     }
 
     @Test

@@ -1,0 +1,66 @@
+"""How records become requests."""
+
+from thalweg import _put_record
+from thalweg._http2 import Sending
+from thalweg._outbox import Outbox
+from thalweg._proto.plain_pb2 import PutRequest, PutResponse, PutResult, PutSize
+
+
+class Working:
+    """An outbox with a call that has worked."""
+
+    def __init__(self):
+        self.outbox = Outbox("orders", 60, 2**30)
+        self.call = self.outbox.begin_call()
+        self.outbox.connected(self.call)
+        self.call.has_worked = True
+
+    def add(self, count, size=1):
+        for _ in range(count):
+            self.outbox.add(_put_record.encode(b"k", bytes(size)), 1 + size, only_if_room=False)
+
+    def expect(self, count):
+        """Takes the next request, which must have so many records. With 0, there must be none."""
+        message = self.outbox.next_request(self.call)
+        request = PutRequest() if message is Sending.NONE_YET else PutRequest.FromString(message)
+        assert len(request.records) == count
+        return request
+
+    def answer(self, request, advised=None):
+        results = [PutResult(sequence_number="1")] * len(request.records)
+        self.outbox.receive(self.call, PutResponse(number=request.number, results=results, advised=advised), "")
+
+
+def test_an_unanswered_request_is_followed_by_as_many_as_a_shard_remembers():
+    working = Working()
+    working.add(1)
+    working.expect(1)
+    for _ in range(15):
+        working.add(1)
+        working.answer(working.expect(1))
+    working.add(1)
+    working.expect(0)
+
+
+def test_requests_have_the_size_that_the_latest_response_advises():
+    working = Working()
+    working.add(1)
+    working.answer(working.expect(1), PutSize(records=3000, bytes=8 * 2**20))
+    working.add(6000, 1500)
+    working.answer(working.expect(3000))
+    working.expect(2000)
+
+
+def test_a_busy_node_gets_only_full_requests():
+    working = Working()
+    working.add(4001)
+    first, second = working.expect(2000), working.expect(2000)
+    working.expect(0)
+    working.add(2000)
+    working.expect(2000)
+    working.answer(first)
+    working.expect(0)
+    working.answer(second)
+    working.expect(1)
+    working.add(1, 4 * 2**20)
+    working.expect(1)

@@ -1,0 +1,47 @@
+/** How records become requests. */
+
+import assert from "node:assert/strict";
+import { beforeEach, test } from "node:test";
+
+import { Outbox, type Request } from "../src/producer/outbox.js";
+import type { PutSize } from "../src/proto/thalweg/v1/plain.js";
+
+let outbox: Outbox;
+beforeEach(() => {
+  outbox = new Outbox(() => undefined);
+});
+
+function add(records: number, bytes: number): void {
+  const message = { partitionKey: "k", data: Buffer.alloc(bytes), explicitHashKey: "" };
+  for (let i = 0; i < records; i++) void outbox.add(message, 0);
+}
+
+function answer(request: Request | undefined, advised?: PutSize): void {
+  assert.ok(request);
+  const results = request.pending.map(() => ({ shard: 0, sequenceNumber: "1", failure: undefined }));
+  outbox.answer({ number: request.number, results, refused: undefined, advised }, undefined);
+}
+
+test("requests have the size that the latest response advises", () => {
+  add(1, 1);
+  answer(outbox.next(), { records: 3000, bytes: 8 << 20 });
+  add(6000, 1500);
+  const large = outbox.next();
+  assert.equal(large?.pending.length, 3000);
+  answer(large);
+  assert.equal(outbox.next()?.pending.length, 2000);
+});
+
+test("a busy node gets only full requests", () => {
+  add(4001, 1);
+  const [first, second] = [outbox.next(), outbox.next()];
+  assert.equal(outbox.next(), undefined);
+  add(2000, 1);
+  assert.equal(outbox.next()?.pending.length, 2000);
+  answer(first);
+  assert.equal(outbox.next(), undefined);
+  answer(second);
+  assert.equal(outbox.next()?.pending.length, 1);
+  add(1, 4 << 20);
+  assert.equal(outbox.next()?.pending.length, 1);
+});
