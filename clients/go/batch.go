@@ -7,7 +7,6 @@ import (
 	"hash/crc32"
 	"math/big"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/klauspost/compress/zstd"
@@ -22,8 +21,6 @@ const (
 	recordHeaderBytes           = 7
 	flagExplicitHashKey         = 1
 	hashKeyBytes                = 16
-	// 2^80: from one record of a batch to the next.
-	sequenceStep = "1208925819614629174706176"
 	// With so many bytes to spare, the decompressor takes its fastest way.
 	decompressorSlack = 16
 )
@@ -138,34 +135,4 @@ func readRecord(from []byte, into *Record) ([]byte, error) {
 		into.ExplicitHashKey = new(big.Int).SetBytes(bigEndian).String()
 	}
 	return from[end:], nil
-}
-
-// number sets the sequence numbers of the records of a batch. They all have as many digits as the first.
-func number(records []Record, first string) error {
-	if len(first) <= len(sequenceStep) {
-		return fmt.Errorf("%q is no sequence number", first)
-	}
-	var all strings.Builder
-	all.Grow(len(records) * len(first))
-	digits := []byte(first)
-	for i := range records {
-		all.Write(digits)
-		records[i].SequenceNumber = all.String()[i*len(first):]
-		addDecimal(digits, sequenceStep)
-	}
-	return nil
-}
-
-// addDecimal adds a shorter number to `digits`. That takes a fraction of the time in which math/big prints a sum.
-func addDecimal(digits []byte, addend string) {
-	carry := byte(0)
-	for at, from := len(digits)-1, len(addend)-1; at >= 0 && (from >= 0 || carry > 0); at, from = at-1, from-1 {
-		sum := digits[at] - '0' + carry
-		if from >= 0 {
-			sum += addend[from] - '0'
-		}
-		// 1 from 10 to 19. A branch would be mispredicted for every other digit.
-		carry = (sum + 6) >> 4
-		digits[at] = '0' + sum - 10*carry
-	}
 }
