@@ -14,7 +14,7 @@ from thalweg._cluster import Cluster
 from thalweg._proto.groups_pb2 import GroupStart
 from thalweg._proto.plain_pb2 import FollowEnd, FollowRequest, FollowResponse
 from thalweg._reading import Reading
-from thalweg._record import ReadRecord, with_lag
+from thalweg._record import ReadRecord
 
 _LAST_MAX = 100_000
 
@@ -182,7 +182,8 @@ class Reader:
 def _records(response: FollowResponse) -> list[ReadRecord]:
     # All are of the shard of the first position.
     shard = response.positions[0].shard if response.positions else 0
-    return [ReadRecord(shard, *each) for each in with_lag(response.records, response.millis_behind_latest)]
+    messages, behind = response.records, response.millis_behind_latest
+    return [ReadRecord(shard, messages, place, behind) for place in range(len(messages))]
 
 
 def _checked_last(last: int) -> int:

@@ -1,8 +1,12 @@
-"""The records that a program reads."""
+"""The records that a program reads.
+
+A record is a place among the messages of one answer. It keeps no object of Protobuf's library for its own message,
+which would cost a tenth of a worker's time.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from datetime import datetime
 
 from thalweg._calls import time_of
@@ -12,33 +16,34 @@ from thalweg._proto.groups_pb2 import WorkRecord
 class ReadRecord:
     """A record of a stream."""
 
-    __slots__ = ("_message", "_millis_behind_latest", "_shard")
+    __slots__ = ("_messages", "_millis_behind_latest", "_place", "_shard")
 
-    def __init__(self, shard: int, message: WorkRecord, millis_behind_latest: int) -> None:
-        """Made by the library."""
+    def __init__(self, shard: int, messages: Sequence[WorkRecord], place: int, millis_behind_latest: int) -> None:
+        """Made by the library. `millis_behind_latest` is that of the last message."""
         self._shard = shard
-        self._message = message
+        self._messages = messages
+        self._place = place
         self._millis_behind_latest = millis_behind_latest
 
     @property
     def data(self) -> bytes:
         """The data, as it was written."""
-        return self._message.data
+        return self._messages[self._place].data
 
     @property
     def partition_key(self) -> str:
         """Records of one partition key come in the order in which they were written."""
-        return self._message.partition_key
+        return self._messages[self._place].partition_key
 
     @property
     def explicit_hash_key(self) -> str | None:
         """The explicit hash key in decimal, if the record was written with one."""
-        return self._message.explicit_hash_key or None
+        return self._messages[self._place].explicit_hash_key or None
 
     @property
     def sequence_number(self) -> str:
         """The position in the shard."""
-        return self._message.sequence_number
+        return self._messages[self._place].sequence_number
 
     @property
     def sub_sequence_number(self) -> int | None:
@@ -46,12 +51,13 @@ class ReadRecord:
 
         Records that were packed together have the same sequence number.
         """
-        return self._message.sub_sequence_number if self._message.HasField("sub_sequence_number") else None
+        message = self._messages[self._place]
+        return message.sub_sequence_number if message.HasField("sub_sequence_number") else None
 
     @property
     def arrived(self) -> datetime:
         """When the cluster received the record, in UTC."""
-        return time_of(self._message.arrived_ms)
+        return time_of(self._messages[self._place].arrived_ms)
 
     @property
     def millis_behind_latest(self) -> int:
@@ -59,7 +65,11 @@ class ReadRecord:
 
         It is 0 only if there was no later record, and for records of a queue.
         """
-        return self._millis_behind_latest
+        if self._place == len(self._messages) - 1:
+            return self._millis_behind_latest
+        newest = self._millis_behind_latest + self._messages[-1].arrived_ms
+        # Clocks may go back, but an earlier record is never the newest.
+        return max(1, newest - self._messages[self._place].arrived_ms)
 
     @property
     def shard(self) -> int:
@@ -72,15 +82,3 @@ class ReadRecord:
             f"<{type(self).__name__} {self.sequence_number} of shard {self.shard}, key {self.partition_key!r}, "
             f"{len(self.data)} bytes>"
         )
-
-
-def with_lag(records: Sequence[WorkRecord], millis_behind_latest: int) -> Iterator[tuple[WorkRecord, int]]:
-    """Each record of one answer, and how far it is behind. The node tells this for the last one."""
-    messages = list(records)
-    if not messages:
-        return iter(())
-    newest = millis_behind_latest + messages[-1].arrived_ms
-    # Clocks may go back, but an earlier record is never the newest.
-    lags = [lag if (lag := newest - message.arrived_ms) > 0 else 1 for message in messages]
-    lags[-1] = millis_behind_latest
-    return zip(messages, lags, strict=True)

@@ -15,7 +15,7 @@ from collections.abc import Callable, Sequence
 from thalweg._errors import InvalidRequestError
 from thalweg._http2 import Sending
 from thalweg._proto.groups_pb2 import Ack, Batch, Join, Release, WorkRecord, WorkRequest, WorkResponse
-from thalweg._record import ReadRecord, with_lag
+from thalweg._record import ReadRecord
 
 
 class Record(ReadRecord):
@@ -23,11 +23,12 @@ class Record(ReadRecord):
 
     __slots__ = ("_is_done", "_is_taken", "_lease")
 
-    def __init__(self, lease: Lease, message: WorkRecord, millis_behind_latest: int) -> None:
+    def __init__(self, lease: Lease, messages: Sequence[WorkRecord], place: int, millis_behind_latest: int) -> None:
         """Made by the worker."""
         # A call of the base class would take as long as all of this.
         self._shard = lease.shard
-        self._message = message
+        self._messages = messages
+        self._place = place
         self._millis_behind_latest = millis_behind_latest
         self._lease = lease
         self._is_taken = False
@@ -292,7 +293,8 @@ class Session:
         self.end()
 
     def _take_batch(self, lease: Lease, batch: Batch) -> None:
-        records = [Record(lease, message, lag) for message, lag in with_lag(batch.records, batch.millis_behind_latest)]
+        messages, behind = batch.records, batch.millis_behind_latest
+        records = [Record(lease, messages, place, behind) for place in range(len(messages))]
         lease.unacked += records
         if self._by_key:
             for record in records:

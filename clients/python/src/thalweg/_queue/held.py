@@ -68,7 +68,7 @@ class QueueRecord(Record):
 
     def __init__(self, receipt: Receipt, shard: int, message: WorkRecord, finish: Finish) -> None:
         """Made by the worker."""
-        ReadRecord.__init__(self, shard, message, 0)
+        ReadRecord.__init__(self, shard, [message], 0, 0)
         self._receipt = receipt
         self._finish = finish
         self._is_done = False
