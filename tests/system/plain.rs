@@ -249,6 +249,30 @@ async fn a_request_of_the_advised_size_is_written_once_also_if_it_is_repeated_at
     assert_eq!(put(&nodes[1..], PutRequest { is_retry: true, ..large }).await, results);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_call_gets_advice_only_while_it_is_fast() {
+    let (mut cluster, _) = cluster_with(8).await;
+    let mut service = connect(&cluster.node(NodeId(1)).public_address()).await.unwrap();
+    let (requests, outbound) = mpsc::channel(8);
+    let mut responses = service.put_stream(ReceiverStream::new(outbound)).await.unwrap().into_inner();
+    let mut number = 0;
+    let mut is_advised = async |count, bytes| {
+        for _ in 0..count {
+            number += 1;
+            requests.send(request(1, number, &"x".repeat(bytes))).await.unwrap();
+        }
+        let mut found = false;
+        for _ in 0..count {
+            found |= responses.message().await.unwrap().unwrap().advised.is_some();
+        }
+        found
+    };
+    let burst = async || is_advised(8, 40_000).await.then_some(());
+    eventually("advice after a burst", PATIENCE, burst).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert!(!is_advised(1, 1).await);
+}
+
 /// Otherwise its clients would wait as long as it does, although another node can serve them.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_is_cut_off_sends_its_clients_away() {

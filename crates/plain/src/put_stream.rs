@@ -11,10 +11,12 @@ use thalweg_proto::permit::CallerPermit;
 use thalweg_proto::v1::{PutRequest, PutResponse};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 use tonic::{Status, Streaming};
 
-use crate::request::failure;
+use crate::request::{bytes_of, failure};
 use crate::service::{Shared, stopped};
+use crate::size::Pace;
 use crate::turns::Turns;
 
 /// Most requests of a call that are being written. Further ones wait.
@@ -46,6 +48,7 @@ async fn run(
     mut requests: Streaming<PutRequest>,
     responses: &mpsc::Sender<Result<PutResponse, Status>>,
 ) -> Result<(), WireError> {
+    let (mut pace, mut last_arrival) = (Pace::default(), Instant::now());
     let mut writes = JoinSet::new();
     // Declared last, so that it is dropped before the writes are cancelled.
     let turns = Turns::default();
@@ -56,12 +59,16 @@ async fn run(
         // An error means that the connection broke.
         let Ok(message) = requests.message().await else { return Ok(()) };
         let Some(request) = message else { break };
-        let number = request.number;
+        let (number, now) = (request.number, Instant::now());
+        let is_fast = pace.is_fast_with(request.records.iter().map(bytes_of).sum(), now - last_arrival);
+        last_arrival = now;
         match shared.accept(permit, request, &turns).await {
             Ok(write) => {
                 let (responses, origin) = (responses.clone(), Origin::current());
                 writes.spawn(origin.run(async move {
-                    let _ = responses.send(Ok(write.await)).await;
+                    let mut response = write.await;
+                    response.advised = response.advised.filter(|_| is_fast);
+                    let _ = responses.send(Ok(response)).await;
                 }));
             }
             Err(error) => {

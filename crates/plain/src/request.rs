@@ -80,7 +80,7 @@ impl Put {
     }
 }
 
-fn bytes_of(record: &PutRecord) -> usize {
+pub(crate) fn bytes_of(record: &PutRecord) -> usize {
     record.data.len() + record.partition_key.len()
 }
 

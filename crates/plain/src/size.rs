@@ -5,6 +5,8 @@
 //!
 //! Holds: every node of the cluster accepts a request of the advised size, and its records fit into one batch.
 
+use std::time::Duration;
+
 use thalweg_catalog::{FeatureLevel, ShardLimits};
 use thalweg_proto::v1::PutSize;
 use thalweg_types::limits::RECORD_BYTES_MAX;
@@ -17,6 +19,8 @@ const LARGEST: PutSize = PutSize { records: 10_000, bytes: 8 * 1024 * 1024 };
 const FOR_A_SHARD: PutSize = PutSize { records: 500, bytes: 512 * 1024 };
 /// A node advises larger requests only if it has room for so many of the largest.
 const REQUESTS_IN_ROOM: usize = 16;
+/// A second's bytes of a fast call. Its largest request takes 4 s, and client libraries leave a node after 10 s of silence.
+const FAST_BYTES: f64 = 2.0 * 1024.0 * 1024.0;
 
 /// Why a request with so many records and bytes is refused, if it is.
 pub(crate) fn refusal(records: usize, bytes: usize) -> Option<String> {
@@ -41,6 +45,21 @@ pub(crate) fn advice(shards: usize, limits: ShardLimits, level: FeatureLevel, ro
         bytes: shards.saturating_mul(FOR_A_SHARD.bytes).clamp(USUAL.bytes, LARGEST.bytes),
     };
     (level >= FeatureLevel::LARGE_REQUESTS && has_room && !is_throttled && size != USUAL).then_some(size)
+}
+
+/// Whether a call brings its requests fast enough for larger ones. A slow network or cluster must get small ones.
+#[derive(Default)]
+pub(crate) struct Pace {
+    /// The bytes by which the call is ahead of a fast one. Bounded, so that a call that slows down is soon noticed.
+    lead: f64,
+}
+
+impl Pace {
+    /// Notes a request that has come so long after the one before.
+    pub(crate) fn is_fast_with(&mut self, bytes: usize, after: Duration) -> bool {
+        self.lead = (self.lead + bytes as f64 - FAST_BYTES * after.as_secs_f64()).clamp(0.0, 2.0 * FAST_BYTES);
+        self.lead >= FAST_BYTES
+    }
 }
 
 #[cfg(test)]
@@ -68,6 +87,17 @@ mod tests {
         assert_eq!(advice(16, ShardLimits::NONE, FeatureLevel::NAMED_PEERS, ROOM_BYTES), None);
         assert_eq!(advice(16, ShardLimits::KINESIS, FeatureLevel::CURRENT, ROOM_BYTES), None);
         assert_eq!(advice(16, ShardLimits::NONE, FeatureLevel::CURRENT, 64 * MIB as usize), None);
+    }
+
+    #[test]
+    fn a_call_is_fast_while_it_keeps_bringing_much_in_little_time() {
+        let mut pace = Pace::default();
+        let mut after = |mib: usize, ms| pace.is_fast_with(mib * MIB as usize, Duration::from_millis(ms));
+        assert!(!after(1, 0), "one burst may come from a buffer");
+        assert!(!(0..100).any(|_| after(4, 3_000)));
+        assert!((0..100).all(|_| after(4, 100)));
+        assert!(after(0, 500), "a short pause changes nothing");
+        assert!(!after(8, 6_000));
     }
 
     #[test]

@@ -193,8 +193,8 @@ type PutResponse struct {
 	// Set in place of the results if the request itself is refused. Nothing of it is written, except by earlier attempts.
 	// Only PutStream uses this: a refused Put fails.
 	Refused *PutFailure `protobuf:"bytes,3,opt,name=refused,proto3" json:"refused,omitempty"`
-	// Set if the stream takes records faster in larger requests than those of 2,000 records and 4 MiB. From then on, all
-	// nodes accept requests of this size.
+	// Set if the next requests should be larger than 2,000 records and 4 MiB: the stream has many shards and, with
+	// PutStream, the call is fast. From then on, all nodes accept requests of this size.
 	Advised       *PutSize `protobuf:"bytes,4,opt,name=advised,proto3" json:"advised,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
