@@ -251,12 +251,10 @@ func (o *outbox) settle(one *Result, position Position, err *Error) {
 	close(one.done)
 }
 
-// free notes that records are no longer in the buffer.
-func (o *outbox) free(results []*Result) {
+// free notes that so many bytes are no longer in the buffer.
+func (o *outbox) free(bytes int) {
 	wasFull := o.bytes > o.bytesMax
-	for _, one := range results {
-		o.bytes -= one.bytes
-	}
+	o.bytes -= bytes
 	if wasFull && o.bytes <= o.bytesMax {
 		close(o.room)
 		o.room = make(chan struct{})

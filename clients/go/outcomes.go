@@ -200,14 +200,14 @@ func (o *outbox) failWaiting(count int, err *Error) {
 	o.waiting = o.waiting[count:]
 	for _, one := range failed {
 		o.settle(one, Position{}, err)
+		o.free(one.bytes)
 	}
-	o.free(failed)
 }
 
 // forget lets other requests follow one whose records have their outcomes.
 func (o *outbox) forget(request *putRequest) {
 	o.unanswered = slices.DeleteFunc(o.unanswered, func(one *putRequest) bool { return one == request })
 	delete(o.call.unanswered, request.message.GetNumber())
-	o.free(request.results)
+	o.free(request.bytes)
 	o.wake()
 }
