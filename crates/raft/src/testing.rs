@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::entry::RaftEntry;
-use openraft::raft::VoteResponse;
+use openraft::raft::{AppendEntriesRequest, VoteResponse};
 use thalweg_storage::{Driver, MemoryStore, NodeLog, RecordStore};
 use thalweg_types::{GroupId, NodeId};
 use thalweg_wal::SimDisk;
 
-use crate::adapter::codec::Vote;
+use crate::adapter::codec::{Entry, TypeConfig, Vote, log_id};
 use crate::transport::{AppendResult, Callee, Reply, Request, TcpConnector};
 use crate::{Group, GroupOptions, Options, Payload, RaftGroups, RestoreError, StateMachine, UnknownCommand};
 
@@ -45,6 +45,16 @@ impl StateMachine for EmptyMachine {
 
     fn install(&mut self, _: u64, _: &[u8]) -> Result<(), RestoreError> {
         Ok(())
+    }
+}
+
+/// An append of node 1 in term 1, with blank entries at these indexes.
+pub(crate) fn append(commit: u64, entries: impl IntoIterator<Item = u64>) -> AppendEntriesRequest<TypeConfig> {
+    AppendEntriesRequest {
+        vote: Vote::new_committed(1, 1),
+        prev_log_id: None,
+        entries: entries.into_iter().map(|index| Entry::new_blank(log_id(1, index))).collect(),
+        leader_commit: Some(log_id(1, commit)),
     }
 }
 

@@ -13,6 +13,7 @@
 
 #[cfg(test)]
 mod callee;
+mod commit_news;
 mod connect;
 mod frame;
 mod frame_reader;

@@ -23,7 +23,7 @@ use thalweg_storage::GroupLog;
 use thalweg_types::{GroupId, NodeId};
 
 use crate::adapter::codec::{Snapshot, TypeConfig, Vote};
-use crate::adapter::commit_coalescing::coalesce_commits;
+use crate::adapter::commit_coalescing::divert_commits;
 use crate::election::ballot::{Ballots, VoteRound};
 use crate::group::requests::FENCED;
 use crate::recovery::fence;
@@ -48,9 +48,6 @@ const APPEND_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Unanswered appends to one follower of one group.
 const APPEND_WINDOW: usize = 8;
-
-/// How long a new commit index waits for entries with which it can travel to the followers.
-const COMMIT_WAIT: Duration = Duration::from_millis(20);
 
 /// Makes the network of one group.
 pub(crate) struct GroupNetwork {
@@ -175,7 +172,8 @@ impl PeerNetwork {
         let mut reply = ask(false).await.map_err(failed)?;
         // Only a target that refused waits for witnesses. If all did, two targets could wait for each
         // other's vote for ever.
-        if matches!(&reply, Reply::Refused(why) if why == FENCED) && self.may_ask_fenced(&rpc, pre_vote).await {
+        if matches!(&reply, Reply::Refused(why) if why == FENCED) && Box::pin(self.may_ask_fenced(&rpc, pre_vote)).await
+        {
             reply = ask(true).await.map_err(failed)?;
         }
         let response = match reply {
@@ -229,12 +227,10 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        let (group, target, kind, peers) = (self.group, self.target, self.kind, self.peers.clone());
+        let (group, target, kind, peers) = (self.group, self.target, self.kind, &*self.peers);
         let reply_timeout = if kind == StreamKind::Data { APPEND_TIMEOUT } else { option.soft_ttl() };
-        let sent = coalesce_commits(input, COMMIT_WAIT).then(move |append| {
-            let peers = peers.clone();
-            async move { peers.send(target, kind, Request::Append(group, append)).await }
-        });
+        let appends = divert_commits(input, move |commit| peers.send_commit(target, group, commit));
+        let sent = appends.then(move |append| peers.send(target, kind, Request::Append(group, append)));
         let replies = sent.map(move |sent| async move {
             let reply = tokio::time::timeout(reply_timeout, sent.map_err(failed)?).await;
             append_outcome(reply.map_err(|_| failed(CallError::NoReply))?.map_err(|_| failed(CallError::NoReply))?)

@@ -15,9 +15,12 @@ pub(crate) struct Callee {
 
 impl Callee {
     /// Connects a stream, on which `frames` may wait to be read.
-    pub(super) fn connect(peer_stream: &PeerStream, frames: usize) -> Callee {
+    pub(super) fn connect(peer_stream: &Arc<PeerStream>, frames: usize) -> Callee {
         let (queue, requests) = mpsc::channel(frames);
-        Callee { requests, stream: peer_stream.begin(queue) }
+        let stream = peer_stream.begin(queue);
+        let (caller, open) = (peer_stream.clone(), stream.clone());
+        tokio::spawn(async move { caller.send_due_commits(&open).await });
+        Callee { requests, stream }
     }
 
     /// The next request and its number; nothing once the caller has gone.

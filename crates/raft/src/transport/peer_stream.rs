@@ -9,8 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
-use thalweg_types::NodeId;
+use thalweg_types::{GroupId, NodeId};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
@@ -18,9 +19,11 @@ use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::transport::Channel;
 
+use super::commit_news::CommitNews;
 use super::frame_reader::FrameReader;
 use super::frame_writer::FrameWriter;
 use super::{Frame, Identities, Reply, Request};
+use crate::adapter::codec::TypeConfig;
 
 /// Frames that may wait for the socket.
 const QUEUE_FRAMES: usize = 256;
@@ -44,6 +47,7 @@ pub(super) struct OpenStream {
     pending: Mutex<Option<HashMap<u64, PendingCall>>>,
     /// When the callee last sent a reply.
     last_reply_at: Mutex<Option<Instant>>,
+    commits: CommitNews,
 }
 
 impl OpenStream {
@@ -95,6 +99,29 @@ impl PeerStream {
     /// if the stream is down.
     pub(crate) async fn call(&self, request: Request) -> Option<oneshot::Receiver<Reply>> {
         let stream = self.stream.lock().clone()?;
+        if let Request::Append(group, _) = &request {
+            stream.commits.remove(*group);
+        }
+        self.call_on(&stream, request).await
+    }
+
+    /// Sends an append without entries [a little later](super::commit_news), unless the stream is down by then.
+    pub(super) fn send_commit(&self, group: GroupId, append: AppendEntriesRequest<TypeConfig>) {
+        if let Some(stream) = &*self.stream.lock() {
+            stream.commits.add(group, append);
+        }
+    }
+
+    /// Never ends.
+    pub(super) async fn send_due_commits(&self, stream: &OpenStream) {
+        loop {
+            for (group, append) in stream.commits.due().await {
+                drop(self.call_on(stream, Request::Append(group, append)).await);
+            }
+        }
+    }
+
+    async fn call_on(&self, stream: &OpenStream, request: Request) -> Option<oneshot::Receiver<Reply>> {
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
         let frame = request.encode(number);
         let cost = frame.byte_count().min(self.budget_bytes) as u32;
@@ -122,8 +149,8 @@ impl PeerStream {
 
     /// Starts a stream: further calls go into `queue`.
     pub(super) fn begin(&self, queue: mpsc::Sender<Frame>) -> Arc<OpenStream> {
-        let stream =
-            Arc::new(OpenStream { queue, pending: Mutex::new(Some(HashMap::new())), last_reply_at: Mutex::default() });
+        let (last_reply_at, commits) = Default::default();
+        let stream = Arc::new(OpenStream { queue, pending: Mutex::new(Some(HashMap::new())), last_reply_at, commits });
         *self.stream.lock() = Some(stream.clone());
         stream
     }
@@ -192,7 +219,10 @@ impl PeerStream {
         }
         let stream = self.begin(sender);
         events(StreamEvent::Up);
-        stream.take_replies(FrameReader::new(response.into_body())).await;
+        tokio::select! {
+            () = stream.take_replies(FrameReader::new(response.into_body())) => {}
+            () = self.send_due_commits(&stream) => {}
+        }
         identities.on_disconnect(to);
         StreamEnd::Broken
     }

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use openraft::raft::AppendEntriesRequest;
 use parking_lot::{Mutex, RwLock};
 use thalweg_types::{GroupId, NodeId, UnixMillis};
 use tokio::sync::{broadcast, oneshot, watch};
@@ -19,6 +20,7 @@ use super::peer_stream::StreamEvent;
 use super::ping_timeout::PingTimeout;
 use super::{Connector, Identities, PingAnswer, Reply, Request, Run, StreamKind, peer_stream::PeerStream};
 use crate::Options;
+use crate::adapter::codec::TypeConfig;
 use crate::timing::{BUSY_TIMER_DELAY, RPC_TIMEOUT};
 
 /// A peer appeared or disappeared.
@@ -341,6 +343,13 @@ impl Peers {
             StreamKind::Control => peer.control.clone(),
         });
         peer_stream.ok_or(CallError::NotConnected)?.call(request).await.ok_or(CallError::NotConnected)
+    }
+
+    /// Sends an append without entries [a little later](super::commit_news), and drops its reply.
+    pub(crate) fn send_commit(&self, to: NodeId, group: GroupId, append: AppendEntriesRequest<TypeConfig>) {
+        if let Some(peer) = self.peers.read().get(&to) {
+            peer.data.send_commit(group, append);
+        }
     }
 
     /// Sends a request on the control stream and waits for the reply.
