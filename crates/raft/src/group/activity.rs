@@ -17,6 +17,8 @@ pub(crate) struct Activity {
     awake: AtomicBool,
     /// Whether this replica has slept as the leader since its last proposal.
     has_leader_slept: AtomicBool,
+    /// Whether this replica has proposed a command since it was last woken.
+    has_proposed: AtomicBool,
     last_active: Mutex<Instant>,
     wake_count: AtomicU64,
 }
@@ -28,6 +30,7 @@ impl Activity {
             node,
             awake: AtomicBool::new(false),
             has_leader_slept: AtomicBool::new(false),
+            has_proposed: AtomicBool::new(false),
             last_active: Mutex::new(Instant::now()),
             wake_count: AtomicU64::new(0),
         }
@@ -46,6 +49,15 @@ impl Activity {
         *self.last_active.lock() = Instant::now();
     }
 
+    pub(super) fn note_proposal(&self) {
+        self.has_proposed.store(true, Ordering::Release);
+    }
+
+    /// Whether entries have left for all followers since the last wake-up, such as that for a peer that came up.
+    pub(crate) fn has_proposed(&self) -> bool {
+        self.has_proposed.load(Ordering::Acquire)
+    }
+
     /// The number of wake-ups. Hibernation compares it to see whether something happened while the group
     /// fell asleep.
     pub(crate) fn wake_count(&self) -> u64 {
@@ -56,6 +68,7 @@ impl Activity {
     /// checks that it has a leader.
     pub(crate) fn wake(&self) {
         self.note_activity();
+        self.has_proposed.store(false, Ordering::Release);
         self.wake_count.fetch_add(1, Ordering::AcqRel);
         if !self.awake.swap(true, Ordering::AcqRel) {
             self.node.awake.lock().insert(self.group);

@@ -98,6 +98,16 @@ impl RaftCore {
         }
     }
 
+    /// Whether this replica leads, and each follower has answered an append that is younger than `age`.
+    pub(crate) fn is_answered_within(&self, age: Duration) -> bool {
+        let metrics = self.raft.data_metrics();
+        let now = metrics.borrow_watched();
+        now.heartbeat.as_ref().is_some_and(|answered| {
+            let mut followers = answered.iter().filter(|(node, _)| **node != self.node.id.0);
+            followers.all(|(_, sent)| sent.is_some_and(|sent| openraft::Instant::elapsed(&*sent) < age))
+        })
+    }
+
     /// Sends a heartbeat to all followers.
     pub(crate) async fn send_heartbeat(&self) {
         *self.heartbeat_at.lock() = Instant::now();

@@ -36,6 +36,7 @@ impl Proposer {
         }
         let _in_order = self.order.lock().await;
         self.prepare_to_propose().await?;
+        self.activity.note_proposal();
         let (responder, receiver) = ProgressResponder::complete_only();
         let write = self.core.raft().write(payload).responder(responder);
         let queued = match term {

@@ -72,7 +72,7 @@ pub(crate) async fn run(registry: Weak<Registry>) {
                 failover::check_leader(replica);
             }
             let silent_for = replica.core.heartbeat_at.lock().elapsed();
-            if leads && silent_for >= HEARTBEAT_INTERVAL {
+            if leads && silent_for >= HEARTBEAT_INTERVAL && !entries_replace_heartbeat(replica) {
                 leading.push((silent_for, replica));
             }
         }
@@ -86,6 +86,12 @@ pub(crate) async fn run(registry: Weak<Registry>) {
             replica.core.send_heartbeat().await;
         }
     }
+}
+
+/// Whether all followers have answered recent entries. The group then gets further ones or falls asleep long before its
+/// leader lease ends. With a record a second, it would otherwise send about as many heartbeats as entries.
+fn entries_replace_heartbeat(replica: &GroupReplica) -> bool {
+    replica.activity.has_proposed() && replica.core.is_answered_within(HIBERNATE_AFTER)
 }
 
 /// The groups that are visited after `last`, in the order of their ids. Each of them has its turn before the
@@ -129,7 +135,39 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::testing::{connect, first_member};
+    use crate::Payload;
+    use crate::testing::{DELAY, answer, connect, first_member, leader};
+
+    /// Whether the leader sends a heartbeat while it proposes commands for 15 s. `between` runs after each of them.
+    async fn sends_heartbeats(group: &crate::Group, between: impl Fn()) -> bool {
+        let began = Instant::now();
+        for _ in 0..10 {
+            drop(group.propose(Payload::default()).await.unwrap());
+            between();
+            tokio::time::sleep(HEARTBEAT_INTERVAL + 5 * DELAY).await;
+        }
+        *group.replica().core.heartbeat_at.lock() > began + HIBERNATE_AFTER
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn rare_entries_replace_heartbeats_unless_something_else_wakes_the_group() {
+        let (_groups, group, _) = leader().await;
+        assert!(!sends_heartbeats(&group, || ()).await);
+        assert!(sends_heartbeats(&group, || group.replica().activity.wake()).await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_follower_that_takes_no_entries_gets_heartbeats() {
+        let (_groups, group) = first_member().await;
+        connect(&group, |node, request| match request {
+            Request::Append(_, append) if node == NodeId(3) && !append.entries.is_empty() => {
+                Reply::Refused("full".into())
+            }
+            other => answer(other, false),
+        });
+        group.status().wait_for(|status| status.leading).await.unwrap();
+        assert!(sends_heartbeats(&group, || ()).await);
+    }
 
     /// After a restart of all nodes, thousands of replicas campaign until their turn comes. If each check
     /// started another task for each of them, the checks would take more time than the elections.
