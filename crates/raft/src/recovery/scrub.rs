@@ -91,6 +91,10 @@ fn scan_order(registry: &Registry) -> Vec<EntryRange> {
 /// Reads a chunk of the record store from `next` on, and repairs a damaged entry. Returns where the chunk
 /// ended and how many bytes it had; `None` if there is no more.
 async fn read_chunk(log: &GroupLog, repairer: &Repairer, next: u64) -> Option<(u64, u64)> {
+    // Spares a thread for each group that has nothing there.
+    if next >= log.state().moved_end {
+        return None;
+    }
     let reader = log.clone();
     match blocking(log.driver(), move || reader.read_at_rest(next, CHUNK_BYTES)).await.ok()? {
         Ok(entries) => {
