@@ -66,7 +66,7 @@ async fn campaign_until_led(elections: &Arc<Elections>, dead: Option<NodeId>, at
     let votes = status.wait_for(|status| status.voters.contains(&core.node.id));
     let votes = tokio::time::timeout(STATUS_LAG, votes).await.is_ok();
     if elections.fence.is_fenced() {
-        peer_log_probe::lift_fence_if_nothing_is_missing(&elections.fence).await;
+        Box::pin(peer_log_probe::lift_fence_if_nothing_is_missing(&elections.fence)).await;
     }
     if elections.fence.is_fenced() || !votes {
         elections.activity.wake();
@@ -76,7 +76,7 @@ async fn campaign_until_led(elections: &Arc<Elections>, dead: Option<NodeId>, at
     elections.activity.wake();
     let place = queue.iter().position(|node| *node == core.node.id).unwrap_or(queue.len());
     if let (Some(_), Some(first)) = (dead, queue.first().filter(|_| place > 0)) {
-        end_leader_lease(core, *first).await;
+        Box::pin(end_leader_lease(core, *first)).await;
     }
     // If the leader was declared dead by mistake, it sends messages again.
     let is_led = |status: &GroupStatus| {
@@ -128,7 +128,8 @@ async fn campaign_until_led(elections: &Arc<Elections>, dead: Option<NodeId>, at
                 let _ = core.raft().trigger().elect(true).await;
             }
         });
-        let ended = ended.await;
+        // Boxed, because thousands of replicas may wait for a slot, and few have one.
+        let ended = Box::pin(ended).await;
         *elections.candidates_ahead.lock() = None;
         release_slot(slot, ended);
         tracing::debug!(group = %core.id, node = %core.node.id, place, lost, skips_queue, ?ended, "campaigned");

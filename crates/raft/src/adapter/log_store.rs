@@ -146,7 +146,7 @@ impl LogStore {
             };
             if repair::is_transient(&error) {
                 let failing = failing.get_or_insert_with(|| FailingRead::new(&self.repairer, need));
-                failing.wait(error, self.progress()).await?;
+                Box::pin(failing.wait(error, self.progress())).await?;
                 continue;
             }
             let Some(index) = repair::damaged_index(&error) else { return Err(error) };
@@ -154,7 +154,8 @@ impl LogStore {
             if repairs > REPAIRS_MAX {
                 return Err(error);
             }
-            self.repairer.repair(index, need).await.map_err(io::Error::other)?;
+            // Boxed, because the state of a repair would be a part of each read, and of each task that reads.
+            Box::pin(self.repairer.repair(index, need)).await.map_err(io::Error::other)?;
             repaired = Some(index);
         }
     }
@@ -293,7 +294,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
         let keep = last_log_id.map_or(0, |id| id.index);
-        withdrawal::keep_committed(&self.log, self.repairer.applier(), keep + 1).await;
+        Box::pin(withdrawal::keep_committed(&self.log, self.repairer.applier(), keep + 1)).await;
         durable(|done| self.log.truncate_after(keep, done)).await
     }
 

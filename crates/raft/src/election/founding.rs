@@ -38,13 +38,13 @@ pub(crate) async fn find_leader(group: Weak<Elections>) {
         }
         let is_fenced = elections.fence.is_fenced();
         drop(elections);
-        if is_fenced && !is_found_to_be_new(&group).await {
+        if is_fenced && !Box::pin(is_found_to_be_new(&group)).await {
             return;
         }
         if let Some(elections) = group.upgrade() {
-            initialise(&elections).await;
+            Box::pin(initialise(&elections)).await;
         }
-        begin_without_first_member(group, is_fenced).await;
+        Box::pin(begin_without_first_member(group, is_fenced)).await;
         return;
     }
     let mut status = elections.core.status.subscribe();

@@ -52,7 +52,7 @@ impl GroupReplica {
             Request::Snapshot(_, vote, last_log_id, last_membership, data) => {
                 let meta = SnapshotMeta { last_log_id, last_membership };
                 let snapshot = Snapshot { meta, snapshot: data };
-                let installed = self.core.raft().install_full_snapshot(vote, snapshot).await;
+                let installed = Box::pin(self.core.raft().install_full_snapshot(vote, snapshot)).await;
                 installed.map_or_else(refused, |response| Reply::Snapshot(response.vote))
             }
             Request::Transfer(_, vote, to, last) => {
@@ -61,14 +61,14 @@ impl GroupReplica {
                 }
                 self.activity.wake();
                 let request = openraft::raft::TransferLeaderRequest::new(vote, to, last);
-                match self.core.raft().handle_transfer_leader(request).await {
+                match Box::pin(self.core.raft().handle_transfer_leader(request)).await {
                     Ok(Ok(())) => Reply::Yes,
                     Ok(Err(_))
                         if to == self.core.node.id.0 && self.core.status.borrow().leader.is_none_or(|l| l == from) =>
                     {
                         // An earlier request has already changed this node's vote, and its answer was
                         // lost. Campaign again.
-                        election::end_leader_lease(&self.core, self.core.node.id).await;
+                        Box::pin(election::end_leader_lease(&self.core, self.core.node.id)).await;
                         Reply::Yes
                     }
                     Ok(Err(_)) => Reply::No,

@@ -1,9 +1,13 @@
 //! What runs beside an open replica: tasks that publish its status, trim its log, repair it, lift its
 //! fence, and find its first leader.
+//!
+//! A task keeps the memory of its largest step for as long as the replica is open, even after it has ended. So the steps
+//! that are large and rare are boxed.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures::FutureExt;
 use openraft::async_runtime::WatchReceiver;
 
 use super::Group;
@@ -25,7 +29,7 @@ pub(crate) fn start(group: &Group) {
     let tasks = vec![
         tokio::spawn(publish_status(Arc::downgrade(replica))),
         tokio::spawn(take_snapshots(Arc::downgrade(replica))),
-        tokio::spawn(find_leader(Arc::downgrade(&replica.elections))),
+        tokio::spawn(find_leader(Arc::downgrade(&replica.elections)).boxed()),
         tokio::spawn(yield_while_an_entry_is_missing(Arc::downgrade(&replica.fence))),
         tokio::spawn(repair_for_mover(Arc::downgrade(replica))),
         tokio::spawn(lift_fence(Arc::downgrade(&replica.fence))),
@@ -86,7 +90,7 @@ async fn yield_while_an_entry_is_missing(fence: Weak<ReplicaFence>) {
         fence.refresh();
         // This is repeated, because the other voters may not be up yet, or may not have caught up.
         while fence.is_fenced() && fence.core.leads() {
-            hand_over::ask_others_to_lead(&fence).await;
+            hand_over::ask_others_to_lead(&fence).boxed().await;
             let _ = tokio::time::timeout(YIELD_INTERVAL, missing.changed()).await.is_ok();
             fence.refresh();
         }
@@ -99,7 +103,7 @@ async fn lift_fence(fence: Weak<ReplicaFence>) {
     loop {
         liftable.notified().await;
         let Some(fence) = fence.upgrade() else { return };
-        fence.persist_lift().await;
+        fence.persist_lift().boxed().await;
     }
 }
 
@@ -109,12 +113,15 @@ async fn take_snapshots(group: Weak<GroupReplica>) {
     while due.changed().await.is_ok() {
         let index = *due.borrow_and_update();
         let Some(replica) = group.upgrade() else { return };
-        if replica.core.raft().trigger().snapshot().await.is_err() {
+        if replica.core.raft().trigger().snapshot().boxed().await.is_err() {
             return;
         }
         let wait = replica.core.raft().wait(Some(Duration::from_secs(10)));
-        let made = wait.metrics(|m| m.snapshot.is_some_and(|id| id.index >= index), "snapshot at the trim point").await;
-        if made.is_err() || replica.core.raft().trigger().purge_log(index).await.is_err() {
+        let made = wait
+            .metrics(|m| m.snapshot.is_some_and(|id| id.index >= index), "snapshot at the trim point")
+            .boxed()
+            .await;
+        if made.is_err() || replica.core.raft().trigger().purge_log(index).boxed().await.is_err() {
             tracing::warn!(group = %replica.core.id, index, "snapshot was not made in time; trying at the next trim");
         }
     }
@@ -129,6 +136,6 @@ async fn repair_for_mover(group: Weak<GroupReplica>) {
         let Some(index) = *unreadable.borrow_and_update() else { continue };
         let Some(repairer) = group.upgrade().map(|replica| replica.repairer.clone()) else { return };
         // Fails only when the group is closed.
-        let _ = repairer.repair(index, Need::Move).await;
+        let _ = repairer.repair(index, Need::Move).boxed().await;
     }
 }

@@ -94,7 +94,8 @@ impl Stream for RequestStream {
     }
 }
 
-/// Answers one request. Before its first await, this only hands an append to the core of its group.
+/// Answers one request. Before its first await, this only hands an append to the core of its group. The other
+/// answers are boxed, because each append would copy their state.
 async fn answer(registry: Arc<Registry>, from: NodeId, request: Request) -> Reply {
     match request {
         Request::Ping => {
@@ -103,21 +104,21 @@ async fn answer(registry: Arc<Registry>, from: NodeId, request: Request) -> Repl
             node.ping_answer().map_or(Reply::Yes, Reply::Alive)
         }
         Request::Fetch(group, index, term, or_snapshot) => {
-            entry_source::answer_fetch(&registry, group, index, term, or_snapshot).await
+            entry_source::answer_fetch(&registry, group, index, term, or_snapshot).boxed().await
         }
         Request::Append(group, append) => match registry.get(group) {
             Some(group) => group.replica().follower.handle_append(append).await,
             None => not_open(),
         },
-        other => match asked_group(&registry, &other).await {
-            // Runs in a task of its own, so that it completes even if the peer disconnects meanwhile.
-            Some(group) => {
-                let answering = tokio::spawn(async move { group.replica().handle_request(from, other).await });
-                answering.await.unwrap_or_else(|error| Reply::Refused(error.to_string()))
-            }
-            None => not_open(),
-        },
+        other => answer_in_task(&registry, from, other).boxed().await,
     }
+}
+
+/// The task completes even if the peer disconnects meanwhile.
+async fn answer_in_task(registry: &Registry, from: NodeId, request: Request) -> Reply {
+    let Some(group) = asked_group(registry, &request).await else { return not_open() };
+    let answering = tokio::spawn(async move { group.replica().handle_request(from, request).await });
+    answering.await.unwrap_or_else(|error| Reply::Refused(error.to_string()))
 }
 
 /// The group for which a request is meant. If it is not open yet, a candidate's request waits for it,

@@ -106,11 +106,12 @@ async fn act(host: Arc<Host>, action: Action, slots: Arc<Semaphore>, failures: u
     peers_up.mark_unchanged();
     let slot = slots.acquire_owned().await;
     let done = match action {
-        Action::Open(spec) => open(&host, spec).await,
+        // Boxed, because thousands of these tasks wait for a slot after a start.
+        Action::Open(spec) => Box::pin(open(&host, spec)).await,
         // While this waited for a slot, the catalog may have listed the replica again, and its group may
         // let it vote.
         Action::Remove(_) if host.desired.borrow().contains_key(&group) => Ok(()),
-        Action::Remove(group) => remove(&host, group).await,
+        Action::Remove(group) => Box::pin(remove(&host, group)).await,
     };
     drop(slot);
     if let Err(why) = &done {
