@@ -24,7 +24,6 @@ impl Host {
         let status = replica.status();
         let spec = replica.spec();
         let (sealed, last) = replica.state().with(|state| (state.sealed(), state.last()));
-        let now = self.steady_clock.now();
         // The server finds out which other replicas are behind. It looks when this changes.
         let behind = status.learners.contains(&replica.node_id());
         let (voters, learners) =
@@ -37,7 +36,7 @@ impl Host {
             voters,
             learners,
             sealed_at: sealed.map(|_| spec.end_number(last)),
-            expired: now.is_ok_and(|now| retention::is_expired(replica, now)),
+            expired: sealed.is_some() && self.steady_clock.now().is_ok_and(|now| retention::is_expired(replica, now)),
             behind,
             write: replica.write_rate(),
         };
