@@ -55,25 +55,56 @@ fn copy_if_small(bytes: Bytes) -> Bytes {
 #[derive(Clone, Copy)]
 pub(crate) struct ReadBudget {
     left: usize,
-    has_first: bool,
+    taken_entries: usize,
+    taken_bytes: usize,
+    is_spent: bool,
 }
+
+/// So many entries are looked up before anything is known of their size.
+const FIRST_ENTRIES: usize = 32;
 
 impl ReadBudget {
     pub(crate) fn new(max_bytes: usize) -> ReadBudget {
-        ReadBudget { left: max_bytes, has_first: false }
+        ReadBudget { left: max_bytes, taken_entries: 0, taken_bytes: 0, is_spent: false }
     }
 
     /// Whether an entry of `bytes` still fits. If it does, it is counted.
     pub(crate) fn take(&mut self, bytes: usize) -> bool {
-        let fits = !self.has_first || bytes <= self.left;
-        if fits {
-            self.has_first = true;
+        self.is_spent = self.taken_entries > 0 && bytes > self.left;
+        if !self.is_spent {
+            self.taken_entries += 1;
+            self.taken_bytes += bytes;
             self.left = self.left.saturating_sub(bytes);
         }
-        fits
+        !self.is_spent
     }
 
     pub(crate) fn left(&self) -> usize {
         self.left
+    }
+
+    /// Whether the last entry did not fit.
+    pub(crate) fn is_spent(&self) -> bool {
+        self.is_spent
+    }
+
+    /// How many entries to look up next: a few more than fit, if they are as large as those so far.
+    pub(crate) fn expected_entries(&self) -> usize {
+        let mean_bytes = self.taken_bytes.checked_div(self.taken_entries);
+        mean_bytes.map_or(0, |mean| self.left / mean.max(1)).saturating_add(FIRST_ENTRIES)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_read_looks_up_few_more_entries_than_fit() {
+        let mut budget = ReadBudget::new(100_000);
+        assert_eq!(budget.expected_entries(), FIRST_ENTRIES);
+        assert!(budget.take(500) && budget.take(1_500) && !budget.is_spent());
+        assert_eq!(budget.expected_entries(), 98 + FIRST_ENTRIES);
+        assert!(!budget.take(99_000) && budget.is_spent());
     }
 }

@@ -16,7 +16,7 @@ use crate::{LogEntry, ReadError, StoreError};
 
 /// An entry moves once and is trimmed once, so this many attempts are more than enough.
 const ATTEMPTS_MAX: usize = 8;
-/// Entries of the hot tail located at once.
+/// The most entries that are located at once.
 const POSITIONS_MAX: usize = 1024;
 
 /// Entries from `from` on within the limits, but at least one if there is one.
@@ -29,7 +29,7 @@ pub(crate) fn read(
 ) -> Result<Vec<LogEntry>, ReadError> {
     let mut entries = Vec::new();
     let mut budget = ReadBudget::new(max_bytes);
-    while from + (entries.len() as u64) < to {
+    while from + (entries.len() as u64) < to && !budget.is_spent() {
         match read_some(shared, group, from + entries.len() as u64, to, &mut budget) {
             Ok(more) if more.is_empty() => break,
             Ok(more) => entries.extend(more),
@@ -145,8 +145,13 @@ fn locate(state: &LogState, from: u64, to: u64, budget: &mut ReadBudget) -> Resu
     if from < state.log.moved_end() {
         return Ok(Location::Store { to: to.min(state.log.moved_end()) });
     }
-    let hot = (from..to).take(POSITIONS_MAX).map_while(|index| state.log.hot(index));
+    let hot = (from..to).take(positions_for(budget)).map_while(|index| state.log.hot(index));
     Ok(Location::Wal(hot.map_while(|hot| Some((hot.position?, hot.peer_copy.as_deref().cloned()))).collect()))
+}
+
+/// A page of large batches has two or three entries, and to look up a thousand takes longer than to read those.
+fn positions_for(budget: &ReadBudget) -> usize {
+    budget.expected_entries().min(POSITIONS_MAX)
 }
 
 fn read_wal(
@@ -239,7 +244,8 @@ fn read_referred(
     to: u64,
     budget: &mut ReadBudget,
 ) -> Result<Vec<LogEntry>, ReadError> {
-    let references = shared.store.references(group.id, from, to, POSITIONS_MAX, AtEntry::Stop).map_err(read_error)?;
+    let references =
+        shared.store.references(group.id, from, to, positions_for(budget), AtEntry::Stop).map_err(read_error)?;
     let contiguous = (from..).zip(references).take_while(|(index, reference)| *index == reference.index);
     let places: Vec<_> = contiguous.map(|(_, reference)| (reference.position, None)).collect();
     if places.is_empty() { Err(ReadError::Missing) } else { read_wal(shared, group, from, places, budget) }
