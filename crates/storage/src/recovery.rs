@@ -20,10 +20,14 @@ use self::node_meta::{EVERY_GROUP, NodeMeta, UNKNOWN_VERSION};
 use crate::group::LogState;
 use crate::group::log_index::HotEntry;
 use crate::group::meta::GroupMeta;
+use crate::group::recent_entries::RecentEntries;
 use crate::kept::KeptSegments;
 use crate::shared::Recovered;
 use crate::writer::control_records;
-use crate::{Driver, Fence, OpenError, Options, RecordStore};
+use crate::{Driver, Fence, LogEntry, OpenError, Options, RecordStore};
+
+/// Memory for replayed entries: enough for several elections of 10,000 groups.
+const CACHED_BYTES_MAX: u64 = 8 * 1024 * 1024;
 
 /// What recovery found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,7 +51,7 @@ pub(crate) fn open(
     driver: Driver,
 ) -> Result<(Recovered, OpenReport), OpenError> {
     let options = options.consistent();
-    let mut replay = Replay::new(&*store)?;
+    let mut replay = Replay::new(&*store, options.cache_bytes.min(CACHED_BYTES_MAX))?;
     let saved = store.node()?.map(NodeMeta::decode).transpose();
     let mut node = saved.map_err(OpenError::NodeMeta)?.unwrap_or_default();
     let failed = |error: thalweg_wal::OpenError| OpenError::Wal(describe(&error));
@@ -130,17 +134,19 @@ struct Replay {
     /// For each group whose log has a gap, one past the last entry behind the gap. Copies of the missing entries,
     /// or a truncation, must follow, see `mover/relog.rs`.
     gaps: BTreeMap<GroupId, u64>,
+    /// What is left of the memory for replayed entries.
+    cache_bytes: u64,
 }
 
 impl Replay {
-    fn new(store: &dyn RecordStore) -> Result<Replay, OpenError> {
+    fn new(store: &dyn RecordStore, cache_bytes: u64) -> Result<Replay, OpenError> {
         let mut metas = BTreeMap::new();
         for (group, bytes) in store.metas()? {
             let meta = GroupMeta::decode(bytes).map_err(|reason| OpenError::Meta { group, reason })?;
             metas.insert(group, meta);
         }
         let groups = metas.iter().map(|(group, meta)| (*group, LogState::from_meta(meta))).collect();
-        Ok(Replay { metas, groups, gaps: BTreeMap::new() })
+        Ok(Replay { metas, groups, gaps: BTreeMap::new(), cache_bytes })
     }
 
     fn record(&mut self, record: WalRecord, position: WalPosition) {
@@ -150,7 +156,10 @@ impl Replay {
             RecordKind::Entry => {
                 let end = record.index.saturating_add(1);
                 match replay_entry(state, &record, position) {
-                    ReplayedEntry::EndsLog => drop(self.gaps.remove(&group)),
+                    ReplayedEntry::EndsLog => {
+                        self.gaps.remove(&group);
+                        cache_last_entry(&mut state.recent, &record, &mut self.cache_bytes);
+                    }
                     ReplayedEntry::Moved | ReplayedEntry::Copied => {}
                     ReplayedEntry::BehindGap => drop(self.gaps.insert(group, end)),
                 }
@@ -206,6 +215,21 @@ fn replay_entry(state: &mut LogState, record: &WalRecord, position: WalPosition)
     let bytes = (record.head.len() + record.body.len()) as u32;
     state.log.push(record.term, HotEntry { position: Some(position), append_id: 0, bytes, peer_copy: None });
     ReplayedEntry::EndsLog
+}
+
+/// Keeps the entries without records at the end of a log in memory, as far as `room_bytes` allows. A quiet group has only
+/// such entries, and reads them several times until it has a leader. Each read from the disk would need another thread.
+fn cache_last_entry(recent: &mut RecentEntries, record: &WalRecord, room_bytes: &mut u64) {
+    *room_bytes += recent.bytes();
+    if record.body.is_empty() {
+        // A copy, because the record shares the memory of its block.
+        let head = Bytes::copy_from_slice(&record.head);
+        recent.push(LogEntry { index: record.index, term: record.term, head, body: Bytes::new() }, 0);
+    }
+    if !record.body.is_empty() || recent.bytes() > *room_bytes {
+        *recent = RecentEntries::default();
+    }
+    *room_bytes -= recent.bytes();
 }
 
 /// A group after its incarnation `ended` was destroyed: empty, unless the record store has a later incarnation.

@@ -86,12 +86,15 @@ impl Shared {
         let kept = parts.kept.count_before(parts.wal.oldest_segment());
         counters.kept_bytes.store(kept * parts.options.segment_bytes, Relaxed);
         let reclaim = ReclaimSchedule::new(parts.store.bytes_on_disk());
+        let groups: BTreeMap<_, _> = parts.groups.into_iter().map(group).collect();
+        let cache = Cache::new(parts.options.cache_bytes, gauges.clone());
+        groups.values().for_each(|group| cache.add(group, 0));
         Shared {
             reader: parts.wal.reader(),
             keeps_segments: AtomicBool::new(false),
             entry_bytes_max: parts.options.wal().block_bytes_max().saturating_sub(FRAME_BYTES_MAX),
-            groups: RwLock::new(parts.groups.into_iter().map(group).collect()),
-            cache: Cache::new(parts.options.cache_bytes, gauges.clone()),
+            groups: RwLock::new(groups),
+            cache,
             cache_bypass: Mutex::new(CacheBypass::new(&parts.options)),
             damage_mark: AtomicU64::new(parts.node.damage_mark),
             fences_unknown_below: AtomicU64::new(parts.node.fences_unknown_below.0),

@@ -187,3 +187,19 @@ fn a_write_is_answered_by_its_second_half_and_lost_with_the_power_before_it() {
         }
     }
 }
+
+#[test]
+fn after_a_start_the_last_entries_without_records_are_in_memory_as_far_as_the_cache_allows() {
+    let node = Node::with(thalweg_storage::Options { cache_bytes: 2_000, ..small_options() });
+    node.put(A, [entries(0..2, 0), entries(2..3, 100), entries(3..6, 0)].concat());
+    node.log.group(A).truncate_after(4, ignored());
+    node.put(A, entries_of_term(5..6, 2, 0));
+    node.put(B, entries(0..100, 0));
+    let node = node.crash();
+    let (a, b) = (node.log.group(A), node.log.group(B));
+    assert_eq!(a.cached(3, 9, usize::MAX), Some([entries(3..5, 0), entries_of_term(5..6, 2, 0)].concat()));
+    assert_eq!((a.cached(2, 3, usize::MAX), b.cached(0, 1, usize::MAX)), (None, None));
+    assert_eq!(read_all(&b, 0, 3000), entries(0..100, 0));
+    node.put(B, entries(100..101, 1_800));
+    assert_eq!(a.cached(3, 9, usize::MAX), None, "new entries take their room");
+}
