@@ -32,6 +32,7 @@ use tower::ServiceExt;
 
 use crate::access::grpc_access::{CallerAddress, GrpcAccess};
 use crate::descriptors::Port;
+use crate::ports::gathered_writes::gather_writes;
 use crate::ports::grpc::{
     CONNECTION_WINDOW_BYTES, FRAME_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STOP_GRACE, STREAM_WINDOW_BYTES,
     STREAMS_MAX,
@@ -208,9 +209,10 @@ impl Serving {
             }
         });
         let (io, silent) = protocol_timeout::detect_silence(io, GREETING_TIMEOUT);
+        let (io, flusher) = gather_writes(io);
         let mut connection = pin!(self.http.serve_connection(TokioIo::new(io), service));
         let limit = tokio::select! {
-            ended = connection.as_mut() => return note_end(ended),
+            ended = flusher.drive(connection.as_mut()) => return note_end(ended),
             () = silent => return tracing::debug!("a connection did not reveal its protocol in time"),
             () = judged_anew => {
                 tracing::debug!("a connection is closed, because the cluster demands something else of clients");
@@ -220,7 +222,7 @@ impl Serving {
             _ = stop.wait_for(|stop| *stop) => Duration::MAX,
         };
         connection.as_mut().graceful_shutdown();
-        if let Ok(ended) = tokio::time::timeout(limit, connection).await {
+        if let Ok(ended) = tokio::time::timeout(limit, flusher.drive(connection)).await {
             note_end(ended);
         }
     }
