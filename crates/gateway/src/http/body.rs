@@ -11,7 +11,7 @@ use std::time::Duration;
 use ::http::HeaderMap;
 use ::http::header::CONTENT_LENGTH;
 use axum::body::Body;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use http_body_util::BodyExt;
 use thalweg_kinesis::{ApiError, ErrorKind};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -25,6 +25,8 @@ const ROOM_TIMEOUT: Duration = Duration::from_secs(5);
 const IDLE_MAX: Duration = Duration::from_secs(10);
 /// How long a whole body may take: the largest one, at 280 KB/s.
 const ARRIVING_MAX: Duration = Duration::from_secs(60);
+/// A body gets a buffer of its declared length once one part in so many has arrived. A buffer that grows is copied each time.
+const TRUSTED_PART: usize = 8;
 
 /// The memory budget for the bodies of requests. Cheap to clone.
 #[derive(Clone)]
@@ -44,15 +46,16 @@ impl BodyMemory {
 
     /// Reads the body of a request with these headers.
     pub(crate) async fn read(&self, body: Body, headers: &HeaderMap) -> Result<ReceivedBody, ApiError> {
-        if declared_length(headers).is_some_and(|length| length > BODY_BYTES_MAX) {
+        let declared_bytes = declared_length(headers).unwrap_or(0);
+        if declared_bytes > BODY_BYTES_MAX {
             return Err(too_large());
         }
         let late = |_| too_slow(format!("the body was not whole after {} seconds", ARRIVING_MAX.as_secs()));
-        timeout(ARRIVING_MAX, self.read_pieces(body)).await.map_err(late)?
+        timeout(ARRIVING_MAX, self.read_pieces(body, declared_bytes)).await.map_err(late)?
     }
 
-    async fn read_pieces(&self, mut body: Body) -> Result<ReceivedBody, ApiError> {
-        let mut pieces = Pieces::default();
+    async fn read_pieces(&self, mut body: Body, declared_bytes: usize) -> Result<ReceivedBody, ApiError> {
+        let mut pieces = Pieces { declared_bytes, ..Pieces::default() };
         let mut room: Option<OwnedSemaphorePermit> = None;
         loop {
             let Some(piece) = next_piece(&mut body).await? else { break };
@@ -86,7 +89,9 @@ impl BodyMemory {
 #[derive(Default)]
 struct Pieces {
     first: Bytes,
-    joined: BytesMut,
+    joined: Vec<u8>,
+    /// 0 if the request declares no length.
+    declared_bytes: usize,
 }
 
 impl Pieces {
@@ -99,6 +104,10 @@ impl Pieces {
             self.first = piece;
             return;
         }
+        let arrived = self.bytes() + piece.len();
+        if arrived <= self.declared_bytes && self.declared_bytes <= arrived * TRUSTED_PART {
+            self.joined.reserve_exact(self.declared_bytes - self.joined.len());
+        }
         if self.joined.is_empty() {
             self.joined.extend_from_slice(&std::mem::take(&mut self.first));
         }
@@ -106,7 +115,7 @@ impl Pieces {
     }
 
     fn joined(self) -> Bytes {
-        if self.joined.is_empty() { self.first } else { self.joined.freeze() }
+        if self.joined.is_empty() { self.first } else { self.joined.into() }
     }
 }
 
@@ -157,5 +166,16 @@ mod tests {
         let refused = reading.expect("it is given up").map(|body| body.bytes.len()).unwrap_err();
         assert_eq!((refused.kind, begun.elapsed()), (ErrorKind::RequestTimeout, ARRIVING_MAX));
         assert_eq!(room.0.available_permits(), BODY_BYTES_MAX);
+    }
+
+    #[test]
+    fn a_declared_length_is_allocated_only_when_a_good_part_has_arrived() {
+        let mut pieces = Pieces { declared_bytes: 8_000, ..Pieces::default() };
+        let capacities = [10, 10, 980, 7_000].map(|bytes| {
+            pieces.push(vec![7; bytes].into());
+            pieces.joined.capacity()
+        });
+        assert_eq!(capacities, [0, 20, 8_000, 8_000]);
+        assert_eq!(pieces.joined(), vec![7; 8_000]);
     }
 }
