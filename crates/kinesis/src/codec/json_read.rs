@@ -1,4 +1,4 @@
-//! Reads JSON into values in one pass: without a tree in between, and with one allocation for each string or blob.
+//! Reads JSON into values: without a tree in between, and with one allocation for each string or blob.
 //!
 //! Serde calls [`Read`] with the next JSON value, and `Read` returns the value that its shape expects, or
 //! a refusal. The text of a refusal is kept beside serde's own error, which cannot carry it unchanged.
@@ -14,9 +14,23 @@ use crate::model::{ListShape, MapShape, Member, Shape, StructShape};
 use crate::{Struct, Value};
 
 pub(super) fn decode(shape: &'static StructShape, body: &[u8]) -> Result<Struct, DecodeError> {
+    decode_with(Blobs::Base64, shape, body).or_else(|_| decode_with(Blobs::Any, shape, body))
+}
+
+/// What a pass accepts in the place of a blob.
+#[derive(Clone, Copy)]
+enum Blobs {
+    /// Only a string of base64. Decoding it proves that it has no control character and is UTF-8, so the parser need not
+    /// check that. The errors of this pass are not those of the service.
+    Base64,
+    /// Any value, which is converted or refused as the service does it.
+    Any,
+}
+
+fn decode_with(blobs: Blobs, shape: &'static StructShape, body: &[u8]) -> Result<Struct, DecodeError> {
     let refusal = Cell::new(None);
     let mut json = serde_json::Deserializer::from_slice(body);
-    let read = Read { shape: &Shape::Struct(shape), refusal: &refusal };
+    let read = Read { shape: &Shape::Struct(shape), refusal: &refusal, blobs };
     let decoded = read.deserialize(&mut json).and_then(|value| json.end().map(|()| value));
     match (decoded, refusal.into_inner()) {
         (Ok(Some(Value::Struct(body))), _) => Ok(body),
@@ -35,6 +49,7 @@ pub(super) fn is_well_formed(body: &[u8]) -> bool {
 struct Read<'a> {
     shape: &'a Shape,
     refusal: &'a Cell<Option<String>>,
+    blobs: Blobs,
 }
 
 impl<'a> Read<'a> {
@@ -42,7 +57,7 @@ impl<'a> Read<'a> {
     where
         'a: 'b,
     {
-        Read { shape, refusal: self.refusal }
+        Read { shape, refusal: self.refusal, blobs: self.blobs }
     }
 
     fn refuse<E: de::Error>(self, text: String) -> E {
@@ -98,7 +113,10 @@ impl<'de> DeserializeSeed<'de> for Read<'_> {
     type Value = Option<Value>;
 
     fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<Option<Value>, D::Error> {
-        json.deserialize_any(self)
+        match (self.shape, self.blobs) {
+            (Shape::Blob(_), Blobs::Base64) => json.deserialize_bytes(self),
+            _ => json.deserialize_any(self),
+        }
     }
 }
 
@@ -134,6 +152,11 @@ impl<'de> Visitor<'de> for Read<'_> {
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<Option<Value>, E> {
         leaf::text(self.shape, text).map(Some).map_err(|text| self.refuse(text))
+    }
+
+    fn visit_bytes<E: de::Error>(self, base64: &[u8]) -> Result<Option<Value>, E> {
+        let bytes = base64_simd::STANDARD.decode_to_vec(base64).map_err(E::custom)?;
+        Ok(Some(Value::Blob(bytes.into())))
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<Option<Value>, A::Error> {
@@ -172,5 +195,23 @@ impl Visitor<'_> for MemberName {
 
     fn visit_str<E: de::Error>(self, name: &str) -> Result<Self::Value, E> {
         Ok(self.0.member(name))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::Operation;
+
+    proptest! {
+        #[test]
+        fn the_quick_pass_changes_no_result(
+            data in r#""(QUJD|QQ==|QU\\/D|\\u0051UJD|\\ud800|\n|\\n|é|=){0,3}"|null|7|true|\[1\]|\{\}"#,
+        ) {
+            let (shape, body) = (Operation::PutRecord.input(), format!(r#"{{"Data":{data},"PartitionKey":"k"}}"#));
+            prop_assert_eq!(decode(shape, body.as_bytes()), decode_with(Blobs::Any, shape, body.as_bytes()));
+        }
     }
 }

@@ -51,6 +51,7 @@ impl Format {
 }
 
 /// Why a body cannot be read.
+#[derive(Debug, PartialEq, Eq)]
 enum DecodeError {
     /// It is not JSON, or not CBOR.
     Malformed,
