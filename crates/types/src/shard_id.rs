@@ -36,7 +36,12 @@ impl FromStr for ShardId {
 
 impl fmt::Display for ShardId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "shardId-{:012}", self.0)
+        // In one piece, because the formatter pads character by character, and PutRecords names a shard for each record.
+        let (mut text, mut buffer) = (*b"shardId-000000000000", itoa::Buffer::new());
+        let digits = buffer.format(self.0).as_bytes();
+        let start = text.len() - digits.len();
+        text[start..].copy_from_slice(digits);
+        f.write_str(std::str::from_utf8(&text).expect("digits are ASCII"))
     }
 }
 
