@@ -29,7 +29,7 @@ var (
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)
 	// Shared by all workers. It starts no goroutine.
 	decompressor = sync.OnceValues(func() (*zstd.Decoder, error) {
-		return zstd.NewReader(nil, zstd.WithDecodeAllCapLimit(true))
+		return zstd.NewReader(nil, zstd.WithDecodeAllCapLimit(true), zstd.WithDecoderLowmem(false))
 	})
 )
 
@@ -100,9 +100,10 @@ func openBatch(message *thalwegv1.UnopenedBatch, into []Record) error {
 	return number(into, message.GetFirstSequenceNumber())
 }
 
+// decompressed returns the records in memory of their own.
 func decompressed(batch []byte) ([]byte, error) {
 	if string(batch[:4]) == plainMagic {
-		return batch[batchHeaderBytes:], nil
+		return slices.Clone(batch[batchHeaderBytes:]), nil
 	}
 	decoder, err := decompressor()
 	if err != nil {

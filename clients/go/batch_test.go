@@ -110,7 +110,7 @@ func TestNoRecordOfAMessageWithADamagedBatchIsHandedOut(t *testing.T) {
 		session := in.begin()
 		grant(session, 1, 0)
 		what := &thalwegv1.WorkResponse_Batch{Batch: unopened(batchOf(false, "apple"), damaged)}
-		if session.receive(&thalwegv1.WorkResponse{What: what}) == nil || len(takeAll(in)) > 0 {
+		if arrive(session, &thalwegv1.WorkResponse{What: what}) == nil || len(takeAll(in)) > 0 {
 			t.Fatalf("a changed byte at %d is not noticed", at)
 		}
 	}

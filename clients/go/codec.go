@@ -1,6 +1,7 @@
 package thalweg
 
 import (
+	"slices"
 	"sync"
 
 	"google.golang.org/grpc/encoding"
@@ -22,15 +23,23 @@ func newCodec() codec { return codec{encoding.GetCodecV2(protocodec.Name)} }
 func (codec) Name() string { return "" }
 
 func (c codec) Unmarshal(parts mem.BufferSlice, into any) error {
-	message, ok := into.(proto.Message)
-	if !ok || len(parts) <= 1 {
+	switch message := into.(type) {
+	case *workMessage:
+		return withJoined(parts, message.unmarshal)
+	case proto.Message:
+		return withJoined(parts, func(wire []byte) error { return proto.Unmarshal(wire, message) })
+	default:
 		return c.CodecV2.Unmarshal(parts, into)
+	}
+}
+
+func withJoined(parts mem.BufferSlice, read func(wire []byte) error) error {
+	if len(parts) == 1 {
+		return read(parts[0].ReadOnlyData())
 	}
 	buffer := messageBuffers.Get().(*[]byte)
 	defer messageBuffers.Put(buffer)
-	*buffer = (*buffer)[:0]
-	for _, part := range parts {
-		*buffer = append(*buffer, part.ReadOnlyData()...)
-	}
-	return proto.Unmarshal(*buffer, message)
+	*buffer = slices.Grow((*buffer)[:0], parts.Len())[:parts.Len()]
+	parts.CopyTo(*buffer)
+	return read(*buffer)
 }

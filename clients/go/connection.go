@@ -22,6 +22,9 @@ import (
 // A record may have 10 MiB, and comes with its key.
 const messageBytesMax = 16 << 20
 
+// A node writes about so much at once.
+const readBufferBytes = 128 << 10
+
 // So begins what a node says to a client whose connection is not encrypted, or whose certificate has expired.
 const tlsDemand = "this port accepts only "
 
@@ -56,6 +59,7 @@ func (n *nodes) connect(address string) (*connection, *Error) {
 		grpc.WithUnaryInterceptor(n.authorizeUnary),
 		grpc.WithStreamInterceptor(n.authorizeStream),
 		grpc.WithStatsHandler(connectionWatch{&made.isReached}),
+		grpc.WithReadBufferSize(readBufferBytes),
 		grpc.WithNoProxy(),
 		grpc.WithDisableServiceConfig(),
 		// The library repeats calls itself, at other nodes.

@@ -2,6 +2,7 @@ package thalweg
 
 import (
 	"context"
+	"slices"
 	"sync"
 )
 
@@ -29,7 +30,6 @@ type inbox struct {
 type delivery struct {
 	lease  *lease
 	record *Record
-	lane   *lane
 	// A handler has it, or has had it.
 	isTaken bool
 	isDone  bool
@@ -42,8 +42,9 @@ func newInbox(byKey bool) *inbox {
 }
 
 // take waits for records that may be handled, all of one lane. The caller returns the lane with `free`. Without a lane,
-// the work has ended. No record is taken after the end of the context; `stop` ends the wait then.
-func (in *inbox) take(ctx context.Context, most int) (*lane, []*Record, error) {
+// the work has ended. No record is taken after the end of the context; `stop` ends the wait then. The records
+// are appended to `into`.
+func (in *inbox) take(ctx context.Context, most int, into []*Record) (*lane, []*Record, error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	for {
@@ -56,7 +57,7 @@ func (in *inbox) take(ctx context.Context, most int) (*lane, []*Record, error) {
 		if in.refusal != nil {
 			return nil, nil, in.refusal
 		}
-		if lane, records := in.takeNow(most); lane != nil {
+		if lane, records := in.takeNow(most, into); lane != nil {
 			return lane, records, nil
 		}
 		if in.isStopping && !in.lanes.hasWaiting() {
@@ -67,13 +68,15 @@ func (in *inbox) take(ctx context.Context, most int) (*lane, []*Record, error) {
 }
 
 // takeNow returns no lane if no record may be handled now.
-func (in *inbox) takeNow(most int) (*lane, []*Record) {
+func (in *inbox) takeNow(most int, into []*Record) (*lane, []*Record) {
 	lane, taken := in.lanes.take(most)
-	records := make([]*Record, len(taken))
-	for i, one := range taken {
+	records := slices.Grow(into, len(taken))
+	for _, one := range taken {
 		one.isTaken = true
-		records[i] = one.record
+		records = append(records, one.record)
 	}
+	// Otherwise the lane's array would keep the records, and the garbage collector would visit them.
+	clear(taken)
 	return lane, records
 }
 
@@ -142,6 +145,7 @@ func (in *inbox) acknowledge(done *delivery) {
 	if count > 0 {
 		last := of.unacked[count-1].record
 		of.session.acks[of.id] = place{last.SequenceNumber, last.SubSequenceNumber}
+		clear(of.unacked[:count])
 		of.unacked = of.unacked[count:]
 		of.releaseIfHandled()
 		of.session.wake()
@@ -168,11 +172,12 @@ func (in *inbox) dropUntaken(of *lease) {
 
 func (in *inbox) receive(to *lease, records []Record) {
 	deliveries := make([]delivery, len(records))
+	to.unacked = slices.Grow(to.unacked, len(records))
 	for i := range records {
 		records[i].Shard, records[i].Token, records[i].delivery = to.shard, to.token, &deliveries[i]
 		deliveries[i] = delivery{lease: to, record: &records[i]}
 		to.unacked = append(to.unacked, &deliveries[i])
-		in.lanes.add(&deliveries[i])
 	}
+	in.lanes.add(to.unacked[len(to.unacked)-len(records):])
 	in.changed.Broadcast()
 }

@@ -18,17 +18,17 @@ func deliver(s *session, lease uint64, texts ...string) {
 		records = append(records, &thalwegv1.WorkRecord{SequenceNumber: text, PartitionKey: text[:1]})
 	}
 	batch := &thalwegv1.Batch{Lease: lease, Records: records}
-	s.receive(&thalwegv1.WorkResponse{What: &thalwegv1.WorkResponse_Batch{Batch: batch}})
+	arrive(s, &thalwegv1.WorkResponse{What: &thalwegv1.WorkResponse_Batch{Batch: batch}})
 }
 
 func grant(s *session, lease uint64, shard uint32) {
 	leased := &thalwegv1.Leased{Lease: lease, Shard: shard}
-	s.receive(&thalwegv1.WorkResponse{What: &thalwegv1.WorkResponse_Leased{Leased: leased}})
+	arrive(s, &thalwegv1.WorkResponse{What: &thalwegv1.WorkResponse_Leased{Leased: leased}})
 }
 
 func revoke(s *session, lease uint64) {
 	revoking := &thalwegv1.Revoking{Lease: lease}
-	s.receive(&thalwegv1.WorkResponse{What: &thalwegv1.WorkResponse_Revoking{Revoking: revoking}})
+	arrive(s, &thalwegv1.WorkResponse{What: &thalwegv1.WorkResponse_Revoking{Revoking: revoking}})
 }
 
 // taken is a record in a handler.
@@ -41,7 +41,7 @@ type taken struct {
 func takeOne(in *inbox) (taken, bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	lane, records := in.takeNow(1)
+	lane, records := in.takeNow(1, nil)
 	if lane == nil {
 		return taken{}, false
 	}
@@ -111,7 +111,7 @@ func TestARecordThatWasPackedWithOthersIsAcknowledgedByItsPlace(t *testing.T) {
 	batch := &thalwegv1.Batch{Lease: 1, Records: []*thalwegv1.WorkRecord{
 		{SequenceNumber: "7", SubSequenceNumber: &first}, {SequenceNumber: "7", SubSequenceNumber: &second},
 	}}
-	s.receive(&thalwegv1.WorkResponse{What: &thalwegv1.WorkResponse_Batch{Batch: batch}})
+	arrive(s, &thalwegv1.WorkResponse{What: &thalwegv1.WorkResponse_Batch{Batch: batch}})
 	for range batch.GetRecords() {
 		one, _ := takeOne(in)
 		one.finish(in)
@@ -132,9 +132,9 @@ func TestEachRecordTellsHowFarItIsBehindAndOnlyTheNewestIsNot(t *testing.T) {
 		for _, arrived := range []uint64{10, 40, 40, 40} {
 			batch.Records = append(batch.Records, &thalwegv1.WorkRecord{ArrivedMs: arrived})
 		}
-		s.receive(&thalwegv1.WorkResponse{What: &thalwegv1.WorkResponse_Batch{Batch: batch}})
+		arrive(s, &thalwegv1.WorkResponse{What: &thalwegv1.WorkResponse_Batch{Batch: batch}})
 	}
-	_, records, _ := in.take(context.Background(), 8)
+	_, records, _ := in.take(context.Background(), 8, nil)
 	var got []int64
 	for _, one := range records {
 		got = append(got, one.BehindLatest.Milliseconds())
@@ -248,7 +248,7 @@ func TestARunEndsWhenItsContextDoes(t *testing.T) {
 	ctx, stop := context.WithCancel(context.Background())
 	context.AfterFunc(ctx, in.stop)
 	stop()
-	if lane, _, err := in.take(ctx, 1); lane != nil || err != nil {
+	if lane, _, err := in.take(ctx, 1, nil); lane != nil || err != nil {
 		t.Fatal(lane, err)
 	}
 }

@@ -7,10 +7,8 @@ import "slices"
 type lanes struct {
 	byKey bool
 	known map[laneID]*lane
-	// Lanes that may have waiting records, and none that a handler has.
-	ready []*lane
-	// The lane of the last record that was added. Most records follow one of the same lane.
-	latest *lane
+	// The ends of the list of lanes that may have waiting records, and none that a handler has.
+	firstReady, lastReady *lane
 }
 
 // laneID is a shard, or a partition key in any shard: its records move to other shards when these split or merge.
@@ -20,36 +18,43 @@ type laneID struct {
 }
 
 type lane struct {
-	id      laneID
-	waiting []*delivery
-	isTaken bool
-	isReady bool
+	id        laneID
+	waiting   []*delivery
+	isTaken   bool
+	isReady   bool
+	nextReady *lane
 }
 
-func (l *lanes) add(one *delivery) {
-	id := laneID{shard: one.record.Shard}
+func (l *lanes) idOf(one *delivery) laneID {
 	if l.byKey {
-		id = laneID{key: one.record.PartitionKey}
+		return laneID{key: one.record.PartitionKey}
 	}
-	to := l.latest
-	// A lane without waiting records may be forgotten.
-	if to == nil || to.id != id || len(to.waiting) == 0 {
-		to = l.known[id]
+	return laneID{shard: one.record.Shard}
+}
+
+// add takes records of one shard.
+func (l *lanes) add(added []*delivery) {
+	together := max(len(added), 1)
+	if l.byKey {
+		together = 1
 	}
-	if to == nil {
-		to = &lane{id: id}
-		l.known[id] = to
+	for run := range slices.Chunk(added, together) {
+		id := l.idOf(run[0])
+		to := l.known[id]
+		if to == nil {
+			to = &lane{id: id}
+			l.known[id] = to
+		}
+		to.waiting = append(to.waiting, run...)
+		l.offer(to)
 	}
-	one.lane, l.latest = to, to
-	to.waiting = append(to.waiting, one)
-	l.offer(to)
 }
 
 // take removes the first records of the next lane that has any, and keeps the lane from being taken again until `free`.
 func (l *lanes) take(most int) (*lane, []*delivery) {
-	for len(l.ready) > 0 {
-		next := l.ready[0]
-		l.ready = l.ready[1:]
+	for l.firstReady != nil {
+		next := l.firstReady
+		l.firstReady, next.nextReady = next.nextReady, nil
 		next.isReady = false
 		if len(next.waiting) == 0 {
 			delete(l.known, next.id)
@@ -76,7 +81,12 @@ func (l *lanes) offer(one *lane) {
 		delete(l.known, one.id)
 	default:
 		one.isReady = true
-		l.ready = append(l.ready, one)
+		if l.firstReady == nil {
+			l.firstReady = one
+		} else {
+			l.lastReady.nextReady = one
+		}
+		l.lastReady = one
 	}
 }
 
@@ -85,10 +95,11 @@ func (l *lanes) drop(dropped []*delivery) {
 	of := map[*lane]map[*delivery]bool{}
 	for _, one := range dropped {
 		if !one.isTaken {
-			if of[one.lane] == nil {
-				of[one.lane] = map[*delivery]bool{}
+			lane := l.known[l.idOf(one)]
+			if of[lane] == nil {
+				of[lane] = map[*delivery]bool{}
 			}
-			of[one.lane][one] = true
+			of[lane][one] = true
 		}
 	}
 	for lane, gone := range of {

@@ -118,11 +118,11 @@ func (m *membership) makeCall(ctx context.Context, address string) (wasAccepted 
 	header, _ := call.Header()
 	go m.noteIdleness(ctx, session)
 	for {
-		response, failed := call.Recv()
-		if failed != nil {
+		var message workMessage
+		if failed := call.RecvMsg(&message); failed != nil {
 			return len(header.Get("x-request-id")) > 0, conn.failure(failed, orMetadata(header, call.Trailer()))
 		}
-		if damage := session.receive(response); damage != nil {
+		if damage := session.receive(&message); damage != nil {
 			return true, newError(ErrUnavailable, false, "the node at "+address+" has sent a damaged batch: "+damage.Error())
 		}
 	}

@@ -39,15 +39,13 @@ func newSession(of *inbox) *session {
 }
 
 // receive notes a message of the node. Later versions may send further ones. It fails for a damaged record batch.
-func (s *session) receive(response *thalwegv1.WorkResponse) error {
-	// Without the lock, so that handlers go on meanwhile.
-	records, err := recordsIn(response.GetBatch())
-	if err != nil {
-		return err
+func (s *session) receive(message *workMessage) error {
+	if message.damage != nil {
+		return message.damage
 	}
 	s.inbox.mu.Lock()
 	defer s.inbox.mu.Unlock()
-	switch what := response.GetWhat().(type) {
+	switch what := message.response.GetWhat().(type) {
 	case *thalwegv1.WorkResponse_Leased:
 		made := what.Leased
 		s.leases[made.GetLease()] = &lease{
@@ -56,7 +54,7 @@ func (s *session) receive(response *thalwegv1.WorkResponse) error {
 	case *thalwegv1.WorkResponse_Batch:
 		to := s.leases[what.Batch.GetLease()]
 		if to != nil && !to.isRevoked && !s.inbox.isStopping {
-			s.inbox.receive(to, records)
+			s.inbox.receive(to, message.records)
 		}
 	case *thalwegv1.WorkResponse_Revoking:
 		if revoked := s.leases[what.Revoking.GetLease()]; revoked != nil {

@@ -122,8 +122,9 @@ func (w Worker) Records(ctx context.Context) iter.Seq2[*Record, error] {
 			return
 		}
 		defer leave()
+		one := make([]*Record, 0, 1)
 		for {
-			lane, records, err := inbox.take(ctx, 1)
+			lane, records, err := inbox.take(ctx, 1, one)
 			if err != nil {
 				yield(nil, err)
 			}
@@ -183,12 +184,14 @@ func (w Worker) concurrently(end func(), handleAll func() error) error {
 func (w Worker) handleAll(
 	ctx context.Context, inbox *inbox, most int, handle func(context.Context, []*Record) error,
 ) error {
+	uncancelled := context.WithoutCancel(ctx)
 	for {
-		lane, records, err := inbox.take(ctx, most)
+		// A new slice each time, because a handler may keep it.
+		lane, records, err := inbox.take(ctx, most, nil)
 		if lane == nil {
 			return err
 		}
-		if err := handle(context.WithoutCancel(ctx), records); err != nil {
+		if err := handle(uncancelled, records); err != nil {
 			// The lane stays taken: its next record must not be handled before this one.
 			inbox.fail()
 			return err
