@@ -1,5 +1,7 @@
 """What a worker has of its shards, without a network."""
 
+import copy
+import pickle
 import random
 import threading
 
@@ -39,6 +41,15 @@ def test_records_that_overtake_others_are_acknowledged_when_those_are_handled() 
     first.ack()
     first.ack()
     assert [request.ack.up_to for request in sent(session)] == ["0"]
+
+
+def test_a_record_can_be_sent_to_another_process_without_its_neighbours():
+    record = take(session_with("a" * 1_000))
+    pickled = pickle.dumps(record)
+    other = pickle.loads(pickled)
+    assert (other.partition_key, other.sequence_number, other.millis_behind_latest) == ("a", "0", 1)
+    assert len(pickled) < 200
+    assert copy.copy(record).token == 1
 
 
 def test_a_record_that_was_packed_with_others_is_acknowledged_by_its_place() -> None:

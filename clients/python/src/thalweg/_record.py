@@ -6,7 +6,7 @@ which would cost a tenth of a worker's time.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from datetime import datetime
 
 from thalweg._calls import time_of
@@ -76,9 +76,21 @@ class ReadRecord:
         """The number of the shard."""
         return self._shard
 
+    def __reduce__(self) -> tuple[Callable[[int, bytes, int], ReadRecord], tuple[int, bytes, int]]:
+        """Another process gets a `ReadRecord`, without the other records of the answer and without the worker."""
+        return _unpickled, (self._shard, self._messages[self._place].SerializeToString(), self.millis_behind_latest)
+
+    def __copy__(self) -> ReadRecord:
+        """A record never changes. Without this, a copy would lose its worker as in another process."""
+        return self
+
     def __repr__(self) -> str:
         """Shows where the record is, and the size of its data."""
         return (
             f"<{type(self).__name__} {self.sequence_number} of shard {self.shard}, key {self.partition_key!r}, "
             f"{len(self.data)} bytes>"
         )
+
+
+def _unpickled(shard: int, message: bytes, millis_behind_latest: int) -> ReadRecord:
+    return ReadRecord(shard, [WorkRecord.FromString(message)], 0, millis_behind_latest)
