@@ -1,5 +1,8 @@
 """The bytes of a call, without a network."""
 
+import random
+from contextlib import suppress
+
 import pytest
 from h2.config import H2Configuration
 from h2.connection import H2Connection
@@ -7,7 +10,8 @@ from h2.errors import ErrorCodes
 from h2.events import DataReceived, RemoteSettingsChanged, SettingsAcknowledged, StreamEnded
 from hyperframe.frame import GoAwayFrame
 
-from thalweg._http2 import UNAVAILABLE, ProtocolError, Stream
+from thalweg._http2 import UNAVAILABLE, Stream
+from thalweg._incoming import ProtocolError
 
 HEADERS = [(":method", "POST"), (":scheme", "http"), (":path", "/service/call"), (":authority", "node")]
 LAST_STREAM = 2**31 - 1
@@ -71,6 +75,41 @@ def test_an_answer_may_come_in_any_pieces() -> None:
         assert list(stream.messages) == [b"abc", b""]
         assert stream.end is not None
         assert (stream.end.code, stream.end.headers["x-request-id"], stream.is_accepted) == (0, "r1", True)
+
+
+@pytest.mark.parametrize("padded_share", [0, 0.5, 1])
+def test_a_long_answer_stops_at_the_window_and_goes_on_when_room_is_given(padded_share):
+    draw = random.Random(1)
+    messages = [draw.randbytes(draw.choice([0, 3, 20_000, 900_000])) for _ in range(80)]
+    body = memoryview(b"".join(b"\0" + len(message).to_bytes(4, "big") + message for message in messages))
+    stream, node = begun()
+    node.http2.send_headers(1, [(":status", "200")])
+    while body:
+        assert 1 < node.http2.local_flow_control_window(1) <= 4 * 1024 * 1024
+        while body and (room := node.http2.local_flow_control_window(1) - 1) > 0:
+            size = min(room, draw.choice([2, 16_384, 200_000]))
+            node.http2.send_data(1, bytes(body[:size]), pad_length=0 if draw.random() < padded_share else None)
+            body, frame, cut = body[size:], node.http2.data_to_send(), draw.randrange(20)
+            stream.receive(frame[:cut])
+            stream.receive(frame[cut:])
+            node.receive(stream)
+        stream.give_room()
+        node.receive(stream)
+    assert list(stream.messages) == messages
+
+
+def test_any_changed_byte_of_an_answer_is_read_or_refused():
+    _, node = begun()
+    node.http2.send_headers(1, [(":status", "200")])
+    head = node.http2.data_to_send()
+    node.http2.send_data(1, b"\0\0\0\0\3abc")
+    frames = node.http2.data_to_send() * 2
+    for at in range(len(frames) // 2, len(frames)):
+        for byte in (1, 8, 9, 128, 255):
+            stream, _ = begun()
+            with suppress(ProtocolError):
+                stream.receive(head + frames[:at] + bytes([byte]) + frames[at + 1 :])
+            assert stream.messages[0] == b"abc"
 
 
 def test_a_node_that_stops_finishes_the_call_before() -> None:

@@ -19,7 +19,8 @@ from dataclasses import dataclass
 
 from thalweg import _errors, _fork, _tls
 from thalweg._errors import ThalwegError
-from thalweg._http2 import ProtocolError, Sending, Stream
+from thalweg._http2 import Sending, Stream
+from thalweg._incoming import ProtocolError
 
 _USER_AGENT = "thalweg-python"
 #: The time for one attempt to connect.

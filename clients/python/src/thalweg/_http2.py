@@ -2,7 +2,8 @@
 
 ```text
 send ─► body ─► h2, as the node's windows allow ─► outgoing
-messages, end ◄─ h2 ◄─ receive
+end ◄─ h2 ◄─┬─ receive
+messages ◄──┘
 ```
 
 Holds: the body leaves in the order of `send`.
@@ -20,18 +21,18 @@ from h2 import events
 from h2.connection import ConnectionInputs, H2Connection, H2ConnectionStateMachine
 from h2.errors import ErrorCodes
 from h2.exceptions import H2Error
-from h2.frame_buffer import FrameBuffer
 from h2.settings import SettingCodes
-from hyperframe.frame import Frame
+from hyperframe.frame import WindowUpdateFrame
+
+from thalweg._incoming import FRAME_BYTES_MAX, Frames, Messages, ProtocolError
 
 # After so many calls, a connection is made anew: `h2` remembers each, and certificates are renewed.
 _CALLS_MAX = 10_000
-# The largest message that a node may send. A record may have 10 MiB, and comes with its key.
-_MESSAGE_BYTES_MAX = 16 * 1024 * 1024
 # How far a node may send ahead. The program gives the room back as it reads.
 _WINDOW_BYTES = 4 * 1024 * 1024
 _DEFAULT_WINDOW_BYTES = 65_535
-_FRAME_BYTES_MAX = 256 * 1024
+# In the place of a stream.
+_CONNECTION = 0
 # Frames are made ahead of the network up to here.
 _OUTGOING_BYTES = 512 * 1024
 # The first frame of a node has its settings: a length of three bytes, and this kind.
@@ -60,10 +61,6 @@ class Sending(Enum):
     FINISHED = 2
 
 
-class ProtocolError(Exception):
-    """The other side does not speak HTTP/2, or not as agreed."""
-
-
 @dataclass
 class End:
     """How a call has ended."""
@@ -90,16 +87,6 @@ class _States(H2ConnectionStateMachine):
         return [] if input_ == ConnectionInputs.RECV_GOAWAY else super().process_input(input_)
 
 
-class _Frames(FrameBuffer):
-    """Spares the description of each frame. `h2` makes one from all data for its log, even if it has none."""
-
-    def __next__(self) -> Frame:
-        """The next frame that is complete."""
-        frame = super().__next__()
-        frame._body_repr = str  # type: ignore[method-assign]
-        return frame
-
-
 class _Http2(H2Connection):
     """Lets a node finish the call after a GOAWAY, where `h2` takes the connection for closed (its issue 1181)."""
 
@@ -107,7 +94,6 @@ class _Http2(H2Connection):
         """Begins a connection of a client."""
         super().__init__()
         self.state_machine = _States()
-        self.incoming_buffer = _Frames()
 
     def clear_outbound_data_buffer(self) -> None:
         """Keeps the answers to earlier frames. `h2` calls this after a GOAWAY."""
@@ -131,10 +117,9 @@ class Stream:
         self._is_closing = False
         self._has_closed = False
         self._first_bytes = b""
-        #: Bytes that have arrived, and that the node may not send anew.
-        self._held_bytes = 0
-        #: The beginning of the next message.
-        self._message = bytearray()
+        #: Bytes that have arrived, and that the node may not send anew: those that `h2` has counted, and the others.
+        self._held_bytes = self._bypassed_bytes = 0
+        self._frames, self._incoming = Frames(), Messages()
         #: The stream of the present call, and whether the node closes the connection after it.
         self._id = 1
         self._is_last = False
@@ -145,7 +130,7 @@ class Stream:
             {
                 SettingCodes.ENABLE_PUSH: 0,
                 SettingCodes.INITIAL_WINDOW_SIZE: _WINDOW_BYTES,
-                SettingCodes.MAX_FRAME_SIZE: _FRAME_BYTES_MAX,
+                SettingCodes.MAX_FRAME_SIZE: FRAME_BYTES_MAX,
             }
         )
         self._http2.increment_flow_control_window(_WINDOW_BYTES - _DEFAULT_WINDOW_BYTES)
@@ -212,6 +197,37 @@ class Stream:
             message = "it does not speak HTTP/2; if it demands TLS, use https://"
             self.end = End(UNAVAILABLE, message, is_unprocessed=True)
             return
+        for is_data, part in self._frames.cut(content, self._bypasses_h2):
+            if is_data:
+                self._bypassed_bytes += len(part)
+                self.messages += self._incoming.cut(part)
+            else:
+                self._pass_to_h2(bytes(part))
+        if self.end is None:
+            self._take_frames()
+            self.fill()
+
+    def give_room(self) -> None:
+        """Lets the node send as many bytes as have arrived. Without this, it stops when its window is used up."""
+        if self.end is None and self._held_bytes:
+            self._http2.acknowledge_received_data(self._held_bytes, self._id)
+            self._held_bytes = 0
+            self._take_frames()
+        # `h2` keeps up to half of the window before it gives any back.
+        if self.end is None and self._bypassed_bytes >= _WINDOW_BYTES // 4:
+            for window in (_CONNECTION, self._id):
+                self.outgoing += WindowUpdateFrame(window, self._bypassed_bytes).serialize()
+            self._bypassed_bytes = 0
+
+    def _expects_data(self, stream_id: int) -> bool:
+        # Other answers than those of gRPC come with a text.
+        return stream_id == self._id and self.end is None and self.headers.get(":status") == "200"
+
+    def _bypasses_h2(self, stream_id: int) -> bool:
+        # A proxy may declare a length, which `h2` compares with the data that it has seen.
+        return self._expects_data(stream_id) and "content-length" not in self.headers
+
+    def _pass_to_h2(self, content: bytes) -> None:
         try:
             received = self._http2.receive_data(content)
         except H2Error as error:
@@ -223,16 +239,6 @@ class Stream:
             if isinstance(event, events.DataReceived):
                 self._held_bytes += event.flow_controlled_length
             self._take_event(event)
-        if self.end is None:
-            self._take_frames()
-            self.fill()
-
-    def give_room(self) -> None:
-        """Lets the node send as many bytes as have arrived. Without this, it stops when its window is used up."""
-        if self.end is None and self._held_bytes:
-            self._http2.acknowledge_received_data(self._held_bytes, self._id)
-            self._held_bytes = 0
-            self._take_frames()
 
     def _take_frames(self) -> None:
         self.outgoing += self._http2.data_to_send()
@@ -245,9 +251,8 @@ class Stream:
 
     def _take_event(self, event: events.Event) -> None:
         match event:
-            # Other answers than those of gRPC come with a text.
-            case events.DataReceived() if self.headers.get(":status") == "200":
-                self._take_data(event.data)
+            case events.DataReceived() if self._expects_data(event.stream_id):
+                self.messages += self._incoming.cut(event.data)
             case events.ResponseReceived() | events.TrailersReceived():
                 self.headers |= {name.decode("latin-1"): value.decode("latin-1") for name, value in event.headers}
                 self.is_accepted |= event.stream_ended is None
@@ -261,20 +266,6 @@ class Stream:
             case events.ConnectionTerminated() if event.last_stream_id is not None and event.last_stream_id < self._id:
                 self.end = End(UNAVAILABLE, "the node accepts no calls: it is stopping", is_unprocessed=True)
             # After another GOAWAY, the node still finishes the call.
-
-    def _take_data(self, content: bytes) -> None:
-        self._message += content
-        start = 0
-        while len(self._message) - start >= 5:
-            size = int.from_bytes(self._message[start + 1 : start + 5], "big")
-            if self._message[start] != 0 or size > _MESSAGE_BYTES_MAX:
-                raise ProtocolError(f"it sent a message that is compressed or has more than {_MESSAGE_BYTES_MAX} bytes")
-            if len(self._message) - start < 5 + size:
-                break
-            with memoryview(self._message) as received:
-                self.messages.append(bytes(received[start + 5 : start + 5 + size]))
-            start += 5 + size
-        del self._message[:start]
 
     def _finish(self) -> None:
         status, http = self.headers.get("grpc-status", ""), self.headers.get(":status", "")
