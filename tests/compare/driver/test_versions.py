@@ -8,6 +8,7 @@ from versions import Reports, peak_memory, table
 def reports(mb_per_s: float) -> Reports:
     load = {
         "mb_per_s": mb_per_s,
+        "front_alone_cpu_s_per_gb": 2.0,
         "servers": {"cpu_s_per_gb": 8.0, "device_bytes_per_byte_and_replica": 1.0},
         "ack_latency_us": {"p99": 2000},
         "end_to_end_latency_us": {"p99": 3000},

@@ -32,7 +32,7 @@ LATENCY_LOADS = {
 }
 HEAVY_LOADS = {
     "spread": ["produce", "--stream", "many", "--one-record-per-call", "--rate", "1000"],
-    "kinesis": ["produce", "--api", "kinesis", "--concurrency", "8"],
+    "kinesis": ["produce", "--api", "kinesis", "--concurrency", "8", "--compare", "native"],
     "maximum": ["produce"],
     "after": ["roundtrip", "--rate", "1000", "--batch-records", "10"],
     "many shards": ["produce", "--stream", "many"],
@@ -52,6 +52,7 @@ ROWS = (
     Row("10 MB/s, at the reader, p99 ms", lambda said: said["reader"]["end_to_end_latency_us"]["p99"] / 1e3),
     Row("from acknowledgement to reader, p99 ms", lambda said: said["reader"]["after_ack_latency_us"]["p99"] / 1e3),
     Row("PutRecords, MB/s", lambda said: said["kinesis"]["mb_per_s"]),
+    Row("the Kinesis front alone, CPU-s/GB", lambda said: said["kinesis"]["front_alone_cpu_s_per_gb"]),
     Row("a stream of 1,000 shards, s", lambda said: said["open"]["seconds"]),
     Row("peak memory of a node, MiB", lambda said: said["memory"]["mebibytes"]),
 )
