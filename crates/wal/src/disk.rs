@@ -13,6 +13,7 @@ mod real;
 mod sim;
 
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -59,6 +60,10 @@ pub trait DiskFile: Send + Sync {
     /// processor time, but waits for the disk, and so does a later read. The bytes still need [`Self::sync_data`].
     fn write_uncached_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
         self.write_vectored_at(parts, offset)
+    }
+    /// Writes zeros to space that is reserved, so that later writes there change no metadata of the file system.
+    fn write_zeros(&self, range: Range<u64>) -> io::Result<()> {
+        self.write_vectored_at(&[IoSlice::new(&vec![0; (range.end - range.start) as usize])], range.start)
     }
     /// Reads into `buf` from `offset` on. Returns fewer bytes than fit only at the end of the file.
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;

@@ -32,6 +32,7 @@ mod record;
 mod recovery;
 mod segments;
 mod wal;
+mod zero_ahead;
 
 pub use disk::{Disk, DiskFile, OpenMode, RealDisk, SimDisk, is_exhausted};
 pub use options::{Options, PageCache};

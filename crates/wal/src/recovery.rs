@@ -227,7 +227,7 @@ fn continue_log(
     let mut spares = files.keep_spares(&found).map_err(during(&files, "tidying spare files"))?;
     let header = next_header(&files, &fence.now(), listing, &prefix);
     let made = files.create(&header, &mut spares).map_err(CreateError::source);
-    let NewSegment { file, chain, .. } = made.map_err(during(&files, "making a segment"))?;
+    let NewSegment { file, chain, zero_ahead, .. } = made.map_err(during(&files, "making a segment"))?;
 
     let first_segment = prefix.live.first().map_or(header.segment, |live| live.segment);
     let last_lsn = header.first_lsn - 1;
@@ -257,6 +257,7 @@ fn continue_log(
         file,
         segment: header.segment,
         offset: PAGE_BYTES,
+        zero_ahead,
         last_lsn,
         durable_lsn: last_lsn,
         chain,

@@ -18,6 +18,7 @@ use crate::disk::{Disk, DiskFile, OpenMode, failed_sync, lacks_descriptors};
 use crate::format::PAGE_BYTES;
 use crate::format::segment_header::SegmentHeader;
 use crate::options::Options;
+use crate::zero_ahead::ZeroAhead;
 
 /// Zeros for padding a header or a block to whole pages.
 pub(crate) static ZEROS: [u8; PAGE_BYTES as usize] = [0; PAGE_BYTES as usize];
@@ -53,6 +54,7 @@ pub(crate) struct NewSegment {
     pub(crate) file: Arc<dyn DiskFile>,
     /// Checksum of the segment's header, which its first block contains.
     pub(crate) chain: u32,
+    pub(crate) zero_ahead: ZeroAhead,
 }
 
 /// Why a segment could not be created.
@@ -121,6 +123,7 @@ impl Files {
 
     /// Creates the segment that `header` describes, durably, from a spare file if there is one.
     pub(crate) fn create(&self, header: &SegmentHeader, spares: &mut Vec<u64>) -> Result<NewSegment, CreateError> {
+        let zero_ahead = ZeroAhead::new(if spares.is_empty() { self.options.segment_bytes } else { 0 });
         let spare = match spares.pop() {
             Some(spare) => spare,
             None => self.create_spare(header.segment).map_err(CreateError::NotCreated)?,
@@ -130,7 +133,7 @@ impl Files {
             CreateError::NotCreated(error)
         })?;
         self.disk.rename(&self.spare_path(spare), &self.segment_path(header.segment)).map_err(CreateError::Unknown)?;
-        let made = NewSegment { segment: header.segment, file, chain };
+        let made = NewSegment { segment: header.segment, file, chain, zero_ahead };
         match self.sync_names() {
             Ok(()) => Ok(made),
             Err(error) if lacks_descriptors(&error) => Err(CreateError::Unsynced(made, error)),

@@ -27,6 +27,7 @@ use crate::reader::{OpenSegments, WalReader};
 use crate::record::{WalPosition, WalRecord};
 use crate::recovery::{self, OpenError, RecoveryReport};
 use crate::segments::{CreateError, Files, NewSegment, ZEROS};
+use crate::zero_ahead::ZeroAhead;
 
 /// The log of a node, open for writing. It has one owner; see [`WalReader`] for reading.
 pub struct Wal {
@@ -40,6 +41,7 @@ pub struct Wal {
     pub(crate) segment: u64,
     /// Offset of the next block.
     pub(crate) offset: u64,
+    pub(crate) zero_ahead: ZeroAhead,
     pub(crate) last_lsn: u64,
     pub(crate) durable_lsn: u64,
     /// Checksum of the last block, which the next block contains.
@@ -187,13 +189,14 @@ impl Wal {
 
     /// Syncs the current segment and starts the next one.
     fn switch_segment(&mut self) -> Result<(), AppendError> {
-        let NewSegment { segment, file, chain } = match self.unsynced.take() {
+        let NewSegment { segment, file, chain, zero_ahead } = match self.unsynced.take() {
             Some(made) => self.sync_name(made)?,
             None => self.make_segment()?,
         };
         self.open.insert(segment, file.clone());
         self.used.insert(segment, 0);
         (self.file, self.segment, self.offset, self.chain) = (file, segment, PAGE_BYTES, chain);
+        self.zero_ahead = zero_ahead;
         self.fence_is_due = true;
         Ok(())
     }
@@ -235,6 +238,10 @@ impl Wal {
         self.check().map_err(|reason| SyncError::Failed { reason })?;
         if self.durable_lsn == self.last_lsn {
             return Ok(());
+        }
+        if let Some(range) = self.zero_ahead.before_sync(self.offset) {
+            // These bytes read as zeros with and without it. If the disk is broken, the sync says so.
+            let _ = self.file.write_zeros(range);
         }
         if let Err(error) = self.file.sync_data() {
             return Err(SyncError::Failed { reason: self.fail("syncing the log", &error) });

@@ -20,6 +20,9 @@ fn bytes_are_read_where_they_were_written(disk: &dyn Disk, dir: &Path) {
     assert_eq!(&buf[..16], b"\0\0\0\0\0onXtwothree");
     assert_eq!(file.read_at(&mut buf, 14).unwrap(), 2);
     assert_eq!(file.read_at(&mut buf, 16).unwrap(), 0);
+    file.write_zeros(8..11).unwrap();
+    assert_eq!(file.read_at(&mut buf, 5).unwrap(), 11);
+    assert_eq!(&buf[..11], b"onX\0\0\0three");
 }
 
 fn more_parts_than_one_call_takes_are_written(disk: &dyn Disk, dir: &Path) {

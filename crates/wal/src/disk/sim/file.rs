@@ -1,6 +1,7 @@
 //! An open simulated file. It checks that it may be used and applies the faults; `inode` holds the bytes.
 
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::path::PathBuf;
 
 use parking_lot::MutexGuard;
@@ -63,6 +64,12 @@ impl DiskFile for SimFile {
             return Err(rustix::io::Errno::NOMEM.into());
         }
         if full { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
+    }
+
+    /// Takes none of the faults that a test has planned for the next write.
+    fn write_zeros(&self, range: Range<u64>) -> io::Result<()> {
+        inode(&mut *self.writable()?, self.inode).write(&vec![0; (range.end - range.start) as usize], range.start);
+        Ok(())
     }
 
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
