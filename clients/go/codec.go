@@ -23,6 +23,7 @@ func newCodec() codec { return codec{encoding.GetCodecV2(protocodec.Name)} }
 func (codec) Name() string { return "" }
 
 func (c codec) Unmarshal(parts mem.BufferSlice, into any) error {
+	heapBallast.noteMessage(parts.Len())
 	switch message := into.(type) {
 	case *workMessage:
 		return withJoined(parts, message.unmarshal)
