@@ -83,15 +83,24 @@ impl ReadBudget {
         self.left
     }
 
-    /// Whether the last entry did not fit.
+    /// Ends the read unless another entry of the mean size fits. This is for the record store, which knows the size of
+    /// an entry only after it has read and checked all of it.
+    pub(crate) fn end_if_nearly_spent(&mut self) {
+        self.is_spent |= self.mean_bytes().is_some_and(|mean| mean > self.left);
+    }
+
+    /// Whether the read takes no further entry.
     pub(crate) fn is_spent(&self) -> bool {
         self.is_spent
     }
 
     /// How many entries to look up next: a few more than fit, if they are as large as those so far.
     pub(crate) fn expected_entries(&self) -> usize {
-        let mean_bytes = self.taken_bytes.checked_div(self.taken_entries);
-        mean_bytes.map_or(0, |mean| self.left / mean.max(1)).saturating_add(FIRST_ENTRIES)
+        self.mean_bytes().map_or(0, |mean| self.left / mean.max(1)).saturating_add(FIRST_ENTRIES)
+    }
+
+    fn mean_bytes(&self) -> Option<usize> {
+        self.taken_bytes.checked_div(self.taken_entries)
     }
 }
 

@@ -27,10 +27,20 @@ pub(crate) fn read(
     to: u64,
     max_bytes: usize,
 ) -> Result<Vec<LogEntry>, ReadError> {
+    fill_page(from, to, max_bytes, |next, budget| read_some(shared, group, next, to, budget))
+}
+
+/// Calls `read_from` until the page is full. An error after the first entry is left to the next page.
+fn fill_page(
+    from: u64,
+    to: u64,
+    max_bytes: usize,
+    read_from: impl Fn(u64, &mut ReadBudget) -> Result<Vec<LogEntry>, ReadError>,
+) -> Result<Vec<LogEntry>, ReadError> {
     let mut entries = Vec::new();
     let mut budget = ReadBudget::new(max_bytes);
     while from + (entries.len() as u64) < to && !budget.is_spent() {
-        match read_some(shared, group, from + entries.len() as u64, to, &mut budget) {
+        match read_from(from + entries.len() as u64, &mut budget) {
             Ok(more) if more.is_empty() => break,
             Ok(more) => entries.extend(more),
             Err(error) if entries.is_empty() => return Err(error),
@@ -56,10 +66,7 @@ pub(crate) fn read_at_rest(
     if from < first {
         return Err(ReadError::Trimmed { first });
     }
-    if from >= end {
-        return Ok(Vec::new());
-    }
-    let read = read_store(shared, group, from, end, &mut ReadBudget::new(max_bytes));
+    let read = fill_page(from, end, max_bytes, |next, budget| read_store(shared, group, next, end, budget));
     // The entry may have been trimmed during the read.
     let (first, _) = bounds();
     if read.is_err() && from < first { Err(ReadError::Trimmed { first }) } else { read }
@@ -213,6 +220,7 @@ fn read_store(
         if !entries.is_empty() {
             let fitting = entries.iter().take_while(|entry| budget.take(entry.byte_count())).count();
             entries.truncate(fitting);
+            budget.end_if_nearly_spent();
             return Ok(entries);
         }
         let mut trial = *budget;

@@ -229,7 +229,8 @@ impl RecordStore for MemoryStore {
         let mut budget = ReadBudget::new(max_bytes);
         let mut entries = Vec::new();
         for ((_, index), bytes) in inner.log.range((group, from)..(group, to.max(from))) {
-            if *index != from + entries.len() as u64 {
+            budget.end_if_nearly_spent();
+            if budget.is_spent() || *index != from + entries.len() as u64 {
                 break;
             }
             match value::decode(group, *index, bytes.clone()) {

@@ -50,6 +50,13 @@ fn large_entries_are_written_once_and_a_restart_replays_only_the_hot_tail() {
 }
 
 #[test]
+fn the_scrubber_gets_full_pages_of_kept_segments() {
+    let node = with_kept(200);
+    node.log.flush().unwrap();
+    assert_eq!(node.log.group(A).read_at_rest(0, MIB as usize).unwrap().len(), 200);
+}
+
+#[test]
 fn small_entries_are_copied_at_once() {
     let node = Node::start();
     node.log.keep_segments();

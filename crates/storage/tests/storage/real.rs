@@ -5,6 +5,7 @@ use std::sync::mpsc::channel;
 use std::thread;
 
 use bytes::Bytes;
+use rocksdb::{PerfContext, PerfMetric, PerfStatsLevel};
 use thalweg_storage::store::Change;
 use thalweg_storage::{
     Driver, NodeLog, OpenReport, Options, ReadError, RecordStore, RocksOptions, RocksStore, StoreError,
@@ -103,6 +104,24 @@ fn readers_find_every_entry_while_segments_are_unpacked() {
         }
     });
     assert_eq!(read_all(&log.group(A), 0, 1 << 20), entries(0..2000, 5000));
+}
+
+#[test]
+fn the_pages_of_a_backlog_read_each_blob_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = Arc::new(RocksStore::open(&dir.path().join("records")).unwrap());
+    let options =
+        Options { segment_bytes: 4 << 20, cache_bytes: 0, reserve_bytes: 0, ..Options::new(dir.path().join("wal")) };
+    let (log, _) = NodeLog::open(options, Arc::new(RealDisk), store, Driver::Manual).unwrap();
+    log.group(A).append(entries(0..20, 100_000), true, ignored());
+    while log.run_writer_once() {}
+    log.group(A).set_applied(19);
+    log.flush().unwrap();
+    rocksdb::perf::set_perf_stats(PerfStatsLevel::EnableCount);
+    let mut counts = PerfContext::default();
+    counts.reset();
+    assert!(read_all(&log.group(A), 0, 256 << 10) == entries(0..20, 100_000));
+    assert_eq!(counts.metric(PerfMetric::BlobReadCount), 20);
 }
 
 #[test]

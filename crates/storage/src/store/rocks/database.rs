@@ -148,6 +148,10 @@ impl Database {
                 return Ok(entries);
             }
             entries.push(entry);
+            budget.end_if_nearly_spent();
+            if budget.is_spent() {
+                return Ok(entries);
+            }
             if is_damaged {
                 iterator.seek(log_key(group, index + 1));
             } else {
