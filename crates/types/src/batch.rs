@@ -246,11 +246,13 @@ impl RecordBatch {
 
     /// The same batch compressed, without the memory of its plain form; unchanged if that saves little.
     pub fn into_compressed(self) -> RecordBatch {
+        self.compressed(compression::Effort::Full).unwrap_or(self)
+    }
+
+    /// The compressed form of a plain batch; `None` if it saves little.
+    pub fn compressed(&self, effort: compression::Effort) -> Option<RecordBatch> {
         let is_plain = !compression::is_compressed(&self.bytes);
-        match is_plain.then(|| compression::compress(&self.bytes)).flatten() {
-            Some(bytes) => RecordBatch::of(bytes),
-            None => self,
-        }
+        is_plain.then(|| compression::compress(&self.bytes, effort)).flatten().map(RecordBatch::of)
     }
 
     /// The same batch without the memory of its decompressed records.

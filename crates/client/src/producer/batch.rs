@@ -52,7 +52,8 @@ pub(super) struct Batch {
 pub(super) fn pack(queue: &mut VecDeque<Pending>, queued_bytes: &mut usize, limits: &ProducerLimits) -> Option<Batch> {
     let capacity = limits.batch_bytes.min(*queued_bytes + queue.len() * FRAME_BYTES + HEADER_BYTES);
     let mut builder = BatchBuilder::with_capacity(capacity);
-    let mut tickets = Vec::new();
+    let mean_bytes = *queued_bytes / queue.len().max(1) + FRAME_BYTES;
+    let mut tickets = Vec::with_capacity(queue.len().min(capacity.div_ceil(mean_bytes)));
     while let Some(next) = queue.front() {
         let bytes = next.record.counted_bytes();
         let room = tickets.is_empty() || builder.byte_count() + bytes + FRAME_BYTES <= limits.batch_bytes;

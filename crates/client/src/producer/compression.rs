@@ -1,12 +1,18 @@
-//! Decides which batches are compressed. Pure.
+//! Decides which batches are compressed, and with which effort. Pure.
 //!
 //! Data that is compressed already, encrypted or random does not shrink, and trying costs processor time. So after each
-//! batch that did not shrink, more batches are sent as they are before the next try.
+//! batch that did not shrink, more batches are sent as they are before the next try. For the same reason a batch is now and
+//! then compressed with both efforts, and the next ones get the lesser if it did as well.
 
 use thalweg_types::RecordBatch;
+use thalweg_types::compression::Effort;
 
 /// Most batches between two tries.
 const SKIPPED_MAX: u32 = 31;
+/// A comparison of the efforts holds for so many times the bytes of its batch. A small batch says little about large ones.
+const COMPARISON_REACH: usize = 64;
+/// The full effort must save one part in this many.
+const FULL_SAVING_MIN_PART: usize = 32;
 
 /// What is known of how well the records of a shard compress.
 #[derive(Clone, Copy, Debug, Default)]
@@ -15,6 +21,9 @@ pub(super) struct Compression {
     skipped_next: u32,
     /// Batches to send as they are now.
     skipped: u32,
+    effort: Effort,
+    /// Bytes that get this effort before the next comparison.
+    effort_bytes: usize,
 }
 
 impl Compression {
@@ -24,15 +33,26 @@ impl Compression {
             self.skipped -= 1;
             return batch;
         }
-        let before = batch.bytes().len();
-        let batch = batch.into_compressed();
-        if batch.bytes().len() < before {
-            self.skipped_next = 0;
-        } else {
-            self.skipped_next = (self.skipped_next * 2 + 1).min(SKIPPED_MAX);
-            self.skipped = self.skipped_next;
+        let Some(compressed) = self.compress(&batch) else {
+            let skipped = (self.skipped_next * 2 + 1).min(SKIPPED_MAX);
+            *self = Compression { skipped, skipped_next: skipped, ..Compression::default() };
+            return batch;
+        };
+        self.skipped_next = 0;
+        compressed
+    }
+
+    fn compress(&mut self, batch: &RecordBatch) -> Option<RecordBatch> {
+        if let Some(left) = self.effort_bytes.checked_sub(batch.bytes().len()) {
+            self.effort_bytes = left;
+            return batch.compressed(self.effort);
         }
-        batch
+        let full = batch.compressed(Effort::Full)?;
+        let bytes_max = full.bytes().len() + full.bytes().len() / FULL_SAVING_MIN_PART;
+        let does_as_well = batch.compressed(Effort::Repetitions).is_some_and(|quick| quick.bytes().len() <= bytes_max);
+        self.effort = if does_as_well { Effort::Repetitions } else { Effort::Full };
+        self.effort_bytes = batch.bytes().len() * COMPARISON_REACH;
+        Some(full)
     }
 }
 
@@ -48,14 +68,46 @@ mod tests {
         builder.finish().unwrap()
     }
 
+    fn random_bytes() -> impl Iterator<Item = u8> {
+        let next = |state: &u64| Some(state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1));
+        std::iter::successors(Some(1), next).map(|state| (state >> 56) as u8)
+    }
+
+    /// Messages with a constant envelope around 64 random bytes, each of which is mapped by `field`.
+    fn messages(count: usize, field: fn(u8) -> u8) -> RecordBatch {
+        let fields: Vec<u8> = random_bytes().map(field).take(64 * count).collect();
+        batch(fields.chunks(64).flat_map(|field| [b"an envelope that is the same each time", field].concat()).collect())
+    }
+
+    fn digit(byte: u8) -> u8 {
+        b'0' + byte % 10
+    }
+
+    #[test]
+    fn the_effort_follows_the_data_and_changes_no_record() {
+        let (binary, text) = (messages(100, |byte| byte), messages(100, digit));
+        let mut compression = Compression::default();
+        for (plain, effort) in [(&binary, Effort::Repetitions), (&text, Effort::Full), (&binary, Effort::Repetitions)] {
+            for _ in 0..=COMPARISON_REACH {
+                let sent = compression.apply(plain.clone()).bytes().clone();
+                assert!(is_compressed(&sent));
+                assert_eq!(RecordBatch::parse(sent).unwrap().plain_bytes(), plain.bytes());
+            }
+            assert_eq!(compression.effort, effort);
+        }
+    }
+
+    #[test]
+    fn a_small_batch_does_not_choose_the_effort_for_a_large_one() {
+        let (mut compression, large) = (Compression::default(), messages(1_000, digit));
+        compression.apply(batch(vec![b'a'; 100]));
+        assert_eq!(compression.effort, Effort::Repetitions);
+        assert_eq!(compression.apply(large.clone()).bytes(), large.into_compressed().bytes());
+    }
+
     #[test]
     fn data_that_does_not_shrink_is_tried_ever_less_until_it_does() {
-        let mut state = 1u64;
-        let mut random = || {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            (state >> 56) as u8
-        };
-        let noise = batch((0..1_000).map(|_| random()).collect());
+        let noise = batch(random_bytes().take(1_000).collect());
         let text = batch(vec![b'a'; 1_000]);
         let mut compression = Compression::default();
         let tries = (0..200).filter(|_| {

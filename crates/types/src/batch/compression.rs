@@ -8,25 +8,42 @@ use std::cell::RefCell;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use zstd::bulk::{Compressor, Decompressor};
-use zstd::zstd_safe::find_frame_compressed_size;
+use zstd::zstd_safe::{CParameter, ResetDirective, find_frame_compressed_size};
 
 use super::{BatchError, HEADER_BYTES, MAGIC, finish_header};
 
 pub(super) const MAGIC_COMPRESSED: [u8; 4] = *b"TWB2";
 /// Where the header has the length of the records before compression.
 pub(super) const RECORD_BYTES_AT: usize = 48;
-/// The fastest level. It makes JSON a sixth as long; higher ones take several times as long for a tenth more.
-const LEVEL: i32 = 1;
 /// A batch is compressed if that saves at least one part in this many.
 const SAVING_MIN_PART: usize = 8;
 
 /// A thread keeps a buffer of this size for the next batch.
 const KEPT_BYTES_MAX: usize = 1024 * 1024;
 
+/// How much work the compressor does. Readers need not know.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Effort {
+    /// Only removes repetitions. That suffices if the rest is random, such as binary ids or encrypted fields.
+    Repetitions,
+    /// Also gives frequent bytes shorter codes. It makes JSON a sixth as long.
+    #[default]
+    Full,
+}
+
+impl Effort {
+    /// Zstandard's higher levels take several times as long for a tenth more.
+    fn level(self) -> i32 {
+        match self {
+            Effort::Repetitions => -1,
+            Effort::Full => 1,
+        }
+    }
+}
+
 thread_local! {
     // Each has buffers that are larger than most batches.
-    static COMPRESSOR: RefCell<(Compressor<'static>, Vec<u8>)> =
-        RefCell::new((Compressor::new(LEVEL).expect("the level is one of zstd's"), Vec::new()));
+    static COMPRESSOR: RefCell<(Compressor<'static>, Vec<u8>)> = RefCell::default();
     static DECOMPRESSOR: RefCell<Decompressor<'static>> =
         RefCell::new(Decompressor::new().expect("without a dictionary, nothing can fail"));
 }
@@ -47,10 +64,13 @@ pub fn uncompressed_len(batch: &[u8]) -> usize {
 }
 
 /// The compressed form of a plain batch; `None` if it is hardly shorter.
-pub(super) fn compress(plain: &Bytes) -> Option<Bytes> {
+pub(super) fn compress(plain: &Bytes, effort: Effort) -> Option<Bytes> {
     let records = &plain[HEADER_BYTES..];
     let saved_min = records.len() / SAVING_MIN_PART + 1;
     let mut bytes = COMPRESSOR.with_borrow_mut(|(zstd, buffer)| {
+        // After a result that did not fit, the compressor is still within its frame.
+        zstd.context_mut().reset(ResetDirective::SessionOnly).ok()?;
+        zstd.set_parameter(CParameter::CompressionLevel(effort.level())).ok()?;
         buffer.reserve(records.len());
         // Fails if the result does not fit.
         let length = zstd.compress_to_buffer(records, buffer).ok();
