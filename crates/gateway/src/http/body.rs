@@ -25,8 +25,6 @@ const ROOM_TIMEOUT: Duration = Duration::from_secs(5);
 const IDLE_MAX: Duration = Duration::from_secs(10);
 /// How long a whole body may take: the largest one, at 280 KB/s.
 const ARRIVING_MAX: Duration = Duration::from_secs(60);
-/// A body gets a buffer of its declared length once one part in so many has arrived. A buffer that grows is copied each time.
-const TRUSTED_PART: usize = 8;
 
 /// The memory budget for the bodies of requests. Cheap to clone.
 #[derive(Clone)]
@@ -105,7 +103,8 @@ impl Pieces {
             return;
         }
         let arrived = self.bytes() + piece.len();
-        if arrived <= self.declared_bytes && self.declared_bytes <= arrived * TRUSTED_PART {
+        // A buffer that grows is copied each time. It also has up to twice the bytes that the budget counts.
+        if (arrived..=2 * arrived).contains(&self.declared_bytes) {
             self.joined.reserve_exact(self.declared_bytes - self.joined.len());
         }
         if self.joined.is_empty() {
@@ -169,13 +168,13 @@ mod tests {
     }
 
     #[test]
-    fn a_declared_length_is_allocated_only_when_a_good_part_has_arrived() {
+    fn a_declared_length_is_allocated_only_when_half_of_it_has_arrived() {
         let mut pieces = Pieces { declared_bytes: 8_000, ..Pieces::default() };
-        let capacities = [10, 10, 980, 7_000].map(|bytes| {
+        let capacities = [10, 10, 980, 3_000, 4_000].map(|bytes| {
             pieces.push(vec![7; bytes].into());
             pieces.joined.capacity()
         });
-        assert_eq!(capacities, [0, 20, 8_000, 8_000]);
+        assert_eq!(capacities, [0, 20, 1_000, 8_000, 8_000]);
         assert_eq!(pieces.joined(), vec![7; 8_000]);
     }
 }
