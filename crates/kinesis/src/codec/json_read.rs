@@ -14,20 +14,22 @@ use crate::model::{ListShape, MapShape, Member, Shape, StructShape};
 use crate::{Struct, Value};
 
 pub(super) fn decode(shape: &'static StructShape, body: &[u8]) -> Result<Struct, DecodeError> {
-    decode_with(Blobs::Base64, shape, body).or_else(|_| decode_with(Blobs::Any, shape, body))
+    let has_other = Cell::new(false);
+    let decoded = decode_with(Blobs::Base64 { has_other: &has_other }, shape, body);
+    if has_other.get() { decode_with(Blobs::Any, shape, body) } else { decoded }
 }
 
 /// What a pass accepts in the place of a blob.
 #[derive(Clone, Copy)]
-enum Blobs {
+enum Blobs<'a> {
     /// Only a string of base64. Decoding it proves that it has no control character and is UTF-8, so the parser need not
-    /// check that. The errors of this pass are not those of the service.
-    Base64,
+    /// check that. Any other value ends the pass with an error that is not that of the service.
+    Base64 { has_other: &'a Cell<bool> },
     /// Any value, which is converted or refused as the service does it.
     Any,
 }
 
-fn decode_with(blobs: Blobs, shape: &'static StructShape, body: &[u8]) -> Result<Struct, DecodeError> {
+fn decode_with(blobs: Blobs<'_>, shape: &'static StructShape, body: &[u8]) -> Result<Struct, DecodeError> {
     let refusal = Cell::new(None);
     let mut json = serde_json::Deserializer::from_slice(body);
     let read = Read { shape: &Shape::Struct(shape), refusal: &refusal, blobs };
@@ -49,7 +51,7 @@ pub(super) fn is_well_formed(body: &[u8]) -> bool {
 struct Read<'a> {
     shape: &'a Shape,
     refusal: &'a Cell<Option<String>>,
-    blobs: Blobs,
+    blobs: Blobs<'a>,
 }
 
 impl<'a> Read<'a> {
@@ -114,7 +116,9 @@ impl<'de> DeserializeSeed<'de> for Read<'_> {
 
     fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<Option<Value>, D::Error> {
         match (self.shape, self.blobs) {
-            (Shape::Blob(_), Blobs::Base64) => json.deserialize_bytes(self),
+            (Shape::Blob(_), Blobs::Base64 { has_other }) => {
+                json.deserialize_bytes(self).inspect_err(|_| has_other.set(true))
+            }
             _ => json.deserialize_any(self),
         }
     }
