@@ -23,7 +23,7 @@ impl Callee {
         Callee { requests, stream }
     }
 
-    /// The next request and its number; nothing once the caller has gone.
+    /// The next request and its number. It waits for ever once the caller has gone.
     pub(crate) async fn next(&mut self) -> Option<(u64, Request)> {
         self.requests.recv().await.map(|frame| Request::decode(frame).expect("a request"))
     }
