@@ -7,9 +7,11 @@ use clap::Args;
 
 use crate::exit::Failure;
 
+const REMEDY: &str = "this binary has no SQL: use a release, or build with `--features sql` (`make dev SQL=1`)";
+
 /// Any arguments, so that the answer is the same for all.
 #[derive(Args, Debug)]
-#[command(disable_help_flag = true)]
+#[command(after_help = REMEDY)]
 pub(crate) struct SqlArgs {
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, hide = true)]
     _ignored: Vec<OsString>,
@@ -17,6 +19,17 @@ pub(crate) struct SqlArgs {
 
 /// Says how to get the command.
 pub(crate) async fn run(_: SqlArgs) -> anyhow::Result<ExitCode> {
-    Err(Failure::usage("this binary has no SQL: use a release, or build with `--features sql` (`make dev SQL=1`)")
-        .into())
+    Err(Failure::usage(REMEDY).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    #[test]
+    fn the_help_succeeds_and_says_how_to_get_the_command() {
+        let help = crate::cli::Cli::try_parse_from(["thalweg", "sql", "--help"]).unwrap_err();
+        assert_eq!(help.exit_code(), 0);
+        assert!(help.to_string().contains("this binary has no SQL"), "{help}");
+    }
 }
