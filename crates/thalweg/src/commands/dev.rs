@@ -12,13 +12,13 @@ use anyhow::Context;
 use clap::Args;
 use serde::Serialize;
 use thalweg_server::dev::{DevCluster, DevOptions, DevReady};
-use thalweg_server::{Auth, Regions, create_files_privately};
+use thalweg_server::{Auth, Regions, available_memory_bytes, create_files_privately};
 use thalweg_types::trim_invisible;
 
 use super::{logging, signals};
 use crate::dev_key::DevKeyLink;
-use crate::names;
 use crate::output::{print_text, tell};
+use crate::{allocator, names};
 
 /// Arguments of `thalweg dev`.
 #[derive(Args, Debug)]
@@ -65,6 +65,7 @@ pub(crate) struct DevArgs {
 pub(crate) async fn run(args: DevArgs) -> anyhow::Result<()> {
     // The audit log would repeat here what a refused command says in its own terminal.
     let log = logging::start("warn,thalweg::audit=off");
+    allocator::adapt_to(available_memory_bytes());
     let begun = Instant::now();
     let options = DevOptions {
         nodes: args.nodes,
