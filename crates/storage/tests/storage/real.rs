@@ -28,6 +28,13 @@ fn open(dir: &std::path::Path) -> (NodeLog, OpenReport) {
     NodeLog::open(options, Arc::new(RealDisk), Arc::new(store), Driver::Threads).unwrap()
 }
 
+/// A log without threads, which reads every entry from its files.
+fn open_uncached(dir: &std::path::Path, segment_bytes: u64) -> NodeLog {
+    let store = Arc::new(RocksStore::open(&dir.join("records")).unwrap());
+    let options = Options { segment_bytes, cache_bytes: 0, reserve_bytes: 0, ..Options::new(dir.join("wal")) };
+    NodeLog::open(options, Arc::new(RealDisk), store, Driver::Manual).unwrap().0
+}
+
 #[test]
 fn groups_written_by_many_threads_are_whole_after_close_and_reopen() {
     let dir = tempfile::tempdir().unwrap();
@@ -82,10 +89,7 @@ fn blocks_that_bypass_the_page_cache_and_others_are_read_alike() {
 #[test]
 fn readers_find_every_entry_while_segments_are_unpacked() {
     let dir = tempfile::tempdir().unwrap();
-    let store = Arc::new(RocksStore::open(&dir.path().join("records")).unwrap());
-    let options =
-        Options { segment_bytes: 1 << 20, cache_bytes: 0, reserve_bytes: 0, ..Options::new(dir.path().join("wal")) };
-    let (log, _) = NodeLog::open(options, Arc::new(RealDisk), store, Driver::Manual).unwrap();
+    let log = open_uncached(dir.path(), 1 << 20);
     log.keep_segments();
     for at in (0..2000).step_by(100) {
         for group in [A, B] {
@@ -109,10 +113,7 @@ fn readers_find_every_entry_while_segments_are_unpacked() {
 #[test]
 fn the_pages_of_a_backlog_read_each_blob_once() {
     let dir = tempfile::tempdir().unwrap();
-    let store = Arc::new(RocksStore::open(&dir.path().join("records")).unwrap());
-    let options =
-        Options { segment_bytes: 4 << 20, cache_bytes: 0, reserve_bytes: 0, ..Options::new(dir.path().join("wal")) };
-    let (log, _) = NodeLog::open(options, Arc::new(RealDisk), store, Driver::Manual).unwrap();
+    let log = open_uncached(dir.path(), 4 << 20);
     log.group(A).append(entries(0..20, 100_000), true, ignored());
     while log.run_writer_once() {}
     log.group(A).set_applied(19);
