@@ -34,8 +34,12 @@ impl Compression {
             return batch;
         }
         let Some(compressed) = self.compress(&batch) else {
-            let skipped = (self.skipped_next * 2 + 1).min(SKIPPED_MAX);
-            *self = Compression { skipped, skipped_next: skipped, ..Compression::default() };
+            self.skipped_next = (self.skipped_next * 2 + 1).min(SKIPPED_MAX);
+            self.skipped = self.skipped_next;
+            if self.effort == Effort::Repetitions {
+                // The data may have changed to a kind that only the full effort shrinks.
+                self.effort_bytes = 0;
+            }
             return batch;
         };
         self.skipped_next = 0;
@@ -103,6 +107,18 @@ mod tests {
         compression.apply(batch(vec![b'a'; 100]));
         assert_eq!(compression.effort, Effort::Repetitions);
         assert_eq!(compression.apply(large.clone()).bytes(), large.into_compressed().bytes());
+    }
+
+    #[test]
+    fn a_batch_that_does_not_shrink_causes_a_comparison_only_after_the_lesser_effort() {
+        let is_comparison_due_after = |first: RecordBatch| {
+            let mut compression = Compression::default();
+            compression.apply(first);
+            compression.apply(batch(random_bytes().take(1_000).collect()));
+            compression.effort_bytes == 0
+        };
+        assert!(!is_comparison_due_after(messages(100, digit)));
+        assert!(is_comparison_due_after(messages(100, |byte| byte)));
     }
 
     #[test]
