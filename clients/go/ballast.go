@@ -33,7 +33,7 @@ type ballast struct {
 // One for all workers and readers, because they share the heap.
 var heapBallast = ballast{later: func(call func()) { time.AfterFunc(ballastInterval, call) }}
 
-// noteMessage counts a message that has arrived.
+// noteMessage counts a message with records that has arrived.
 func (b *ballast) noteMessage(bytes int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
