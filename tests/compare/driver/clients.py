@@ -8,9 +8,9 @@ from typing import ClassVar
 
 from figures import Turn
 from servers import environment
-from systems import CACHE, GRACE_SECONDS, RECORD_BYTES, SOURCES, Installed, System
+from systems import CACHE, GRACE_SECONDS, RECORD_BYTES, SOURCES, Earlier, Installed, Kafka, System, Thalweg
 
-SYSTEMS = ("thalweg", "kafka")
+SYSTEMS = (Thalweg.name, Kafka.name)
 
 
 class Clients(Installed):
@@ -20,9 +20,27 @@ class Clients(Installed):
     kafka: ClassVar[str]
     versions: ClassVar[str]
 
-    def __init__(self) -> None:
-        """With Thalweg's library of this checkout."""
-        self.uses = (SOURCES.parent.parent / "clients" / self.name,)
+    def __init__(self, sources: Path = SOURCES, earlier_checkout: Path | None = None) -> None:
+        """With Thalweg's library of the checkout that `sources` is in.
+
+        The servers of an earlier build get the library of `earlier_checkout`, if that has a program in this language.
+        """
+        self.sources = sources
+        self.uses = (sources.parent.parent / "clients" / self.name,)
+        self.earlier: Clients | None = None
+        if earlier_checkout and (earlier_checkout / "tests/compare" / self.name).is_dir():
+            self.earlier = type(self)(earlier_checkout / "tests/compare")
+
+    @property
+    def out(self) -> Path:
+        """Each library has a folder of its own."""
+        return super().out if self.sources == SOURCES else super().out.with_name(f"{self.name}-{Earlier.name}")
+
+    def build(self) -> None:
+        """Also the earlier library."""
+        super().build()
+        if self.earlier:
+            self.earlier.build()
 
     def command(self) -> list[str | Path]:
         """The program."""
@@ -30,14 +48,24 @@ class Clients(Installed):
 
     def labels(self) -> dict[str, str]:
         """What the table calls them."""
-        version = version_in((SOURCES / self.name / self.versions).read_text(), self.kafka)
-        return dict(zip(SYSTEMS, (f"clients/{self.name}", f"{self.kafka} {version}"), strict=True))
+        version = version_in((self.sources / self.name / self.versions).read_text(), self.kafka)
+        return {
+            Thalweg.name: f"clients/{self.name}",
+            Earlier.name: "the earlier library and servers" if self.earlier else "the same with the earlier servers",
+            Kafka.name: f"{self.kafka} {version}",
+        }
+
+    def command_for(self, system: System) -> list[str | Path]:
+        """The program, and the word that chooses its library."""
+        if isinstance(system, Earlier):
+            return [*(self.earlier or self).command(), Thalweg.name]
+        return [*self.command(), system.name]
 
     def measure(self, system: System, run: str, nth: int, seconds: float) -> Turn:
         """One turn: writes for some seconds, then reads everything."""
         stream = f"{self.name}-{nth}"
         system.create(stream)
-        command = [*self.command(), system.name, system.endpoint, stream, str(RECORD_BYTES), str(seconds)]
+        command = [*self.command_for(system), system.endpoint, stream, str(RECORD_BYTES), str(seconds)]
         said = subprocess.run(
             command, capture_output=True, text=True, env=environment(), check=False, timeout=seconds + GRACE_SECONDS
         )
@@ -88,7 +116,7 @@ class Python(Clients):
 
     def command(self) -> list[str | Path]:
         """The program needs no build."""
-        return [self.out / "venv/bin/python", "-B", SOURCES / self.name / "load.py"]
+        return [self.out / "venv/bin/python", "-B", self.sources / self.name / "load.py"]
 
 
 class Go(Clients):

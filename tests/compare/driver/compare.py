@@ -24,7 +24,7 @@ import restart
 import versions
 from figures import Turn, table
 from servers import HOST, cpu_seconds, device_counters, written_bytes
-from systems import ALL, NODES, Installed, Load, Nats, System, Thalweg
+from systems import ALL, NODES, Earlier, Installed, Load, Nats, System, Thalweg
 
 DURABILITIES = {
     "fsync": "Acknowledged when it is on stable storage of a majority",
@@ -54,20 +54,32 @@ def one_or_more_of(known: list[str]) -> Callable[[str], list[str]]:
     return parse
 
 
-def arguments() -> argparse.Namespace:
+def checkout(text: str) -> Path:
+    """Parses the path of a checkout of Thalweg."""
+    if not (Path(text) / "tests/compare").is_dir():
+        raise argparse.ArgumentTypeError(
+            f"{text} has no tests/compare; `git worktree add FOLDER COMMIT` makes a checkout"
+        )
+    return Path(text).resolve()
+
+
+def arguments(words: list[str] | None = None) -> argparse.Namespace:
     """Those of the command line."""
     systems, durabilities = [system.name for system in ALL], list(DURABILITIES)
     parser = argparse.ArgumentParser(prog="make compare", description=__doc__)
     add = parser.add_argument
     add("--only", type=one_or_more_of(systems), default=systems, metavar=",".join(systems))
-    add("--clients", action="store_true", help="measure the client libraries of Thalweg and Kafka, not the servers")
-    add("--delivery", action="store_true", help="measure only Thalweg: its deliveries to SeaweedFS")
-    add("--work", action="store_true", help="measure triggers, and queues beside those of NATS, in one round")
+    mode = parser.add_mutually_exclusive_group().add_argument
+    mode("--clients", action="store_true", help="measure the client libraries of Thalweg and Kafka, not the servers")
+    mode("--delivery", action="store_true", help="measure only Thalweg: its deliveries to SeaweedFS")
+    mode("--work", action="store_true", help="measure triggers, and queues beside those of NATS, in one round")
     add("--jobs", type=int, default=1_000_000, help="most jobs in a queue of --work (default: %(default)s)")
-    add(
+    mode(
         "--restart", type=int, metavar="SHARDS", help="measure only Thalweg: a restart of all nodes with so many shards"
     )
     add("--before", type=Path, metavar="THALWEG", help="measure only Thalweg, beside the servers of this earlier build")
+    mode("--all", action="store_true", help="with --before: measure both builds beside the other systems")
+    add("--before-checkout", type=checkout, metavar="FOLDER", help="with --before and --clients: its libraries")
     add("--durability", type=one_or_more_of(durabilities), default=durabilities, metavar=",".join(durabilities))
     add("--rounds", type=int, default=3, help="turns of each system (default: %(default)s)")
     add("--seconds", type=float, default=5, help="measured time of each load (default: %(default)s)")
@@ -79,7 +91,14 @@ def arguments() -> argparse.Namespace:
         help="a folder on the disk to use (default: %(default)s)",
     )
     add("--results", type=Path, help="add the figures to this file, and print the medians of all that it has")
-    return parser.parse_args()
+    options = parser.parse_args(words)
+    if options.all and not options.before:
+        parser.error("--all needs --before")
+    if options.before_checkout and not (options.before and options.clients):
+        parser.error("--before-checkout needs --before and --clients")
+    if options.before and (options.delivery or options.work):
+        parser.error("--delivery and --work measure one build; name it with THALWEG_BIN instead of --before")
+    return options
 
 
 def say(text: str) -> None:
@@ -174,7 +193,8 @@ def end(signal_number: int, _: FrameType | None) -> None:
 
 def compare_builds(options: argparse.Namespace) -> int:
     """Measures this build of Thalweg, and an earlier one if it is given. Returns the exit code."""
-    builds = ({"before": Thalweg(str(options.before))} if options.before else {}) | {"now": Thalweg()}
+    builds: dict[str, Thalweg] = {"before": Earlier(str(options.before))} if options.before else {}
+    builds["now"] = Thalweg()
     if len(list(built(builds.values()))) < len(builds):
         return 2
     if options.restart:
@@ -182,24 +202,20 @@ def compare_builds(options: argparse.Namespace) -> int:
     return versions.compare(builds["before"], builds["now"], options, say)
 
 
-def main() -> int:
-    """Runs the comparison."""
-    options = arguments()
-    for each in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(each, end)
-    if shutil.disk_usage(options.dir).free < FREE_BYTES_MIN:
-        say(f"{options.dir} has less than {FREE_BYTES_MIN / 1e9:.0f} GB free; --dir names another folder")
-        return 2
-    if options.delivery:
-        return delivery.measure(options, say)
-    if options.work:
-        queues = [each for each in (Thalweg(flags=("--outgoing-hosts", HOST)), Nats()) if each.name in options.only]
-        return jobs.measure(list(built(queues)), options, say) if list(built([jobs.Program()])) else 2
-    if options.restart or options.before:
-        return compare_builds(options)
-    languages = list(built([language() for language in clients.ALL])) if options.clients else []
+def chosen_systems(options: argparse.Namespace) -> list[System]:
+    """Those that the options ask for, in the order of the table."""
     known = [system for system in ALL if system.name in clients.SYSTEMS or not options.clients]
-    systems = list(built([system() for system in known if system.name in options.only]))
+    systems = [system() for system in known if system.name in options.only]
+    if options.before:
+        systems.insert(1, Earlier(str(options.before)))
+    return systems
+
+
+def compare_systems(options: argparse.Namespace) -> int:
+    """Measures the servers of several systems, or their client libraries. Returns the exit code."""
+    libraries = [language(earlier_checkout=options.before_checkout) for language in clients.ALL]
+    languages = list(built(libraries)) if options.clients else []
+    systems = list(built(chosen_systems(options)))
     measures: list[Measure] = [language.measure for language in languages]
     labels = {language.name: language.labels() for language in languages}
     if not options.clients:
@@ -220,6 +236,24 @@ def main() -> int:
         for client, rows in labels.items():
             print(f"\n{table(turns, durability, rows, client)}")
     return 0
+
+
+def main() -> int:
+    """Runs the comparison."""
+    options = arguments()
+    for each in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(each, end)
+    if shutil.disk_usage(options.dir).free < FREE_BYTES_MIN:
+        say(f"{options.dir} has less than {FREE_BYTES_MIN / 1e9:.0f} GB free; --dir names another folder")
+        return 2
+    if options.delivery:
+        return delivery.measure(options, say)
+    if options.work:
+        queues = [each for each in (Thalweg(flags=("--outgoing-hosts", HOST)), Nats()) if each.name in options.only]
+        return jobs.measure(list(built(queues)), options, say) if list(built([jobs.Program()])) else 2
+    if options.restart or (options.before and not options.all and not options.clients):
+        return compare_builds(options)
+    return compare_systems(options)
 
 
 if __name__ == "__main__":

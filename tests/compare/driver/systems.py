@@ -78,6 +78,8 @@ class Installed(ABC):
     # The commands that it needs, and how to get them.
     tools: tuple[str, ...] = ()
     install = ""
+    # The folder that contains its own.
+    sources = SOURCES
     # Folders with further sources.
     uses: tuple[Path, ...] = ()
 
@@ -87,7 +89,7 @@ class Installed(ABC):
 
     def build(self) -> None:
         """Fetches and compiles what is needed, unless that is done already."""
-        folders = (SOURCES / self.name, *self.uses)
+        folders = (self.sources / self.name, *self.uses)
         sources = sorted(path for folder in folders for path in folder.rglob("*") if path.is_file())
         wanted = hashlib.sha256(b"".join(path.read_bytes() for path in sources)).hexdigest()
         stamp = self.out / ".installed"
@@ -96,7 +98,7 @@ class Installed(ABC):
         shutil.rmtree(self.out, ignore_errors=True)
         self.out.mkdir(parents=True)
         for command in self.build_commands():
-            subprocess.run(command, cwd=SOURCES / self.name, env=os.environ | {"OUT": str(self.out)}, check=True)
+            subprocess.run(command, cwd=self.sources / self.name, env=os.environ | {"OUT": str(self.out)}, check=True)
         stamp.write_text(wanted)
 
     @property
@@ -177,8 +179,8 @@ class Thalweg(System):
         return []
 
     def version(self) -> str:
-        """As the binary says it."""
-        said = subprocess.run([self.binary, "--version"], capture_output=True, text=True, check=True)
+        """As the binary of the servers says it."""
+        said = subprocess.run([self.server_binary, "--version"], capture_output=True, text=True, check=True)
         return said.stdout.strip().capitalize()
 
     def start(self, folder: Path, durability: str) -> None:
@@ -246,6 +248,16 @@ class Thalweg(System):
         if said.returncode != 0:
             raise RuntimeError(f"`{' '.join(command)}` failed: {said.stderr.strip()}")
         return said.stdout
+
+
+class Earlier(Thalweg):
+    """The servers of an earlier build, as a system beside the others."""
+
+    name = "before"
+
+    def version(self) -> str:
+        """Two builds may have the same version."""
+        return f"{super().version()}, the earlier build"
 
 
 class WithLoadProgram(System):

@@ -111,6 +111,7 @@ def compare(before: Thalweg, now: Thalweg, options: argparse.Namespace, say: Cal
                     break
         if len(reports) == len(versions):
             rounds.append((reports["before"], reports["now"]))
+            say(f"round {nth} of {options.rounds}:\n{table(rounds[-1:])}")
     if not rounds:
         return 1
     print(table(rounds))

@@ -1,0 +1,42 @@
+"""The options choose systems and libraries, and none is ignored."""
+
+import contextlib
+import io
+import tempfile
+import unittest
+from pathlib import Path
+
+from clients import Go, Java
+from compare import arguments, chosen_systems
+from systems import Earlier, Kafka, Thalweg
+
+
+def names(words: str) -> list[str]:
+    return [system.name for system in chosen_systems(arguments(words.split()))]
+
+
+class Options(unittest.TestCase):
+    def test_an_earlier_build_takes_turns_with_the_other_systems(self) -> None:
+        self.assertEqual(names("--only thalweg,bare"), ["thalweg", "bare"])
+        self.assertEqual(names("--before old --all --only thalweg,bare"), ["thalweg", "before", "bare"])
+        self.assertEqual(names("--before old --clients"), ["thalweg", "before", "kafka"])
+
+    def test_options_that_do_not_go_together_are_refused(self) -> None:
+        for words, remedy in {
+            "--all": "needs --before",
+            "--before old --work": "THALWEG_BIN",
+            "--clients --restart 5": "not allowed with",
+            "--before old --clients --before-checkout /nowhere": "git worktree add",
+        }.items():
+            with contextlib.redirect_stderr(io.StringIO()) as said, self.assertRaises(SystemExit):
+                arguments(words.split())
+            self.assertIn(remedy, said.getvalue())
+
+    def test_earlier_servers_get_the_earlier_library_if_it_has_a_program(self) -> None:
+        with tempfile.TemporaryDirectory() as folder:
+            (Path(folder) / "tests/compare/go").mkdir(parents=True)
+            go, java = Go(earlier_checkout=Path(folder)), Java(earlier_checkout=Path(folder))
+        self.assertEqual(go.command_for(Earlier("old")), [go.out.with_name("go-before") / "load", "thalweg"])
+        self.assertEqual(go.command_for(Kafka()), [go.out / "load", "kafka"])
+        self.assertEqual(java.command_for(Earlier("old")), java.command_for(Thalweg()))
+        self.assertNotEqual(go.labels()["before"], java.labels()["before"])
