@@ -22,7 +22,7 @@ import delivery
 import jobs
 import restart
 import versions
-from figures import Turn, table
+from figures import Turn, in_order_of_round, table
 from servers import HOST, cpu_seconds, device_counters, written_bytes
 from systems import ALL, NODES, Earlier, Installed, Load, Nats, System, Thalweg
 
@@ -176,7 +176,7 @@ def compare(
             with left_out_if_it_fails(system, running):
                 system.start(Path(folder) / system.name, durability)
         for nth, measure in itertools.product(range(options.rounds + 1), measures):
-            for system in list(running):
+            for system in in_order_of_round(nth, running):
                 with left_out_if_it_fails(system, running):
                     turn = measure(system, run, nth, options.seconds if nth else WARM_UP_SECONDS)
                     say(f"{durability}: {f'round {nth}' if nth else 'warm-up'}: {turn}")

@@ -4,8 +4,11 @@ import json
 from collections.abc import Callable, Iterable
 from dataclasses import asdict, dataclass
 from statistics import median
+from typing import TypeVar
 
 BASELINE = "thalweg"
+
+Measured = TypeVar("Measured")
 
 
 @dataclass(frozen=True)
@@ -47,6 +50,11 @@ class Turn:
         for name in ("ack_ms", "end_to_end_ms"):
             fields[name] = fields[name] and tuple(fields[name])
         return Turn(**fields)
+
+
+def in_order_of_round(nth: int, systems: Iterable[Measured]) -> list[Measured]:
+    """Reverses every second round, because disk and servers are still busy with one turn when the next begins."""
+    return list(systems)[:: 1 if nth % 2 else -1]
 
 
 def relative(turns: Iterable[Turn], system: str, figure: Callable[[Turn], float]) -> float | None:

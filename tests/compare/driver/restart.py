@@ -7,6 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 from statistics import median
 
+from figures import in_order_of_round
 from servers import cpu_seconds, wait_until
 from systems import Thalweg, metrics_of
 
@@ -57,7 +58,7 @@ def compare(versions: dict[str, Thalweg], options: argparse.Namespace, say: Call
     """Prints the medians of each build. Returns the exit code."""
     rounds: dict[str, list[tuple[float, float]]] = {name: [] for name in versions}
     for nth in range(1, options.rounds + 1):
-        for name, system in versions.items():
+        for name, system in in_order_of_round(nth, versions.items()):
             with tempfile.TemporaryDirectory(prefix="thalweg-compare-", dir=options.dir) as folder:
                 seconds, cpu = measure(system, Path(folder) / name, options.restart)
             say(f"round {nth} of {options.rounds}: {name}: {seconds:.1f} s, {cpu:.1f} CPU-s")

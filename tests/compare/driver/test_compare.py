@@ -1,13 +1,15 @@
-"""The options choose systems and libraries, and none is ignored."""
+"""The options choose systems and libraries, which then take turns."""
 
 import contextlib
 import io
+import itertools
 import tempfile
 import unittest
 from pathlib import Path
 
 from clients import Go, Java
 from compare import arguments, chosen_systems
+from figures import in_order_of_round
 from systems import Earlier, Kafka, Thalweg
 
 
@@ -20,6 +22,11 @@ class Options(unittest.TestCase):
         self.assertEqual(names("--only thalweg,bare"), ["thalweg", "bare"])
         self.assertEqual(names("--before old --all --only thalweg,bare"), ["thalweg", "before", "bare"])
         self.assertEqual(names("--before old --clients"), ["thalweg", "before", "kafka"])
+
+    def test_no_system_always_follows_the_same_one(self) -> None:
+        turns = [name for nth in range(1, 4) for name in in_order_of_round(nth, names(""))]
+        for name in names(""):
+            self.assertGreater(len({first for first, second in itertools.pairwise(turns) if second == name}), 1)
 
     def test_options_that_do_not_go_together_are_refused(self) -> None:
         for words, remedy in {

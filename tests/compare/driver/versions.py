@@ -9,6 +9,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
+from figures import in_order_of_round
 from systems import NODES, Thalweg
 
 SHARDS_MANY = 1000
@@ -101,8 +102,7 @@ def compare(before: Thalweg, now: Thalweg, options: argparse.Namespace, say: Cal
     for nth in range(1, options.rounds + 1):
         reports = {}
         with tempfile.TemporaryDirectory(prefix="thalweg-compare-", dir=options.dir) as folder:
-            # The disk is still busy with the first build's load when the second begins, so they swap places.
-            for name, system in list(versions.items())[:: 1 if nth % 2 else -1]:
+            for name, system in in_order_of_round(nth, versions.items()):
                 say(f"round {nth} of {options.rounds}: {name}")
                 try:
                     reports[name] = measure(system, Path(folder) / name, options.seconds)
