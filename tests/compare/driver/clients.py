@@ -11,6 +11,8 @@ from servers import environment
 from systems import CACHE, GRACE_SECONDS, RECORD_BYTES, SOURCES, Earlier, Installed, Kafka, System, Thalweg
 
 SYSTEMS = (Thalweg.name, Kafka.name)
+# Where a checkout has its load programs.
+PROGRAMS = "tests/compare"
 
 
 class Clients(Installed):
@@ -28,8 +30,8 @@ class Clients(Installed):
         self.sources = sources
         self.uses = (sources.parent.parent / "clients" / self.name,)
         self.earlier: Clients | None = None
-        if earlier_checkout and (earlier_checkout / "tests/compare" / self.name).is_dir():
-            self.earlier = type(self)(earlier_checkout / "tests/compare")
+        if earlier_checkout and (earlier_checkout / PROGRAMS / self.name).is_dir():
+            self.earlier = type(self)(earlier_checkout / PROGRAMS)
 
     @property
     def out(self) -> Path:

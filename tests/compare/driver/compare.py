@@ -56,9 +56,9 @@ def one_or_more_of(known: list[str]) -> Callable[[str], list[str]]:
 
 def checkout(text: str) -> Path:
     """Parses the path of a checkout of Thalweg."""
-    if not (Path(text) / "tests/compare").is_dir():
+    if not (Path(text) / clients.PROGRAMS).is_dir():
         raise argparse.ArgumentTypeError(
-            f"{text} has no tests/compare; `git worktree add FOLDER COMMIT` makes a checkout"
+            f"{text} has no {clients.PROGRAMS}; `git worktree add FOLDER COMMIT` makes a checkout"
         )
     return Path(text).resolve()
 
@@ -77,7 +77,7 @@ def arguments(words: list[str] | None = None) -> argparse.Namespace:
     mode(
         "--restart", type=int, metavar="SHARDS", help="measure only Thalweg: a restart of all nodes with so many shards"
     )
-    add("--before", type=Path, metavar="THALWEG", help="measure only Thalweg, beside the servers of this earlier build")
+    add("--before", type=Path, metavar="THALWEG", help="measure Thalweg beside the servers of this earlier build")
     mode("--all", action="store_true", help="with --before: measure both builds beside the other systems")
     add("--before-checkout", type=checkout, metavar="FOLDER", help="with --before and --clients: its libraries")
     add("--durability", type=one_or_more_of(durabilities), default=durabilities, metavar=",".join(durabilities))
@@ -199,7 +199,7 @@ def compare_builds(options: argparse.Namespace) -> int:
         return 2
     if options.restart:
         return restart.compare(builds, options, say)
-    return versions.compare(builds["before"], builds["now"], options, say)
+    return versions.compare(builds, options, say)
 
 
 def chosen_systems(options: argparse.Namespace) -> list[System]:

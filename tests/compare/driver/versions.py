@@ -95,9 +95,8 @@ def table(rounds: list[tuple[Reports, Reports]]) -> str:
     return "\n".join(lines)
 
 
-def compare(before: Thalweg, now: Thalweg, options: argparse.Namespace, say: Callable[[str], None]) -> int:
-    """Prints the table. Returns the exit code."""
-    versions = {"before": before, "now": now}
+def compare(versions: dict[str, Thalweg], options: argparse.Namespace, say: Callable[[str], None]) -> int:
+    """Prints the table of the builds `before` and `now`. Returns the exit code."""
     rounds = []
     for nth in range(1, options.rounds + 1):
         reports = {}
