@@ -6,6 +6,7 @@
 //! shape in which errors travel ([`errors`]).
 
 pub mod aggregated;
+mod codec;
 pub mod convert;
 pub mod credentials;
 pub mod errors;
