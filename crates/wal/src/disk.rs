@@ -67,6 +67,13 @@ pub trait DiskFile: Send + Sync {
     }
     /// Reads into `buf` from `offset` on. Returns fewer bytes than fit only at the end of the file.
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;
+    /// Does the same into new memory of `len` bytes.
+    fn read_to_vec(&self, len: usize, offset: u64) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; len];
+        let read = self.read_at(&mut bytes, offset)?;
+        bytes.truncate(read);
+        Ok(bytes)
+    }
     /// Returns when all written bytes and the length of the file are on stable storage.
     fn sync_data(&self) -> io::Result<()>;
     /// Reserves space for the first `len` bytes and extends the file to that length. The content stays.

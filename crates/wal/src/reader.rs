@@ -84,10 +84,8 @@ impl WalReader {
         if u64::from(position.len) > self.files.options.segment_bytes {
             return Err(ReadError::Corrupt { position });
         }
-        let mut bytes = vec![0; position.len as usize];
-        let read =
-            file.read_at(&mut bytes, position.offset.into()).map_err(|source| ReadError::Io { position, source })?;
-        bytes.truncate(read);
+        let read = file.read_to_vec(position.len as usize, position.offset.into());
+        let bytes = read.map_err(|source| ReadError::Io { position, source })?;
         match take_frame(&Bytes::from(bytes), segment) {
             Ok((record, len)) if len == position.len as usize => Ok(record),
             // The file may have been released and overwritten while it was being read.

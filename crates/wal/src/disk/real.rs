@@ -8,8 +8,9 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use rustix::buffer::spare_capacity;
 use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate, fdatasync, statvfs};
-use rustix::io::{Errno, pwritev};
+use rustix::io::{Errno, pread, pwritev};
 
 use self::direct::DirectWriter;
 use super::{Disk, DiskFile, OpenMode};
@@ -95,6 +96,22 @@ impl DiskFile for RealFile {
             }
         }
         Ok(filled)
+    }
+
+    /// Does not clear the memory first.
+    fn read_to_vec(&self, len: usize, offset: u64) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::with_capacity(len);
+        while bytes.len() < len {
+            let next = offset + bytes.len() as u64;
+            match pread(&self.file, spare_capacity(&mut bytes), next) {
+                Ok(0) => break,
+                Ok(_) | Err(Errno::INTR) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        // The capacity may be larger than requested.
+        bytes.truncate(len);
+        Ok(bytes)
     }
 
     fn sync_data(&self) -> io::Result<()> {

@@ -20,6 +20,8 @@ fn bytes_are_read_where_they_were_written(disk: &dyn Disk, dir: &Path) {
     assert_eq!(&buf[..16], b"\0\0\0\0\0onXtwothree");
     assert_eq!(file.read_at(&mut buf, 14).unwrap(), 2);
     assert_eq!(file.read_at(&mut buf, 16).unwrap(), 0);
+    let read = [(3, 8), (32, 11), (1, 16), (0, 5)].map(|(len, offset)| file.read_to_vec(len, offset).unwrap());
+    assert_eq!(read, ["two", "three", "", ""].map(str::as_bytes));
     file.write_zeros(8..11).unwrap();
     assert_eq!(file.read_at(&mut buf, 5).unwrap(), 11);
     assert_eq!(&buf[..11], b"onX\0\0\0three");
