@@ -9,6 +9,10 @@ use thalweg_types::{BatchError, BatchSummary, RecordBatch, SequenceNumber, Shard
 use crate::shard::read::{ConsumedRecord, ReadPage, decode, records_of};
 use crate::shard::tail::{Tail, TailError};
 
+/// The size of a page from the node's own replica while batches stay unopened. A tail at a leader holds as much in its
+/// window. Opened records can take many times their size, so their pages stay small.
+const HOME_PAGE_BYTES: u32 = 1024 * 1024;
+
 /// A record batch as it lies in a shard.
 #[derive(Clone, Debug)]
 pub struct UnopenedBatch {
@@ -40,14 +44,17 @@ impl Tail {
         &mut self,
         may_stay: impl Fn(&BatchSummary) -> bool + Sync,
     ) -> Option<Result<(ReadPage, Vec<UnopenedBatch>), TailError>> {
-        self.next_decoded(&|shard, mut page: v1::ReadResponse, from_index| {
+        let decode_rest = |shard, mut page: v1::ReadResponse, from_index| {
             let unopened = unopened(shard, &page, from_index, &may_stay);
             if unopened.is_some() {
                 page.batches.clear();
             }
             Ok((decode(shard, page, from_index)?, unopened.unwrap_or_default()))
-        })
-        .await
+        };
+        let next = self.next_decoded(&decode_rest).await?;
+        let is_unopened = next.as_ref().is_ok_and(|(_, unopened)| !unopened.is_empty());
+        self.set_home_page_bytes(if is_unopened { HOME_PAGE_BYTES } else { 0 });
+        Some(next)
     }
 }
 

@@ -137,6 +137,8 @@ pub struct Tail {
     stream: Option<StreamId>,
     route: Route,
     backlog: Backlog,
+    /// Most bytes of a page from the replica in this process.
+    home_page_bytes: u32,
     backoff: Backoff,
     damaged: u32,
     missing_since: Option<Instant>,
@@ -175,6 +177,7 @@ impl Tail {
             backoff: Backoff::seeded(client.random().seed()),
             route: Route::default(),
             backlog: Backlog::default(),
+            home_page_bytes: options.max_bytes,
             stream: options.incarnation,
             damaged: 0,
             missing_since: None,
@@ -199,6 +202,23 @@ impl Tail {
                 page => return Some(page.map(|(page, _)| page)),
             }
         }
+    }
+
+    /// For a new tail in a node that may well begin in a backlog: it asks the node's own replica first.
+    #[must_use]
+    pub fn beginning_at_home(mut self) -> Tail {
+        // A follower that is behind would place a time or the latest record too early.
+        if matches!(self.position, Position::TrimHorizon | Position::After(_))
+            && let Some(reading) = self.reading_at_home()
+        {
+            self.stage = reading;
+        }
+        self
+    }
+
+    /// Lets later pages from the node's own replica have so many bytes, if that is more than the options say.
+    pub(crate) fn set_home_page_bytes(&mut self, bytes: u32) {
+        self.home_page_bytes = bytes.max(self.options.max_bytes);
     }
 
     /// The next page, also if it is empty, and the size of its batches in bytes.
@@ -265,7 +285,7 @@ impl Tail {
     fn reading_at_home(&self) -> Option<TailStage> {
         let (client, stream, shard, position) = (self.client.clone(), self.stream?, self.shard, self.position);
         let has_replica = self.routing.image()?.has_replica_at(shard, client.home_address()?);
-        let max_bytes = self.options.max_bytes;
+        let max_bytes = self.home_page_bytes;
         let reading = async move { client.page_at_home(stream, shard, position, max_bytes).await };
         (has_replica && self.options.subscriber.is_none()).then(|| TailStage::AtHome(Box::pin(reading)))
     }
