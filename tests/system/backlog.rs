@@ -13,7 +13,7 @@ const RECORDS: usize = 80;
 /// Each record fills a page.
 const RECORD_BYTES: usize = 200_000;
 
-async fn read_bytes(node: &TestNode) -> usize {
+pub(crate) async fn read_bytes(node: &TestNode) -> usize {
     let metrics = node.metrics().await.unwrap();
     metrics.lines().find_map(|line| line.strip_prefix("thalweg_read_bytes_total ")).unwrap().parse().unwrap()
 }

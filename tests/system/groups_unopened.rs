@@ -1,6 +1,7 @@
 //! A member that opens record batches itself gets them as they are stored, unless the node has to filter, unpack or
 //! divide them.
 
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use thalweg_client::{Client, GroupStart, HashKey, NodeId, Record, SequenceNumber, StreamName};
@@ -9,19 +10,21 @@ use thalweg_proto::v1::group_service_client::GroupServiceClient;
 use thalweg_proto::v1::plain_record_service_client::PlainRecordServiceClient;
 use thalweg_proto::v1::work_response::What;
 use thalweg_proto::v1::{Ack, Batch, Join, PutRecord, PutRequest, WorkRequest, WorkResponse, work_request};
-use thalweg_test_cluster::{ClusterOptions, TestCluster};
+use thalweg_test_cluster::{ClusterOptions, TestCluster, eventually};
 use thalweg_types::RecordBatch;
 use thalweg_types::compression::is_compressed;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Streaming;
 
+use crate::backlog::read_bytes;
+
 const PATIENCE: Duration = Duration::from_secs(120);
 const STREAM: &str = "orders";
 const GROUP: &str = "billing";
 
 struct Setting {
-    _cluster: TestCluster,
+    cluster: TestCluster,
     client: Client,
     stream: StreamName,
     url: String,
@@ -34,7 +37,7 @@ impl Setting {
         cluster.create_stream(&stream, shards).await.unwrap();
         client.groups().create_filtered(&stream, GROUP, GroupStart::TrimHorizon, filter).await.unwrap();
         let url = format!("http://{}", cluster.node(NodeId(1)).public_address());
-        Setting { _cluster: cluster, client, stream, url }
+        Setting { cluster, client, stream, url }
     }
 
     /// Writes the first batch of a shard, with 1,000 bytes a record. Returns their sequence numbers.
@@ -59,13 +62,7 @@ impl Setting {
     }
 
     async fn join(&self, max_unacked_bytes: u64) -> Member {
-        let (stream_name, group, member) = (STREAM.to_owned(), GROUP.to_owned(), "a".to_owned());
-        let join = Join { stream_name, group, member, max_unacked_bytes, opens_batches: true, ..Join::default() };
-        let (requests, outgoing) = mpsc::unbounded_channel();
-        requests.send(WorkRequest { what: Some(work_request::What::Join(join)) }).unwrap();
-        let mut service = GroupServiceClient::connect(self.url.clone()).await.unwrap();
-        let responses = service.work(UnboundedReceiverStream::new(outgoing)).await.unwrap().into_inner();
-        Member { requests, responses }
+        Member::join(self.url.clone(), GROUP, max_unacked_bytes).await
     }
 }
 
@@ -75,6 +72,16 @@ struct Member {
 }
 
 impl Member {
+    async fn join(url: String, group: &str, max_unacked_bytes: u64) -> Member {
+        let (stream_name, group, member) = (STREAM.to_owned(), group.to_owned(), "a".to_owned());
+        let join = Join { stream_name, group, member, max_unacked_bytes, opens_batches: true, ..Join::default() };
+        let (requests, outgoing) = mpsc::unbounded_channel();
+        requests.send(WorkRequest { what: Some(work_request::What::Join(join)) }).unwrap();
+        let mut service = GroupServiceClient::connect(url).await.unwrap();
+        let responses = service.work(UnboundedReceiverStream::new(outgoing)).await.unwrap().into_inner();
+        Member { requests, responses }
+    }
+
     async fn next_message(&mut self) -> Option<What> {
         tokio::time::timeout(PATIENCE, self.responses.message()).await.expect("a message in time").unwrap()?.what
     }
@@ -167,4 +174,28 @@ async fn a_batch_that_is_never_acknowledged_does_not_stop_those_of_another_shard
     assert_eq!(numbers_in(&member.next_batch().await), kept);
     let written = setting.write(u128::MAX, 40).await;
     assert_eq!(member.handle(written.len()).await, written);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_end_of_a_backlog_comes_from_another_node() {
+    const RECORD_BYTES: usize = 200_000;
+    let Setting { mut cluster, client, stream, .. } = Setting::new(1, "").await;
+    for _ in 0..30 {
+        client.append(&stream, vec![Record::new("k", vec![7; RECORD_BYTES])]).await.unwrap();
+    }
+    let (nodes, groups) = (&*cluster.nodes(), AtomicU32::new(0));
+    for node in nodes {
+        let others = || nodes.iter().filter(|other| other.id() != node.id());
+        let read_elsewhere = async || futures::future::join_all(others().map(read_bytes)).await.iter().sum::<usize>();
+        // A follower may not have the records yet.
+        let is_read_at_home = async || {
+            let group = format!("group-{}", groups.fetch_add(1, Ordering::Relaxed));
+            client.groups().create_filtered(&stream, &group, GroupStart::TrimHorizon, "").await.unwrap();
+            let before = read_elsewhere().await;
+            let numbers = Member::join(format!("http://{}", node.public_address()), &group, 0).await.handle(30).await;
+            assert!(numbers.is_sorted_by(|earlier, later| earlier < later), "{numbers:?}");
+            (read_elsewhere().await - before < 7 * RECORD_BYTES).then_some(())
+        };
+        eventually("the node begins with its own replica", PATIENCE, is_read_at_home).await.unwrap();
+    }
 }

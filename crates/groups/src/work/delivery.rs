@@ -13,7 +13,7 @@ use tokio::sync::SemaphorePermit;
 use tokio::time::Instant;
 
 use super::lease::{Lease, LeaseEnd};
-use super::progress::Delivery;
+use super::progress::{Delivery, Form};
 
 /// Bytes of the records in one message. Most gRPC clients accept 4 MiB. A larger record comes alone.
 const BATCH_BYTES: u32 = 1024 * 1024;
@@ -48,7 +48,7 @@ impl Lease {
         let position = self.image.position_after(done);
         let stream = &self.image.stream;
         let options = TailOptions { incarnation: Some(stream.id), ..TailOptions::default() };
-        let mut tail = self.context.parts.client.tail(&stream.name, self.shard, position, options);
+        let mut tail = self.context.parts.client.tail(&stream.name, self.shard, position, options).beginning_at_home();
         let passes_on = self.opens_batches && filter.is_none();
         let may_stay = |summary: &BatchSummary| {
             passes_on
@@ -117,8 +117,10 @@ impl Lease {
         while let Some(first) = waiting.front() {
             let Some(room) = self.outbox.room.unless_stalled(first.bytes(), self.next_room(&waiting)).await else {
                 // Single records fit into the share of their shard even if another shard keeps all common room.
-                let records = waiting.iter().map(UnopenedBatch::open).collect::<Result<Vec<_>, _>>()?;
-                self.deliver(records.into_iter().flatten().collect(), None, millis_behind_latest).await;
+                while let Some(batch) = waiting.pop_front() {
+                    let behind = millis_behind_latest + millis_until(newest, batch.arrived.0, &waiting);
+                    self.deliver(batch.open()?, None, behind).await;
+                }
                 break;
             };
             let Some((borrowed, bytes)) = room else { break };
@@ -130,7 +132,7 @@ impl Lease {
                 millis_behind_latest: millis_behind_latest + millis_until(newest, last, &waiting),
                 unopened: batches.iter().cloned().map(Into::into).collect(),
             };
-            if !self.send(batches.iter().flat_map(deliveries_of), borrowed, Some(batch)) {
+            if !self.send(batches.iter().map(delivery_of), borrowed, Some(batch)) {
                 break;
             }
         }
@@ -207,8 +209,8 @@ impl Lease {
             Some(packed) => packed.records.into_iter().for_each(add),
         }
         match prepared[before..].last_mut() {
-            Some((last, _)) => last.is_last = true,
-            None => prepared.push((Delivery { place: (number, 0), is_last: true, is_sent: false, bytes: 0 }, None)),
+            Some((last, _)) => last.form = Form::Record,
+            None => prepared.push((Delivery { place: (number, 0), form: Form::Unsent, bytes: 0 }, None)),
         }
     }
 
@@ -216,8 +218,7 @@ impl Lease {
         let bytes = record.message_bytes();
         let delivery = Delivery {
             place: (record.sequence_number, record.sub_sequence_number.unwrap_or_default()),
-            is_last: false,
-            is_sent: true,
+            form: Form::Part,
             bytes: u32::try_from(bytes).unwrap_or(u32::MAX).min(self.outbox.room.bytes()),
         };
         (delivery, Some(record.into()))
@@ -235,15 +236,9 @@ fn opened_bytes(summary: &BatchSummary) -> u32 {
     u32::try_from(bytes).unwrap_or(u32::MAX)
 }
 
-/// The records of an unopened batch. The last one has all bytes, because they share the client's memory.
-fn deliveries_of(batch: &UnopenedBatch) -> impl Iterator<Item = Delivery> {
-    let count = batch.summary.record_count;
-    (0..count).map(move |place| Delivery {
-        place: (batch.first.later_in_batch(place), 0),
-        is_last: true,
-        is_sent: true,
-        bytes: if place + 1 == count { batch.bytes() } else { 0 },
-    })
+fn delivery_of(batch: &UnopenedBatch) -> Delivery {
+    let last = batch.first.later_in_batch(batch.summary.record_count - 1);
+    Delivery { place: (last, 0), form: Form::Batch, bytes: batch.bytes() }
 }
 
 /// How many of the first ones have at most so many bytes; at least one.

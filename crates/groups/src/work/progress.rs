@@ -43,16 +43,39 @@ impl Due {
 /// A sequence number, and the number in the record that was packed.
 pub(super) type Place = (SequenceNumber, u32);
 
-/// A record as the client gets it.
+/// A record or a record batch as the client gets it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Delivery {
     pub(super) place: Place,
-    /// Whether no other one with its sequence number follows.
-    pub(super) is_last: bool,
-    /// False for a record of which the client gets nothing: the filter drops it, or all that is packed in it belongs to
-    /// other shards.
-    pub(super) is_sent: bool,
+    pub(super) form: Form,
     pub(super) bytes: u32,
+}
+
+/// What a delivery stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Form {
+    /// A record, or the last of those that are packed in one.
+    Record,
+    /// A packed record after which others with its sequence number follow.
+    Part,
+    /// An unopened batch, at the place of its last record. Its room is free when that one is done, because the records
+    /// share the client's memory.
+    Batch,
+    /// A record of which the client gets nothing: the filter drops it, or all that is packed in it belongs to other shards.
+    Unsent,
+}
+
+impl Delivery {
+    fn is_unsent(&self) -> bool {
+        self.form == Form::Unsent
+    }
+
+    /// Whether this is a batch with that record.
+    fn contains(&self, number: SequenceNumber) -> bool {
+        let (last, _) = self.place;
+        let later = last.record().checked_sub(number.record());
+        self.form == Form::Batch && later.is_some_and(|later| number.later_in_batch(later) == last)
+    }
 }
 
 struct Delivered {
@@ -100,12 +123,12 @@ impl Progress {
         self.borrowed_bytes += borrowed_bytes;
         for delivery in records {
             // Of a run of records that are not sent, only the last one is kept: they take no room, which would bound them.
-            self.unacked.pop_back_if(|last| !delivery.is_sent && !last.delivery.is_sent);
+            self.unacked.pop_back_if(|last| delivery.is_unsent() && last.delivery.is_unsent());
             self.unacked_bytes += delivery.bytes as usize;
             self.unacked.push_back(Delivered { delivery, at });
         }
         self.newest = self.unacked.back().map(|delivered| delivered.delivery.place).or(self.newest);
-        self.pass(|delivery| !delivery.is_sent);
+        self.pass(Delivery::is_unsent);
         true
     }
 
@@ -118,14 +141,18 @@ impl Progress {
         if self.newest.is_none_or(|newest| up_to > newest) {
             return Err(NotDelivered);
         }
-        Ok(self.pass(|delivery| delivery.place <= up_to || !delivery.is_sent))
+        let free = self.pass(|delivery| delivery.place <= up_to || delivery.is_unsent());
+        if self.unacked.front().is_some_and(|next| next.delivery.contains(up_to.0)) {
+            self.done = self.done.max(Some(up_to.0));
+        }
+        Ok(free)
     }
 
     /// Takes the oldest records for done while `is_done` holds. Returns the borrowed bytes that are free now.
     fn pass(&mut self, is_done: impl Fn(&Delivery) -> bool) -> usize {
         let mut bytes = 0;
         while let Some(Delivered { delivery, .. }) = self.unacked.pop_front_if(|next| is_done(&next.delivery)) {
-            if delivery.is_last {
+            if delivery.form != Form::Part {
                 self.done = Some(delivery.place.0);
             }
             bytes += delivery.bytes as usize;
@@ -203,7 +230,7 @@ mod tests {
     }
 
     fn alone(index: u64) -> Delivery {
-        Delivery { place: place(index), is_last: true, is_sent: true, bytes: 10 }
+        Delivery { place: place(index), form: Form::Record, bytes: 10 }
     }
 
     fn place(index: u64) -> Place {
@@ -235,7 +262,7 @@ mod tests {
     async fn filtered_records_behind_an_open_one_take_no_memory_and_are_done_with_it() {
         let now = Instant::now();
         let mut progress = delivered(&[3], now);
-        progress.deliver((4..1_000).map(|index| Delivery { is_sent: false, bytes: 0, ..alone(index) }), 0, now);
+        progress.deliver((4..1_000).map(|index| Delivery { form: Form::Unsent, bytes: 0, ..alone(index) }), 0, now);
         assert_eq!((progress.unacked.len(), progress.due(now).done), (2, None));
         progress.acknowledge(place(3)).unwrap();
         assert_eq!(progress.due(now).done, Some(number(999)));
@@ -268,13 +295,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_record_is_done_when_all_that_is_packed_in_it_is_acknowledged() {
         let now = Instant::now();
-        let packed = |place, is_last| Delivery { place: (number(4), place), is_last, ..alone(4) };
+        let packed = |place, form| Delivery { place: (number(4), place), form, ..alone(4) };
         let mut progress = delivered(&[3], now);
-        assert!(progress.deliver([packed(0, false), packed(2, false)].into_iter(), 20, now));
+        assert!(progress.deliver([packed(0, Form::Part), packed(2, Form::Part)].into_iter(), 20, now));
         assert_eq!(progress.acknowledge((number(4), 2)), Ok(30));
         assert_eq!(progress.due(now).done, Some(number(3)), "the last one was not delivered yet");
         assert_eq!(progress.acknowledge((number(4), 2)), Ok(0), "a repetition is no mistake");
-        assert!(progress.deliver([packed(3, false), packed(4, true), alone(5)].into_iter(), 30, now));
+        assert!(progress.deliver([packed(3, Form::Part), packed(4, Form::Record), alone(5)].into_iter(), 30, now));
         assert_eq!(progress.acknowledge((number(4), 0)), Ok(0), "the number of the record does not cover all in it");
         assert_eq!(progress.acknowledge((number(4), 3)), Ok(10));
         assert_eq!(progress.due(now).done, Some(number(3)));
@@ -286,7 +313,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_record_of_which_the_client_gets_nothing_is_done_with_the_one_before_it() {
         let now = Instant::now();
-        let nothing = |index| Delivery { is_sent: false, bytes: 0, ..alone(index) };
+        let nothing = |index| Delivery { form: Form::Unsent, bytes: 0, ..alone(index) };
         let mut progress = Progress::default();
         assert!(progress.deliver([nothing(2), alone(3), nothing(4)].into_iter(), 10, now));
         assert_eq!(progress.due(now).done, Some(number(2)));
@@ -294,5 +321,22 @@ mod tests {
         assert_eq!(progress.due(now).done, Some(number(4)));
         progress.end_of_shard();
         assert!(progress.due(now).finish);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_record_of_an_unopened_batch_is_done_by_itself_and_the_last_one_frees_the_room() {
+        let now = Instant::now();
+        let within = |index, record| (number(index).later_in_batch(record), 0);
+        let batch = |index| Delivery { place: within(index, 9), form: Form::Batch, bytes: 100 };
+        let mut progress = Progress::default();
+        progress.deliver([batch(3), batch(5)].into_iter(), 200, now);
+        let mut acknowledge = |up_to| (progress.acknowledge(up_to), (progress.due(now).done.unwrap(), 0));
+        assert_eq!(acknowledge(within(3, 4)), (Ok(0), within(3, 4)));
+        assert_eq!(acknowledge(within(3, 2)), (Ok(0), within(3, 4)), "an old one changes nothing");
+        assert_eq!(acknowledge(within(3, 10)), (Ok(100), within(3, 9)), "the batch has no such record");
+        assert_eq!(acknowledge(within(4, 2)), (Ok(0), within(3, 9)), "there is no such batch");
+        assert_eq!(acknowledge(within(5, 0)), (Ok(0), within(5, 0)));
+        assert_eq!(acknowledge(within(5, 10)), (Err(NotDelivered), within(5, 0)));
+        assert_eq!(acknowledge(within(5, 9)), (Ok(100), within(5, 9)));
     }
 }
