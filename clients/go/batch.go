@@ -88,11 +88,12 @@ func openBatch(message *thalwegv1.UnopenedBatch, into []Record) error {
 	if err != nil {
 		return err
 	}
+	arrived := timeOf(message.GetArrivedMs())
 	for i := range into {
 		if rest, err = readRecord(rest, &into[i]); err != nil {
 			return err
 		}
-		into[i].Arrived = timeOf(message.GetArrivedMs())
+		into[i].Arrived = arrived
 	}
 	if len(rest) > 0 {
 		return errors.New("bytes follow its last record")

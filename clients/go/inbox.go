@@ -30,6 +30,8 @@ type inbox struct {
 type delivery struct {
 	lease  *lease
 	record *Record
+	// The length of the data, which the program may replace.
+	bytes int32
 	// A handler has it, or has had it.
 	isTaken bool
 	isDone  bool
@@ -140,11 +142,10 @@ func (in *inbox) acknowledge(done *delivery) {
 	}
 	count := 0
 	for count < len(of.unacked) && of.unacked[count].isDone {
+		of.session.noteAck(of.unacked[count])
 		count++
 	}
 	if count > 0 {
-		last := of.unacked[count-1].record
-		of.session.acks[of.id] = place{last.SequenceNumber, last.SubSequenceNumber}
 		clear(of.unacked[:count])
 		of.unacked = of.unacked[count:]
 		of.releaseIfHandled()
@@ -175,7 +176,7 @@ func (in *inbox) receive(to *lease, records []Record) {
 	to.unacked = slices.Grow(to.unacked, len(records))
 	for i := range records {
 		records[i].Shard, records[i].Token, records[i].delivery = to.shard, to.token, &deliveries[i]
-		deliveries[i] = delivery{lease: to, record: &records[i]}
+		deliveries[i] = delivery{lease: to, record: &records[i], bytes: int32(len(records[i].Data))}
 		to.unacked = append(to.unacked, &deliveries[i])
 	}
 	in.lanes.add(to.unacked[len(to.unacked)-len(records):])

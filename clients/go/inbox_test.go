@@ -252,3 +252,38 @@ func TestARunEndsWhenItsContextDoes(t *testing.T) {
 		t.Fatal(lane, err)
 	}
 }
+
+func TestAcknowledgementsAreUrgentWhenTheyFreeMuchRoom(t *testing.T) {
+	in := newInbox(false)
+	s := in.begin()
+	grant(s, 1, 0)
+	batch := &thalwegv1.Batch{Lease: 1}
+	for _, text := range []string{"a1", "a2", "a3"} {
+		batch.Records = append(batch.Records, &thalwegv1.WorkRecord{SequenceNumber: text, Data: make([]byte, urgentAckBytes/2)})
+	}
+	arrive(s, &thalwegv1.WorkResponse{What: &thalwegv1.WorkResponse_Batch{Batch: batch}})
+	handleOne := func(isUrgent bool) {
+		t.Helper()
+		one, _ := takeOne(in)
+		one.Data = nil
+		one.finish(in)
+		if (len(s.urgent) > 0) != isUrgent {
+			t.Fatalf("after %s: expected urgent to be %v", one.SequenceNumber, isUrgent)
+		}
+	}
+	handleOne(false)
+	handleOne(true)
+	expectText(t, sent(s), "ack 1 a2")
+	handleOne(false)
+	expectText(t, sent(s), "ack 1 a3")
+}
+
+func TestAnAcknowledgementIsNotSentAfterItsLeaseIsLost(t *testing.T) {
+	in := newInbox(false)
+	s := in.begin()
+	grant(s, 1, 0)
+	deliver(s, 1, "a1")
+	takeAll(in)[0].finish(in)
+	arrive(s, &thalwegv1.WorkResponse{What: &thalwegv1.WorkResponse_Lost{Lost: &thalwegv1.Lost{Lease: 1}}})
+	expectText(t, sent(s), "")
+}

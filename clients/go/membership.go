@@ -155,7 +155,10 @@ func (m *membership) send(call thalwegv1.GroupService_WorkClient, session *sessi
 			return
 		}
 		if session.hasBacklog() {
-			time.Sleep(ackInterval)
+			select {
+			case <-time.After(ackInterval):
+			case <-session.urgent:
+			}
 		}
 	}
 }

@@ -2,17 +2,23 @@ package thalweg
 
 import "thalweg/internal/thalwegv1"
 
+// An eighth of the default room. A fast program would otherwise use up the room while acknowledgements are collected.
+const urgentAckBytes = 1 << 20
+
 // session is the state of one Work call: the leases of the worker, and the messages that are due to the node. The lock
 // of its inbox guards it.
 type session struct {
 	inbox  *inbox
 	leases map[uint64]*lease
-	// The newest acknowledgement of each lease that is not sent yet.
-	acks      map[uint64]place
-	releases  []uint64
-	isLeaving bool
+	// The leases with an acknowledgement that is not sent yet, and the data that these cover.
+	acked      []*lease
+	ackedBytes int
+	releases   []uint64
+	isLeaving  bool
 	// Has a value when there are messages to send.
 	due chan struct{}
+	// Has a value when they free so much room that they should not wait for further ones.
+	urgent chan struct{}
 }
 
 // place names a record in its shard.
@@ -29,13 +35,16 @@ type lease struct {
 	shard   uint32
 	token   uint64
 	// In the order of the shard, from the oldest record that is not acknowledged.
-	unacked   []*delivery
+	unacked []*delivery
+	// The newest record that is acknowledged, and whether the node has yet to hear of it.
+	acked     place
+	isAckDue  bool
 	isRevoked bool
 	hasEnded  bool
 }
 
 func newSession(of *inbox) *session {
-	return &session{inbox: of, leases: map[uint64]*lease{}, acks: map[uint64]place{}, due: make(chan struct{}, 1)}
+	return &session{inbox: of, leases: map[uint64]*lease{}, due: make(chan struct{}, 1), urgent: make(chan struct{}, 1)}
 }
 
 // receive notes a message of the node. Later versions may send further ones. It fails for a damaged record batch.
@@ -85,20 +94,40 @@ func (s *session) isIdle() bool {
 	return len(s.leases) == 0 && !s.inbox.isStopping && !s.inbox.hasFailed
 }
 
+// noteAck notes that a record and all earlier ones of its lease are handled.
+func (s *session) noteAck(done *delivery) {
+	of, record := done.lease, done.record
+	if !of.isAckDue {
+		s.acked = append(s.acked, of)
+	}
+	of.acked, of.isAckDue = place{record.SequenceNumber, record.SubSequenceNumber}, true
+	s.ackedBytes += int(done.bytes)
+	if s.ackedBytes >= urgentAckBytes {
+		notify(s.urgent)
+	}
+}
+
 // take returns the messages that are due, and whether they are the last ones.
 func (s *session) take() (messages []*thalwegv1.WorkRequest, isLast bool) {
 	s.inbox.mu.Lock()
 	defer s.inbox.mu.Unlock()
-	for id, upTo := range s.acks {
-		ack := &thalwegv1.Ack{Lease: id, UpTo: upTo.sequenceNumber, SubSequenceNumber: upTo.subSequenceNumber}
+	for _, of := range s.acked {
+		if of.hasEnded {
+			continue
+		}
+		ack := &thalwegv1.Ack{Lease: of.id, UpTo: of.acked.sequenceNumber, SubSequenceNumber: of.acked.subSequenceNumber}
+		of.isAckDue = false
 		messages = append(messages, &thalwegv1.WorkRequest{What: &thalwegv1.WorkRequest_Ack{Ack: ack}})
 	}
 	for _, id := range s.releases {
 		release := &thalwegv1.Release{Lease: id}
 		messages = append(messages, &thalwegv1.WorkRequest{What: &thalwegv1.WorkRequest_Release{Release: release}})
 	}
-	clear(s.acks)
-	s.releases = nil
+	s.acked, s.ackedBytes, s.releases = nil, 0, nil
+	select {
+	case <-s.urgent:
+	default:
+	}
 	return messages, s.isLeaving
 }
 
@@ -127,14 +156,15 @@ func (s *session) end(id uint64) {
 		s.inbox.lanes.drop(ended.unacked)
 		ended.unacked = nil
 		delete(s.leases, id)
-		delete(s.acks, id)
 	}
 }
 
 // wake lets the sender look for messages.
-func (s *session) wake() {
+func (s *session) wake() { notify(s.due) }
+
+func notify(waiting chan<- struct{}) {
 	select {
-	case s.due <- struct{}{}:
+	case waiting <- struct{}{}:
 	default:
 	}
 }
