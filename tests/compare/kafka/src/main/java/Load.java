@@ -74,6 +74,7 @@ final class Load {
                 try (var admin = Admin.create(Map.of("bootstrap.servers", servers))) {
                     admin.createTopics(List.of(new NewTopic(topic, shards, (short) 3).configs(settings))).all().get();
                 }
+                awaitLeaders(topic);
                 return "{}";
             }
             case "delete" -> {
@@ -88,6 +89,18 @@ final class Load {
                 return pace.rate == 0 ? writeAtOnce(topic, pace) : writeAndRead(topic, pace);
             }
             default -> throw new IllegalArgumentException("no command: " + words[0]);
+        }
+    }
+
+    /**
+     * Waits until the leader of each partition answers. A broker that refuses a producer's first batch and takes its second
+     * one refuses the first for good, as out of order.
+     */
+    private void awaitLeaders(String topic) {
+        var partitions = IntStream.range(0, shards).mapToObj(shard -> new TopicPartition(topic, shard)).toList();
+        Map<String, Object> settings = Map.of("bootstrap.servers", servers);
+        try (var consumer = new KafkaConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer())) {
+            consumer.endOffsets(partitions);
         }
     }
 
