@@ -40,7 +40,7 @@ const LONG: &[&[Step]] = &[
 /// How long a round of the long version takes at least.
 const LONG_ROUND: Duration = Duration::from_secs(60);
 /// Each application: its name, the version of the KCL, and its options.
-const APPLICATIONS: [(&str, &str, &[&str]); 2] = [("billing", "3.5.1", &[]), ("audit", "2.5.8", &["polling"])];
+const APPLICATIONS: [(&str, &str, &[&str]); 2] = [("billing", "3.5.1", &[]), ("audit", "2.6.1", &["polling"])];
 
 /// A cluster behind one address, with a stream of three shards that is written to.
 struct Stage {

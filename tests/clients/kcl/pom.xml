@@ -40,7 +40,7 @@
       <activation>
         <property>
           <name>kcl</name>
-          <value>2.5.8</value>
+          <value>2.6.1</value>
         </property>
       </activation>
       <dependencies>
@@ -48,7 +48,7 @@
         <dependency>
           <groupId>software.amazon.awssdk</groupId>
           <artifactId>arns</artifactId>
-          <version>2.25.11</version>
+          <version>2.25.64</version>
         </dependency>
       </dependencies>
     </profile>

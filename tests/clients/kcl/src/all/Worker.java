@@ -27,7 +27,7 @@ public final class Worker {
         var stream = System.getenv("STREAM");
         var name = arguments[1];
         var options = List.of(arguments).subList(3, arguments.length);
-        // The SDK of KCL 2.5 does not read this variable by itself.
+        // The SDK of KCL 2.6 does not read this variable by itself.
         var endpoint = URI.create(System.getenv("AWS_ENDPOINT_URL"));
         var kinesis = KinesisClientUtil.createKinesisAsyncClient(KinesisAsyncClient.builder().endpointOverride(endpoint));
         var dynamo = DynamoDbAsyncClient.builder().endpointOverride(endpoint).build();
