@@ -33,7 +33,7 @@ async fn the_pages_of_a_large_cluster_stay_small() {
 async fn its_script_passes_the_linter_and_the_type_checker() {
     if BROWSER.can_run() {
         BROWSER.install().await.unwrap();
-        let run = "cp ../../../crates/console/assets/console.js $OUT && cd $OUT && npx eslint . && npx tsc";
+        let run = "cp ../../../crates/api/console/assets/console.js $OUT && cd $OUT && npx eslint . && npx tsc";
         crate::passes(Program { run, ..BROWSER }.command()).await;
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! DirectoryNotSynced: A new segment's name is not made durable.
-//! in crates/wal/src/segments.rs
+//! in crates/log/wal/src/segments.rs
 //! - self.disk.sync_dir(self.dir())
 //! + Ok(())
 //! ```
@@ -69,7 +69,8 @@ fn parse_defect(block: &[&str]) -> anyhow::Result<Defect> {
     let [title, place, changes @ ..] = block else { bail!("a title and a line `in FILE` are expected") };
     let (name, effect) = title.split_once(": ").context("the title is `Name: What goes wrong.`")?;
     let file = place.strip_prefix("in ").context("the second line is `in FILE`")?;
-    let home = file.split('/').nth(1).filter(|_| file.starts_with("crates/")).context("FILE is below `crates/`")?;
+    let package = file.strip_prefix("crates/").and_then(|path| path.split_once("/src/"));
+    let home = package.and_then(|(folder, _)| folder.rsplit('/').next()).context("FILE is a source below `crates/`")?;
     let (name, effect, home, file) = (name.to_owned(), effect.to_owned(), home.to_owned(), file.to_owned());
     Ok(Defect { name, effect, home, file, changes: parse_changes(changes)? })
 }
@@ -146,7 +147,7 @@ mod tests {
 
     #[test]
     fn a_defect_may_have_several_changes_of_several_lines() {
-        let text = "# why\nA: It fails.\nin crates/wal/src/wal.rs\n- a\n- b\n+ c\n- d\n+ e\n+ f\n\n";
+        let text = "# why\nA: It fails.\nin crates/log/wal/src/wal.rs\n- a\n- b\n+ c\n- d\n+ e\n+ f\n\n";
         let change = |original: &str, wrong: &str| Change { original: original.into(), wrong: wrong.into() };
         let defects = parse(text).unwrap();
         assert_eq!(defects[0].changes, [change("a\nb", "c"), change("d", "e\nf")]);
@@ -155,9 +156,11 @@ mod tests {
 
     #[test]
     fn a_defect_without_its_parts_is_refused() {
-        for text in ["A: It fails.", "A: It fails.\nin crates/a/b.rs", "A: It fails.\nin crates/a/b.rs\n+ wrong\n"] {
+        for text in
+            ["A: It fails.", "A: It fails.\nin crates/a/src/b.rs", "A: It fails.\nin crates/a/src/b.rs\n+ wrong\n"]
+        {
             assert!(parse(text).is_err(), "{text}");
         }
-        assert!(parse("A: It fails.\nin crates/a/b.rs\n- original").is_err());
+        assert!(parse("A: It fails.\nin crates/a/src/b.rs\n- original").is_err());
     }
 }

@@ -4,7 +4,7 @@
 //! magic "TWBACKR1"
 //! for each batch: log index u64 │ arrival, ms u64 │ length u32 │ crc32c of these 20 bytes u32 │ the batch
 //! ```
-//! A batch is stored as its shard has it, with its own checksum: `crates/types/src/batch.rs`.
+//! A batch is stored as its shard has it, with its own checksum: `crates/base/types/src/batch.rs`.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use sha2::{Digest, Sha256};

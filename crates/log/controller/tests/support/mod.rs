@@ -3,7 +3,7 @@
 #![allow(dead_code, unreachable_pub, reason = "each test file uses a part")]
 
 // Nodes return to their ports, which outgoing connections must not have taken meanwhile.
-#[path = "../../../test-cluster/src/ports.rs"]
+#[path = "../../../../../tests/test-cluster/src/ports.rs"]
 mod ports;
 mod raft;
 mod shards;
