@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use base64_simd::STANDARD as BASE64;
 use serde_json::{Value, json};
-use thalweg_gateway::Gateway;
+use thalweg_aws_api::Gateway;
 use thalweg_server::Auth;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use base64_simd::STANDARD as BASE64;
 use serde_json::json;
-use thalweg_gateway::Gateway;
+use thalweg_aws_api::Gateway;
 use thalweg_server::Auth;
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};

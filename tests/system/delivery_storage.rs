@@ -16,7 +16,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::put;
 use futures::TryStreamExt;
 use thalweg_delivery::{Existing, Object, open_bucket};
-use thalweg_places::{Outgoing, S3Access};
+use thalweg_egress::{Outgoing, S3Access};
 use thalweg_test_cluster::eventually;
 
 pub(crate) const KEY: &str = "key";

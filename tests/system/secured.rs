@@ -17,8 +17,8 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use thalweg_aws_protocol::sign::{BodyHash, RequestParts, Signer};
 use thalweg_client::{Client, CreateStream, Credentials, NewAccessKey, Options, Record, Secret, StreamName, TlsFiles};
-use thalweg_kinesis::sign::{BodyHash, RequestParts, Signer};
 use thalweg_proto::credentials::token;
 use thalweg_proto::public_methods;
 use thalweg_sandbox::namespaces::{self, Network};

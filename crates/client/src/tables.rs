@@ -21,8 +21,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
+pub use thalweg_lease_tables::{Operation, Refusal, RefusalKind, Request, checked_name, limits};
 use thalweg_proto::v1::{ReadTablesRequest, TableAnswer, TableCall, WriteTablesRequest};
-pub use thalweg_tables::{Operation, Refusal, RefusalKind, Request, checked_name, limits};
 use thalweg_types::UnixMillis;
 use tokio::time::Instant;
 
@@ -89,9 +89,9 @@ impl Tables {
         if !self.leader.exists().await? {
             match checked {
                 _ if matches!(operation, Operation::CreateTable | Operation::LoadTable) => self.leader.create().await?,
-                Request::Read(read) => return Ok(thalweg_tables::Tables::default().read(read)?.into()),
+                Request::Read(read) => return Ok(thalweg_lease_tables::Tables::default().read(read)?.into()),
                 Request::Write(write) => {
-                    return Ok(thalweg_tables::Tables::default().apply(write, UnixMillis(0))?.into());
+                    return Ok(thalweg_lease_tables::Tables::default().apply(write, UnixMillis(0))?.into());
                 }
             }
         }

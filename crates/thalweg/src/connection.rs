@@ -8,8 +8,8 @@ use std::fmt::Display;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use thalweg_aws_protocol::arn::StreamArn;
 use thalweg_client::{ArnScope, Client, Cluster, ConnectError, Options, Streams, TlsFiles, environment};
-use thalweg_kinesis::arn::StreamArn;
 use tokio::time::Instant;
 
 use crate::cli::ConnectArgs;

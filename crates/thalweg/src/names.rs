@@ -4,8 +4,8 @@ use std::fmt;
 use std::ops::Deref;
 use std::str::FromStr;
 
+use thalweg_aws_protocol::arn::{ResourceArn, StreamArn};
 use thalweg_client::{HashKey, NodeDescription, NodeId, NodeState, ShardId, StreamName};
-use thalweg_kinesis::arn::{ResourceArn, StreamArn};
 use thalweg_types::{HashKeyError, ShardIdError, trim_invisible, visible};
 
 /// A stream, given by its name or its ARN. The account of an ARN is checked by the connection, which

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use thalweg_aws_api::{Gateway, GatewayParts};
 use thalweg_client::{Client, Options};
-use thalweg_gateway::{Gateway, GatewayParts};
 use thalweg_server::Auth;
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpSocket};

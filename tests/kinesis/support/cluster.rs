@@ -10,9 +10,9 @@ use std::sync::{Arc, LazyLock, Once, mpsc};
 use std::time::Duration;
 
 use thalweg_access::{Access, AccessConfig};
+use thalweg_aws_api::{GatewayConfig, GatewayParts};
 use thalweg_catalog::Catalog;
 use thalweg_client::{Client, Credentials, Options};
-use thalweg_gateway::{GatewayConfig, GatewayParts};
 use thalweg_server::{Auth, Config, Listeners, Node, Regions, TlsSettings};
 use thalweg_types::{Clock, SystemClock, UnixMillis};
 use tokio::sync::watch;

@@ -1,7 +1,7 @@
 //! DynamoDB's protocol as the KCL speaks it, and its requests.
 
 use serde_json::{Value, json};
-use thalweg_kinesis::sign::{BodyHash, RequestParts, Signer};
+use thalweg_aws_protocol::sign::{BodyHash, RequestParts, Signer};
 use thalweg_types::{Clock, SystemClock};
 
 pub(super) const INDEX: &str = "LeaseOwnerToLeaseKeyIndex";

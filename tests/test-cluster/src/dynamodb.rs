@@ -5,7 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use thalweg_kinesis::sign::{BodyHash, RequestParts, Signer};
+use thalweg_aws_protocol::sign::{BodyHash, RequestParts, Signer};
 use thalweg_types::{Clock, SystemClock};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;

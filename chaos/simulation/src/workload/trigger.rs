@@ -11,8 +11,8 @@ use rand::{Rng, SeedableRng};
 use thalweg_checker::{AnomalyKind, Call, CalledRecord, Hash, check_calls};
 use thalweg_client::triggers::TriggerSettings;
 use thalweg_client::{Client, CreateStream, GroupStart, StreamName, UserRecord};
+use thalweg_egress::Outgoing;
 use thalweg_lanes::Answer;
-use thalweg_places::Outgoing;
 use thalweg_triggers::{StandIn, TriggerOptions};
 use tokio::time::{Instant, sleep};
 

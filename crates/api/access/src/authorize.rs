@@ -3,8 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use thalweg_aws_protocol::arn::StreamArn;
 use thalweg_catalog::{ConsumerRef, FanOutConsumer, Stream};
-use thalweg_kinesis::arn::StreamArn;
 use thalweg_types::StreamName;
 
 use crate::policy::PolicyContext;

@@ -23,7 +23,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::Deserialize;
-use thalweg_kinesis::error::excerpt;
+use thalweg_aws_protocol::error::excerpt;
 
 use condition::Conditions;
 pub(crate) use facts::PolicyContext;

@@ -27,8 +27,8 @@ mod tags;
 mod update_shard_count;
 mod update_stream;
 
+use thalweg_aws_protocol::{ApiError, Operation, Struct};
 use thalweg_client::RetentionChange;
-use thalweg_kinesis::{ApiError, Operation, Struct};
 
 use crate::Gateway;
 use crate::call::Call;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use thalweg_access::Peer;
-use thalweg_kinesis::{ApiError, ErrorKind, Operation};
+use thalweg_aws_protocol::{ApiError, ErrorKind, Operation};
 use thalweg_types::{StreamName, StreamNameError, UnixMillis};
 
 use crate::Regions;

@@ -17,8 +17,8 @@ use ::http::header::CONTENT_ENCODING;
 use ::http::request::Parts;
 use bytes::Bytes;
 use thalweg_access::{AuditedCall, Caller, Resources};
-use thalweg_kinesis::error::excerpt;
-use thalweg_kinesis::{ApiError, ErrorKind};
+use thalweg_aws_protocol::error::excerpt;
+use thalweg_aws_protocol::{ApiError, ErrorKind};
 use thalweg_proto::v1::KclReport;
 
 use crate::Gateway;

@@ -2,10 +2,10 @@
 //!
 //! Holds: an error becomes one that SDKs retry (500, 503 or a throttle) if and only if it may be temporary.
 
+use thalweg_aws_protocol::texts::{self, ShardDemand};
+use thalweg_aws_protocol::{ApiError, ErrorKind};
 use thalweg_catalog::{Catalog, Refusal, RefusalKind, Stream, is_reserved_tag};
 use thalweg_client::{CallError, ProduceError, ReadError, Reason, TailError};
-use thalweg_kinesis::texts::{self, ShardDemand};
-use thalweg_kinesis::{ApiError, ErrorKind};
 use thalweg_types::{HashRange, StreamName};
 
 use crate::call::Call;

@@ -12,11 +12,13 @@ use axum::Router;
 use axum::body::Body;
 use bytes::Bytes;
 use thalweg_access::{Access, AuditedCall, Auth, CallCounts, caller_name, cut_for_log};
+use thalweg_aws_protocol::token::TokenKey;
+use thalweg_aws_protocol::{
+    ApiError, ErrorKind, FirehoseOperation, Operation, Service, ServiceOperation, codec, validate,
+};
 use thalweg_catalog::Catalog;
 use thalweg_client::tables::Tables;
 use thalweg_client::{Client, Producers};
-use thalweg_kinesis::token::TokenKey;
-use thalweg_kinesis::{ApiError, ErrorKind, FirehoseOperation, Operation, Service, ServiceOperation, codec, validate};
 use thalweg_proto::failure_log::FailureLog;
 use thalweg_proto::origin::{self, Origin};
 use thalweg_types::{Clock, UnixMillis};

@@ -18,7 +18,7 @@ use axum::response::IntoResponse;
 use bytes::Bytes;
 use serde_json::Value;
 use thalweg_access::{AuditedCall, caller_name};
-use thalweg_kinesis::{ApiError, ErrorKind, Operation};
+use thalweg_aws_protocol::{ApiError, ErrorKind, Operation};
 use thalweg_proto::origin::{self, Origin};
 use tracing::Instrument;
 

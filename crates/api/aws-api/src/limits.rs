@@ -11,9 +11,9 @@ mod control;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
+use thalweg_aws_protocol::{ApiError, Struct, texts};
 use thalweg_catalog::{LimitsProfile, ShardLimits, Stream};
 use thalweg_client::{Charge, Charged};
-use thalweg_kinesis::{ApiError, Struct, texts};
 use thalweg_types::{Record, ShardId};
 use tokio::time::Instant;
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
-use thalweg_kinesis::Struct;
+use thalweg_aws_protocol::Struct;
 
 use crate::http::ReservedMemory;
 

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 use thalweg_access::{Access, AccessConfig, Auth};
+use thalweg_aws_protocol::Operation;
 use thalweg_catalog::Catalog;
 use thalweg_client::{Client, Options};
-use thalweg_kinesis::Operation;
 use thalweg_types::{Clock, UnixMillis};
 use tokio::sync::watch;
 

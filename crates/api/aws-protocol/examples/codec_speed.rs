@@ -1,4 +1,4 @@
-//! Measures how fast bodies are read and written: `cargo run --release -p thalweg-kinesis --example codec_speed`.
+//! Measures how fast bodies are read and written: `cargo run --release -p thalweg-aws-protocol --example codec_speed`.
 //!
 //! Prints MB of body and of record data per CPU second, for the frequent requests and answers. On Linux the time is
 //! the CPU time of the thread, so that other work on the machine does not count; elsewhere it is wall-clock time.
@@ -7,7 +7,7 @@ use std::hint::black_box;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use thalweg_kinesis::{Format, Operation, Struct, Value, decode, encode, validate};
+use thalweg_aws_protocol::{Format, Operation, Struct, Value, decode, encode, validate};
 use thalweg_types::UnixMillis;
 
 const MEASURED: Duration = Duration::from_secs(1);

@@ -4,7 +4,7 @@ use aws_smithy_eventstream::frame::read_message_from;
 use aws_smithy_types::event_stream::{Header, Message};
 use bytes::Bytes;
 use proptest::prelude::*;
-use thalweg_kinesis::{ApiError, ErrorKind, event};
+use thalweg_aws_protocol::{ApiError, ErrorKind, event};
 
 /// Reads one frame that must fill the bytes exactly.
 fn read(frame: &[u8]) -> Option<Message> {

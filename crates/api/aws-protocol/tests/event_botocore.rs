@@ -1,7 +1,7 @@
 //! Event-stream frames as botocore's Kinesis client reads them.
 
 use serde_json::{Value, json};
-use thalweg_kinesis::{ApiError, ErrorKind, event};
+use thalweg_aws_protocol::{ApiError, ErrorKind, event};
 
 #[test]
 fn botocore_reads_a_subscription_to_its_error() {

@@ -1,8 +1,8 @@
 //! SigV4: the service's text for every kind of error, and that only requests with a valid signature pass.
 
 use proptest::prelude::*;
-use thalweg_kinesis::sign::{Authorization, BodyHash, Expected, RequestParts, Signer, missing_token, unknown_key};
-use thalweg_kinesis::{ApiError, ErrorKind};
+use thalweg_aws_protocol::sign::{Authorization, BodyHash, Expected, RequestParts, Signer, missing_token, unknown_key};
+use thalweg_aws_protocol::{ApiError, ErrorKind};
 use thalweg_types::UnixMillis;
 
 /// 2015-08-30 12:36:00.

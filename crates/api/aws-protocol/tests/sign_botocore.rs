@@ -1,8 +1,8 @@
 //! The verifier against botocore's signer: every signed request passes, and none that was changed afterwards.
 
 use serde_json::Value;
-use thalweg_kinesis::sign::{Authorization, BodyHash, Expected, RequestParts, missing_token};
-use thalweg_kinesis::{ApiError, ErrorKind};
+use thalweg_aws_protocol::sign::{Authorization, BodyHash, Expected, RequestParts, missing_token};
+use thalweg_aws_protocol::{ApiError, ErrorKind};
 use thalweg_types::UnixMillis;
 
 /// A request as botocore sends it, with the credentials that signed it.

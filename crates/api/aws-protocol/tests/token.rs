@@ -1,8 +1,8 @@
 //! Tokens: a cluster opens the tokens that it has sealed, and no others.
 
 use proptest::prelude::*;
-use thalweg_kinesis::ErrorKind;
-use thalweg_kinesis::token::{
+use thalweg_aws_protocol::ErrorKind;
+use thalweg_aws_protocol::token::{
     BadToken, Listing, PageToken, ShardIteratorToken, TOKEN_LIFE_MS, TokenKey, TokenPosition,
 };
 use thalweg_types::{ShardId, StreamId, UnixMillis};

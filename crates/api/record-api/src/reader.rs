@@ -5,13 +5,13 @@ use thalweg_client::{
     BatchStart, Checkpoint, ConsumeError, ConsumerBuilder, EndPosition, RoutingError, ShardProgress, StartPosition,
     UserRecordBatch, UserRecordConsumer,
 };
-use thalweg_filter::Filter;
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::{CallerPermit, RecordUse};
 use thalweg_proto::v1::{
     FollowEnd, FollowPosition, FollowRequest, FollowResponse, GroupStart, WorkRecord, follow_end, group_start,
 };
+use thalweg_sql_filter::Filter;
 use thalweg_types::{RecordView, ShardId, StreamId, UnixMillis};
 use tokio::sync::mpsc;
 use tokio::time::Instant;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::str::FromStr;
 
-pub use thalweg_places::S3Access;
+pub use thalweg_egress::S3Access;
 use thalweg_types::{trim_invisible, visible};
 
 pub use crate::store::{Store, StoreError};

@@ -18,7 +18,7 @@ use object_store::list::PaginatedListStore;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload};
-use thalweg_places::{self as places, PlaceError};
+use thalweg_egress::{self as places, PlaceError};
 use thalweg_types::UnixMillis;
 use tokio::sync::OnceCell;
 

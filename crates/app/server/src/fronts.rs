@@ -89,9 +89,9 @@ struct FrontParts<'a> {
     /// Why the node ends the long calls of its clients, once it does.
     calls_end: watch::Receiver<Option<&'static str>>,
     /// What all members of consumer groups on this node share: those of clients, and those of jobs.
-    consumer_groups: thalweg_groups::Parts,
+    consumer_groups: thalweg_consumer_groups::Parts,
     /// Calls Lambda functions by name.
-    functions: thalweg_functions::Dispatcher,
+    functions: thalweg_lambda::Dispatcher,
 }
 
 /// All fronts together. The caller serves the routes, and runs the jobs and the tasks.

@@ -17,8 +17,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use thalweg_aws_api::FrontMemory;
 use thalweg_catalog::ReplicaReports;
-use thalweg_gateway::FrontMemory;
 use thalweg_storage::RocksStore;
 use tokio::sync::watch;
 
@@ -80,7 +80,7 @@ impl MemoryBounds {
             queue: thalweg_storage::Options::new("").queue_bytes_max.min(part),
             store: at_most(RocksStore::BUFFER_BYTES),
             in_flight: at_most(thalweg_shard::Options::default().node_in_flight_bytes_max),
-            plain: at_most(thalweg_plain::ROOM_BYTES),
+            plain: at_most(thalweg_record_api::ROOM_BYTES),
             deliveries: part.min(DELIVERIES_BYTES_MAX),
             triggers,
             front: FrontMemory {

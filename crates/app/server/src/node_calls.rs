@@ -195,7 +195,7 @@ fn refuse(request: Request) -> Response {
     if content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc")) {
         return Status::from(WireError::new(Reason::Unavailable, FULL)).into_http();
     }
-    thalweg_gateway::unavailable(&request.into_parts().0, FULL)
+    thalweg_aws_api::unavailable(&request.into_parts().0, FULL)
 }
 
 /// A connection that a node has yet to show its key on.

@@ -58,7 +58,7 @@ async fn the_log_names_failed_calls_and_what_a_policy_has_in_vain_and_events_nam
     let to = written.clone();
     let lines = tracing_subscriber::fmt().with_ansi(false).with_writer(move || to.clone());
     lines
-        .with_env_filter(EnvFilter::new("error,thalweg::request=debug,thalweg::audit=info,thalweg_gateway=warn"))
+        .with_env_filter(EnvFilter::new("error,thalweg::request=debug,thalweg::audit=info,thalweg_aws_api=warn"))
         .try_init()
         .unwrap();
     let cluster = DevCluster::start(DevOptions { port: 0, ..DevOptions::default() }).await.unwrap();

@@ -21,8 +21,8 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use thalweg_client::deliveries::Delivery;
 use thalweg_client::{Client, GroupShardState, Reason, SequenceNumber, ShardDescription, ShardId};
+use thalweg_egress::{S3Access, bucket};
 use thalweg_lake::Column;
-use thalweg_places::{S3Access, bucket};
 use thalweg_types::visible;
 
 use crate::SqlError;

@@ -34,5 +34,5 @@ pub use error::SqlError;
 pub use history::ArchiveAccess;
 pub use session::{Engine, Options, Query, Session};
 pub use statement::Figures;
+pub use thalweg_egress::S3Access;
 pub use thalweg_lake::parse_columns;
-pub use thalweg_places::S3Access;

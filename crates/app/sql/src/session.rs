@@ -143,7 +143,8 @@ impl Context {
 impl Session {
     /// The statements of a text, in which semicolons separate them.
     pub fn parse(text: &str) -> Result<Vec<Parsed>, SqlError> {
-        Ok(DFParser::parse_sql_with_dialect(&thalweg_filter::with_plain_spaces(text), &PostgreSqlDialect {})?.into())
+        Ok(DFParser::parse_sql_with_dialect(&thalweg_sql_filter::with_plain_spaces(text), &PostgreSqlDialect {})?
+            .into())
     }
 
     /// Starts a statement. Before it returns, no more than samples are read.

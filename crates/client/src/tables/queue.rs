@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use thalweg_lease_tables::limits::{REQUEST_BYTES_MAX, WRITES_PER_ENTRY_MAX};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::{TableAnswer, TableCall, WriteTablesRequest};
-use thalweg_tables::limits::{REQUEST_BYTES_MAX, WRITES_PER_ENTRY_MAX};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 

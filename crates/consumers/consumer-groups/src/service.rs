@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use futures::Stream;
 use thalweg_catalog::{CatalogOperation, FeatureLevel, GroupStart, HandledRecords};
-use thalweg_filter::Filter;
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_proto::permit::CallerPermit;
@@ -17,6 +16,7 @@ use thalweg_proto::v1::{
     WorkRequest, WorkResponse,
 };
 use thalweg_proto::wire;
+use thalweg_sql_filter::Filter;
 use thalweg_types::{StreamName, visible};
 use tonic::{Request, Response, Status, Streaming};
 

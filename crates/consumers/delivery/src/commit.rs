@@ -23,8 +23,8 @@ use bytes::Bytes;
 use futures::StreamExt;
 use thalweg_catalog::Stream;
 use thalweg_client::{Client, ReadError};
-use thalweg_functions::Dispatcher;
-use thalweg_groups::{HeldShard, MemberError, NodeMember, Progress};
+use thalweg_consumer_groups::{HeldShard, MemberError, NodeMember, Progress};
+use thalweg_lambda::Dispatcher;
 use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
 
 use crate::compute::compute;

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use thalweg_client::{ConsumedRecord, HashRange, SequenceNumber, UserRecord};
-use thalweg_objects::{Format, ObjectRecord, ObjectWriter, Selector};
+use thalweg_formats::{Format, ObjectRecord, ObjectWriter, Selector};
 use thalweg_types::UnixMillis;
 
 use crate::definition::{Definition, Names};

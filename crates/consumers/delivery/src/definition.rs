@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
+use thalweg_formats::{Compression, Prefix, PrefixError, PrefixKind, Selector, SelectorError};
 use thalweg_lake::{Column, ParquetWriter, SchemaError};
-use thalweg_objects::{Compression, Prefix, PrefixError, PrefixKind, Selector, SelectorError};
 use thalweg_types::{trim_invisible, visible};
 
 use crate::http_endpoint::RequestOptions;
@@ -384,7 +384,7 @@ impl Definition {
         }
         let zone = match self.time_zone.as_str() {
             "" => TimeZone::UTC,
-            name => thalweg_objects::time_zone(name).map_err(|error| DefinitionError::TimeZone(error.to_string()))?,
+            name => thalweg_formats::time_zone(name).map_err(|error| DefinitionError::TimeZone(error.to_string()))?,
         };
         let extension = match self.extension.as_str() {
             "" if self.format == Layout::Parquet => ParquetWriter::EXTENSION.to_owned(),

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use thalweg_client::UserRecord;
-use thalweg_objects::FailedRecord;
+use thalweg_formats::FailedRecord;
 
 /// Why a record cannot be delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

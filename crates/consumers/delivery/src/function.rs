@@ -18,7 +18,7 @@ use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use thalweg_client::functions::Outcome;
 use thalweg_client::{Position, UserRecord};
-use thalweg_functions::{Dispatcher, error_text};
+use thalweg_lambda::{Dispatcher, error_text};
 use thalweg_types::{ShardId, StreamName};
 
 use crate::commit::CommitError;
@@ -157,7 +157,7 @@ mod tests {
 
     use parking_lot::Mutex;
     use serde_json::{Value, json};
-    use thalweg_functions::Account;
+    use thalweg_lambda::Account;
 
     use super::*;
     use crate::testing::record;

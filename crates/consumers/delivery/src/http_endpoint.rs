@@ -132,7 +132,7 @@ impl HttpEndpoint {
         }
         let mut body = body(id, naming.time.0, records).into_bytes();
         if options.gzip {
-            body = compute(move || thalweg_objects::gzip(&body)).await;
+            body = compute(move || thalweg_formats::gzip(&body)).await;
             request = request.header("Content-Encoding", "gzip");
         }
         let answer = request.body(body).send().await.map_err(|error| Refusal::Later(told(&error)))?;

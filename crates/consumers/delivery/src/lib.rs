@@ -41,5 +41,5 @@ pub use layout::{Accepts, Layout, TableOptions};
 pub use service::{DeliveryApi, delivery_service};
 pub use storage::{Existing, Object, Storage, open_bucket};
 pub use target::{Outside, PlacelessBuckets};
-pub use thalweg_places::PlaceError;
+pub use thalweg_egress::PlaceError;
 pub use work::Deliver;

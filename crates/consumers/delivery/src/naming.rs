@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use thalweg_catalog::JOB_NAME_CHARS_MAX;
-use thalweg_objects::{NameFacts, object_name, short_object_name};
+use thalweg_formats::{NameFacts, object_name, short_object_name};
 use thalweg_types::{HashKey, UnixMillis};
 
 use crate::definition::Names;

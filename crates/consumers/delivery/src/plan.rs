@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use thalweg_groups::WaitingRecords;
+use thalweg_consumer_groups::WaitingRecords;
 use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
 use tokio::time::Instant;
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use futures::TryStreamExt;
 use thalweg_client::{ConsumedRecord, SequenceNumber, UserRecord};
-use thalweg_objects::FailedRecord;
+use thalweg_formats::FailedRecord;
 use thalweg_types::{HashKey, ShardId, UnixMillis};
 
 use crate::compute::compute;

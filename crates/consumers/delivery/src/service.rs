@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 use thalweg_catalog::{Catalog, CatalogOperation, JobChange, JobKind};
 use thalweg_client::{Client, Position};
-use thalweg_functions::Dispatcher;
-use thalweg_groups::ChangeCatalog;
+use thalweg_consumer_groups::ChangeCatalog;
 use thalweg_jobs::JobAdmin;
+use thalweg_lambda::Dispatcher;
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::delivery_service_server::{DeliveryService, DeliveryServiceServer};
@@ -54,7 +54,7 @@ pub struct DeliveryApi {
 
 /// The public service for deliveries.
 pub fn delivery_service(
-    parts: thalweg_groups::Parts,
+    parts: thalweg_consumer_groups::Parts,
     outside: Outside,
     functions: Dispatcher,
 ) -> DeliveryServiceServer<DeliveryApi> {

@@ -10,7 +10,7 @@ use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use object_store::local::LocalFileSystem;
 use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutPayload};
-use thalweg_places::{Outgoing, PlaceError, S3Access, bucket, folder};
+use thalweg_egress::{Outgoing, PlaceError, S3Access, bucket, folder};
 
 use crate::compute::compute;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt};
 use thalweg_catalog::{Catalog, Place};
-use thalweg_places::{Outgoing, PlaceError, Refused, S3Access};
+use thalweg_egress::{Outgoing, PlaceError, Refused, S3Access};
 
 use crate::compute::compute;
 use crate::contents::Contents;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use thalweg_catalog::{
     Catalog, CatalogOperation, ConsumerGroup, FeatureLevel, GroupStart, HandledRecords, Job, JobChange, JobKind, Stream,
 };
-use thalweg_groups::{ChangeCatalog, ConsumerGroupApi, Parts};
+use thalweg_consumer_groups::{ChangeCatalog, ConsumerGroupApi, Parts};
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_proto::v1::DescribeGroupResponse;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use thalweg_catalog::{Catalog, JobKind};
-use thalweg_groups::{MemberError, NodeMember, Parts};
+use thalweg_consumer_groups::{MemberError, NodeMember, Parts};
 use thalweg_types::{NodeId, StreamId, StreamName};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;

@@ -14,7 +14,7 @@ use sha2::{Digest, Sha256};
 use thalweg_catalog::{Catalog, Function};
 use thalweg_client::Client;
 use thalweg_client::functions::{Finish, FunctionDescription, Functions, Invocation, Outcome, Taken};
-use thalweg_places::Outgoing;
+use thalweg_egress::Outgoing;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_types::{Clock, HashKey, NodeId, visible};
 use tokio::sync::{Semaphore, watch};

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use reqwest::Url;
 use serde_json::Value;
 use thalweg_client::functions::Outcome;
-use thalweg_places::Outgoing;
+use thalweg_egress::Outgoing;
 
 use crate::payload::{self, ANSWER_BYTES_MAX, error_text};
 

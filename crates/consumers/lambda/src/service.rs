@@ -10,7 +10,7 @@ use futures::stream::BoxStream;
 use reqwest::Url;
 use thalweg_catalog::{Catalog, CatalogOperation, JobKind, Secret};
 use thalweg_client::functions::Taken;
-use thalweg_groups::{ChangeCatalog, Parts};
+use thalweg_consumer_groups::{ChangeCatalog, Parts};
 use thalweg_jobs::JobAdmin;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::function_service_server::{FunctionService, FunctionServiceServer};

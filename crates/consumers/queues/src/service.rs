@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use thalweg_catalog::{Catalog, JobKind};
 use thalweg_client::QueueShards;
-use thalweg_groups::Parts;
+use thalweg_consumer_groups::Parts;
 use thalweg_jobs::JobAdmin;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::CallerPermit;

@@ -11,7 +11,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use thalweg_client::QueueShards;
-use thalweg_groups::Parts;
+use thalweg_consumer_groups::Parts;
 use thalweg_proto::v1::{ShardSupply, WatchQueueRequest};
 use thalweg_types::ShardId;
 use tokio::sync::Notify;

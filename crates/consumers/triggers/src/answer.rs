@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde_json::Value;
 use thalweg_client::UserRecord;
 use thalweg_client::functions::Outcome;
-use thalweg_functions::{emulator, error_text};
+use thalweg_lambda::{emulator, error_text};
 use thalweg_lanes::Answer;
 use thalweg_types::visible;
 

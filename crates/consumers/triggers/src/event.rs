@@ -6,7 +6,7 @@ use base64_simd::STANDARD as BASE64;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use thalweg_client::UserRecord;
-use thalweg_functions::Account;
+use thalweg_lambda::Account;
 use thalweg_types::{StreamId, StreamName};
 
 /// The trigger that makes a call.

@@ -3,7 +3,7 @@
 //! Holds: a pattern that is accepted has only operators that work. A record that is not JSON matches no pattern.
 
 use serde_json::{Map, Value};
-use thalweg_filter::Filter;
+use thalweg_sql_filter::Filter;
 use thalweg_types::{RecordView, visible};
 
 const PATTERNS_MAX: usize = 10;
@@ -17,7 +17,7 @@ pub(crate) enum FilterError {
     #[error(r#"filter {0} is no pattern such as {{"data":{{"type":["paid"]}}}}: {1}"#)]
     Pattern(usize, String),
     #[error(transparent)]
-    Sql(#[from] thalweg_filter::FilterError),
+    Sql(#[from] thalweg_sql_filter::FilterError),
 }
 
 /// A record passes if it meets the condition, and matches one of the patterns if there are any.

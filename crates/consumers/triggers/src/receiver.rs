@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use thalweg_catalog::Secret;
 use thalweg_client::UserRecord;
-use thalweg_functions::{Dispatcher, emulator};
+use thalweg_egress::{Outgoing, Refused};
 use thalweg_input::duration;
+use thalweg_lambda::{Dispatcher, emulator};
 use thalweg_lanes::Answer;
-use thalweg_places::{Outgoing, Refused};
 use thalweg_types::Clock;
 
 use crate::answer::{BODY_BYTES_MAX, Response, meaning_of_outcome};

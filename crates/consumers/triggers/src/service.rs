@@ -6,9 +6,9 @@
 use std::fmt::Display;
 
 use thalweg_catalog::{JobChange, JobKind, Secret, Stream};
-use thalweg_functions::Dispatcher;
+use thalweg_egress::Outgoing;
 use thalweg_jobs::{FoundJob, JobAdmin};
-use thalweg_places::Outgoing;
+use thalweg_lambda::Dispatcher;
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::{CallerPermit, RecordUse};
@@ -30,7 +30,7 @@ pub struct TriggerApi {
 
 /// The public service for triggers.
 pub fn trigger_service(
-    parts: thalweg_groups::Parts,
+    parts: thalweg_consumer_groups::Parts,
     outgoing: Outgoing,
     functions: Dispatcher,
 ) -> TriggerServiceServer<TriggerApi> {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use thalweg_client::{DeadLetter, UserRecord};
-use thalweg_groups::{HeldShard, Progress};
+use thalweg_consumer_groups::{HeldShard, Progress};
 use thalweg_lanes::{Answer, GivenUp, Task, Work};
 use thalweg_types::{HashRange, SequenceNumber, ShardId};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};

@@ -1,9 +1,9 @@
 //! How long a gigabyte of JSON takes in each format and compression:
-//! `cargo run --release -p thalweg-objects --example throughput`.
+//! `cargo run --release -p thalweg-formats --example throughput`.
 //!
 //! The figure is processor time as Linux counts it for the process, so that other programs hardly change it.
 
-use thalweg_objects::{Compression, Format, ObjectRecord, ObjectWriter};
+use thalweg_formats::{Compression, Format, ObjectRecord, ObjectWriter};
 use thalweg_types::{ShardId, UnixMillis};
 
 const OBJECTS: usize = 16;

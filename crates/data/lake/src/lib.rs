@@ -1,6 +1,6 @@
 //! Records of JSON as Parquet, for the objects of a delivery.
 //!
-//! [`ParquetWriter`] is to Parquet what [`ObjectWriter`](thalweg_objects::ObjectWriter) is to lines: it takes records and
+//! [`ParquetWriter`] is to Parquet what [`ObjectWriter`](thalweg_formats::ObjectWriter) is to lines: it takes records and
 //! gives the bytes of an object. Its [`Schema`] has columns with types of Hive, which are given or [`inferred`](infer).
 //! It has no network, no files and no clock. It uses the `parquet` crate without Arrow, which would bring about twenty more
 //! crates. Filters and queries read records by the same rules, with [`Picker`] and [`Scalar`].

@@ -8,7 +8,7 @@ use parquet::file::properties::{WriterProperties, WriterVersion};
 use parquet::file::writer::SerializedFileWriter;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use thalweg_objects::ObjectRecord;
+use thalweg_formats::ObjectRecord;
 
 use crate::rows::{Cell, Leaf, Matching, Member, Node, Unfit};
 use crate::schema::{RecordColumn, Schema, message};

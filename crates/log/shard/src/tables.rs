@@ -9,8 +9,8 @@
 pub(crate) mod state;
 
 use bytes::Bytes;
+use thalweg_lease_tables::{Answer, Read, Tables, Write};
 use thalweg_proto::v1::{TableAnswer, WriteTablesResponse};
-use thalweg_tables::{Answer, Read, Tables, Write};
 
 use crate::append::AppendError;
 use crate::command::ShardCommand;

@@ -11,8 +11,8 @@ use rand::rngs::StdRng;
 use serde_json::{Value, json};
 use thalweg_client::CallError;
 use thalweg_client::functions::{Function, FunctionDescription, Outcome};
-use thalweg_functions::error_text;
 use thalweg_input::duration;
+use thalweg_lambda::error_text;
 use thalweg_types::{UnixMillis, visible};
 
 pub(crate) use self::runtimes::run as run_runtimes;

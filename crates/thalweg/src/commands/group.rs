@@ -14,7 +14,7 @@ use crate::exit::Failure;
 use crate::names::{self, StreamArg};
 use crate::output::tell;
 use crate::start::{Start, for_all_shards, for_one_shard};
-use thalweg_filter::Filter;
+use thalweg_sql_filter::Filter;
 
 /// What to do with consumer groups.
 #[derive(Debug, Subcommand)]

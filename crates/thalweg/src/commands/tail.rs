@@ -15,8 +15,8 @@ use clap::Args;
 use thalweg_client::{
     ConsumedRecord, EndPosition, HashRange, ShardId, StartPosition, TailOptions, UserRecord, UserRecords,
 };
-use thalweg_filter::Filter;
 use thalweg_input::time::{self, Moment, TimeError};
+use thalweg_sql_filter::Filter;
 use thalweg_types::{Clock, SystemClock, UnixMillis};
 
 use crate::cli::ConnectArgs;

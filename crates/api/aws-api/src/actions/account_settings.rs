@@ -1,7 +1,7 @@
 //! DescribeAccountSettings and UpdateAccountSettings: the commitment to a minimum throughput.
 
+use thalweg_aws_protocol::{ApiError, Struct};
 use thalweg_client::{AccountPatch, Commitment, CommitmentStatus};
-use thalweg_kinesis::{ApiError, Struct};
 
 use crate::call::Call;
 use crate::output::HandlerOutput;

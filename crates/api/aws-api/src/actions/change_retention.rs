@@ -1,7 +1,7 @@
 //! IncreaseStreamRetentionPeriod and DecreaseStreamRetentionPeriod.
 
+use thalweg_aws_protocol::{ApiError, Struct, texts};
 use thalweg_client::RetentionChange;
-use thalweg_kinesis::{ApiError, Struct, texts};
 
 use crate::call::Call;
 use crate::output::HandlerOutput;

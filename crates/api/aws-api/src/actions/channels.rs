@@ -7,11 +7,11 @@ mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_aws_protocol::channel::{self, Channel};
+use thalweg_aws_protocol::token::Listing;
+use thalweg_aws_protocol::{ApiError, ErrorKind, Struct, Value, texts};
 use thalweg_catalog::{JobKind, Stream, is_reserved_tag};
 use thalweg_client::{GroupStart, Refusal, StreamMode};
-use thalweg_kinesis::channel::{self, Channel};
-use thalweg_kinesis::token::Listing;
-use thalweg_kinesis::{ApiError, ErrorKind, Struct, Value, texts};
 
 use crate::call::Call;
 use crate::conversions::{page_tokens, present};

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use thalweg_aws_protocol::arn::ConsumerArn;
+use thalweg_aws_protocol::token::Listing;
+use thalweg_aws_protocol::{ApiError, ErrorKind, Struct, Value};
 use thalweg_catalog::{FanOutConsumer, Stream};
 use thalweg_client::Refusal;
-use thalweg_kinesis::arn::ConsumerArn;
-use thalweg_kinesis::token::Listing;
-use thalweg_kinesis::{ApiError, ErrorKind, Struct, Value};
 
 use crate::call::Call;
 use crate::conversions::{page_tokens, present, settings};

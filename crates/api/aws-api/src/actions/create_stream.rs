@@ -1,7 +1,7 @@
 //! CreateStream.
 
+use thalweg_aws_protocol::{ApiError, ErrorKind, Struct};
 use thalweg_client::{CreateStream, Distribution, StreamMode, StreamSettings};
-use thalweg_kinesis::{ApiError, ErrorKind, Struct};
 
 use super::started;
 use crate::call::Call;

@@ -1,7 +1,7 @@
 //! DeleteStream.
 
+use thalweg_aws_protocol::{ApiError, ErrorKind, Struct};
 use thalweg_client::Refusal;
-use thalweg_kinesis::{ApiError, ErrorKind, Struct};
 
 use super::{channels, queues};
 use crate::call::Call;

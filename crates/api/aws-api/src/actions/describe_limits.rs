@@ -1,9 +1,9 @@
 //! DescribeLimits. If regions are separate, it counts the streams of the caller's region. The limits themselves hold
 //! for the whole cluster.
 
+use thalweg_aws_protocol::{ApiError, Struct};
 use thalweg_catalog::StreamStatus;
 use thalweg_client::StreamMode;
-use thalweg_kinesis::{ApiError, Struct};
 
 use super::channels;
 use crate::Gateway;

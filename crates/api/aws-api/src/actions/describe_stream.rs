@@ -1,7 +1,7 @@
 //! DescribeStream and DescribeStreamSummary.
 
+use thalweg_aws_protocol::{ApiError, Struct, Value};
 use thalweg_catalog::{ShardFilter, StreamStatus};
-use thalweg_kinesis::{ApiError, Struct, Value};
 
 use super::channels;
 use crate::Gateway;

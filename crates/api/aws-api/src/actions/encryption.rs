@@ -1,8 +1,8 @@
 //! StartStreamEncryption and StopStreamEncryption: they store and report the key, so that programs that
 //! require encryption work. Data is not encrypted by Thalweg: use an encrypted disk.
 
+use thalweg_aws_protocol::{ApiError, ErrorKind, Struct};
 use thalweg_client::{Edit, StreamPatch};
-use thalweg_kinesis::{ApiError, ErrorKind, Struct};
 
 use super::update_stream::change;
 use crate::Gateway;

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
+use thalweg_aws_protocol::{ApiError, Struct, Value};
 use thalweg_catalog::Stream;
 use thalweg_client::{ShardMetric, StreamPatch};
-use thalweg_kinesis::{ApiError, Struct, Value};
 
 use super::update_stream::change;
 use crate::Gateway;

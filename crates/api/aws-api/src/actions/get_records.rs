@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
+use thalweg_aws_protocol::token::{ShardIteratorToken, TokenPosition};
+use thalweg_aws_protocol::{ApiError, ErrorKind, Struct, Value, texts};
 use thalweg_catalog::{Catalog, Shard, Stream};
 use thalweg_client::{ConsumedRecord, ReadOptions, ReadPage};
-use thalweg_kinesis::token::{ShardIteratorToken, TokenPosition};
-use thalweg_kinesis::{ApiError, ErrorKind, Struct, Value, texts};
 use thalweg_types::UnixMillis;
 
 use crate::call::Call;
@@ -145,8 +145,8 @@ fn gone(account: &str) -> ApiError {
 mod tests {
     use bytes::Bytes;
     use serde_json::json;
+    use thalweg_aws_protocol::Operation;
     use thalweg_client::{ReadError, RoutingError};
-    use thalweg_kinesis::Operation;
     use thalweg_types::{SequenceNumber, ShardId, StreamId};
 
     use super::*;

@@ -2,9 +2,9 @@
 //!
 //! LATEST is resolved in this call, so that records written between it and the first GetRecords are read.
 
+use thalweg_aws_protocol::token::{ShardIteratorToken, TokenPosition};
+use thalweg_aws_protocol::{ApiError, Struct, texts};
 use thalweg_catalog::{Shard, Stream};
-use thalweg_kinesis::token::{ShardIteratorToken, TokenPosition};
-use thalweg_kinesis::{ApiError, Struct, texts};
 use thalweg_types::{SequenceNumber, UnixMillis};
 
 use crate::call::Call;
@@ -108,7 +108,7 @@ async fn at(
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use thalweg_kinesis::Operation;
+    use thalweg_aws_protocol::Operation;
 
     use super::*;
     use crate::testing;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use thalweg_aws_protocol::token::{BadToken, Listing};
+use thalweg_aws_protocol::{ApiError, ErrorKind, Struct, Value, texts};
 use thalweg_catalog::{ShardFilter, Stream, StreamStatus};
-use thalweg_kinesis::token::{BadToken, Listing};
-use thalweg_kinesis::{ApiError, ErrorKind, Struct, Value, texts};
 use thalweg_types::{ShardId, UnixMillis};
 
 use crate::Gateway;

@@ -1,8 +1,8 @@
 //! ListStreams.
 
+use thalweg_aws_protocol::token::Listing;
+use thalweg_aws_protocol::{ApiError, Struct, Value};
 use thalweg_catalog::Stream;
-use thalweg_kinesis::token::Listing;
-use thalweg_kinesis::{ApiError, Struct, Value};
 use thalweg_types::StreamName;
 
 use crate::Gateway;

@@ -1,6 +1,6 @@
 //! MergeShards.
 
-use thalweg_kinesis::{ApiError, Struct};
+use thalweg_aws_protocol::{ApiError, Struct};
 
 use super::started;
 use crate::call::Call;

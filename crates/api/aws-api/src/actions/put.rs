@@ -6,10 +6,10 @@ use std::future::Future;
 use std::time::Duration;
 
 use bytes::Bytes;
+use thalweg_aws_protocol::{ApiError, ErrorKind, Struct, Value, texts, validate};
 use thalweg_catalog::{Distribution, Stream};
 use thalweg_client::producers::BUFFER_BYTES;
 use thalweg_client::{ProduceError, RecordPosition};
-use thalweg_kinesis::{ApiError, ErrorKind, Struct, Value, texts, validate};
 use thalweg_types::{HashKey, Record, ShardId};
 
 use crate::call::Call;

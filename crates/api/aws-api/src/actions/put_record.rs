@@ -1,7 +1,7 @@
 //! PutRecord.
 
+use thalweg_aws_protocol::{ApiError, ErrorKind, Struct, texts};
 use thalweg_catalog::{Distribution, Shard, Stream};
-use thalweg_kinesis::{ApiError, ErrorKind, Struct, texts};
 use thalweg_types::SequenceNumber;
 
 use crate::actions::put;
@@ -83,7 +83,7 @@ fn origin<'s>(call: &Call, stream: &'s Stream, number: SequenceNumber) -> Origin
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use thalweg_kinesis::Operation;
+    use thalweg_aws_protocol::Operation;
     use thalweg_types::{ShardId, UnixMillis};
 
     use super::*;

@@ -1,9 +1,9 @@
 //! PutRecords: returns the results in the order of the request, with an error only for records that were
 //! not written.
 
+use thalweg_aws_protocol::{ApiError, ErrorKind, Struct, Value, texts};
 use thalweg_catalog::Stream;
 use thalweg_client::RecordPosition;
-use thalweg_kinesis::{ApiError, ErrorKind, Struct, Value, texts};
 use thalweg_types::Record;
 
 use crate::actions::put;

@@ -11,11 +11,11 @@ mod rules;
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_access::READ_RECORDS;
+use thalweg_aws_protocol::token::Listing;
+use thalweg_aws_protocol::{ApiError, ErrorKind, Struct, Value, texts};
 use thalweg_catalog::{JobKind, Stream};
 use thalweg_client::queues::{CreateQueueRequest, UpdateQueueRequest};
 use thalweg_client::{CallError, Queue, Refusal};
-use thalweg_kinesis::token::Listing;
-use thalweg_kinesis::{ApiError, ErrorKind, Struct, Value, texts};
 use thalweg_proto::wire;
 use thalweg_types::UnixMillis;
 

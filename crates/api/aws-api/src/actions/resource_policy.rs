@@ -1,9 +1,9 @@
 //! GetResourcePolicy, PutResourcePolicy and DeleteResourcePolicy, for streams and consumers.
 
 use thalweg_access::Policy;
+use thalweg_aws_protocol::error::excerpt;
+use thalweg_aws_protocol::{ApiError, ErrorKind, Struct};
 use thalweg_client::Edit;
-use thalweg_kinesis::error::excerpt;
-use thalweg_kinesis::{ApiError, ErrorKind, Struct};
 
 use super::queues;
 use crate::call::Call;

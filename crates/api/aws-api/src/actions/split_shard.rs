@@ -1,6 +1,6 @@
 //! SplitShard.
 
-use thalweg_kinesis::{ApiError, Struct, texts};
+use thalweg_aws_protocol::{ApiError, Struct, texts};
 use thalweg_types::HashKey;
 
 use super::started;

@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
+use thalweg_aws_protocol::{ApiError, ErrorKind, Struct, texts};
 use thalweg_catalog::{FanOutConsumer, Shard, Stream};
 use thalweg_client::{Position, ReadPage, Subscriber, Tail, TailError, TailOptions};
-use thalweg_kinesis::{ApiError, ErrorKind, Struct, texts};
 use tokio::time::Instant;
 
 use super::get_shard_iterator::RequestedStart;

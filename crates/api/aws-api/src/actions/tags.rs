@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use thalweg_kinesis::{ApiError, Struct};
+use thalweg_aws_protocol::{ApiError, Struct};
 
 use super::{channels, queues};
 use crate::call::Call;

@@ -1,6 +1,6 @@
 //! UpdateShardCount.
 
-use thalweg_kinesis::{ApiError, Struct};
+use thalweg_aws_protocol::{ApiError, Struct};
 
 use crate::call::Call;
 use crate::conversions::present;

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
+use thalweg_aws_protocol::{ApiError, ErrorKind, Struct};
 use thalweg_catalog::{Refusal, Stream};
 use thalweg_client::{Edit, StreamPatch};
-use thalweg_kinesis::{ApiError, ErrorKind, Struct};
 
 use crate::call::Call;
 use crate::conversions::{present, settings};

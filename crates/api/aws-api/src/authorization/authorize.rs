@@ -1,7 +1,7 @@
 //! The step *authorize* for Kinesis requests: the operation is the action, and a refusal has the text of the service.
 
 use thalweg_access::{Caller, Denial, NotAuthorized};
-use thalweg_kinesis::{ApiError, ErrorKind, Struct};
+use thalweg_aws_protocol::{ApiError, ErrorKind, Struct};
 
 use crate::Gateway;
 use crate::call::Call;
@@ -54,9 +54,9 @@ fn denied(call: &Call, Subject { resources, .. }: &Subject, refused: &NotAuthori
 mod tests {
     use serde_json::json;
     use thalweg_access::Auth;
+    use thalweg_aws_protocol::Operation;
+    use thalweg_aws_protocol::token::{Listing, PageToken, ShardIteratorToken};
     use thalweg_catalog::Catalog;
-    use thalweg_kinesis::Operation;
-    use thalweg_kinesis::token::{Listing, PageToken, ShardIteratorToken};
     use thalweg_types::{StreamName, UnixMillis};
 
     use super::*;
@@ -86,7 +86,7 @@ mod tests {
             detail: vec![2, 0, 0, 0, 0, 0, 0, 0, 0],
             issued,
         };
-        let position = thalweg_kinesis::token::TokenPosition::TrimHorizon;
+        let position = thalweg_aws_protocol::token::TokenPosition::TrimHorizon;
         let iterator = ShardIteratorToken { stream, shard: thalweg_types::ShardId(0), position, issued };
         let ways = [
             (Operation::PutRecord, Struct::new().with("StreamName", "orders")),

@@ -9,8 +9,8 @@ use ::http::header::HOST;
 use ::http::request::Parts;
 use axum::body::Bytes;
 use thalweg_access::{Auth, secrets_of};
-use thalweg_kinesis::ApiError;
-use thalweg_kinesis::sign::{AUTHORITY, Authorization, BodyHash, Expected, RequestParts, missing_token};
+use thalweg_aws_protocol::ApiError;
+use thalweg_aws_protocol::sign::{AUTHORITY, Authorization, BodyHash, Expected, RequestParts, missing_token};
 use thalweg_types::UnixMillis;
 
 use crate::gateway::not_formed;

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use thalweg_access::Auth;
-use thalweg_kinesis::sign::{BodyHash, RequestParts, Signer};
+use thalweg_aws_protocol::sign::{BodyHash, RequestParts, Signer};
 use thalweg_types::UnixMillis;
 
 use super::*;

@@ -5,7 +5,7 @@ use ::http::request::Parts;
 use ::http::{HeaderValue, Method, Response, StatusCode};
 use axum::body::Body;
 use serde_json::json;
-use thalweg_kinesis::{ApiError, ErrorKind};
+use thalweg_aws_protocol::{ApiError, ErrorKind};
 
 use super::{SCOPE, request};
 

@@ -10,8 +10,8 @@ use std::io::Read;
 use flate2::read::GzDecoder;
 use percent_encoding::percent_decode;
 use serde::{Deserialize, Deserializer, de};
-use thalweg_kinesis::error::excerpt;
-use thalweg_kinesis::{ApiError, ErrorKind};
+use thalweg_aws_protocol::error::excerpt;
+use thalweg_aws_protocol::{ApiError, ErrorKind};
 
 use super::Protocol;
 

@@ -2,8 +2,8 @@
 //!
 //! Holds: a listing continues only with a token of the same operation and the same stream that is not too old.
 
-use thalweg_kinesis::ApiError;
-use thalweg_kinesis::token::{BadToken, Listing, PageToken};
+use thalweg_aws_protocol::ApiError;
+use thalweg_aws_protocol::token::{BadToken, Listing, PageToken};
 use thalweg_types::StreamId;
 
 use crate::Gateway;

@@ -1,9 +1,9 @@
 //! Converts streams, shards, consumers and records to structures of the API.
 
+use thalweg_aws_protocol::arn::{ConsumerArn, StreamArn};
+use thalweg_aws_protocol::{Struct, Value};
 use thalweg_catalog::{FanOutConsumer, Shard, Stream};
 use thalweg_client::ConsumedRecord;
-use thalweg_kinesis::arn::{ConsumerArn, StreamArn};
-use thalweg_kinesis::{Struct, Value};
 use thalweg_types::{HashRange, ShardId, StreamName};
 
 use crate::actions::put::{NO_PARTITION_KEY, encryption_type};

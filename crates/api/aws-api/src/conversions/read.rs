@@ -1,8 +1,8 @@
 //! Converts positions in tokens to positions of the client library.
 
+use thalweg_aws_protocol::token::TokenPosition;
 use thalweg_catalog::Shard;
 use thalweg_client::{ConsumedRecord, Position};
-use thalweg_kinesis::token::TokenPosition;
 use thalweg_types::SequenceNumber;
 
 /// The position of a token in a shard.

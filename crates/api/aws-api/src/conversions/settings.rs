@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use thalweg_aws_protocol::{ApiError, ErrorKind, Struct};
 use thalweg_client::{Distribution, StreamMode};
-use thalweg_kinesis::{ApiError, ErrorKind, Struct};
 
 /// The mode in a `StreamModeDetails`.
 pub(crate) fn mode(details: &Struct) -> Result<StreamMode, ApiError> {

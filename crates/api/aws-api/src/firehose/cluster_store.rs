@@ -11,11 +11,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use thalweg_access::{Caller, INVOKE_FUNCTION};
+use thalweg_aws_protocol::firehose::{DeliverySource, DeliveryStream, texts};
+use thalweg_aws_protocol::{ApiError, ErrorKind, FirehoseOperation};
 use thalweg_catalog::{Catalog, ConsumerGroup, Job, JobKind, Stream};
 use thalweg_client::deliveries::DeliverySettings;
 use thalweg_client::{CreateStream, GroupStart, Refusal, StreamMode, StreamSettings};
-use thalweg_kinesis::firehose::{DeliverySource, DeliveryStream, texts};
-use thalweg_kinesis::{ApiError, ErrorKind, FirehoseOperation};
 use thalweg_types::{HashKey, Record, StreamName};
 
 use super::settings::settings;

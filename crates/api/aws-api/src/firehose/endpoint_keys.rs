@@ -5,10 +5,10 @@
 //!
 //! Holds: a key is only sent to the address that it was given for, and a refused request replaces no key that is in use.
 
+use thalweg_aws_protocol::firehose::DeliveryStream;
+use thalweg_aws_protocol::{ApiError, ErrorKind};
 use thalweg_client::CallError;
 use thalweg_client::deliveries::Place;
-use thalweg_kinesis::firehose::DeliveryStream;
-use thalweg_kinesis::{ApiError, ErrorKind};
 use thalweg_types::HashKey;
 
 use super::OWN_PREFIX;

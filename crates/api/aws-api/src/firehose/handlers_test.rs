@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
-use thalweg_kinesis::{ApiError, ErrorKind, FirehoseOperation, Format, Operation, decode, encode, validate};
+use thalweg_aws_protocol::{ApiError, ErrorKind, FirehoseOperation, Format, Operation, decode, encode, validate};
 
 use super::answer;
 use super::memory_store::{MemoryStore, UNWRITABLE};

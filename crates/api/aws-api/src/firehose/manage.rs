@@ -2,8 +2,8 @@
 
 use std::ops::Bound;
 
-use thalweg_kinesis::firehose::{DeliveryStream, rules};
-use thalweg_kinesis::{ApiError, Struct, Value};
+use thalweg_aws_protocol::firehose::{DeliveryStream, rules};
+use thalweg_aws_protocol::{ApiError, Struct, Value};
 
 use super::store::DeliveryStreams;
 use super::{arn, named};

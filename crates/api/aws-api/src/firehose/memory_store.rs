@@ -5,8 +5,8 @@ use std::collections::btree_map::Entry;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use thalweg_kinesis::firehose::{DeliveryStream, DeliveryStreamStatus, texts};
-use thalweg_kinesis::{ApiError, ErrorKind};
+use thalweg_aws_protocol::firehose::{DeliveryStream, DeliveryStreamStatus, texts};
+use thalweg_aws_protocol::{ApiError, ErrorKind};
 
 use super::store::DeliveryStreams;
 use crate::testing;

@@ -23,8 +23,8 @@ mod settings;
 mod store;
 mod tags;
 
-use thalweg_kinesis::firehose::{DeliveryStream, texts};
-use thalweg_kinesis::{ApiError, ErrorKind, FirehoseOperation, Struct};
+use thalweg_aws_protocol::firehose::{DeliveryStream, texts};
+use thalweg_aws_protocol::{ApiError, ErrorKind, FirehoseOperation, Struct};
 
 use crate::Gateway;
 use crate::call::Call;

@@ -1,8 +1,8 @@
 //! PutRecord and PutRecordBatch.
 
 use bytes::Bytes;
-use thalweg_kinesis::firehose::{DeliverySource, DeliveryStream, texts};
-use thalweg_kinesis::{ApiError, ErrorKind, Struct, Value};
+use thalweg_aws_protocol::firehose::{DeliverySource, DeliveryStream, texts};
+use thalweg_aws_protocol::{ApiError, ErrorKind, Struct, Value};
 
 use super::named;
 use super::store::DeliveryStreams;

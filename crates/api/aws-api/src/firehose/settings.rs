@@ -5,9 +5,9 @@
 mod conversion;
 mod processing;
 
+use thalweg_aws_protocol::firehose::{DeliveryStream, DestinationKind, rules};
+use thalweg_aws_protocol::{ApiError, ErrorKind, Struct};
 use thalweg_client::deliveries::{DeliverySettings, RequestSettings};
-use thalweg_kinesis::firehose::{DeliveryStream, DestinationKind, rules};
-use thalweg_kinesis::{ApiError, ErrorKind, Struct};
 
 use super::OWN_PREFIX;
 use processing::Processing;
@@ -155,7 +155,7 @@ fn unsupported(what: &str, instead: &str) -> ApiError {
 mod tests {
     use bytes::Bytes;
     use serde_json::{Value as Json, json};
-    use thalweg_kinesis::{FirehoseOperation, Format, decode};
+    use thalweg_aws_protocol::{FirehoseOperation, Format, decode};
     use thalweg_types::UnixMillis;
 
     use super::*;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use thalweg_kinesis::ApiError;
-use thalweg_kinesis::firehose::DeliveryStream;
+use thalweg_aws_protocol::ApiError;
+use thalweg_aws_protocol::firehose::DeliveryStream;
 
 /// The delivery streams of a region.
 pub(super) trait DeliveryStreams: Sync {

@@ -2,8 +2,8 @@
 
 use std::ops::Bound;
 
-use thalweg_kinesis::firehose::{self, DeliveryStream};
-use thalweg_kinesis::{ApiError, ErrorKind, Struct};
+use thalweg_aws_protocol::firehose::{self, DeliveryStream};
+use thalweg_aws_protocol::{ApiError, ErrorKind, Struct};
 
 use super::named;
 use super::store::DeliveryStreams;

@@ -20,7 +20,7 @@ use std::time::Duration;
 use axum::body::Body;
 use bytes::{Buf, Bytes};
 use parking_lot::Mutex;
-use thalweg_kinesis::{ApiError, ErrorKind};
+use thalweg_aws_protocol::{ApiError, ErrorKind};
 use thalweg_types::limits::BATCH_BYTES_MAX;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::AbortHandle;

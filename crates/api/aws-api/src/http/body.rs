@@ -13,7 +13,7 @@ use ::http::header::CONTENT_LENGTH;
 use axum::body::Body;
 use bytes::Bytes;
 use http_body_util::BodyExt;
-use thalweg_kinesis::{ApiError, ErrorKind};
+use thalweg_aws_protocol::{ApiError, ErrorKind};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 

@@ -4,7 +4,7 @@ use ::http::header::CONTENT_TYPE;
 use ::http::request::Parts;
 use ::http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
 use axum::body::Body;
-use thalweg_kinesis::{Format, Service};
+use thalweg_aws_protocol::{Format, Service};
 
 const TARGET: &str = "x-amz-target";
 

@@ -3,7 +3,7 @@
 use ::http::request::Parts;
 use ::http::{Response, StatusCode};
 use axum::body::Body;
-use thalweg_kinesis::{ApiError, ErrorKind, Format};
+use thalweg_aws_protocol::{ApiError, ErrorKind, Format};
 
 use super::{Head, respond};
 use crate::HtmlPage;

@@ -9,7 +9,7 @@ use axum::body::Body;
 use bytes::Bytes;
 use futures::StreamExt;
 use jiff::Timestamp;
-use thalweg_kinesis::{ApiError, Format, codec};
+use thalweg_aws_protocol::{ApiError, Format, codec};
 use thalweg_proto::origin::RequestId;
 use thalweg_types::UnixMillis;
 

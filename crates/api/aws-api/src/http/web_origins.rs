@@ -11,7 +11,7 @@ use ::http::HeaderValue;
 use ::http::header::{HOST, ORIGIN};
 use ::http::request::Parts;
 use thalweg_access::Peer;
-use thalweg_kinesis::{ApiError, ErrorKind};
+use thalweg_aws_protocol::{ApiError, ErrorKind};
 
 /// Refuses an unsigned request of a page from elsewhere that uses this machine. `allowed` has further origins, or `*`.
 pub(crate) fn check(parts: &Parts, allowed: &[String]) -> Result<(), ApiError> {

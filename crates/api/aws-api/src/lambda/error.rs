@@ -3,7 +3,7 @@
 use ::http::{HeaderValue, Response, StatusCode};
 use axum::body::Body;
 use serde_json::json;
-use thalweg_kinesis::{ApiError, ErrorKind};
+use thalweg_aws_protocol::{ApiError, ErrorKind};
 
 /// An error as a client of Lambda sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,9 +6,9 @@ use axum::response::IntoResponse;
 use bytes::Bytes;
 use serde::de::IgnoredAny;
 use thalweg_access::INVOKE_FUNCTION;
+use thalweg_aws_protocol::ErrorKind;
 use thalweg_client::CallError;
 use thalweg_client::functions::Outcome;
-use thalweg_kinesis::ErrorKind;
 
 use super::error::LambdaError;
 use super::manage::has_function;

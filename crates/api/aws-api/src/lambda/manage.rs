@@ -9,10 +9,10 @@ use axum::body::Body;
 use axum::response::IntoResponse;
 use serde_json::{Value, json};
 use thalweg_access::{INVOKE_FUNCTION, READ_RECORDS};
+use thalweg_aws_protocol::ErrorKind;
 use thalweg_catalog::JobKind;
 use thalweg_client::triggers::{Trigger, TriggerDescription, Triggers};
 use thalweg_client::{CallError, Refusal, wire};
-use thalweg_kinesis::ErrorKind;
 use thalweg_proto::v1::CreateTriggerRequest;
 use thalweg_types::StreamName;
 

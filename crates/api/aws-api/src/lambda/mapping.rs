@@ -132,7 +132,10 @@ impl Request {
     pub(super) fn read(body: &[u8]) -> Result<Request, LambdaError> {
         let unread = |error: serde_json::Error| {
             let error: String = error.to_string().chars().take(NAME_CHARS_MAX).collect();
-            LambdaError::new(thalweg_kinesis::ErrorKind::Serialization, format!("The request cannot be read: {error}"))
+            LambdaError::new(
+                thalweg_aws_protocol::ErrorKind::Serialization,
+                format!("The request cannot be read: {error}"),
+            )
         };
         let given: Value = serde_json::from_slice(if body.is_empty() { b"{}" } else { body }).map_err(unread)?;
         if let Some((member, instead)) = UNSUPPORTED.iter().find(|(member, _)| !is_empty(&given[member])) {
@@ -300,7 +303,7 @@ fn change_failures(settings: &mut TriggerSettings, call: &Call, request: &Reques
 
 #[cfg(test)]
 mod tests {
-    use thalweg_kinesis::Operation;
+    use thalweg_aws_protocol::Operation;
 
     use super::*;
     use crate::testing;

@@ -2,7 +2,7 @@
 
 use ::http::request::Parts;
 use percent_encoding::percent_decode_str;
-use thalweg_kinesis::ErrorKind;
+use thalweg_aws_protocol::ErrorKind;
 
 use super::error::LambdaError;
 

@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 
 use parking_lot::Mutex;
-use thalweg_kinesis::{ApiError, ErrorKind, Operation, Struct};
+use thalweg_aws_protocol::{ApiError, ErrorKind, Operation, Struct};
 use thalweg_types::Bucket;
 use tokio::time::Instant;
 

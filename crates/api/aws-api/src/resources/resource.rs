@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use thalweg_aws_protocol::arn::{ConsumerArn, ResourceArn};
+use thalweg_aws_protocol::{ApiError, ErrorKind, Struct};
 use thalweg_catalog::{ConsumerRef, FanOutConsumer, Stream};
 use thalweg_client::{CallError, ConsumerPatch, Edit, StreamPatch};
-use thalweg_kinesis::arn::{ConsumerArn, ResourceArn};
-use thalweg_kinesis::{ApiError, ErrorKind, Struct};
 
 use crate::Gateway;
 use crate::call::Call;

@@ -8,10 +8,10 @@
 use std::sync::Arc;
 
 use thalweg_access::Resources;
+use thalweg_aws_protocol::arn::{ConsumerArn, ResourceArn, StreamArn};
+use thalweg_aws_protocol::token::{Listing, PageToken, ShardIteratorToken};
+use thalweg_aws_protocol::{Operation, Struct, channel};
 use thalweg_catalog::{Catalog, ConsumerRef, FanOutConsumer, Stream};
-use thalweg_kinesis::arn::{ConsumerArn, ResourceArn, StreamArn};
-use thalweg_kinesis::token::{Listing, PageToken, ShardIteratorToken};
-use thalweg_kinesis::{Operation, Struct, channel};
 use thalweg_types::{ShardId, StreamId, StreamName};
 
 use crate::Gateway;

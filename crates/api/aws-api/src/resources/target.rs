@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use thalweg_aws_protocol::arn::{ArnError, StreamArn};
+use thalweg_aws_protocol::{ApiError, ErrorKind, Struct, texts};
 use thalweg_catalog::{Shard, Stream};
-use thalweg_kinesis::arn::{ArnError, StreamArn};
-use thalweg_kinesis::{ApiError, ErrorKind, Struct, texts};
 use thalweg_types::{ShardId, StreamName};
 
 use crate::Gateway;

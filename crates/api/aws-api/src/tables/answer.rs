@@ -7,9 +7,9 @@ use ::http::{HeaderValue, Response, StatusCode};
 use axum::body::Body;
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
+use thalweg_aws_protocol::{ApiError, ErrorKind};
 use thalweg_client::Reason;
 use thalweg_client::tables::{Refusal, RefusalKind, TableError};
-use thalweg_kinesis::{ApiError, ErrorKind};
 
 use crate::http::ReservedMemory;
 

@@ -1,9 +1,9 @@
 //! Decides whether a caller may do what a request about tables does, and writes the audit log.
 
 use thalweg_access::{AuditedCall, Caller, Denial, Peer, TablePolicy, TableResource};
+use thalweg_aws_protocol::error::excerpt;
+use thalweg_aws_protocol::{ApiError, ErrorKind};
 use thalweg_client::tables::{Operation, Refusal, Request};
-use thalweg_kinesis::error::excerpt;
-use thalweg_kinesis::{ApiError, ErrorKind};
 
 use super::{SERVICE, counted_name};
 use crate::Gateway;

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_access::TablePolicy;
+use thalweg_aws_protocol::{ApiError, ErrorKind};
 use thalweg_client::tables::{Operation, Tables};
-use thalweg_kinesis::{ApiError, ErrorKind};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 

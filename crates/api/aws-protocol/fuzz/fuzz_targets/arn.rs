@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use thalweg_kinesis::arn::ResourceArn;
+use thalweg_aws_protocol::arn::ResourceArn;
 
 fuzz_target!(|text: &str| {
     if let Ok(arn) = text.parse::<ResourceArn>() {

@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use thalweg_kinesis::codec::check_well_formed;
-use thalweg_kinesis::{Format, Operation, decode, encode, validate};
+use thalweg_aws_protocol::codec::check_well_formed;
+use thalweg_aws_protocol::{Format, Operation, decode, encode, validate};
 
 fuzz_target!(|input: (u8, &[u8])| {
     let (at, body) = input;

@@ -3,7 +3,7 @@
 
 use aws_smithy_eventstream::frame::read_message_from;
 use libfuzzer_sys::fuzz_target;
-use thalweg_kinesis::event;
+use thalweg_aws_protocol::event;
 
 fuzz_target!(|payload: &[u8]| {
     let frame = event::event("SubscribeToShardEvent", payload);

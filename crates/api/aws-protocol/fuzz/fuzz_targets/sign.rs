@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use thalweg_kinesis::sign::{Authorization, BodyHash, Expected, RequestParts};
+use thalweg_aws_protocol::sign::{Authorization, BodyHash, Expected, RequestParts};
 use thalweg_types::UnixMillis;
 
 /// 2015-08-30 12:36:00.

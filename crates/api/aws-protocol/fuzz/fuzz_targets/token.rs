@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use thalweg_kinesis::token::{Listing, PageToken, ShardIteratorToken, TokenKey};
+use thalweg_aws_protocol::token::{Listing, PageToken, ShardIteratorToken, TokenKey};
 
 fuzz_target!(|text: &str| {
     let key = TokenKey::new("nobody knows this");

@@ -1,7 +1,7 @@
 //! Bodies to the byte, as clients send and receive them.
 
 use bytes::Bytes;
-use thalweg_kinesis::{ApiError, ErrorKind, Format, Operation, Struct, Value, decode, encode};
+use thalweg_aws_protocol::{ApiError, ErrorKind, Format, Operation, Struct, Value, decode, encode};
 use thalweg_types::UnixMillis;
 
 fn from_json(operation: Operation, body: &'static str) -> Struct {

@@ -1,7 +1,7 @@
 //! Answers that differ from the model are reported.
 
 use proptest::test_runner::{Config, TestRunner};
-use thalweg_kinesis::{Operation, Struct, Value};
+use thalweg_aws_protocol::{Operation, Struct, Value};
 
 use super::values::valid_struct;
 

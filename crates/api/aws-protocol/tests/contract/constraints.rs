@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
-use thalweg_kinesis::{ErrorKind, Format, Operation, decode, validate};
+use thalweg_aws_protocol::{ErrorKind, Format, Operation, decode, validate};
 
 fn outcome(operation: Operation, request: &Json) -> Option<String> {
     let request = decode(Format::Json, operation.input(), &Bytes::from(request.to_string())).unwrap();

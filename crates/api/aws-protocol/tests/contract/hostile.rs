@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use thalweg_kinesis::codec::check_well_formed;
-use thalweg_kinesis::{Format, Operation, Struct, decode, encode, validate};
+use thalweg_aws_protocol::codec::check_well_formed;
+use thalweg_aws_protocol::{Format, Operation, Struct, decode, encode, validate};
 
 use super::values::any_struct;
 

@@ -7,8 +7,8 @@ use std::fmt::{Display, Write as _};
 use std::io::Write as _;
 use std::process::Command;
 
-use thalweg_kinesis::Operation;
-use thalweg_kinesis::model::{Bounds, Shape, StructShape, TextShape};
+use thalweg_aws_protocol::Operation;
+use thalweg_aws_protocol::model::{Bounds, Shape, StructShape, TextShape};
 
 const FIXTURE: &str = include_str!("model.txt");
 

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use proptest::test_runner::{Config, TestRunner};
-use thalweg_kinesis::model::StructShape;
-use thalweg_kinesis::{Format, Operation, Struct, Value, decode, encode, validate};
+use thalweg_aws_protocol::model::StructShape;
+use thalweg_aws_protocol::{Format, Operation, Struct, Value, decode, encode, validate};
 
 use super::values::{any_struct, valid_struct};
 

@@ -1,6 +1,6 @@
 //! The exact texts of state errors.
 
-use thalweg_kinesis::{ApiError, ErrorKind, texts};
+use thalweg_aws_protocol::{ApiError, ErrorKind, texts};
 use thalweg_types::{HashKey, HashRange, ShardId, StreamName, UnixMillis};
 
 const ACCOUNT: &str = "000000000000";

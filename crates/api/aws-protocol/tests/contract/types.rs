@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
-use thalweg_kinesis::{ErrorKind, Format, Operation, decode};
+use thalweg_aws_protocol::{ErrorKind, Format, Operation, decode};
 
 const NUMBER: &str = "com.amazon.coral.value.json.numbers.TruncatingBigNumber";
 const LIST: &str = "Start of list found where not expected";

@@ -5,8 +5,8 @@ use proptest::collection::{btree_map, vec};
 use proptest::option;
 use proptest::prelude::*;
 use proptest::string::string_regex;
-use thalweg_kinesis::model::{Bounds, Member, Shape, StructShape, TextShape};
-use thalweg_kinesis::{Struct, Value};
+use thalweg_aws_protocol::model::{Bounds, Member, Shape, StructShape, TextShape};
+use thalweg_aws_protocol::{Struct, Value};
 use thalweg_types::UnixMillis;
 
 /// Any value of a shape, without regard to its constraints.

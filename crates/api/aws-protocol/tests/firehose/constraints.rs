@@ -1,7 +1,7 @@
 //! Violated constraints of the model: unlike Kinesis, the service does not repeat the value.
 
 use serde_json::{Value as Json, json};
-use thalweg_kinesis::{ErrorKind, FirehoseOperation};
+use thalweg_aws_protocol::{ErrorKind, FirehoseOperation};
 
 use super::{ROLE, read, s3};
 

@@ -2,9 +2,11 @@
 
 use proptest::test_runner::{Config, TestRunner};
 use serde_json::{Value as Json, json};
-use thalweg_kinesis::firehose::{DeliverySource, DeliveryStream, DeliveryStreamStatus, Destination, DestinationKind};
-use thalweg_kinesis::model::Shape;
-use thalweg_kinesis::{ApiError, ErrorKind, FirehoseOperation, Struct};
+use thalweg_aws_protocol::firehose::{
+    DeliverySource, DeliveryStream, DeliveryStreamStatus, Destination, DestinationKind,
+};
+use thalweg_aws_protocol::model::Shape;
+use thalweg_aws_protocol::{ApiError, ErrorKind, FirehoseOperation, Struct};
 use thalweg_types::UnixMillis;
 
 use super::{CREATED, ROLE, as_json, created, created_s3, read, s3};

@@ -7,8 +7,8 @@ mod rules;
 
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
-use thalweg_kinesis::firehose::DeliveryStream;
-use thalweg_kinesis::{ApiError, FirehoseOperation, Format, Struct, decode, encode, validate};
+use thalweg_aws_protocol::firehose::DeliveryStream;
+use thalweg_aws_protocol::{ApiError, FirehoseOperation, Format, Struct, decode, encode, validate};
 use thalweg_types::UnixMillis;
 
 /// Some role, as every destination has one.

@@ -1,6 +1,6 @@
 //! The tables of Firehose agree with AWS's published model, as those of Kinesis do.
 
-use thalweg_kinesis::FirehoseOperation;
+use thalweg_aws_protocol::FirehoseOperation;
 
 use crate::contract::model::{line, pattern_checks};
 

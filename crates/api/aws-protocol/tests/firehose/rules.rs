@@ -1,7 +1,7 @@
 //! The rules that the model cannot say, with the texts that the service was recorded to answer with.
 
 use serde_json::{Value as Json, json};
-use thalweg_kinesis::{ErrorKind, FirehoseOperation};
+use thalweg_aws_protocol::{ErrorKind, FirehoseOperation};
 
 use super::{ROLE, created, created_s3, s3, with};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::{Stream, TryStreamExt};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::{self, Path};
-use thalweg_places::bucket::in_time;
+use thalweg_egress::bucket::in_time;
 
 use super::{Found, StoreError};
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use thalweg_access::Auth;
+use thalweg_aws_api::{AccountLimits, GatewayConfig, Regions};
 use thalweg_console::ConsoleMode;
-use thalweg_gateway::{AccountLimits, GatewayConfig, Regions};
 use thalweg_input::{duration, size};
 
 use super::value::{ReadAs, SettingValue, TableKey};

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use thalweg_access::Auth;
+use thalweg_aws_api::{AccountLimits, Regions};
 use thalweg_console::ConsoleMode;
-use thalweg_gateway::{AccountLimits, Regions};
 use thalweg_input::duration;
 use toml::Value;
 

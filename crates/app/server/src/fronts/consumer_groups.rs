@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_groups::{AdviserApi, Parts, WorkerCalls, group_service};
+use thalweg_consumer_groups::{AdviserApi, Parts, WorkerCalls, group_service};
 use thalweg_shard::{CursorStart, LeaderCheck};
 use tokio::sync::watch;
 

@@ -1,6 +1,6 @@
 //! Lambda functions: their gRPC service, and the Runtime API.
 
-use thalweg_functions::{Account, Dispatcher, DispatcherParts, function_service, runtime_routes};
+use thalweg_lambda::{Account, Dispatcher, DispatcherParts, function_service, runtime_routes};
 
 use super::{Calling, Front, FrontParts, HttpParts};
 use crate::core::Core;

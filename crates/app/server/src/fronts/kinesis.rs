@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use thalweg_aws_api::{Gateway, GatewayConfig, GatewayParts};
 use thalweg_console::ConsoleMode;
-use thalweg_gateway::{Gateway, GatewayConfig, GatewayParts};
-use thalweg_groups::{KclReports, kcl_service};
+use thalweg_consumer_groups::{KclReports, kcl_service};
 
 use super::{Front, FrontParts, HttpParts};
 use crate::Config;

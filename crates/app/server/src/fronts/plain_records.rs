@@ -1,6 +1,6 @@
 //! Plain records: the node packs and routes them for thin clients.
 
-use thalweg_plain::{Parts, plain_record_service};
+use thalweg_record_api::{Parts, plain_record_service};
 
 use super::{Front, FrontParts};
 

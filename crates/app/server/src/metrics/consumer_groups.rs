@@ -5,7 +5,7 @@ use std::sync::Arc;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::registry::Unit;
-use thalweg_groups::{ConsumerGroupMonitor, ConsumerGroupName};
+use thalweg_consumer_groups::{ConsumerGroupMonitor, ConsumerGroupName};
 
 use super::encode::{Encoded, counters, gauges};
 

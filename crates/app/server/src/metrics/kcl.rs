@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
-use thalweg_groups::{KclProgress, KclReports, KclSubject};
+use thalweg_consumer_groups::{KclProgress, KclReports, KclSubject};
 
 use super::ShardMetrics;
 use super::encode::{Encoded, counter, counters, gauges};

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use serde::{Deserialize, Serialize};
+use thalweg_aws_api::{FollowerState, Gateway, ShardCounts, ShardKey};
 use thalweg_catalog::{Catalog, ShardMetric};
 use thalweg_controller::ClusterImage;
-use thalweg_gateway::{FollowerState, Gateway, ShardCounts, ShardKey};
 use tokio::sync::watch;
 
 use super::encode::{Encoded, counters, gauges};

@@ -6,9 +6,9 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::registry::Unit;
 use thalweg_controller::ClusterImage;
+use thalweg_lease_tables::limits::{TABLE_BYTES_MAX, TOTAL_BYTES_MAX};
+use thalweg_lease_tables::{TableUsage, Tables};
 use thalweg_shard::ShardHost;
-use thalweg_tables::limits::{TABLE_BYTES_MAX, TOTAL_BYTES_MAX};
-use thalweg_tables::{TableUsage, Tables};
 use thalweg_types::StreamName;
 use tokio::sync::watch;
 

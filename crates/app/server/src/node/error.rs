@@ -2,7 +2,7 @@
 
 use std::io;
 
-use thalweg_places::HostRuleError;
+use thalweg_egress::HostRuleError;
 use thalweg_tls::UnusableFiles;
 
 use crate::SealingError;

@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use thalweg_access::AccessConfig;
+use thalweg_aws_api::Regions;
 use thalweg_client::Client;
 use thalweg_controller::{Advertised, Identity};
 use thalweg_delivery::{Outside, PlacelessBuckets};
-use thalweg_gateway::Regions;
-use thalweg_places::Outgoing;
+use thalweg_egress::Outgoing;
 use thalweg_storage::{Driver, RocksOptions};
 use thalweg_types::{Incarnation, NodeId, UnixMillis, trim_invisible};
 use thalweg_wal::RealDisk;

@@ -14,7 +14,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use prometheus_client::registry::Registry;
 use thalweg_access::is_from_page;
-use thalweg_gateway::HtmlPage;
+use thalweg_aws_api::HtmlPage;
 use tokio::sync::watch;
 
 use crate::descriptors::Port;

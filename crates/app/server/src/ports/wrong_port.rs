@@ -43,7 +43,7 @@ pub(crate) fn refuse(request: Request, reason: Reason, why: &str) -> Response {
     if is_grpc(&request) {
         return Status::from(WireError::new(reason, why)).into_http();
     }
-    thalweg_gateway::refusal(&request.into_parts().0, why)
+    thalweg_aws_api::refusal(&request.into_parts().0, why)
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! What conditions and updates in expressions mean.
 
 use serde_json::{Map, Value as Json, json};
-use thalweg_tables::limits::{EXPRESSION_DEPTH_MAX, VALUE_DEPTH_MAX};
+use thalweg_lease_tables::limits::{EXPRESSION_DEPTH_MAX, VALUE_DEPTH_MAX};
 
 use crate::support::{Node, about, n, s};
 

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use serde_json::{Value as Json, json};
-use thalweg_tables::{Operation, Request, Tables, Write};
+use thalweg_lease_tables::{Operation, Request, Tables, Write};
 
 use crate::support::{INDEX, Node, about, add_index, create, leases_of, n, s};
 

@@ -1,7 +1,9 @@
 //! No request lets an item, a table or all tables exceed their limits.
 
 use serde_json::{Map, Value as Json, json};
-use thalweg_tables::limits::{POLICIES_BYTES_MAX, POLICY_BYTES_MAX, TABLE_BYTES_MAX, TABLES_MAX, TOTAL_BYTES_MAX};
+use thalweg_lease_tables::limits::{
+    POLICIES_BYTES_MAX, POLICY_BYTES_MAX, TABLE_BYTES_MAX, TABLES_MAX, TOTAL_BYTES_MAX,
+};
 
 use crate::support::{Node, about, create, s};
 

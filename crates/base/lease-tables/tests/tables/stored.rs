@@ -1,7 +1,7 @@
 //! The forms in which tables are kept: entries of the log, snapshots, and saved tables. Later versions must read them.
 
 use serde_json::json;
-use thalweg_tables::{Tables, Write};
+use thalweg_lease_tables::{Tables, Write};
 use thalweg_types::UnixMillis;
 
 use crate::support::{Node, leases_of, s};

@@ -1,7 +1,7 @@
 //! Tables that are called as a node calls them: each write goes through the form that it has in the log.
 
 use serde_json::{Value as Json, json};
-use thalweg_tables::{Operation, Refusal, Request, Tables, Write};
+use thalweg_lease_tables::{Operation, Refusal, Request, Tables, Write};
 use thalweg_types::UnixMillis;
 
 pub(crate) const INDEX: &str = "LeaseOwnerToLeaseKeyIndex";

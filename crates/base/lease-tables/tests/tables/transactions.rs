@@ -1,7 +1,7 @@
 //! The transactions by which KCL 3.5 moves the tables of earlier versions into one.
 
 use serde_json::{Value as Json, json};
-use thalweg_tables::limits::TOKEN_LIFE_MS;
+use thalweg_lease_tables::limits::TOKEN_LIFE_MS;
 
 use crate::support::{Node, create, s};
 

@@ -5,9 +5,9 @@
 use std::collections::VecDeque;
 
 use thalweg_client::{ConsumedRecord, HashRange, TailOptions, UnopenedBatch, UserRecord};
-use thalweg_filter::Filter;
 use thalweg_proto::v1::work_response::What;
 use thalweg_proto::v1::{Batch, WorkRecord};
+use thalweg_sql_filter::Filter;
 use thalweg_types::{BatchError, BatchSummary, SequenceNumber};
 use tokio::sync::SemaphorePermit;
 use tokio::time::Instant;

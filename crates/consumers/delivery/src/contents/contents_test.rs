@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
-use thalweg_places::bucket::as_typed;
+use thalweg_egress::bucket::as_typed;
 
 use super::*;
 use crate::room::Room;

@@ -8,8 +8,8 @@ use base64_simd::STANDARD as BASE64;
 use bytes::Bytes;
 use serde_json::{Value, json};
 use thalweg_client::UserRecord;
-use thalweg_functions::Account;
-use thalweg_objects::partition_value;
+use thalweg_formats::partition_value;
+use thalweg_lambda::Account;
 use thalweg_types::{HashKey, StreamName};
 
 use super::{Verdict, record_id};

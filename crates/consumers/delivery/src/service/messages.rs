@@ -20,7 +20,7 @@ pub(super) fn to_json(definition: &Definition) -> Result<String, WireError> {
 pub(super) fn from_message(settings: DeliverySettings) -> Result<Definition, WireError> {
     let default = Definition::default();
     let aws = (!settings.aws.is_empty()).then(|| serde_json::from_str(&settings.aws)).transpose();
-    let choice = |error: thalweg_objects::ChoiceError| invalid(error.to_string());
+    let choice = |error: thalweg_formats::ChoiceError| invalid(error.to_string());
     Ok(Definition {
         to: settings.to,
         place: settings.place,

@@ -5,8 +5,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::sync::Arc;
+use thalweg_lease_tables::Tables;
 use thalweg_raft::{Payload, RestoreError, StateMachine, UnknownCommand};
-use thalweg_tables::Tables;
 use thalweg_types::{Record, RecordBatch, UnixMillis};
 use tokio::sync::watch;
 

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use thalweg_lease_tables::limits::WRITES_PER_ENTRY_MAX;
+use thalweg_lease_tables::{Operation, Request as TableRequest};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::table_service_server::{TableService, TableServiceServer};
 use thalweg_proto::v1::{
     ReadTablesRequest, ReadTablesResponse, ShardRef, TableCall, WriteTablesRequest, WriteTablesResponse,
 };
-use thalweg_tables::limits::WRITES_PER_ENTRY_MAX;
-use thalweg_tables::{Operation, Request as TableRequest};
 use tonic::{Request, Response, Status};
 
 use super::{Directory, LeaderCheck, MESSAGE_BYTES_MAX};

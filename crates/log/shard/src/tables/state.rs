@@ -11,8 +11,8 @@
 //! starts from it skips the entries between the two. They are committed, so it receives the same ones.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use thalweg_lease_tables::{Tables, Write};
 use thalweg_proto::v1::WriteTablesResponse;
-use thalweg_tables::{Tables, Write};
 use thalweg_types::UnixMillis;
 
 use super::to_message;
@@ -100,7 +100,7 @@ impl TablesState {
 mod tests {
     use proptest::prelude::*;
     use serde_json::{Value, json};
-    use thalweg_tables::{Operation, Request};
+    use thalweg_lease_tables::{Operation, Request};
 
     use super::*;
 

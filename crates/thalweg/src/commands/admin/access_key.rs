@@ -7,9 +7,9 @@ use std::io::{BufRead, IsTerminal, Write};
 
 use clap::{Args, Subcommand};
 use serde_json::json;
+use thalweg_aws_protocol::Operation;
 use thalweg_client::{NewAccessKey, Secret};
 use thalweg_input::lines::{Lines, SavedAs};
-use thalweg_kinesis::Operation;
 use thalweg_server::ADMINISTER;
 use thalweg_types::trim_invisible;
 

@@ -21,7 +21,7 @@ mod requests;
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use thalweg_kinesis::Format;
+use thalweg_aws_protocol::Format;
 use thalweg_tls::dial::Dialler;
 use thalweg_types::SystemClock;
 

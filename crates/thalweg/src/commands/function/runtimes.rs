@@ -13,7 +13,7 @@ use clap::Args;
 use rustix::process::{Pid, Signal, kill_process_group};
 use thalweg_client::functions::{Finish, Functions};
 use thalweg_client::{CallError, Reason, WireError};
-use thalweg_functions::Relay;
+use thalweg_lambda::Relay;
 use thalweg_types::SystemClock;
 use tokio::process::{Child, Command};
 use tokio::sync::watch;

@@ -2,7 +2,7 @@
 
 use thalweg_client::plain::FollowOptions;
 use thalweg_client::{EndPosition, GroupStart, StartPosition};
-use thalweg_filter::Filter;
+use thalweg_sql_filter::Filter;
 use thalweg_types::UnixMillis;
 
 use super::print::Printer;

@@ -9,8 +9,8 @@ use clap::Args;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use thalweg_client::triggers::TriggerSettings;
-use thalweg_filter::Filter;
 use thalweg_input::{duration, text};
+use thalweg_sql_filter::Filter;
 use thalweg_types::trim_invisible;
 
 use crate::exit::Failure;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use thalweg_aws_protocol::Struct;
+use thalweg_aws_protocol::channel::{self, Channel};
 use thalweg_catalog::{Catalog, ConsumerGroup, JobKind, Stream};
-use thalweg_kinesis::Struct;
-use thalweg_kinesis::channel::{self, Channel};
 
 use super::settings::DELIVERY_PREFIX;
 use crate::call::{Call, RegionScope};

@@ -1,9 +1,9 @@
 //! The delivery that a channel is.
 
+use thalweg_aws_protocol::ApiError;
+use thalweg_aws_protocol::channel::Channel;
 use thalweg_catalog::{Catalog, JOB_NAME_CHARS_MAX};
 use thalweg_client::deliveries::DeliverySettings;
-use thalweg_kinesis::ApiError;
-use thalweg_kinesis::channel::Channel;
 use thalweg_types::{HashKey, StreamName};
 
 use crate::firehose::{bucket_address, place_of_role};

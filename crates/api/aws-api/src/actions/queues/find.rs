@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use thalweg_aws_protocol::{ApiError, ErrorKind, Struct};
 use thalweg_catalog::{Catalog, ConsumerGroup, GroupStart, QueueDefinition, Stream};
-use thalweg_kinesis::{ApiError, ErrorKind, Struct};
 use thalweg_types::UnixMillis;
 
 use crate::Gateway;

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use thalweg_aws_protocol::{ApiError, ErrorKind, Struct, Value};
 use thalweg_client::queue::{FailedReceipt, ReceiptFailure};
 use thalweg_client::{CallError, Queue};
-use thalweg_kinesis::{ApiError, ErrorKind, Struct, Value};
 
 use super::{find, rules};
 use crate::Gateway;

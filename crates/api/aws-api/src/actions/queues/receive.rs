@@ -6,9 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_aws_protocol::{ApiError, ErrorKind, Operation, Struct, Value};
 use thalweg_client::Rejection;
 use thalweg_client::queue::ReceivedRecord;
-use thalweg_kinesis::{ApiError, ErrorKind, Operation, Struct, Value};
 use thalweg_types::UnixMillis;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};

@@ -1,8 +1,8 @@
 //! Converts requests about queues to the values of the native API, and queues to their descriptions.
 
+use thalweg_aws_protocol::{ApiError, ErrorKind, Struct, Value};
 use thalweg_catalog::{GroupStart, QueueDefinition};
 use thalweg_client::queues::QueueSettings;
-use thalweg_kinesis::{ApiError, ErrorKind, Struct, Value};
 use thalweg_types::UnixMillis;
 
 use super::find::Found;

@@ -2,8 +2,8 @@
 //!
 //! Holds: each setting has its effect, with the default of AWS, or is refused.
 
+use thalweg_aws_protocol::{ApiError, Struct};
 use thalweg_client::deliveries::{DeliverySettings, TableSettings};
-use thalweg_kinesis::{ApiError, Struct};
 
 use super::unsupported;
 

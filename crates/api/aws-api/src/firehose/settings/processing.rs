@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_kinesis::{ApiError, ErrorKind, Struct};
+use thalweg_aws_protocol::{ApiError, ErrorKind, Struct};
 
 use super::unsupported;
 use crate::lambda::function_name;

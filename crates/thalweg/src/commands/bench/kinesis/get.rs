@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use thalweg_aws_protocol::{Operation, Struct, Value};
 use thalweg_client::{SequenceNumber, ShardId};
-use thalweg_kinesis::{Operation, Struct, Value};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 

@@ -1,7 +1,7 @@
 //! Put requests, encoded before the measurement starts, and the evaluation of their answers.
 
 use rand::rngs::StdRng;
-use thalweg_kinesis::{Operation, Struct, Value};
+use thalweg_aws_protocol::{Operation, Struct, Value};
 use thalweg_types::{SequenceNumber, StreamName};
 
 use super::Target;
