@@ -36,8 +36,7 @@ pub(crate) const TABLE: &[Row] = &[
     Row { name: "formats", floor: Floor::Shipped(1), uses: &["types"] },
     Row { name: "tls", floor: Floor::Shipped(1), uses: &["types", "input"] },
     Row { name: "raft", floor: Floor::Shipped(2), uses: &["types", "storage"] },
-    Row { name: "lake", floor: Floor::Shipped(2), uses: &["types", "formats"] },
-    Row { name: "sql-filter", floor: Floor::Shipped(2), uses: &["types", "lake"] },
+    Row { name: "sql-filter", floor: Floor::Shipped(2), uses: &["types", "formats"] },
     Row { name: "access", floor: Floor::Shipped(2), uses: &["types", "catalog", "proto", "aws-protocol"] },
     Row {
         name: "client",
@@ -66,18 +65,7 @@ pub(crate) const TABLE: &[Row] = &[
     Row {
         name: "delivery",
         floor: Floor::Shipped(3),
-        uses: &[
-            "types",
-            "catalog",
-            "proto",
-            "egress",
-            "formats",
-            "lake",
-            "client",
-            "consumer-groups",
-            "jobs",
-            "lambda",
-        ],
+        uses: &["types", "catalog", "proto", "egress", "formats", "client", "consumer-groups", "jobs", "lambda"],
     },
     Row {
         name: "triggers",
@@ -110,7 +98,7 @@ pub(crate) const TABLE: &[Row] = &[
     Row {
         name: "sql",
         floor: Floor::Shipped(3),
-        uses: &["types", "input", "egress", "tls", "lake", "sql-filter", "client"],
+        uses: &["types", "input", "egress", "tls", "formats", "sql-filter", "client"],
     },
     Row { name: "server", floor: Floor::Shipped(4), uses: SERVER_BUILDS },
     Row { name: "thalweg", floor: Floor::Shipped(5), uses: BINARY_BUILDS },

@@ -10,7 +10,7 @@ use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Fields, TimeUnit};
 use serde_json::Value;
-use thalweg_lake::{Column, ColumnType, Scalar, Unfit, member};
+use thalweg_formats::{Column, ColumnType, Scalar, Unfit, member};
 
 /// All times are instants, and are shown in UTC.
 pub(crate) const UTC: &str = "+00:00";

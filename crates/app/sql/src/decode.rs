@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use thalweg_lake::{Column, Picker, member};
+use thalweg_formats::{Column, Picker, member};
 
 use crate::SqlError;
 use crate::rows::RECORD_COLUMNS;
@@ -81,7 +81,7 @@ impl TableDefinition {
         let given = self.columns.clone();
         let (decoder, columns) = match &mut format {
             RecordFormat::Json => {
-                let inferred = || thalweg_lake::infer(sample.iter().map(|record| &record[..]));
+                let inferred = || thalweg_formats::infer(sample.iter().map(|record| &record[..]));
                 (Decoder::Json, given.unwrap_or_else(|| inferred().into_iter().take(INFERRED_COLUMNS_MAX).collect()))
             }
             RecordFormat::Csv { separator } => {

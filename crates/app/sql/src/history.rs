@@ -22,7 +22,7 @@ use object_store::path::Path;
 use thalweg_client::deliveries::Delivery;
 use thalweg_client::{Client, GroupShardState, Reason, SequenceNumber, ShardDescription, ShardId};
 use thalweg_egress::{S3Access, bucket};
-use thalweg_lake::Column;
+use thalweg_formats::Column;
 use thalweg_types::visible;
 
 use crate::SqlError;

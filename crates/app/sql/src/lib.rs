@@ -35,4 +35,4 @@ pub use history::ArchiveAccess;
 pub use session::{Engine, Options, Query, Session};
 pub use statement::Figures;
 pub use thalweg_egress::S3Access;
-pub use thalweg_lake::parse_columns;
+pub use thalweg_formats::parse_columns;

@@ -10,7 +10,7 @@ use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, String
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use serde_json::Value;
 use thalweg_client::UserRecord;
-use thalweg_lake::{Column, ColumnType, Picker, data_text};
+use thalweg_formats::{Column, ColumnType, Picker, data_text};
 
 use crate::arrays::{self, UTC};
 use crate::decode::Decoder;

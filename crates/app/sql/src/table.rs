@@ -17,7 +17,7 @@ use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use object_store::ObjectMeta;
 use thalweg_client::{ShardDescription, ShardId, UserRecord};
-use thalweg_lake::Column;
+use thalweg_formats::Column;
 
 use crate::bounds::Bounds;
 use crate::decode::Decoder;

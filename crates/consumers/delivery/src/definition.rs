@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
-use thalweg_formats::{Compression, Prefix, PrefixError, PrefixKind, Selector, SelectorError};
-use thalweg_lake::{Column, ParquetWriter, SchemaError};
+use thalweg_formats::{
+    Column, Compression, ParquetWriter, Prefix, PrefixError, PrefixKind, SchemaError, Selector, SelectorError,
+};
 use thalweg_types::{trim_invisible, visible};
 
 use crate::http_endpoint::RequestOptions;
@@ -348,7 +349,7 @@ impl Definition {
 
     /// The columns of tables; none if the records tell them.
     pub(crate) fn table_columns(&self) -> Result<Vec<Column>, DefinitionError> {
-        Ok(thalweg_lake::parse_columns(&self.columns)?)
+        Ok(thalweg_formats::parse_columns(&self.columns)?)
     }
 
     /// Finds the values by which records are divided; `None` if they are not.

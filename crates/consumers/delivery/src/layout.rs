@@ -7,9 +7,9 @@ use bytes::Bytes;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use thalweg_client::UserRecord;
-use thalweg_formats::{ChoiceError, Compression, Format, ObjectRecord};
-use thalweg_lake::{
-    Column, Matching, ParquetCompression, ParquetOptions, ParquetWriter, RecordColumn, Schema, SchemaError, infer,
+use thalweg_formats::{
+    ChoiceError, Column, Compression, Format, Matching, ObjectRecord, ParquetCompression, ParquetOptions,
+    ParquetWriter, RecordColumn, Schema, SchemaError, infer,
 };
 
 use crate::definition::{Definition, SIZE_BYTES_MAX};

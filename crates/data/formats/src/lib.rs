@@ -5,18 +5,29 @@
 //! [`Selector`] takes partition keys from records, and [`FailedRecord`] is a record in the error output. The crate has no
 //! network, no files and no clock.
 //!
+//! [`ParquetWriter`] is to Parquet what [`ObjectWriter`] is to lines. Its [`Schema`] has columns with types of Hive, which
+//! are given or [`inferred`](infer). It uses the `parquet` crate without Arrow, which would bring about twenty more
+//! crates. Filters and queries read records by the same rules, with [`Picker`] and [`Scalar`].
+//!
 //! Holds: the same records and settings give the same bytes and the same name. A node that takes over after a crash
 //! writes an object again, and must replace it rather than add a second one. So compressed data has no time stamp,
-//! random texts come from a number of the caller, and the time zones are part of the program.
+//! random texts come from a number of the caller, and the time zones are part of the program. A record that does not
+//! fit a schema changes nothing and stops nothing.
 
 mod choice;
 mod content;
 mod failed;
 mod names;
+mod parquet_writer;
 mod partition;
+mod rows;
+mod schema;
 
 pub use choice::ChoiceError;
 pub use content::{Compression, DecodeError, Format, ObjectRecord, ObjectWriter, decompress, gzip};
 pub use failed::{FailedRecord, FailedRecordError};
 pub use names::{NameFacts, Prefix, PrefixError, PrefixKind, TimeZoneError, object_name, short_object_name, time_zone};
+pub use parquet_writer::{ParquetCompression, ParquetOptions, ParquetWriter};
 pub use partition::{SelectError, Selector, SelectorError, partition_value};
+pub use rows::{Matching, Picker, Scalar, Unfit, data_text, member};
+pub use schema::{Column, ColumnType, RecordColumn, Schema, SchemaError, format_columns, infer, parse_columns};

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use serde_json::Value;
-use thalweg_lake::{ColumnType, Scalar, data_text, member};
+use thalweg_formats::{ColumnType, Scalar, data_text, member};
 
 use crate::like::Pattern;
 use thalweg_types::RecordView;

@@ -4,7 +4,7 @@
 //!   "status = 'failed' AND total > 100" ──► parse ──► Condition ──► true, false or unknown, for each record
 //! ```
 //! Holds: a record passes if a query with the same condition would return it. So a comparison with a member that is missing
-//! or does not fit is unknown, and so is its negation. Values are converted by the rules of [`thalweg_lake::Scalar`].
+//! or does not fit is unknown, and so is its negation. Values are converted by the rules of [`thalweg_formats::Scalar`].
 
 mod condition;
 #[cfg(test)]
@@ -16,7 +16,7 @@ mod spaces;
 use std::cell::OnceCell;
 use std::str::FromStr;
 
-use thalweg_lake::Picker;
+use thalweg_formats::Picker;
 use thalweg_types::RecordView;
 
 use condition::{Condition, Row};

@@ -7,7 +7,7 @@ use sqlparser::ast::{self, BinaryOperator, DataType, Expr, Ident, UnaryOperator}
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
-use thalweg_lake::{ColumnType, Scalar};
+use thalweg_formats::{ColumnType, Scalar};
 use thalweg_types::visible;
 
 use crate::condition::{Condition, Constant, Operand};

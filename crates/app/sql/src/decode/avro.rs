@@ -7,7 +7,7 @@ use apache_avro::reader::datum::GenericDatumReader;
 use apache_avro::types::Value as Datum;
 use jiff::Timestamp;
 use serde_json::Value;
-use thalweg_lake::{Column, ColumnType, data_text};
+use thalweg_formats::{Column, ColumnType, data_text};
 
 use super::{DEPTH_MAX, after_registry_head};
 use crate::SqlError;

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use bytes::Bytes;
 use csv_core::{ReadFieldResult, Reader, ReaderBuilder};
 use serde_json::Value;
-use thalweg_lake::{Column, ColumnType};
+use thalweg_formats::{Column, ColumnType};
 
 use super::INFERRED_COLUMNS_MAX;
 

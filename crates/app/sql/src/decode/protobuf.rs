@@ -6,7 +6,7 @@ use base64_simd::STANDARD;
 use prost_reflect::{DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, SerializeOptions};
 use protox::file::{ChainFileResolver, File, FileResolver, GoogleFileResolver};
 use serde_json::Value;
-use thalweg_lake::{Column, ColumnType};
+use thalweg_formats::{Column, ColumnType};
 use thalweg_types::visible;
 
 use super::{DEPTH_MAX, RecordFormat, after_registry_head};

@@ -9,7 +9,7 @@ use datafusion::arrow::compute::kernels::cmp::neq;
 use datafusion::arrow::compute::{can_cast_types, cast, nullif};
 use datafusion::arrow::datatypes::{DataType, Field, Fields, SchemaRef};
 use datafusion::arrow::error::ArrowError;
-use thalweg_lake::{Column, ColumnType};
+use thalweg_formats::{Column, ColumnType};
 
 use crate::rows::{self, ERROR};
 

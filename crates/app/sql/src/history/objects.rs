@@ -18,7 +18,7 @@ use futures::future::{BoxFuture, ready};
 use futures::{FutureExt, Stream, TryStreamExt};
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
 use thalweg_client::UnixMillis;
-use thalweg_lake::Column;
+use thalweg_formats::Column;
 use thalweg_types::visible;
 
 use super::{Archive, Border, conform};

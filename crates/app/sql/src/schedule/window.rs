@@ -12,7 +12,7 @@ use datafusion::datasource::{ViewTable, provider_as_source};
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder, ident, lit};
 use thalweg_client::{Client, ShardId, StreamId, StreamName, UnixMillis};
-use thalweg_lake::ColumnType;
+use thalweg_formats::ColumnType;
 use thalweg_types::visible;
 
 use super::progress::Cuts;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use thalweg_formats::Matching;
 use thalweg_jobs::FoundJob;
-use thalweg_lake::Matching;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::{Delivery, DeliverySettings, RequestSettings, TableSettings};
 use thalweg_proto::wire;

@@ -8,7 +8,7 @@
 //! Holds: when PutSchema has succeeded, every delivery that named the schema before the call has its columns.
 
 use thalweg_catalog::{Catalog, CatalogOperation, JobChange, JobKind, TableSchema};
-use thalweg_lake::{Column, format_columns, parse_columns};
+use thalweg_formats::{Column, format_columns, parse_columns};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::{PutSchemaRequest, Schema, SchemaColumn};
 use thalweg_types::{UnixMillis, trim_invisible, visible};
@@ -60,7 +60,7 @@ fn columns(text: &str) -> Result<String, WireError> {
     if text.len() > TEXT_BYTES_MAX {
         return Err(invalid(format!("the text has {} bytes; it may have {TEXT_BYTES_MAX}", text.len())));
     }
-    let checked = parse_columns(text).and_then(|columns| thalweg_lake::Schema::new(columns, &[]));
+    let checked = parse_columns(text).and_then(|columns| thalweg_formats::Schema::new(columns, &[]));
     checked.map(|schema| format_columns(schema.columns())).map_err(|error| invalid(error.to_string()))
 }
 

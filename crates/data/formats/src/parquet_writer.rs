@@ -8,8 +8,8 @@ use parquet::file::properties::{WriterProperties, WriterVersion};
 use parquet::file::writer::SerializedFileWriter;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use thalweg_formats::ObjectRecord;
 
+use crate::ObjectRecord;
 use crate::rows::{Cell, Leaf, Matching, Member, Node, Unfit};
 use crate::schema::{RecordColumn, Schema, message};
 
@@ -173,5 +173,5 @@ fn cell(column: RecordColumn, record: &ObjectRecord<'_>) -> Cell {
 }
 
 #[cfg(test)]
-#[path = "writer_test.rs"]
+#[path = "parquet_writer_test.rs"]
 mod tests;
