@@ -1,4 +1,4 @@
-//! RocksDB's options, with their reasons. `examples/move_bench.rs` measures them.
+//! RocksDB's options, with their reasons.
 
 use std::path::Path;
 
