@@ -1,4 +1,4 @@
-# A tag vVERSION publishes what docs/publishing.md describes.
+# A tag vVERSION publishes what docs/internals/publishing.md describes.
 name: release
 on:
   push: {tags: ["v*"]}

@@ -17,7 +17,7 @@ fullnameOverride: ""
 # Labels of all objects, pods included.
 labels: {}
 
-# Settings of `thalweg server`, as docs/settings.md lists them, for example
+# Settings of `thalweg server`, as docs/reference/settings.md lists them, for example
 #   auth: required
 #   console: full
 #   node_dead_after: 10min
@@ -51,7 +51,7 @@ metricsToken:
   enabled: true
 
 persistence:
-  # Of each node's volume. Growing it later: see docs/kubernetes.md.
+  # Of each node's volume. Growing it later: see docs/operating/kubernetes.md.
   size: 20Gi
   # Default: the cluster's default storage class.
   storageClass: ""
@@ -105,7 +105,7 @@ external:
 
 tls:
   enabled: true
-  # A secret with tls.crt, tls.key and ca.crt, as cert-manager writes it, for the names in docs/kubernetes.md.
+  # A secret with tls.crt, tls.key and ca.crt, as cert-manager writes it, for the names in docs/operating/kubernetes.md.
   # Default: NAME-tls, which the installation makes and upgrades renew. Nodes read changed files by themselves.
   secretName: ""
   # An issuer of cert-manager, for example {name: streams, kind: ClusterIssuer}, which then makes the certificate and renews
@@ -162,8 +162,8 @@ alerts:
   # Rules for the Prometheus operator. They need the service monitor.
   enabled: false
   labels: {}
-  # Where readers of an alert find docs/operations.md, which says what to do.
-  page: docs/operations.md
+  # Where readers of an alert find docs/operating/operations.md, which says what to do.
+  page: docs/operating/operations.md
 
 dashboard:
   # For Grafana's sidecar, which finds it by this label. It needs the service monitor.

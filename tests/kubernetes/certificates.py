@@ -16,7 +16,7 @@ PROGRAM = str(cluster.WORK / "bin" / "thalweg")
 
 
 def own_certificate(namespace: str, name: str, secret: str) -> None:
-    """A secret with a certificate for the nodes of a release, made by the commands of docs/kubernetes.md."""
+    """A secret with a certificate for the nodes of a release, made by the commands of docs/operating/kubernetes.md."""
     names = f"thalweg,{name}.{namespace}.svc,*.{name}-nodes.{namespace}.svc"
     with tempfile.TemporaryDirectory() as folder:
         subprocess.run([PROGRAM, "certs", "create", "--node", names], cwd=folder, check=True, capture_output=True)

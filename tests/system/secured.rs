@@ -1,4 +1,4 @@
-//! The settings at the top of `docs/security.md` close every port of a cluster to callers without a credential, and
+//! The settings at the top of `docs/operating/security.md` close every port of a cluster to callers without a credential, and
 //! open it to those with one.
 //!
 //! ```text
@@ -128,7 +128,7 @@ fn both((from, to): (io::Result<PlainStream>, io::Result<PlainStream>)) -> (Plai
 /// Certificates and token as the page names them, and the configuration of each node: the settings of the page in its
 /// file, its id and addresses as flags.
 fn configs(dir: &Path) -> Vec<Config> {
-    let page = include_str!("../../docs/security.md");
+    let page = include_str!("../../docs/operating/security.md");
     let settings =
         page.split("```toml\n").nth(1).and_then(|rest| rest.split("```").next()).expect("the page has settings");
     assert!(settings.contains("auth = \"required\""), "{settings}");

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from conftest import DevCluster
 
-PAGE = Path(__file__).parents[3] / "docs/from-job-queues.md"
+PAGE = Path(__file__).parents[3] / "docs/coming-from/job-queues.md"
 
 
 def test_the_worker_gets_the_job_that_was_written_before_its_start(cluster: DevCluster) -> None:

@@ -73,7 +73,7 @@ fn settings_of_a_release_are_known_and_mean_the_same_if_they_are_not_given() {
 /// A test of the chart compares the page with a running node.
 #[test]
 fn metrics_of_a_release_have_their_names_types_and_labels() {
-    let page = std::fs::read_to_string(package().join("../../docs/metrics.md")).unwrap();
+    let page = std::fs::read_to_string(package().join("../../docs/reference/metrics.md")).unwrap();
     let rows = page.lines().filter_map(|line| line.strip_prefix("| `")?.split_once("` | "));
     has_all_of(
         "metrics.txt",

@@ -20,7 +20,7 @@ Refuses upgrades that would report success and leave the cluster without majorit
 {{- range $existing.spec.volumeClaimTemplates }}
 {{- $has := .spec.storageClassName | default "" }}
 {{- if and (eq .metadata.name "data") (ne $has $.Values.persistence.storageClass) }}
-{{- fail (printf "persistence.storageClass=%s: %s was installed with %s, and Kubernetes does not let that change. For new volumes of another class, run `kubectl -n %s delete statefulset %s --cascade=orphan` and repeat this upgrade. All pods go on meanwhile. Then replace the volumes one after the other: see docs/kubernetes.md, Another storage class." $.Values.persistence.storageClass $name (ternary (printf "the class %s" $has) "the default class" (ne $has "")) $namespace $name) }}
+{{- fail (printf "persistence.storageClass=%s: %s was installed with %s, and Kubernetes does not let that change. For new volumes of another class, run `kubectl -n %s delete statefulset %s --cascade=orphan` and repeat this upgrade. All pods go on meanwhile. Then replace the volumes one after the other: see docs/operating/kubernetes.md, Another storage class." $.Values.persistence.storageClass $name (ternary (printf "the class %s" $has) "the default class" (ne $has "")) $namespace $name) }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -33,7 +33,7 @@ Refuses upgrades that would report success and leave the cluster without majorit
 {{- end }}
 {{- $wanted := ternary .Values.tls.nodes "off" .Values.tls.enabled }}
 {{- if and (ne $running $wanted) (has "off" (list $running $wanted)) (has "required" (list $running $wanted)) }}
-{{- fail (printf "The nodes would go from tls.nodes=%s to %s one after the other, and refuse each other meanwhile. Upgrade twice: first with tls.enabled=true,tls.nodes=optional, and when all pods are ready, with this change. See docs/kubernetes.md, TLS between nodes." $running $wanted) }}
+{{- fail (printf "The nodes would go from tls.nodes=%s to %s one after the other, and refuse each other meanwhile. Upgrade twice: first with tls.enabled=true,tls.nodes=optional, and when all pods are ready, with this change. See docs/operating/kubernetes.md, TLS between nodes." $running $wanted) }}
 {{- end }}
 {{- $old := "" }}
 {{- range $pod.volumes }}
@@ -50,7 +50,7 @@ Refuses upgrades that would report success and leave the cluster without majorit
 {{- $isOther = or (ne (index $authorities 0) (index $authorities 1)) (not (index $authorities 0)) }}
 {{- end }}
 {{- if and $isOther (has "required" (list $running $wanted)) }}
-{{- fail (printf "The nodes would change from the authority in the secret %s to that in %s one after the other, and refuse each other meanwhile, because tls.nodes is required. Upgrade three times: with tls.nodes=optional alone, then with the new certificate too, and last with tls.nodes=required. See docs/kubernetes.md, Another authority." $old $new) }}
+{{- fail (printf "The nodes would change from the authority in the secret %s to that in %s one after the other, and refuse each other meanwhile, because tls.nodes is required. Upgrade three times: with tls.nodes=optional alone, then with the new certificate too, and last with tls.nodes=required. See docs/operating/kubernetes.md, Another authority." $old $new) }}
 {{- end }}
 {{- /* The rules above compare with the newest pods. Until an upgrade is complete, there are older ones too. */}}
 {{- $status := $existing.status | default dict }}

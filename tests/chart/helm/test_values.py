@@ -57,8 +57,8 @@ def test_a_wrong_value_is_refused_by_its_name(typed: str, named: str) -> None:
 
 
 def test_config_takes_the_settings_of_the_server() -> None:
-    """The schema has each setting of docs/settings.md, with the same choices."""
-    page = (ROOT / "docs" / "settings.md").read_text()
+    """The schema has each setting of docs/reference/settings.md, with the same choices."""
+    page = (ROOT / "docs" / "reference" / "settings.md").read_text()
     rows = re.findall(r"^\| `([a-z_.]+)` \| ([^|]*) \| ([^|]*) \|", page, re.MULTILINE)
     schema: dict[str, Any] = yaml.safe_load((CHART / "values.schema.json").read_text())
     settings = schema["properties"]["config"]["properties"]

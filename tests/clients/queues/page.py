@@ -6,7 +6,7 @@ from pathlib import Path
 
 import boto3
 
-PAGE = Path(__file__).parents[3] / "docs/from-sqs.md"
+PAGE = Path(__file__).parents[3] / "docs/coming-from/sqs.md"
 
 
 def end(parsed, **_):

@@ -1,7 +1,7 @@
 //! Backups of streams: their format, and how they are made, checked and restored.
 //!
 //! This crate is a client of the cluster and of an object store. It copies record batches as they are.
-//! `docs/backup.md` describes the format for people.
+//! `docs/operating/backup.md` describes the format for people.
 //!
 //! ```text
 //!   cluster ──read batches──► record objects ──► stream object ──► backup object (written last)

@@ -167,7 +167,7 @@ fn every_setting_can_be_given_by_the_key_that_its_row_names() {
 #[test]
 fn the_reference_page_shows_the_table() {
     let path = std::path::PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo runs this"))
-        .join("../../../docs/settings.md");
+        .join("../../../docs/reference/settings.md");
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         std::fs::write(&path, page::page()).unwrap();
     }

@@ -1,4 +1,4 @@
-//! The reference page of the settings, `docs/settings.md`, made from their table for the test that compares them.
+//! The reference page of the settings, `docs/reference/settings.md`, made from their table for the test that compares them.
 
 use std::fmt::Write;
 
@@ -23,7 +23,7 @@ The log goes to stderr, as JSON unless that is a terminal. `THALWEG_LOG` filters
 |---|---|---|---|
 ";
 
-/// The text of `docs/settings.md`.
+/// The text of `docs/reference/settings.md`.
 pub(super) fn page() -> String {
     let mut page = OPENING.to_owned();
     for Setting { key, default, bound, about, placeholder, .. } in Setting::all() {

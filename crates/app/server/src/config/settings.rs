@@ -1,7 +1,7 @@
 //! The table of a node's settings. Each setting is written down here, once.
 //!
 //! A row gives the field of [`Config`], its default, its key in the file, its variable and flag, its help
-//! text and its line in `docs/settings.md`. A new setting is a new row, and the code that uses the field.
+//! text and its line in `docs/reference/settings.md`. A new setting is a new row, and the code that uses the field.
 
 use std::path::PathBuf;
 use std::sync::LazyLock;
