@@ -104,17 +104,14 @@ fn a_crate_without_a_row_is_seen() {
 }
 
 #[test]
-fn nothing_shipped_may_name_the_test_cluster() {
-    let member = crates_member("thalweg", vec![named("thalweg-test-cluster", DependencyKind::Test)]);
-    assert_eq!(rules::forbidden_edges(&[member, crates_member("test-cluster", vec![])]).len(), 1);
-}
-
-#[test]
-fn only_what_is_not_shipped_may_name_what_lies_in_chaos() {
+fn only_what_is_not_shipped_may_name_what_lies_in_tests_or_chaos() {
     let checker = || Member { home: Home::Tests, ..crates_member("checker", vec![]) };
-    let names_it = |name| crates_member(name, vec![named("thalweg-checker", DependencyKind::Shipped)]);
-    assert_eq!(rules::forbidden_edges(&[names_it("test-cluster"), checker()]), Vec::<String>::new());
-    assert_eq!(rules::forbidden_edges(&[names_it("thalweg"), checker()]).len(), 1);
+    let names_it = |name, kind| crates_member(name, vec![named("thalweg-checker", kind)]);
+    let test_cluster = Member { home: Home::Tests, ..names_it("test-cluster", DependencyKind::Shipped) };
+    assert_eq!(rules::forbidden_edges(&[test_cluster, checker()]), Vec::<String>::new());
+    for kind in [DependencyKind::Shipped, DependencyKind::Test] {
+        assert_eq!(rules::forbidden_edges(&[names_it("thalweg", kind), checker()]).len(), 1);
+    }
 }
 
 fn crates_member(name: &str, dependencies: Vec<Dependency>) -> Member {

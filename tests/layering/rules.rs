@@ -2,7 +2,7 @@
 //!
 //! A violation names the crate, what is wrong, and what to do instead.
 
-use crate::table::{FENCES, Fence, Floor, Row, TABLE};
+use crate::table::{FENCES, Fence, Row, TABLE};
 use crate::workspace::{Dependency, DependencyKind, Home, Member};
 
 /// Every crate under `crates/` has a row.
@@ -10,10 +10,7 @@ pub(crate) fn crates_without_a_row(members: &[Member]) -> Vec<String> {
     let strangers = members.iter().filter(|member| member.home == Home::Crates && row(&member.name).is_none());
     strangers
         .map(|member| {
-            format!(
-                "crates/{0} has no row: add `{0}` to the crate table, or put its code where it belongs",
-                member.name
-            )
+            format!("{0} has no row: add `{0}` to the crate table, or put its code where it belongs", member.name)
         })
         .collect()
 }
@@ -26,11 +23,6 @@ pub(crate) fn forbidden_edges(members: &[Member]) -> Vec<String> {
         let Some(row) = row(&member.name) else { continue };
         for dependency in &member.dependencies {
             let Some(to) = dependency.workspace_crate(&names) else { continue };
-            // Crates that are not shipped may use each other.
-            let unshipped = members.iter().any(|other| other.name == to && other.home == Home::Tests);
-            if row.floor == Floor::Test && unshipped {
-                continue;
-            }
             if !may_use(row, to, dependency.kind) {
                 complaints.push(format!("{} may not depend on {to} ({})", row.name, dependency.kind));
             }
@@ -89,9 +81,6 @@ pub(crate) fn flaws_of_the_table(table: &[Row]) -> Vec<String> {
             match table[..at].iter().find(|earlier| earlier.name == *to) {
                 None => flaws.push(format!("{} uses {to}, which has no row above it", row.name)),
                 Some(target) if target.floor > row.floor => flaws.push(format!("{} climbs to {to}", row.name)),
-                Some(target) if target.floor == Floor::Test => {
-                    flaws.push(format!("{} uses {to}, a test crate", row.name))
-                }
                 Some(_) => {}
             }
         }

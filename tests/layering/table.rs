@@ -4,72 +4,67 @@
 
 /// A crate, and the workspace crates that it may use.
 pub(crate) struct Row {
-    /// The folder under `crates/`; the package is `thalweg-NAME`, the binary's is `thalweg`.
+    /// The name of its folder; the package is `thalweg-NAME`, the binary's is `thalweg`.
     pub(crate) name: &'static str,
     /// A crate may only use crates on its own floor or lower ones.
-    pub(crate) floor: Floor,
+    pub(crate) floor: u8,
     /// The crates that its shipped code may use. Its tests may also use all crates on lower floors.
     pub(crate) uses: &'static [&'static str],
 }
 
-/// The floor of a crate.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Floor {
-    /// Part of the binary.
-    Shipped(u8),
-    /// For `tests/` and `chaos/` only. No shipped crate may use it.
-    Test,
-}
-
 /// All crates under `crates/`.
 pub(crate) const TABLE: &[Row] = &[
-    Row { name: "types", floor: Floor::Shipped(0), uses: &[] },
-    Row { name: "input", floor: Floor::Shipped(1), uses: &["types"] },
-    Row { name: "catalog", floor: Floor::Shipped(1), uses: &["types"] },
-    Row { name: "proto", floor: Floor::Shipped(1), uses: &["types", "catalog"] },
-    Row { name: "aws-protocol", floor: Floor::Shipped(1), uses: &["types"] },
-    Row { name: "lanes", floor: Floor::Shipped(1), uses: &[] },
-    Row { name: "lease-tables", floor: Floor::Shipped(1), uses: &["types"] },
-    Row { name: "wal", floor: Floor::Shipped(1), uses: &["types"] },
-    Row { name: "storage", floor: Floor::Shipped(1), uses: &["types", "wal"] },
-    Row { name: "egress", floor: Floor::Shipped(1), uses: &["types"] },
-    Row { name: "formats", floor: Floor::Shipped(1), uses: &["types"] },
-    Row { name: "tls", floor: Floor::Shipped(1), uses: &["types", "input"] },
-    Row { name: "raft", floor: Floor::Shipped(2), uses: &["types", "storage"] },
-    Row { name: "sql-filter", floor: Floor::Shipped(2), uses: &["types", "formats"] },
-    Row { name: "access", floor: Floor::Shipped(2), uses: &["types", "catalog", "proto", "aws-protocol"] },
-    Row {
-        name: "client",
-        floor: Floor::Shipped(2),
-        uses: &["types", "input", "proto", "catalog", "lanes", "lease-tables", "tls"],
-    },
-    Row { name: "backup", floor: Floor::Shipped(3), uses: &["types", "egress", "client"] },
-    Row { name: "shard", floor: Floor::Shipped(3), uses: &["types", "catalog", "proto", "lease-tables", "raft"] },
-    Row { name: "controller", floor: Floor::Shipped(3), uses: &["types", "proto", "catalog", "raft"] },
-    Row {
-        name: "aws-api",
-        floor: Floor::Shipped(3),
-        uses: &["types", "catalog", "proto", "aws-protocol", "access", "client"],
-    },
+    Row { name: "types", floor: 0, uses: &[] },
+    Row { name: "input", floor: 1, uses: &["types"] },
+    Row { name: "catalog", floor: 1, uses: &["types"] },
+    Row { name: "proto", floor: 1, uses: &["types", "catalog"] },
+    Row { name: "aws-protocol", floor: 1, uses: &["types"] },
+    Row { name: "lanes", floor: 1, uses: &[] },
+    Row { name: "lease-tables", floor: 1, uses: &["types"] },
+    Row { name: "wal", floor: 1, uses: &["types"] },
+    Row { name: "storage", floor: 1, uses: &["types", "wal"] },
+    Row { name: "egress", floor: 1, uses: &["types"] },
+    Row { name: "formats", floor: 1, uses: &["types"] },
+    Row { name: "tls", floor: 1, uses: &["types", "input"] },
+    Row { name: "raft", floor: 2, uses: &["types", "storage"] },
+    Row { name: "sql-filter", floor: 2, uses: &["types", "formats"] },
+    Row { name: "access", floor: 2, uses: &["types", "catalog", "proto", "aws-protocol"] },
+    Row { name: "client", floor: 2, uses: &["types", "input", "proto", "catalog", "lanes", "lease-tables", "tls"] },
+    Row { name: "node-handles", floor: 2, uses: &["types", "catalog", "proto", "client"] },
+    Row { name: "backup", floor: 3, uses: &["types", "egress", "client"] },
+    Row { name: "shard", floor: 3, uses: &["types", "catalog", "proto", "lease-tables", "raft"] },
+    Row { name: "controller", floor: 3, uses: &["types", "proto", "catalog", "raft"] },
+    Row { name: "aws-api", floor: 3, uses: &["types", "catalog", "proto", "aws-protocol", "access", "client"] },
     Row {
         name: "consumer-groups",
-        floor: Floor::Shipped(3),
-        uses: &["types", "catalog", "proto", "sql-filter", "client"],
+        floor: 3,
+        uses: &["types", "catalog", "proto", "sql-filter", "client", "node-handles"],
     },
-    Row { name: "jobs", floor: Floor::Shipped(3), uses: &["types", "catalog", "proto", "consumer-groups"] },
+    Row { name: "jobs", floor: 3, uses: &["types", "catalog", "proto", "consumer-groups", "node-handles"] },
     Row {
         name: "lambda",
-        floor: Floor::Shipped(3),
-        uses: &["types", "input", "catalog", "proto", "egress", "access", "client", "consumer-groups", "jobs"],
+        floor: 3,
+        uses: &["types", "input", "catalog", "proto", "egress", "access", "client", "node-handles", "jobs"],
     },
     Row {
         name: "delivery",
-        floor: Floor::Shipped(3),
-        uses: &["types", "catalog", "proto", "egress", "formats", "client", "consumer-groups", "jobs", "lambda"],
+        floor: 3,
+        uses: &[
+            "types",
+            "catalog",
+            "proto",
+            "egress",
+            "formats",
+            "client",
+            "consumer-groups",
+            "jobs",
+            "lambda",
+            "node-handles",
+        ],
     },
     Row {
         name: "triggers",
-        floor: Floor::Shipped(3),
+        floor: 3,
         uses: &[
             "types",
             "input",
@@ -84,25 +79,12 @@ pub(crate) const TABLE: &[Row] = &[
             "lambda",
         ],
     },
-    Row {
-        name: "queues",
-        floor: Floor::Shipped(3),
-        uses: &["types", "catalog", "proto", "client", "consumer-groups", "jobs"],
-    },
-    Row { name: "record-api", floor: Floor::Shipped(3), uses: &["types", "catalog", "proto", "sql-filter", "client"] },
-    Row {
-        name: "console",
-        floor: Floor::Shipped(3),
-        uses: &["types", "input", "catalog", "proto", "access", "client"],
-    },
-    Row {
-        name: "sql",
-        floor: Floor::Shipped(3),
-        uses: &["types", "input", "egress", "tls", "formats", "sql-filter", "client"],
-    },
-    Row { name: "server", floor: Floor::Shipped(4), uses: SERVER_BUILDS },
-    Row { name: "thalweg", floor: Floor::Shipped(5), uses: BINARY_BUILDS },
-    Row { name: "test-cluster", floor: Floor::Test, uses: &["types", "proto", "aws-protocol", "client", "server"] },
+    Row { name: "queues", floor: 3, uses: &["types", "catalog", "proto", "client", "node-handles", "jobs"] },
+    Row { name: "record-api", floor: 3, uses: &["types", "catalog", "proto", "sql-filter", "client", "node-handles"] },
+    Row { name: "console", floor: 3, uses: &["types", "input", "catalog", "proto", "access", "client"] },
+    Row { name: "sql", floor: 3, uses: &["types", "input", "egress", "tls", "formats", "sql-filter", "client"] },
+    Row { name: "server", floor: 4, uses: SERVER_BUILDS },
+    Row { name: "thalweg", floor: 5, uses: BINARY_BUILDS },
 ];
 
 /// The crates behind the commands.
@@ -122,6 +104,7 @@ const SERVER_BUILDS: &[&str] = &[
     "raft",
     "access",
     "client",
+    "node-handles",
     "shard",
     "controller",
     "aws-api",
@@ -201,7 +184,6 @@ pub(crate) const FENCES: &[Fence] = &[
             "record-api",
             "server",
             "thalweg",
-            "test-cluster",
         ],
         tests_too: false,
     },
@@ -217,6 +199,7 @@ pub(crate) const FENCES: &[Fence] = &[
             "raft",
             "access",
             "client",
+            "node-handles",
             "backup",
             "sql",
             "shard",
@@ -232,7 +215,6 @@ pub(crate) const FENCES: &[Fence] = &[
             "console",
             "server",
             "thalweg",
-            "test-cluster",
         ],
         tests_too: false,
     },
@@ -254,23 +236,11 @@ pub(crate) const FENCES: &[Fence] = &[
         only: &["server", "thalweg"],
         tests_too: false,
     },
-    Fence { what: "untyped errors", packages: &["anyhow"], only: &["thalweg", "test-cluster"], tests_too: false },
+    Fence { what: "untyped errors", packages: &["anyhow"], only: &["thalweg"], tests_too: false },
     Fence {
         what: "randomness",
         packages: &["rand", "rand_*", "getrandom"],
-        only: &[
-            "wal",
-            "storage",
-            "raft",
-            "client",
-            "shard",
-            "controller",
-            "aws-api",
-            "delivery",
-            "server",
-            "thalweg",
-            "test-cluster",
-        ],
+        only: &["wal", "storage", "raft", "client", "shard", "controller", "aws-api", "delivery", "server", "thalweg"],
         tests_too: false,
     },
 ];

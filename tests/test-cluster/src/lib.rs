@@ -9,8 +9,8 @@
 //!                          │
 //!   Written + ReadBack ──► history::check ──► thalweg-checker judges
 //! ```
-//! A node runs the binary in `THALWEG_BIN` if that is set, or else the test binary that the tests build
-//! around [`run_node`]; both accept the same arguments. All processes end with their [`TestCluster`]. If
+//! A node runs the binary in `THALWEG_BIN` if that is set, or else the one that the test names, such as
+//! `test-node` of `tests/system`; both accept the same arguments. All processes end with their [`TestCluster`]. If
 //! a test panics, it prints the end of every node's log.
 
 mod admin_port;
@@ -22,7 +22,6 @@ mod load;
 mod node;
 mod ports;
 mod read;
-mod server;
 mod strace;
 mod wait;
 
@@ -33,9 +32,11 @@ pub use images::ImageWatch;
 pub use load::{Load, LoadOptions};
 pub use node::TestNode;
 pub use read::{Tail, read_all};
-pub use server::{CLOCK_AHEAD_HOURS, run_node};
 pub use strace::Strace;
 pub use wait::{eventually, in_one_attempt};
+
+/// The environment variable with the hours by which the clock of `test-node` is ahead. `thalweg server` does not have it.
+pub const CLOCK_AHEAD_HOURS: &str = "TEST_CLOCK_AHEAD_HOURS";
 
 /// Whether to run the long versions of the tests: `make soak`, or SOAK=1.
 pub fn soaking() -> bool {

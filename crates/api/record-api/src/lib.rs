@@ -14,8 +14,8 @@
 //!
 //! Read in this order: [`request`], [`turns`], [`writer`], [`service`].
 
+mod catalog;
 mod chunk;
-mod context;
 mod put_stream;
 mod reader;
 mod request;
@@ -24,5 +24,4 @@ mod size;
 mod turns;
 mod writer;
 
-pub use context::Parts;
 pub use service::{ROOM_BYTES, plain_record_service};

@@ -33,7 +33,7 @@ pub(crate) fn serve(
         let ended = tokio::select! {
             ended = run(&shared, &permit, requests, &responses) => ended,
             () = responses.closed() => Ok(()),
-            error = stopped(&shared.parts) => Err(error),
+            error = stopped(&shared.node) => Err(error),
         };
         if let Err(error) = ended {
             let _ = responses.send(Err(error.into())).await;

@@ -5,6 +5,7 @@ use thalweg_client::{
     BatchStart, Checkpoint, ConsumeError, ConsumerBuilder, EndPosition, RoutingError, ShardProgress, StartPosition,
     UserRecordBatch, UserRecordConsumer,
 };
+use thalweg_node_handles::NodeHandles;
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::{CallerPermit, RecordUse};
@@ -17,8 +18,8 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::Status;
 
+use crate::catalog::find_stream;
 use crate::chunk::Chunk;
-use crate::context::Parts;
 use crate::service::{PERMIT_INTERVAL, stopped};
 
 /// Most bytes of records that are read ahead for a call.
@@ -32,11 +33,11 @@ const CLOCKS_DIFFER_MS: u64 = 60_000;
 
 /// Begins to read, and serves the call in a task of its own.
 pub(crate) async fn serve(
-    parts: Parts,
+    node: NodeHandles,
     permit: CallerPermit,
     request: FollowRequest,
 ) -> Result<mpsc::Receiver<Result<FollowResponse, Status>>, WireError> {
-    let stream = parts.stream(&stream_name(&request.stream_name)?).await?;
+    let stream = find_stream(&node, &stream_name(&request.stream_name)?).await?;
     permit.check(stream.id, RecordUse::Read)?;
     if request.stream_id != 0 && request.stream_id != stream.id.0 {
         let text = format!(
@@ -53,8 +54,8 @@ pub(crate) async fn serve(
     }
     let filter = Filter::optional(&request.filter)
         .map_err(|error| WireError::new(Reason::InvalidArgument, error.to_string()))?;
-    let end = request.end.as_ref().map(|end| end_of(end, stream.id, parts.clock.now())).transpose()?;
-    let consumer = parts.client.consumer(&stream.name).since(stream.id).max_buffered_bytes(BUFFER_BYTES);
+    let end = request.end.as_ref().map(|end| end_of(end, stream.id, node.clock.now())).transpose()?;
+    let consumer = node.client.consumer(&stream.name).since(stream.id).max_buffered_bytes(BUFFER_BYTES);
     let consumer = started(consumer, &request, stream.id)?;
     let consumer = if let Some(end) = end { consumer.until(end) } else { consumer };
     let consumer = if let Some(shard) = request.shard { consumer.shard(ShardId(shard)) } else { consumer };
@@ -70,7 +71,7 @@ pub(crate) async fn serve(
         let ended = tokio::select! {
             ended = reading => ended,
             () = responses.closed() => Ok(()),
-            error = stopped(&parts) => Err(error),
+            error = stopped(&node) => Err(error),
         };
         if let Err(error) = ended {
             let _ = responses.send(Err(error.into())).await;

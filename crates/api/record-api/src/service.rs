@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::Stream;
 use futures::future::BoxFuture;
 use thalweg_client::{ProduceError, Producers};
+use thalweg_node_handles::NodeHandles;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::{CallerPermit, RecordUse};
 use thalweg_proto::v1::plain_record_service_server::{PlainRecordService, PlainRecordServiceServer};
@@ -15,7 +16,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::context::Parts;
+use crate::catalog::{find_stream, must_be_upgraded};
 use crate::request::{Placed, Put, complete, failed};
 use crate::turns::Turns;
 use crate::writer::Writer;
@@ -23,7 +24,7 @@ use crate::{put_stream, reader, size};
 
 /// Largest message: 10 MiB of records and their frames.
 const MESSAGE_BYTES_MAX: usize = 12 * 1024 * 1024;
-/// The default of [`Parts::room_bytes`].
+/// The usual `room_bytes` of [`plain_record_service`].
 pub const ROOM_BYTES: usize = 256 * 1024 * 1024;
 
 /// Answers clients.
@@ -31,17 +32,18 @@ pub const ROOM_BYTES: usize = 256 * 1024 * 1024;
 pub struct PlainRecordApi(pub(crate) Arc<Shared>);
 
 pub(crate) struct Shared {
-    pub(crate) parts: Parts,
+    pub(crate) node: NodeHandles,
+    room_bytes: usize,
     producers: Producers,
     room: Arc<Semaphore>,
 }
 
 type Responses<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// The public service for plain records.
-pub fn plain_record_service(parts: Parts) -> PlainRecordServiceServer<PlainRecordApi> {
-    let room = Arc::new(Semaphore::new(parts.room_bytes.max(MESSAGE_BYTES_MAX)));
-    let shared = Shared { producers: Producers::new(parts.client.clone()), parts, room };
+/// The public service for plain records. It writes at most `room_bytes` of records at a time, and further requests wait.
+pub fn plain_record_service(node: NodeHandles, room_bytes: usize) -> PlainRecordServiceServer<PlainRecordApi> {
+    let room = Arc::new(Semaphore::new(room_bytes.max(MESSAGE_BYTES_MAX)));
+    let shared = Shared { producers: Producers::new(node.client.clone()), node, room_bytes, room };
     PlainRecordServiceServer::new(PlainRecordApi(Arc::new(shared)))
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
@@ -57,18 +59,18 @@ impl Shared {
     ) -> Result<BoxFuture<'static, PutResponse>, WireError> {
         let number = request.number;
         let mut put = Put::of(request)?;
-        let stream = self.parts.stream(&put.stream).await?;
+        let stream = find_stream(&self.node, &put.stream).await?;
         permit.check(stream.id, RecordUse::Append)?;
         put.refuse_above(stream.record_bytes_max as usize);
         let bytes = put.records.iter().map(|one| one.record.counted_bytes()).sum::<usize>() as u32;
         let advised = self.advice(&stream);
         let response = move |results| PutResponse { number, results, refused: None, advised };
         if let Some(tag) = put.tag.take() {
-            self.parts.must_be_upgraded().await?;
+            must_be_upgraded(&self.node).await?;
             let began = Instant::now();
             let room = self.reserve(bytes, put.timeout).await?;
             put.timeout = put.timeout.saturating_sub(began.elapsed());
-            let writer = Writer::new(&self.parts, stream, put, tag, turns);
+            let writer = Writer::new(&self.node, stream, put, tag, turns);
             return Ok(Box::pin(async move {
                 let results = writer.run().await;
                 drop(room);
@@ -99,8 +101,8 @@ impl Shared {
     }
 
     fn advice(&self, stream: &thalweg_catalog::Stream) -> Option<PutSize> {
-        let level = self.parts.catalog.borrow().feature_level();
-        size::advice(stream.shards.open_count(), stream.settings.limits.shard_limits(), level, self.parts.room_bytes)
+        let level = self.node.catalog.borrow().feature_level();
+        size::advice(stream.shards.open_count(), stream.settings.limits.shard_limits(), level, self.room_bytes)
     }
 
     /// Reserves memory for the records of a request. Until it has some, its call reads no further request.
@@ -144,14 +146,14 @@ impl PlainRecordService for PlainRecordApi {
 
     async fn follow(&self, request: Request<FollowRequest>) -> Result<Response<Self::FollowStream>, Status> {
         let permit = CallerPermit::of(&request);
-        let mut responses = reader::serve(self.0.parts.clone(), permit, request.into_inner()).await?;
+        let mut responses = reader::serve(self.0.node.clone(), permit, request.into_inner()).await?;
         Ok(Response::new(Box::pin(futures::stream::poll_fn(move |context| responses.poll_recv(context)))))
     }
 }
 
 /// Resolves when the node ends its calls.
-pub(crate) async fn stopped(parts: &Parts) -> WireError {
-    let mut calls_end = parts.calls_end.clone();
+pub(crate) async fn stopped(node: &NodeHandles) -> WireError {
+    let mut calls_end = node.calls_end.clone();
     let why = calls_end.wait_for(Option::is_some).await.ok().and_then(|why| *why).unwrap_or("stops");
     WireError::new(Reason::Unavailable, format!("this node {why}: call another one"))
 }

@@ -14,18 +14,16 @@ use std::time::Duration;
 use futures::future::join_all;
 use thalweg_catalog::{Shard, Stream};
 use thalweg_client::{CallError, NumberedAppendError, Position, ReadOptions};
+use thalweg_node_handles::{CATALOG_DELAY_MAX, NodeHandles};
 use thalweg_proto::convert::sequence_number;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::{AppendResponse, ProducerTag, PutResult};
 use thalweg_types::{BatchBuilder, HashKey, HashRange, RecordBatch, SequenceNumber, ShardId, UnixMillis};
 use tokio::time::Instant;
 
-use crate::context::Parts;
 use crate::request::{Placed, Put, complete, failed};
 use crate::turns::{Turn, Turns};
 
-/// How much later than this node a leader may get the catalog with a new stream or shard.
-const CATALOG_DELAY_MAX: Duration = Duration::from_secs(1);
 /// How much is read at once to compare records, and how long a replica may lack them.
 const READ_BYTES: u32 = 10 * 1024 * 1024;
 const READ_WAIT: Duration = Duration::from_secs(1);
@@ -52,7 +50,7 @@ pub(crate) struct Writer {
 }
 
 struct Context {
-    parts: Parts,
+    node: NodeHandles,
     stream: Arc<Stream>,
     tag: ProducerTag,
     began: Instant,
@@ -79,8 +77,8 @@ enum PartEnd {
 
 impl Writer {
     /// Takes the next turns for a request of a producer.
-    pub(crate) fn new(parts: &Parts, stream: Arc<Stream>, put: Put, tag: ProducerTag, turns: &Turns) -> Writer {
-        let (now, mut results) = (parts.clock.now(), put.results);
+    pub(crate) fn new(node: &NodeHandles, stream: Arc<Stream>, put: Put, tag: ProducerTag, turns: &Turns) -> Writer {
+        let (now, mut results) = (node.clock.now(), put.results);
         let mut by_shard = BTreeMap::<ShardId, Part>::new();
         let request = turns.next_request();
         for record in put.records {
@@ -92,7 +90,7 @@ impl Writer {
                 None => results[record.place] = Some(failed(&not_open(), tag.is_retry)),
             }
         }
-        let context = Context { parts: parts.clone(), stream, tag, began: Instant::now(), timeout: put.timeout };
+        let context = Context { node: node.clone(), stream, tag, began: Instant::now(), timeout: put.timeout };
         Writer { context, parts: by_shard.into_values().collect(), results }
     }
 
@@ -180,7 +178,7 @@ impl Context {
         let batch = pack(&part.records);
         loop {
             let append =
-                self.parts.client.append_numbered(&self.stream.name, part.shard, &batch, &self.tag, self.left());
+                self.node.client.append_numbered(&self.stream.name, part.shard, &batch, &self.tag, self.left());
             let NumberedAppendError { error, perhaps_applied } = match append.await {
                 Ok(answer) => return self.decided(part, &answer).await,
                 Err(error) => error,
@@ -234,7 +232,7 @@ impl Context {
                 max_bytes: READ_BYTES,
                 wait: self.left().min(READ_WAIT),
             };
-            let read = self.parts.client.read_page(&self.stream.name, part.shard, position, options);
+            let read = self.node.client.read_page(&self.stream.name, part.shard, position, options);
             let page = match tokio::time::timeout(self.left(), read).await {
                 Ok(Ok(page)) => page,
                 Ok(Err(error)) => return Err(WireError::new(Reason::Unavailable, error.to_string())),
@@ -262,7 +260,7 @@ impl Context {
 
     /// The parts for the children of a closed shard, once they are open.
     async fn children(&self, part: Part) -> PartEnd {
-        let mut catalog = self.parts.catalog.clone();
+        let mut catalog = self.node.catalog.clone();
         let key = part.records[0].hash_key;
         let opened = catalog.wait_for(|catalog| {
             catalog.stream_by_id(self.stream.id).is_none_or(|stream| stream.child_for(part.shard, key).is_some())

@@ -31,7 +31,7 @@ use thalweg_access::Access;
 use thalweg_client::Client;
 use thalweg_delivery::Outside;
 use thalweg_jobs::Runner;
-use tokio::sync::watch;
+use thalweg_node_handles::NodeHandles;
 use tonic::service::Routes;
 
 use crate::Config;
@@ -86,8 +86,7 @@ struct FrontParts<'a> {
     core: &'a Core,
     calling: &'a Calling,
     http: Option<HttpParts<'a>>,
-    /// Why the node ends the long calls of its clients, once it does.
-    calls_end: watch::Receiver<Option<&'static str>>,
+    node: NodeHandles,
     /// What all members of consumer groups on this node share: those of clients, and those of jobs.
     consumer_groups: thalweg_consumer_groups::Parts,
     /// Calls Lambda functions by name.
@@ -110,9 +109,17 @@ pub struct PublicServices {
 /// Builds all fronts, and lets `core` drain them when it shuts down.
 pub(crate) fn build(core: &mut Core, calling: &Calling, http: Option<HttpParts<'_>>) -> PublicServices {
     let calls_end = calls_end::watch(core);
-    let consumer_groups = consumer_groups::parts(core, calling, calls_end.clone());
+    let node = NodeHandles {
+        client: calling.client.clone(),
+        catalog: core.controller().catalog(),
+        change: Arc::new(core.controller().changer()),
+        clock: core.clock(),
+        calls_end,
+        seed: calling.seed,
+    };
+    let consumer_groups = consumer_groups::parts(core, calling, node.clone());
     let functions = functions::dispatcher(core, calling, http);
-    let parts = FrontParts { core, calling, http, calls_end, consumer_groups, functions };
+    let parts = FrontParts { core, calling, http, node, consumer_groups, functions };
     let all = FRONTS.iter().map(|front| front(&parts)).fold(Front::default(), Front::and);
     let Front { services, http, metrics, tasks, jobs, drains } = all;
     let routes = services.into_iter().fold(Routes::default(), |routes, add| add(routes));

@@ -113,7 +113,7 @@ impl AdviserApi {
         let (stream_id, shard) = shard_ref(shard)?;
         let term = (self.context.parts.leads)(stream_id, shard)?;
         let GroupRef { group, generation } = group.unwrap_or_default();
-        let catalog = self.context.parts.catalog.borrow().clone();
+        let catalog = self.context.parts.node.catalog.borrow().clone();
         let stream = catalog.stream_by_id(stream_id).map(|stream| stream.name.clone());
         let image = stream.and_then(|name| ConsumerGroupImage::of(&catalog, &name, &group).ok());
         // This node's catalog may be older or newer than that of the caller, who then asks again.
@@ -246,7 +246,7 @@ impl State {
 }
 
 async fn read(context: &Context, image: &ConsumerGroupImage, shard: ShardId) -> Option<Cursor> {
-    let cursors = context.parts.client.cursors(&image.stream.name, READ_TIMEOUT);
+    let cursors = context.parts.node.client.cursors(&image.stream.name, READ_TIMEOUT);
     cursors.describe(image.cursor_request(shard)).await.ok().map(|answer| answer.cursor.unwrap_or_default())
 }
 

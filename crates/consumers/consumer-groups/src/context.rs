@@ -5,22 +5,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use thalweg_catalog::{
-    Applied, Catalog, CatalogOperation, ConsumerGroup, GroupBacklog, GroupStart, HandledRecords, Stream,
-};
-use thalweg_client::{Client, Cursors, Position};
+use thalweg_catalog::{Catalog, ConsumerGroup, GroupBacklog, GroupStart, HandledRecords, Stream};
+use thalweg_client::{Cursors, Position};
+use thalweg_node_handles::{NodeHandles, catalog_with};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::{DescribeCursorRequest, GroupRef, ShardRef};
-use thalweg_types::{Clock, HashKey, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
-use tokio::sync::watch;
+use thalweg_types::{HashKey, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
 
 use crate::acknowledger::Acknowledger;
 use crate::counts::ConsumerGroupCounts;
 use crate::monitor::ConsumerGroupName;
 use crate::worker_calls::WorkerCalls;
 
-/// Carries out a change of the catalog, and resolves when this node's catalog contains it.
-pub type ChangeCatalog = Arc<dyn Fn(CatalogOperation) -> BoxFuture<'static, Result<Applied, WireError>> + Send + Sync>;
 /// Returns the term in which this node leads a shard, or else an error that names the leader.
 pub type CheckLeader = Arc<dyn Fn(StreamId, ShardId) -> Result<u64, WireError> + Send + Sync>;
 
@@ -32,34 +28,22 @@ pub type MeasureWaiting =
 /// What the services need of their node.
 #[derive(Clone)]
 pub struct Parts {
-    /// Calls the leaders of shards with the credentials of this node.
-    pub client: Client,
-    /// The catalog of this node.
-    pub catalog: watch::Receiver<Arc<Catalog>>,
-    /// Changes the catalog.
-    pub change: ChangeCatalog,
+    /// What all services of this node use.
+    pub node: NodeHandles,
     /// Whether this node leads a shard.
     pub leads: CheckLeader,
     /// Measures how far a group is behind.
     pub waiting: MeasureWaiting,
     /// Counts for the metrics of this node.
     pub counts: Arc<ConsumerGroupCounts>,
-    /// The clock of this node.
-    pub clock: Arc<dyn Clock>,
-    /// Why the node ends its calls, once it does, such as "stops". Clients continue at another node.
-    pub calls_end: watch::Receiver<Option<&'static str>>,
     /// The calls of workers, which end before the node does.
     pub worker_calls: WorkerCalls,
     /// The address at which clients reach this node, for operators.
     pub address: String,
-    /// Distinguishes the calls of this node from those of others.
-    pub seed: u64,
 }
 
 /// How long a call to the leader of a shard may take.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a stream or group that is missing in this node's catalog may take to arrive there.
-const CATALOG_DELAY_MAX: Duration = Duration::from_secs(1);
 
 pub(crate) struct Context {
     pub(crate) parts: Parts,
@@ -77,7 +61,7 @@ pub(crate) struct ConsumerGroupImage {
 
 impl Context {
     pub(crate) fn new(parts: Parts) -> Arc<Context> {
-        let calls = AtomicU64::new(parts.seed);
+        let calls = AtomicU64::new(parts.node.seed);
         Arc::new(Context { parts, calls, acknowledger: Acknowledger::default() })
     }
 
@@ -86,21 +70,20 @@ impl Context {
     }
 
     pub(crate) fn cursors(&self, stream: &StreamName) -> Cursors {
-        self.parts.client.cursors(stream, CALL_TIMEOUT)
+        self.parts.node.client.cursors(stream, CALL_TIMEOUT)
     }
 
     /// The group in the newest catalog.
     pub(crate) fn find(&self, stream: &StreamName, group: &str) -> Result<ConsumerGroupImage, WireError> {
-        let catalog = self.parts.catalog.borrow().clone();
+        let catalog = self.parts.node.catalog.borrow().clone();
         ConsumerGroupImage::of(&catalog, stream, group)
     }
 
     /// As [`Context::find`]. If the group is missing, it may have been created at another node a moment ago.
     pub(crate) async fn find_soon(&self, stream: &StreamName, group: &str) -> Result<ConsumerGroupImage, WireError> {
-        let mut catalog = self.parts.catalog.clone();
-        let found = catalog.wait_for(|catalog| ConsumerGroupImage::of(catalog, stream, group).is_ok());
-        let _ = tokio::time::timeout(CATALOG_DELAY_MAX, found).await;
-        self.find(stream, group)
+        let has_it = |catalog: &Catalog| ConsumerGroupImage::of(catalog, stream, group).is_ok();
+        let catalog = catalog_with(&self.parts.node.catalog, has_it).await;
+        ConsumerGroupImage::of(&catalog, stream, group)
     }
 }
 

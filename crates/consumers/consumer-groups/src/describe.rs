@@ -35,7 +35,7 @@ pub(crate) async fn shards(context: &Context, image: &ConsumerGroupImage) -> Vec
     };
     let finished: BTreeSet<ShardId> =
         answers.iter().filter(|(_, answer)| is_finished(answer)).map(|(shard, _)| *shard).collect();
-    let now = context.parts.clock.now();
+    let now = context.parts.node.clock.now();
     answers.into_iter().map(|(shard, answer)| describe(image, shard, answer, &finished, now)).collect()
 }
 

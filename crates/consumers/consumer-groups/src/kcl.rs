@@ -72,7 +72,7 @@ impl KclReports {
             self.has_unshared.notified().await;
             tokio::time::sleep(SHARE_DELAY).await;
             let reports = std::mem::take(&mut *self.unshared.lock()).into_reports();
-            let catalog = parts.catalog.borrow().clone();
+            let catalog = parts.node.catalog.borrow().clone();
             let is_up = |state| matches!(state, NodeState::Active | NodeState::Draining);
             let others = catalog.nodes().filter(|other| other.id != node && is_up(other.state));
             let calls = others.map(|other| tell(&parts, &other.public_address, &reports));
@@ -83,7 +83,7 @@ impl KclReports {
 
 async fn tell(parts: &Parts, address: &str, reports: &[KclReport]) {
     for some in reports.chunks(SHARED_AT_ONCE_MAX) {
-        if let Err(error) = parts.client.share_kcl_reports(address, some.to_vec(), SHARE_TIMEOUT).await {
+        if let Err(error) = parts.node.client.share_kcl_reports(address, some.to_vec(), SHARE_TIMEOUT).await {
             tracing::debug!(address, %error, "a node did not get the reports of KCL applications");
             return;
         }

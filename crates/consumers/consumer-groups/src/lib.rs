@@ -35,7 +35,7 @@ mod work;
 mod worker_calls;
 
 pub use adviser::AdviserApi;
-pub use context::{ChangeCatalog, CheckLeader, MeasureWaiting, Parts};
+pub use context::{CheckLeader, MeasureWaiting, Parts};
 pub use counts::{ConsumerGroupCounts, LeaseCounts};
 pub use kcl::{KclApi, KclProgress, KclReports, KclSubject, kcl_service};
 pub use monitor::{ConsumerGroupMonitor, ConsumerGroupName, ConsumerLag, MemberSummary};

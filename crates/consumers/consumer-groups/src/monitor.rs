@@ -101,7 +101,7 @@ impl ConsumerGroupMonitor {
     async fn record(&self, ConsumerGroupName { stream, group }: ConsumerGroupName, trouble: GroupTrouble) {
         tracing::warn!(%stream, group, ?trouble, "a consumer group does not keep up");
         let note = CatalogOperation::NoteGroup { stream, group, trouble };
-        if let Err(error) = (self.adviser.parts().change)(note).await {
+        if let Err(error) = (self.adviser.parts().node.change)(note).await {
             tracing::debug!(%error, "the trouble of a consumer group is not in the event log");
         }
     }
@@ -118,7 +118,7 @@ impl ConsumerGroupMonitor {
 
     /// The members of the groups that this node advises.
     pub fn member_summaries(&self) -> BTreeMap<ConsumerGroupName, MemberSummary> {
-        let catalog = self.adviser.parts().catalog.borrow().clone();
+        let catalog = self.adviser.parts().node.catalog.borrow().clone();
         let mut summaries = BTreeMap::new();
         for stream in catalog.streams().filter(|stream| !stream.groups.is_empty()) {
             for group in stream.groups.values() {
@@ -138,9 +138,9 @@ impl ConsumerGroupMonitor {
     /// The lag of each group, and the shards in which groups are behind.
     async fn measure(&self) -> (BTreeMap<ConsumerGroupName, ConsumerLag>, Vec<Behind>) {
         let parts = self.adviser.parts();
-        let catalog = parts.catalog.borrow().clone();
+        let catalog = parts.node.catalog.borrow().clone();
         parts.counts.retain(&catalog);
-        self.moves.lock().update(catalog.streams(), parts.clock.now());
+        self.moves.lock().update(catalog.streams(), parts.node.clock.now());
         let (mut lags, mut behind) = (BTreeMap::<ConsumerGroupName, ConsumerLag>::new(), Vec::new());
         for stream in catalog.streams().filter(|stream| !stream.groups.is_empty()) {
             let leads = |shard: &ShardId| (parts.leads)(stream.id, *shard).is_ok();
@@ -152,7 +152,7 @@ impl ConsumerGroupMonitor {
                     // Without an answer, the earlier value of another shard may be the largest.
                     let waiting = (parts.waiting)(stream.id, shard, group.clone(), begun).await;
                     let Some(waiting) = waiting else { continue };
-                    let lag = lag(&waiting, group.keeps_records_ms(stream), parts.clock.now());
+                    let lag = lag(&waiting, group.keeps_records_ms(stream), parts.node.clock.now());
                     lags.entry(name.clone()).and_modify(|sum| *sum = sum.with(lag)).or_insert(lag);
                     // If all that was not handled has expired, nothing waits any more, and yet records are lost.
                     if waiting.oldest.is_some() || waiting.has_lost {

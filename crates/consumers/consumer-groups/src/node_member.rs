@@ -100,7 +100,7 @@ impl NodeMember {
         let image = context.find(stream, group)?;
         let stops = || WireError::new(Reason::Unavailable, "the node stops");
         let open = context.parts.worker_calls.begin().ok_or_else(stops)?;
-        let call = (context.parts.clock.now().0, context.next_call());
+        let call = (context.parts.node.clock.now().0, context.next_call());
         let (held, finished, problem) = Default::default();
         let state = Mutex::new(State { image, held, finished, problem });
         Ok(NodeMember { context, name: name.to_owned(), call, state, _open: open })

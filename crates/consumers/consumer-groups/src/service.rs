@@ -43,7 +43,7 @@ impl ConsumerGroupApi {
     /// Carries out a change, and returns the group.
     async fn change(&self, stream: &StreamName, group: &str, operation: CatalogOperation) -> Result<Group, WireError> {
         self.must_be_upgraded().await?;
-        (self.0.parts.change)(operation).await?;
+        (self.0.parts.node.change)(operation).await?;
         let image = self.0.find(stream, group)?;
         Ok(wire::to_group(stream, &image.group))
     }
@@ -71,14 +71,14 @@ impl ConsumerGroupApi {
 
     /// Whether all nodes have this level, or have it soon.
     async fn knows(&self, level: FeatureLevel) -> bool {
-        let mut catalog = self.0.parts.catalog.clone();
+        let mut catalog = self.0.parts.node.catalog.clone();
         let upgraded = catalog.wait_for(|catalog| catalog.feature_level() >= level);
         matches!(tokio::time::timeout(UPGRADE_TIMEOUT, upgraded).await, Ok(Ok(_)))
     }
 
     /// The newest records, if a group is to start after them.
     async fn handled(&self, stream: &StreamName, start: GroupStart) -> HandledRecords {
-        let found = find_stream(&self.0.parts.catalog.borrow(), stream).ok().cloned();
+        let found = find_stream(&self.0.parts.node.catalog.borrow(), stream).ok().cloned();
         match found.filter(|_| start == GroupStart::Latest) {
             Some(stream) if self.knows(FeatureLevel::INCIDENTS).await => starts::newest(&self.0, &stream).await,
             _ => HandledRecords::new(),
@@ -125,13 +125,13 @@ impl ConsumerGroupApi {
     async fn delete(&self, request: DeleteGroupRequest) -> Result<DeleteGroupResponse, WireError> {
         let (stream, group) = (stream_name(&request.stream_name)?, of_application(request.group)?);
         let operation = CatalogOperation::DeleteGroup { stream, group };
-        (self.0.parts.change)(operation).await?;
+        (self.0.parts.node.change)(operation).await?;
         Ok(DeleteGroupResponse {})
     }
 
     fn list(&self, request: ListGroupsRequest) -> Result<ListGroupsResponse, WireError> {
         let name = stream_name(&request.stream_name)?;
-        let catalog = self.0.parts.catalog.borrow().clone();
+        let catalog = self.0.parts.node.catalog.borrow().clone();
         let groups = &find_stream(&catalog, &name)?.groups;
         let groups = groups.values().filter(|group| group.job.is_none());
         Ok(ListGroupsResponse { groups: groups.map(|group| wire::to_group(&name, group)).collect() })
@@ -140,7 +140,7 @@ impl ConsumerGroupApi {
     async fn describe(&self, request: DescribeGroupRequest) -> Result<DescribeGroupResponse, WireError> {
         let stream = stream_name(&request.stream_name)?;
         let image = self.0.find(&stream, &of_application(request.group)?)?;
-        let now = self.0.parts.clock.now();
+        let now = self.0.parts.node.clock.now();
         let moved = match &request.if_shard_moved_to {
             Some(start) => {
                 let (shard, after) = starts::in_shard(&self.0, &image.stream, start).await?;

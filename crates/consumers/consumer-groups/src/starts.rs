@@ -23,7 +23,7 @@ const CLOCKS_DIFFER: Duration = Duration::from_secs(10);
 
 /// The newest record of each shard that may have records of now. A shard that does not answer is missing.
 pub(crate) async fn newest(context: &Context, stream: &Stream) -> HandledRecords {
-    let since = UnixMillis(context.parts.clock.now().0.saturating_sub(CLOCKS_DIFFER.as_millis() as u64));
+    let since = UnixMillis(context.parts.node.clock.now().0.saturating_sub(CLOCKS_DIFFER.as_millis() as u64));
     let may_take_records = |shard: &&Shard| shard.is_visible() && shard.closed_at().is_none_or(|closed| closed > since);
     let shards: Vec<ShardId> = stream.shards.iter().filter(may_take_records).map(|shard| shard.id).collect();
     if shards.len() > SHARDS_MAX {
@@ -80,7 +80,7 @@ pub(crate) async fn in_shard(
 
 async fn read(context: &Context, stream: &Stream, shard: ShardId, at: Position) -> Result<ReadPage, ReadError> {
     let options = ReadOptions { incarnation: Some(stream.id), max_bytes: 1, ..ReadOptions::default() };
-    let client = context.parts.client.with_request_timeout(CALL_TIMEOUT);
+    let client = context.parts.node.client.with_request_timeout(CALL_TIMEOUT);
     client.read_page(&stream.name, shard, at, options).await
 }
 

@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 use thalweg_catalog::{Catalog, CatalogOperation, JobChange, JobKind};
 use thalweg_client::{Client, Position};
-use thalweg_consumer_groups::ChangeCatalog;
 use thalweg_jobs::JobAdmin;
 use thalweg_lambda::Dispatcher;
+use thalweg_node_handles::ChangeCatalog;
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::delivery_service_server::{DeliveryService, DeliveryServiceServer};
@@ -58,8 +58,8 @@ pub fn delivery_service(
     outside: Outside,
     functions: Dispatcher,
 ) -> DeliveryServiceServer<DeliveryApi> {
-    let (catalog, change, clock) = (parts.catalog.clone(), parts.change.clone(), parts.clock.clone());
-    let client = parts.client.clone();
+    let (catalog, change, clock) = (parts.node.catalog.clone(), parts.node.change.clone(), parts.node.clock.clone());
+    let client = parts.node.client.clone();
     let jobs = JobAdmin::new(JobKind::Deliver, parts);
     DeliveryServiceServer::new(DeliveryApi {
         jobs,

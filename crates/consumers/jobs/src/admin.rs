@@ -8,7 +8,8 @@ use std::time::Duration;
 use thalweg_catalog::{
     Catalog, CatalogOperation, ConsumerGroup, FeatureLevel, GroupStart, HandledRecords, Job, JobChange, JobKind, Stream,
 };
-use thalweg_consumer_groups::{ChangeCatalog, ConsumerGroupApi, Parts};
+use thalweg_consumer_groups::{ConsumerGroupApi, Parts};
+use thalweg_node_handles::{ChangeCatalog, catalog_with};
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_proto::v1::DescribeGroupResponse;
@@ -17,8 +18,6 @@ use tokio::sync::watch;
 
 /// How long a new cluster may take to find out that all its nodes know jobs.
 const UPGRADE_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a job or a stream that is missing in this node's catalog may take to arrive there.
-const CATALOG_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// The jobs of one kind.
 #[derive(Clone)]
@@ -50,15 +49,13 @@ impl FoundJob {
 impl JobAdmin {
     /// Administers the jobs of this kind.
     pub fn new(kind: JobKind, parts: Parts) -> JobAdmin {
-        let (catalog, change) = (parts.catalog.clone(), parts.change.clone());
+        let (catalog, change) = (parts.node.catalog.clone(), parts.node.change.clone());
         JobAdmin { kind, groups: Arc::new(ConsumerGroupApi::new(parts)), catalog, change }
     }
 
     /// The newest catalog, as soon as it meets a condition or a change from another node would have arrived.
     pub async fn catalog_soon(&self, is_there: impl Fn(&Catalog) -> bool) -> Arc<Catalog> {
-        let mut catalog = self.catalog.clone();
-        let _ = tokio::time::timeout(CATALOG_DELAY_MAX, catalog.wait_for(|catalog| is_there(catalog))).await;
-        self.catalog.borrow().clone()
+        catalog_with(&self.catalog, is_there).await
     }
 
     /// The job of this name. It may have been created at another node a moment ago.

@@ -62,7 +62,7 @@ impl Runner {
     /// Works on the jobs of this node until it is dropped.
     pub async fn run(self) {
         let mut running: BTreeMap<JobId, Running> = BTreeMap::new();
-        let mut catalog = self.parts.catalog.clone();
+        let mut catalog = self.parts.node.catalog.clone();
         loop {
             let now = catalog.borrow_and_update().clone();
             let wanted = self.wanted(&now);

@@ -15,6 +15,7 @@ use thalweg_catalog::{Catalog, Function};
 use thalweg_client::Client;
 use thalweg_client::functions::{Finish, FunctionDescription, Functions, Invocation, Outcome, Taken};
 use thalweg_egress::Outgoing;
+use thalweg_node_handles::catalog_with;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_types::{Clock, HashKey, NodeId, visible};
 use tokio::sync::{Semaphore, watch};
@@ -23,8 +24,6 @@ use crate::emulator::Emulator;
 use crate::inbox::{Inbox, Running};
 use crate::payload::{self, ANSWER_BYTES_MAX, EVENT_BYTES_MAX, error_text};
 
-/// How long a function that was created at another node may take to arrive in this node's catalog.
-const CATALOG_DELAY_MAX: Duration = Duration::from_secs(1);
 /// Most bytes of the events of one function in its inbox, and of those of all functions in a node.
 const INBOX_BYTES_MAX: usize = 48 * 1024 * 1024;
 const NODE_BYTES_MAX: usize = 128 * 1024 * 1024;
@@ -108,9 +107,7 @@ impl Dispatcher {
 
     /// The function of this name. It may have been created at another node a moment ago.
     pub async fn find(&self, name: &str) -> Result<Arc<Function>, WireError> {
-        let mut catalog = self.0.parts.catalog.clone();
-        let _ = tokio::time::timeout(CATALOG_DELAY_MAX, catalog.wait_for(|now| now.function(name).is_some())).await;
-        let catalog = catalog.borrow().clone();
+        let catalog = catalog_with(&self.0.parts.catalog, |now| now.function(name).is_some()).await;
         if catalog.cluster().is_none() {
             return Err(WireError::new(Reason::Unavailable, "this node has not joined its cluster yet"));
         }

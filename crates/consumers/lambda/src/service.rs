@@ -8,10 +8,10 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use reqwest::Url;
-use thalweg_catalog::{Catalog, CatalogOperation, JobKind, Secret};
+use thalweg_catalog::{Catalog, CatalogOperation, Secret};
 use thalweg_client::functions::Taken;
-use thalweg_consumer_groups::{ChangeCatalog, Parts};
 use thalweg_jobs::JobAdmin;
+use thalweg_node_handles::{ChangeCatalog, NodeHandles};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::function_service_server::{FunctionService, FunctionServiceServer};
 use thalweg_proto::v1::*;
@@ -39,9 +39,13 @@ pub struct FunctionApi {
 }
 
 /// The public service for functions.
-pub fn function_service(dispatcher: Dispatcher, parts: Parts) -> FunctionServiceServer<FunctionApi> {
-    let (change, calls_end) = (parts.change.clone(), parts.calls_end.clone());
-    let api = FunctionApi { dispatcher, jobs: JobAdmin::new(JobKind::Trigger, parts), change, calls_end };
+pub fn function_service(
+    dispatcher: Dispatcher,
+    node: &NodeHandles,
+    jobs: JobAdmin,
+) -> FunctionServiceServer<FunctionApi> {
+    let (change, calls_end) = (node.change.clone(), node.calls_end.clone());
+    let api = FunctionApi { dispatcher, jobs, change, calls_end };
     FunctionServiceServer::new(api).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 

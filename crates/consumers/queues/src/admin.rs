@@ -47,7 +47,7 @@ impl QueueApi {
     /// A queue decides its start once in each shard, so it could not wait for a later time.
     fn start(&self, start: Option<v1::GroupStart>) -> Result<GroupStart, WireError> {
         match wire::group_start(start) {
-            GroupStart::At(time) if time.0 > self.parts.clock.now().0 + CLOCKS_DIFFER_MS => {
+            GroupStart::At(time) if time.0 > self.node.clock.now().0 + CLOCKS_DIFFER_MS => {
                 Err(invalid("a queue cannot start in the future; give an earlier time, or start at the latest record"))
             }
             start => Ok(start),
@@ -62,9 +62,9 @@ impl QueueApi {
         let stream = self.jobs.stream(&stream_name(&request.stream_name)?).await?;
         permit.check(stream.id, RecordUse::Read)?;
         let (name, start) = (&request.queue, self.start(request.start)?);
-        let id = HashKey::of_partition_key(&format!("{}/{}/{name}", self.parts.seed, self.parts.clock.now().0));
+        let id = HashKey::of_partition_key(&format!("{}/{}/{name}", self.node.seed, self.node.clock.now().0));
         let definition = changed(QueueDefinition::new(id.0), request.settings, (&request.tags, &[]))?;
-        if QueueImage::of(&self.parts.catalog.borrow(), name).is_err() {
+        if QueueImage::of(&self.node.catalog.borrow(), name).is_err() {
             match self.jobs.create(&stream.name, name, (definition.to_json(), 0), start).await {
                 Ok(created) => {
                     self.open_soon(name).await;
@@ -187,9 +187,9 @@ impl QueueApi {
 
     /// Frees the memory of deleted queues. A shard that misses this does it for the next queue, or as records expire.
     async fn forget_gone(self, name: StreamName) {
-        let catalog = self.parts.catalog.borrow().clone();
+        let catalog = self.node.catalog.borrow().clone();
         let Some(stream) = catalog.stream(&name) else { return };
-        let (shards, known) = (self.parts.client.queue_shards(&name, CALL_TIMEOUT), known_queues(&catalog, stream));
+        let (shards, known) = (self.node.client.queue_shards(&name, CALL_TIMEOUT), known_queues(&catalog, stream));
         let all: Vec<_> = stream.visible_shards().map(|shard| shard.id).collect();
         let forget = |shard| {
             let request = v1::ForgetRequest { shard: Some(to_shard_ref(stream.id, shard)), known: Some(known.clone()) };

@@ -53,12 +53,12 @@ impl QueueApi {
         request: &ReceiveRequest,
         deadline: Instant,
     ) -> Result<ReceiveResponse, WireError> {
-        let (mut catalog, mut calls_end) = (self.parts.catalog.clone(), self.parts.calls_end.clone());
+        let (mut catalog, mut calls_end) = (self.node.catalog.clone(), self.node.calls_end.clone());
         let mut is_late = false;
         loop {
             catalog.mark_unchanged();
             let image = self.image(&request.queue).await?;
-            let watch = self.watches.of(&self.parts, &image, request.dead_letters);
+            let watch = self.watches.of(&self.node, &image, request.dead_letters);
             let visibility_ms = request.visibility_ms.unwrap_or(image.definition.visibility_ms);
             let respond = |records| ReceiveResponse {
                 records,

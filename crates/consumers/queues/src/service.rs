@@ -9,8 +9,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use thalweg_catalog::{Catalog, JobKind};
 use thalweg_client::QueueShards;
-use thalweg_consumer_groups::Parts;
 use thalweg_jobs::JobAdmin;
+use thalweg_node_handles::NodeHandles;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::CallerPermit;
 use thalweg_proto::v1::queue_service_server::{QueueService, QueueServiceServer};
@@ -32,7 +32,7 @@ pub struct QueueApi(Arc<Shared>);
 
 /// What the calls of a node share.
 pub struct Shared {
-    pub(crate) parts: Parts,
+    pub(crate) node: NodeHandles,
     pub(crate) jobs: JobAdmin,
     pub(crate) watches: Watches,
     pub(crate) counts: Arc<crate::QueueCounts>,
@@ -49,10 +49,10 @@ impl std::ops::Deref for QueueApi {
 }
 
 impl QueueApi {
-    /// The queues of a node.
-    pub fn new(parts: Parts) -> QueueApi {
-        let (jobs, watches) = (JobAdmin::new(JobKind::Queue, parts.clone()), Watches::default());
-        QueueApi(Arc::new(Shared { parts, jobs, watches, counts: Arc::default(), images: Mutex::default() }))
+    /// The queues of a node. `jobs` finds and changes those of the kind [`JobKind::Queue`].
+    pub fn new(node: NodeHandles, jobs: JobAdmin) -> QueueApi {
+        let watches = Watches::default();
+        QueueApi(Arc::new(Shared { node, jobs, watches, counts: Arc::default(), images: Mutex::default() }))
     }
 
     /// What it has served.
@@ -66,7 +66,7 @@ impl QueueApi {
     }
 
     pub(crate) fn shards(&self, image: &QueueImage) -> QueueShards {
-        self.parts.client.queue_shards(&image.stream.name, CALL_TIMEOUT)
+        self.node.client.queue_shards(&image.stream.name, CALL_TIMEOUT)
     }
 
     /// The queue of this name. It may have been created at another node a moment ago.

@@ -11,7 +11,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use thalweg_client::QueueShards;
-use thalweg_consumer_groups::Parts;
+use thalweg_node_handles::NodeHandles;
 use thalweg_proto::v1::{ShardSupply, WatchQueueRequest};
 use thalweg_types::ShardId;
 use tokio::sync::Notify;
@@ -62,19 +62,19 @@ impl Watch {
 
 impl Watches {
     /// The supply of a queue. It is kept up to date while a caller has it.
-    pub(crate) fn of(&self, parts: &Parts, image: &QueueImage, dead_letters: bool) -> Arc<Watch> {
+    pub(crate) fn of(&self, node: &NodeHandles, image: &QueueImage, dead_letters: bool) -> Arc<Watch> {
         let key = (image.group.generation, dead_letters);
         let start = || {
             let watch = Arc::<Watch>::default();
-            tokio::spawn(self.clone().run(parts.clone(), (key, image.clone()), watch.clone()));
+            tokio::spawn(self.clone().run(node.clone(), (key, image.clone()), watch.clone()));
             watch
         };
         self.0.lock().entry(key).or_insert_with(start).clone()
     }
 
-    async fn run(self, parts: Parts, (key, mut image): (Key, QueueImage), watch: Arc<Watch>) {
-        let shards = parts.client.queue_shards(&image.stream.name, 2 * ROUND);
-        let mut catalog = parts.catalog.clone();
+    async fn run(self, node: NodeHandles, (key, mut image): (Key, QueueImage), watch: Arc<Watch>) {
+        let shards = node.client.queue_shards(&image.stream.name, 2 * ROUND);
+        let mut catalog = node.catalog.clone();
         loop {
             let (stream, name) = (image.stream.clone(), image.name().to_owned());
             let is_changed = |catalog: &Arc<thalweg_catalog::Catalog>| {

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_consumer_groups::{AdviserApi, Parts, WorkerCalls, group_service};
+use thalweg_node_handles::NodeHandles;
 use thalweg_shard::{CursorStart, LeaderCheck};
-use tokio::sync::watch;
 
 use super::{Calling, Front, FrontParts};
 use crate::core::Core;
@@ -27,13 +27,11 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
 }
 
 /// Connects consumer groups to the shards and the controller of this node.
-pub(super) fn parts(core: &Core, calling: &Calling, calls_end: watch::Receiver<Option<&'static str>>) -> Parts {
+pub(super) fn parts(core: &Core, calling: &Calling, node: NodeHandles) -> Parts {
     let host = core.host().clone();
     let leaders = LeaderCheck::new(core.host().clone(), Arc::new(ImageDirectory { image: core.image() }));
     Parts {
-        client: calling.client.clone(),
-        catalog: core.controller().catalog(),
-        change: Arc::new(core.controller().changer()),
+        node,
         leads: Arc::new(move |stream, shard| leaders.check(stream, shard)),
         waiting: Arc::new(move |stream, shard, group, begun| {
             let replica = host.replica(stream, shard);
@@ -41,10 +39,7 @@ pub(super) fn parts(core: &Core, calling: &Calling, calls_end: watch::Receiver<O
             Box::pin(async move { replica?.waiting(&group.name, group.generation_in(shard), start, begun).await.ok() })
         }),
         counts: Arc::default(),
-        clock: core.clock(),
-        calls_end,
         worker_calls: WorkerCalls::default(),
         address: calling.address.clone(),
-        seed: calling.seed,
     }
 }

@@ -1,5 +1,7 @@
 //! Lambda functions: their gRPC service, and the Runtime API.
 
+use thalweg_catalog::JobKind;
+use thalweg_jobs::JobAdmin;
 use thalweg_lambda::{Account, Dispatcher, DispatcherParts, function_service, runtime_routes};
 
 use super::{Calling, Front, FrontParts, HttpParts};
@@ -24,6 +26,7 @@ pub(super) fn dispatcher(core: &Core, calling: &Calling, http: Option<HttpParts<
 
 pub(super) fn front(parts: &FrontParts<'_>) -> Front {
     let routes = parts.http.map(|http| runtime_routes(parts.functions.clone(), http.access.clone()));
-    let service = function_service(parts.functions.clone(), parts.consumer_groups.clone());
+    let triggers = JobAdmin::new(JobKind::Trigger, parts.consumer_groups.clone());
+    let service = function_service(parts.functions.clone(), &parts.node, triggers);
     Front::default().service(service).http(routes.unwrap_or_default())
 }

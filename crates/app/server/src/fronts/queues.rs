@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use thalweg_catalog::JobKind;
+use thalweg_jobs::JobAdmin;
 use thalweg_queues::QueueApi;
 use thalweg_shard::{LeaderCheck, queue_shard_service};
 
@@ -10,7 +12,8 @@ use crate::metrics::queues::QueueMetrics;
 use crate::ports::grpc::ImageDirectory;
 
 pub(super) fn front(parts: &FrontParts<'_>) -> Front {
-    let (api, core) = (QueueApi::new(parts.consumer_groups.clone()), parts.core);
+    let core = parts.core;
+    let api = QueueApi::new(parts.node.clone(), JobAdmin::new(JobKind::Queue, parts.consumer_groups.clone()));
     let directory = Arc::new(ImageDirectory { image: core.image() });
     let leaders = LeaderCheck::new(core.host().clone(), directory.clone());
     Front::default()

@@ -39,9 +39,9 @@ pub fn kcl_service(parts: Parts, reports: Arc<KclReports>) -> KclServiceServer<K
 impl KclApi {
     async fn list(&self, request: ListKclApplicationsRequest) -> Result<Vec<KclApplication>, WireError> {
         let name = stream_name(&request.stream_name)?;
-        let stream = find_stream(&self.parts.catalog.borrow(), &name)?.clone();
+        let stream = find_stream(&self.parts.node.catalog.borrow(), &name)?.clone();
         let rows = self.reports.progress();
-        let (tables, deadline) = (self.parts.client.tables(), Instant::now() + TABLES_TIMEOUT);
+        let (tables, deadline) = (self.parts.node.client.tables(), Instant::now() + TABLES_TIMEOUT);
         let mut applications = Vec::new();
         for rows in rows.chunk_by(|(one, _), (other, _)| one.application == other.application) {
             // Only an application that reads several streams names them in its reports.

@@ -48,7 +48,8 @@ impl Lease {
         let position = self.image.position_after(done);
         let stream = &self.image.stream;
         let options = TailOptions { incarnation: Some(stream.id), ..TailOptions::default() };
-        let mut tail = self.context.parts.client.tail(&stream.name, self.shard, position, options).beginning_at_home();
+        let mut tail =
+            self.context.parts.node.client.tail(&stream.name, self.shard, position, options).beginning_at_home();
         let passes_on = self.opens_batches && filter.is_none();
         let may_stay = |summary: &BatchSummary| {
             passes_on

@@ -75,7 +75,7 @@ async fn join(
     let _open = context.parts.worker_calls.begin().ok_or_else(|| calls_ended("stops"))?;
     let image = context.find_soon(&stream, &of_application(join.group.clone())?).await?;
     permit.check(image.stream.id, RecordUse::Read)?;
-    let (began_ms, call_id) = (context.parts.clock.now().0, context.next_call());
+    let (began_ms, call_id) = (context.parts.node.clock.now().0, context.next_call());
     let session = MemberSession {
         context,
         permit,
@@ -173,7 +173,8 @@ impl MemberSession {
     }
 
     async fn work(&mut self, requests: &mut Streaming<WorkRequest>) -> Result<SessionEnd, WireError> {
-        let (mut catalog, mut calls_end) = (self.context.parts.catalog.clone(), self.context.parts.calls_end.clone());
+        let (mut catalog, mut calls_end) =
+            (self.context.parts.node.catalog.clone(), self.context.parts.node.calls_end.clone());
         let (outbox, mut ending) = (self.outbox.clone(), self.context.parts.worker_calls.ending());
         while !self.is_ending || !self.leases.is_empty() {
             tokio::select! {

@@ -4,16 +4,13 @@
 //! The service waits for unknown jobs, and would act on one whose stream was not checked.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use thalweg_catalog::JobKind;
 use thalweg_controller::ClusterImage;
+use thalweg_node_handles::CATALOG_DELAY_MAX;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_types::visible;
 use tokio::sync::watch;
-
-/// How long a job that was created at another node may take to arrive in this node's catalog.
-const CATALOG_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// The name of the stream of a job.
 pub(super) fn stream_of(image: &ClusterImage, (kind, name): (JobKind, &str)) -> Option<String> {

@@ -1,0 +1,45 @@
+//! What a service uses of the node that runs it.
+//!
+//! The server makes one [`NodeHandles`] and gives a clone to plain records, consumer groups, jobs, queues and functions.
+//! So these crates need neither the controller nor each other to reach their node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use thalweg_catalog::{Applied, Catalog, CatalogOperation};
+use thalweg_client::Client;
+use thalweg_proto::errors::WireError;
+use thalweg_types::Clock;
+use tokio::sync::watch;
+
+/// How long a change that another node has confirmed may take to arrive in this node's catalog.
+pub const CATALOG_DELAY_MAX: Duration = Duration::from_secs(1);
+
+/// Carries out a change of the catalog, and resolves when this node's catalog contains it.
+pub type ChangeCatalog = Arc<dyn Fn(CatalogOperation) -> BoxFuture<'static, Result<Applied, WireError>> + Send + Sync>;
+
+/// The handles of one node. Cheap to clone.
+#[derive(Clone)]
+pub struct NodeHandles {
+    /// Calls the leaders of shards with the credentials of this node.
+    pub client: Client,
+    /// The catalog of this node.
+    pub catalog: watch::Receiver<Arc<Catalog>>,
+    /// Changes the catalog.
+    pub change: ChangeCatalog,
+    /// The clock of this node.
+    pub clock: Arc<dyn Clock>,
+    /// Why the node ends its calls, once it does, such as "stops". Clients continue at another node.
+    pub calls_end: watch::Receiver<Option<&'static str>>,
+    /// Distinguishes the calls of this node from those of others.
+    pub seed: u64,
+}
+
+/// The newest catalog, once it has what a call names or [`CATALOG_DELAY_MAX`] has passed. What is missing at first may
+/// have been created at another node a moment ago.
+pub async fn catalog_with(catalog: &watch::Receiver<Arc<Catalog>>, has: impl Fn(&Catalog) -> bool) -> Arc<Catalog> {
+    let mut catalog = catalog.clone();
+    let _ = tokio::time::timeout(CATALOG_DELAY_MAX, catalog.wait_for(|catalog| has(catalog))).await;
+    catalog.borrow().clone()
+}
