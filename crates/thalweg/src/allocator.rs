@@ -1,7 +1,7 @@
 //! The memory allocator, and how long it keeps what was freed.
 
 /// Takes less processor time than that of glibc, see `docs/decisions.md`.
-#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+#[cfg(all(feature = "jemalloc", target_os = "linux", target_arch = "x86_64"))]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
@@ -16,7 +16,7 @@ pub(crate) fn adapt_to(memory_bytes: u64) {
     return_freed_memory_after(if memory_bytes < PLENTY_BYTES { 0 } else { KEPT_MS });
 }
 
-#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+#[cfg(all(feature = "jemalloc", target_os = "linux", target_arch = "x86_64"))]
 fn return_freed_memory_after(kept_ms: isize) {
     use tikv_jemalloc_ctl::{Access, AsName, background_thread};
     let set = |name: String| name.as_str().name().write(kept_ms);
@@ -32,10 +32,10 @@ fn return_freed_memory_after(kept_ms: isize) {
     }
 }
 
-#[cfg(not(all(target_os = "linux", target_arch = "x86_64")))]
+#[cfg(not(all(feature = "jemalloc", target_os = "linux", target_arch = "x86_64")))]
 fn return_freed_memory_after(_kept_ms: isize) {}
 
-#[cfg(all(test, target_os = "linux", target_arch = "x86_64"))]
+#[cfg(all(test, feature = "jemalloc", target_os = "linux", target_arch = "x86_64"))]
 mod tests {
     use tikv_jemalloc_ctl::{Access, AsName, background_thread};
 
