@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::world::Violation;
 
 /// The result of a seed.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct SeedResult {
     /// The seed.
     pub seed: u64,

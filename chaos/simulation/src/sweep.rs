@@ -17,9 +17,8 @@ use crate::world::Violation;
 
 /// Maximum CPU time of a seed. Most take a few seconds; one that needs more is in an endless loop.
 const SEED_CPU_S_MAX: u64 = 120;
-/// Maximum real time of a seed. One that needs more waits for something that never happens, or for a processor: beside
-/// the tests a sweep gets only what they leave.
-const SEED_WALL_S_MAX: u64 = 3_600;
+/// Maximum real time of a seed. One that needs more waits for something that never happens, or for a processor.
+const SEED_WALL_S_MAX: u64 = 1_200;
 /// Number of seeds between two progress lines when stderr is not a terminal.
 const TELL_EVERY: usize = 250;
 /// Number of seeds from which on every kind of fault must have occurred.
@@ -46,10 +45,11 @@ pub struct Sweep {
     /// Number of parallel processes; default: one a core.
     #[arg(long)]
     jobs: Option<usize>,
-    /// File with the arguments of seeds that once failed, one run a line. They run first.
+    /// File with the arguments of seeds that once failed, one run a line. They run first, and count neither for
+    /// `--seeds` nor for `--hours`.
     #[arg(long)]
     regressions: Option<PathBuf>,
-    /// Runs this number of seeds twice and compares the traces, which must be equal.
+    /// Runs this number of seeds twice, and as many of `--regressions`, and compares the traces, which must be equal.
     #[arg(long, default_value_t = 0)]
     twice: u64,
     /// Ends at the first seed that fails.
@@ -65,6 +65,8 @@ pub struct Sweep {
 struct Job {
     arguments: Vec<String>,
     twice: bool,
+    /// Whether it is from `--regressions`.
+    is_regression: bool,
 }
 
 impl Job {
@@ -76,6 +78,8 @@ impl Job {
 /// Sums over all seeds.
 #[derive(Default)]
 struct Total {
+    /// Regressions count only here, in `compared` and in `failed`. Otherwise they would use up the hours of a sweep.
+    regressions: usize,
     seeds: usize,
     simulated_ms: u64,
     node_ms: u64,
@@ -113,7 +117,7 @@ pub fn run(sweep: &Sweep) -> Result<bool, String> {
 fn take(sweep: &Sweep, first: &[Job], next: &AtomicU64, total: &Mutex<Total>, began: f64) -> Option<Job> {
     let number = next.fetch_add(1, Ordering::Relaxed);
     if let Some(job) = first.get(number as usize) {
-        return Some(job.clone());
+        return Some(Job { twice: number < sweep.twice, ..job.clone() });
     }
     let number = number - first.len() as u64;
     let total = total.lock();
@@ -124,7 +128,8 @@ fn take(sweep: &Sweep, first: &[Job], next: &AtomicU64, total: &Mutex<Total>, be
         return None;
     }
     let seed = ["--seed".to_owned(), (sweep.from + number).to_string()];
-    Some(Job { arguments: seed.into_iter().chain(sweep.rest.clone()).collect(), twice: number < sweep.twice })
+    let arguments = seed.into_iter().chain(sweep.rest.clone()).collect();
+    Some(Job { arguments, twice: number < sweep.twice, is_regression: false })
 }
 
 /// `--seed 17 --keep 3,5   # why it once failed`
@@ -132,7 +137,8 @@ fn regressions(path: &Path) -> Result<Vec<Job>, String> {
     let text = std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
     let lines = text.lines().map(|line| line.split('#').next().unwrap_or_default());
     let arguments = lines.map(|line| line.split_whitespace().map(str::to_owned).collect::<Vec<_>>());
-    Ok(arguments.filter(|words| !words.is_empty()).map(|arguments| Job { arguments, twice: false }).collect())
+    let job = |arguments| Job { arguments, twice: false, is_regression: true };
+    Ok(arguments.filter(|words| !words.is_empty()).map(job).collect())
 }
 
 fn perform(job: &Job) -> Result<(SeedResult, usize), Violation> {
@@ -172,8 +178,16 @@ fn harness(detail: String) -> Violation {
 }
 
 fn note(total: &mut Total, job: Job, found: Result<(SeedResult, usize), Violation>) {
-    total.seeds += 1;
+    if job.is_regression {
+        total.regressions += 1;
+    } else {
+        total.seeds += 1;
+    }
     let violations = match found {
+        Ok((outcome, compared)) if job.is_regression => {
+            total.compared += compared;
+            outcome.violations
+        }
         Ok((outcome, compared)) => {
             total.simulated_ms += outcome.simulated_ms;
             total.node_ms += outcome.simulated_ms * outcome.nodes;
@@ -197,14 +211,15 @@ fn note(total: &mut Total, job: Job, found: Result<(SeedResult, usize), Violatio
 
 fn progress(total: &Total, began: f64, sweep: &Sweep) {
     let looked_at = std::io::stderr().is_terminal();
-    if !looked_at && !total.seeds.is_multiple_of(TELL_EVERY) {
+    if !looked_at && !(total.regressions + total.seeds).is_multiple_of(TELL_EVERY) {
         return;
     }
     let hours = total.simulated_ms as f64 / 3.6e6;
     let goal = sweep.hours.map(|goal| format!(" of {goal}")).unwrap_or_default();
     let (before, after) = if looked_at { ("\r", " ") } else { ("", "\n") };
     eprint!(
-        "{before}{} seeds, {hours:.2}{goal} simulated hours, {} failed, {:.0} s{after}",
+        "{before}{} regressions, {} seeds, {hours:.2}{goal} simulated hours, {} failed, {:.0} s{after}",
+        total.regressions,
         total.seeds,
         total.failed.len(),
         uptime() - began
@@ -216,7 +231,7 @@ fn progress(total: &Total, began: f64, sweep: &Sweep) {
 fn summary(sweep: &Sweep, total: &Total, wall_s: f64) -> bool {
     let (hours, cpu_s) = (total.simulated_ms as f64 / 3.6e6, total.cpu_ms as f64 / 1e3);
     println!();
-    println!("{} seeds, {} of them run twice and compared", total.seeds, total.compared);
+    println!("{} regressions and {} seeds; {} run twice and compared", total.regressions, total.seeds, total.compared);
     println!(
         "{hours:.2} simulated cluster-hours ({:.2} node-hours) in {cpu_s:.0} s of CPU ({:.0} times as fast), {wall_s:.0} s",
         total.node_ms as f64 / 3.6e6,
@@ -238,6 +253,7 @@ fn summary(sweep: &Sweep, total: &Total, wall_s: f64) -> bool {
         println!("the time was over before all hours were simulated");
     }
     by_kind(total);
+    println!("{} passed, {} failed", total.regressions + total.seeds - total.failed.len(), total.failed.len());
     total.failed.is_empty() && !uncovered
 }
 
@@ -274,4 +290,24 @@ fn by_kind(total: &Total) {
 fn uptime() -> f64 {
     let text = std::fs::read_to_string("/proc/uptime").unwrap_or_default();
     text.split_whitespace().next().and_then(|seconds| seconds.parse().ok()).unwrap_or(0.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn regressions_do_not_use_up_the_hours_of_new_seeds() {
+        let sweep = Sweep { from: 70, hours: Some(1.0), twice: 1, ..Sweep::default() };
+        let known = vec![Job { arguments: vec!["known".to_owned()], twice: false, is_regression: true }; 2];
+        let (next, total) = (AtomicU64::new(0), Mutex::new(Total::default()));
+        let mut taken = Vec::new();
+        while let Some(job) = take(&sweep, &known, &next, &total, 0.0) {
+            taken.push((job.arguments.join(" "), job.twice));
+            let half_an_hour = SeedResult { simulated_ms: 1_800_000, ..SeedResult::default() };
+            note(&mut total.lock(), job, Ok((half_an_hour, 0)));
+        }
+        let expected = [("known", true), ("known", false), ("--seed 70", true), ("--seed 71", false)];
+        assert_eq!(taken, expected.map(|(arguments, twice)| (arguments.to_owned(), twice)));
+    }
 }

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use thalweg_simulation::SeedResult;
 
-// `make test` also repeats whole runs.
+// The suite `simulation` also repeats whole runs.
 const SEEDS: [u64; 2] = [1, 2];
 const SECONDS: &str = "10";
 
