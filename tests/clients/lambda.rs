@@ -6,13 +6,19 @@ use crate::firehose::{TERRAFORM, has_terraform, passes_with};
 
 const PYTHON: Program = Program {
     folder: "lambda",
-    tools: &["python3", "node", "npm", "cmake", "make", "g++"],
-    // The runtime for Node.js compiles a client of its own, which takes a minute. The headers come with Node.js.
-    install: "python3 -m venv $OUT/venv && $OUT/venv/bin/pip install -q -r requirements.txt && \
-              cp package.json package-lock.json $OUT && cd $OUT && if ! cmp -s package-lock.json built-from.json; then \
-              npm_config_nodedir=$(node -p 'path.resolve(process.execPath, \"../..\")') CFLAGS=-O0 CXXFLAGS=-O0 \
-              npm ci --silent && cp package-lock.json built-from.json; fi",
     run: "PYTHONPATH=../firehose exec $OUT/venv/bin/python -B ${STREAM#lambda-}.py",
+    ..Program::BOTO3
+};
+
+/// The runtime for Node.js. It compiles a client of its own, which takes a minute. The headers come with Node.js.
+const NODE_JS: Program = Program {
+    folder: "lambda-node",
+    tools: &["node", "npm", "cmake", "make", "g++"],
+    install: "cp package.json package-lock.json $OUT && cd $OUT && \
+              npm_config_nodedir=$(node -p 'path.resolve(process.execPath, \"../..\")') CFLAGS=-O0 CXXFLAGS=-O0 \
+              npm ci --silent",
+    // `lambda/runtimes.py` starts it.
+    run: "false",
 };
 
 /// Runs `NAME.py`.
@@ -31,7 +37,10 @@ async fn runtimes_for_python_take_records_from_any_node() {
 
 #[tokio::test]
 async fn the_runtime_for_node_js_is_served_by_a_node_and_by_the_command() {
-    passes("nodejs", false).await;
+    if NODE_JS.can_run() {
+        NODE_JS.install().await.unwrap();
+        passes("nodejs", false).await;
+    }
 }
 
 #[tokio::test]

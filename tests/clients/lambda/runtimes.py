@@ -13,7 +13,7 @@ from cluster import NAME, eventually, thalweg
 NODES = os.environ["NODES"].split()
 DEAD = f"{NAME}.dead"
 PYTHON = [sys.executable, "-B", "-m", "awslambdaric"]
-NODE_JS = ["node", f"{os.environ['OUT']}/node_modules/aws-lambda-ric/index.mjs"]
+NODE_JS = ["node", f"{os.environ['OUT']}/../lambda-node/node_modules/aws-lambda-ric/index.mjs"]
 
 folder = tempfile.TemporaryDirectory()
 SEEN = Path(folder.name) / "seen"
