@@ -38,6 +38,15 @@ fn neither_a_node_nor_a_default_build_has_datafusion() {
 }
 
 #[test]
+fn the_tests_of_one_crate_share_all_dependencies_with_make_test() {
+    let of_make_test =
+        workspace::variants(&["--workspace", "--exclude", "thalweg-sql", "--exclude", "thalweg-sql-cli"]);
+    let shared = workspace::variants(&["-p", "thalweg-features"]);
+    let missing = of_make_test.difference(&shared);
+    expect_none(missing.map(|variant| format!("tests/features/Cargo.toml does not bring in {variant}")).collect());
+}
+
+#[test]
 fn the_table_has_no_circle_and_no_climbing_edge() {
     expect_none(rules::flaws_of_the_table(table::TABLE));
 }

@@ -1,5 +1,6 @@
 //! Reads the workspace: members and dependencies from cargo, and the source files.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -76,6 +77,13 @@ pub(crate) fn members() -> Vec<Member> {
 pub(crate) fn built_with(arguments: &[&str]) -> Vec<String> {
     let tree = cargo(&[&["tree", "--locked", "--edges", "normal", "--prefix", "none"], arguments].concat());
     tree.lines().filter_map(|line| line.split(' ').next()).map(str::to_owned).collect()
+}
+
+/// Each outside package of a build and its tests with these arguments of cargo, with its version and features.
+pub(crate) fn variants(arguments: &[&str]) -> BTreeSet<String> {
+    let tree = cargo(&[&["tree", "--locked", "--prefix", "none", "--format", "{p} with {f}"], arguments].concat());
+    let outside = tree.lines().filter(|line| !line.is_empty() && !line.starts_with("thalweg"));
+    outside.map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
 }
 
 fn cargo(arguments: &[&str]) -> String {

@@ -41,7 +41,9 @@ fn is_fresh(binary: &Path) -> bool {
 
 fn build(release: bool) {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    command.args(["build", "-p", "thalweg"]).args(release.then_some("--release")).current_dir(root());
+    // With the features of the tests, as `.ci/cargo` builds it, so that no dependency is compiled again.
+    let profile: &[&str] = if release { &["--release"] } else { &["-p", "thalweg-features", "--examples"] };
+    command.args(["build", "-p", "thalweg", "--bin", "thalweg"]).args(profile).current_dir(root());
     let status = command.status().expect("cargo runs, since it runs this test");
     assert!(status.success(), "cargo build -p thalweg: {status}");
 }
