@@ -3,7 +3,8 @@
 # Everything goes through .ci/cargo, which installs what is missing (and says so), builds
 # RocksDB once, and keeps the results outside the checkout.
 
-export CARGO_TARGET_DIR ?= $(HOME)/.cache/thalweg/target
+THALWEG_CACHE ?= $(HOME)/.cache/thalweg
+export CARGO_TARGET_DIR ?= $(THALWEG_CACHE)/target
 CARGO := .ci/cargo
 # CI builds exactly what Cargo.lock says and reports every failure, not only the first.
 LOCKED := $(if $(CI),--locked)
@@ -14,11 +15,16 @@ PROFILE ?= dev
 BIN := $(CARGO_TARGET_DIR)/$(if $(filter dev,$(PROFILE)),debug,$(PROFILE))
 ARGS ?=
 OUT ?= dist
-# DataFusion doubles the time of a build, so only releases, tests and `SQL=1` have it.
-WITH_SQL := --features thalweg/sql
+# DataFusion doubles the time of a build, so it is only in the second program, and that is built apart from the node: in
+# one command with it, the node would get other features of its dependencies.
+SQL_PACKAGES := -p thalweg-sql -p thalweg-sql-cli
+WITHOUT_SQL := --workspace --exclude thalweg-sql --exclude thalweg-sql-cli
+BUILD := $(CARGO) build $(LOCKED) $(if $(filter dev,$(PROFILE)),,--profile $(PROFILE))
 
 .DEFAULT_GOAL := help
-.PHONY: help dev test test-sql unsteady soak simulate build-simulation simulate-seed chaos models planted crash dist crates kubernetes verify fmt-check layering planted-places clippy docs fix bench compare install
+.PHONY: help dev test test-all test-sql check-sql unsteady soak simulate simulate-known simulate-new simulate-seed chaos \
+	models planted crash dist crates kubernetes verify fmt-check links scripts layering planted-places clippy docs fix bench \
+	compare install
 
 help: ## say what there is
 	@echo "Thalweg: make TARGET [ARGS=...] [PROFILE=release]"
@@ -31,25 +37,36 @@ help: ## say what there is
 
 dev: ## build and start a three-node cluster in one process (ARGS="--nodes 1"; SQL=1 with `thalweg sql`)
 	@[ -d $(BIN) ] || echo 'The first build takes about eight minutes on two idle cores: RocksDB, then some 300 crates.'
-	$(CARGO) build $(LOCKED) --profile $(PROFILE) -p thalweg $(if $(SQL),$(WITH_SQL))
+	$(BUILD) -p thalweg $(if $(filter dev,$(PROFILE)),--no-default-features)
+	$(if $(SQL),$(BUILD) $(SQL_PACKAGES))
 	@echo 'In a second terminal: export PATH="$(BIN):$$PATH"'
 	@exec $(BIN)/thalweg dev $(ARGS)
 
-test: ## run every test, and simulate two hours of clusters in the time that the tests wait
+test: ## test the log and every API of the node (SUITES="go sql" runs those suites instead; ARGS go to `cargo test`)
 ifeq ($(ARGS),)
-	$(BUILD_SIMULATE)
-	BESIDE="$(SWEEP) --hours 2 --minutes 60 --twice 3" .ci/tests $(LOCKED)
+	@.ci/tests $(if $(SUITES),suites $(SUITES))
 else
-	$(CARGO) test $(LOCKED) $(KEEP_GOING) --workspace $(WITH_SQL) $(ARGS)
+	$(CARGO) test $(LOCKED) $(KEEP_GOING) $(WITHOUT_SQL) $(ARGS)
 endif
 
-# With `--examples` the binary gets the features that tests need, and so shares all crates with `make test`.
+test-all: ## run `make test`, every suite, and new seeds of the simulation; a missing tool is a failure
+	@.ci/tests all
+
 test-sql: ## test the command `thalweg sql`, also beside DuckDB and with the clients of Postgres (ARGS="-k schedule")
-	$(CARGO) build $(LOCKED) --workspace $(WITH_SQL) --bin thalweg --examples
+	$(CARGO) build $(LOCKED) -p thalweg
+	$(CARGO) build $(LOCKED) $(SQL_PACKAGES)
 	tests/sql/run $(CARGO_TARGET_DIR)/debug/thalweg $(ARGS)
 
+# What `make verify` and `make test` do for the other crates, and that the feature `sql` of `thalweg` compiles.
+check-sql:
+	$(CARGO) clippy --locked $(SQL_PACKAGES) -p thalweg --features thalweg/sql --all-targets -- -D warnings
+	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked $(SQL_PACKAGES) -p thalweg --features thalweg/sql --no-deps \
+		--document-private-items --lib
+	$(CARGO) test $(LOCKED) $(SQL_PACKAGES)
+	$(CARGO) build $(LOCKED) $(SQL_PACKAGES)
+
 unsteady: ## repeat a test program under load until it fails (NAME=conformance ARGS=every_language MINUTES=30)
-	@MINUTES=$(MINUTES) .ci/tests unsteady $(NAME) $(ARGS)
+	@.ci/tests unsteady $(if $(MINUTES),--minutes $(MINUTES)) $(NAME) $(ARGS)
 
 soak: ## run the long versions of the system tests: kills, reshards, pauses, elections, in a release build
 	SOAK=1 $(CARGO) test $(LOCKED) --release -p thalweg-raft --test raft -- crowd --nocapture --test-threads=1
@@ -72,7 +89,7 @@ chaos: ## real servers under load and faults, judged and drawn (MINUTES=20 SCENA
 
 # One process a seed, one a core.
 SIMULATE := $(CARGO_TARGET_DIR)/simulation/thalweg-simulate
-SWEEP := $(SIMULATE) sweep --regressions $(CURDIR)/chaos/simulation/seeds.txt
+SWEEP := $(SIMULATE) sweep --regressions chaos/simulation/seeds.txt
 BUILD_SIMULATE := $(CARGO) build $(LOCKED) --profile simulation -p thalweg-simulation
 HOURS ?=
 SEEDS ?=
@@ -81,18 +98,34 @@ simulate: ## simulate whole clusters under faults, seed by seed (HOURS=10 or SEE
 	@$(SWEEP) $(if $(HOURS),--hours $(HOURS)) \
 		$(if $(SEEDS),--seeds $(SEEDS)) $(if $(MINUTES),--minutes $(MINUTES)) $(ARGS)
 
-build-simulation:
+# The same runs every time, so a failure is the fault of a change.
+simulate-known:
 	$(BUILD_SIMULATE)
+	$(SWEEP) --seeds 10 --twice 3
+
+# Each commit tries other seeds, and the same ones again. `thalweg-simulate sweep --help` says what the two ranges have.
+NEW_SEED = $(shell echo $$((0x$$(git rev-parse --short=8 HEAD 2> /dev/null || echo 0) % 999900)))
+simulate-new:
+	$(BUILD_SIMULATE)
+	$(SIMULATE) sweep --seeds 100 --twice 3 --from $$((7000000 + $(NEW_SEED)))
+	$(SIMULATE) sweep --seeds 100 --twice 3 --from $$((8000000 + $(NEW_SEED)))
 
 simulate-seed: ## simulate one seed, or shrink it (ARGS="--seed 17 --trace trace.txt", ARGS="shrink --seed 17")
 	$(BUILD_SIMULATE)
 	@$(SIMULATE) $(ARGS)
 
-verify: fmt-check layering planted-places clippy docs ## check format, layering, places of planted defects, lints and docs; changes nothing
+verify: fmt-check links scripts layering planted-places clippy docs ## check format, links, layering, places of planted defects, lints and docs; changes nothing
 
 # --locked here always: a check writes nothing, Cargo.lock neither.
 fmt-check:
 	$(CARGO) fmt --all --check
+
+links:
+	@.ci/setup --with python
+	.ci/links
+
+scripts:
+	.ci/check-scripts
 
 layering:
 	$(CARGO) test --locked -p thalweg-layering
@@ -102,16 +135,16 @@ planted-places:
 	$(CARGO) test --locked -p thalweg-planted
 
 clippy:
-	$(CARGO) clippy --locked --workspace $(WITH_SQL) --all-targets -- -D warnings
+	$(CARGO) clippy --locked $(WITHOUT_SQL) --all-targets -- -D warnings
 
 # Private items are documented too: module docs point at them. With `--examples`, dependencies have the features with
 # which clippy has checked them.
 docs:
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --workspace $(WITH_SQL) --no-deps --document-private-items \
+	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked $(WITHOUT_SQL) --no-deps --document-private-items \
 		--lib --examples $$($(CARGO) metadata --locked --no-deps --format-version 1 | .ci/programs)
 
 fix: ## format, and apply what clippy can fix by itself
-	$(CARGO) clippy --fix --allow-dirty --allow-staged --workspace $(WITH_SQL) --all-targets
+	$(CARGO) clippy --fix --allow-dirty --allow-staged $(WITHOUT_SQL) --all-targets
 	$(CARGO) fmt --all
 
 bench: ## measure a three-node cluster on this machine (ARGS="produce --help"; SDKs as load: --client rust, java)
@@ -129,15 +162,17 @@ crash: ## cut the power under a node's log, damage its files, break its disk (CU
 	@$(CARGO_TARGET_DIR)/debug/thalweg-crash --cuts $(CUTS) --corruptions $(CORRUPTIONS) $(ARGS)
 
 dist: ## build for release and pack it into OUT=dist: archive, .deb, image, licences, checksums
-	$(CARGO) build $(LOCKED) --release -p thalweg $(WITH_SQL)
+	$(CARGO) build $(LOCKED) --release -p thalweg
+	$(CARGO) build $(LOCKED) --release -p thalweg-sql-cli
 	packaging/dist $(CARGO_TARGET_DIR)/release/thalweg $(OUT)
 
 crates: ## pack the binary and the Rust client as a registry of crates gets them
 	packaging/crates package
 
 kubernetes: ## try the Helm chart on a real Kubernetes on this machine, as root (ARGS="upgrade scale-down")
-	$(CARGO) build $(LOCKED) --profile $(PROFILE) -p thalweg
+	$(BUILD) -p thalweg
 	tests/kubernetes/run $(BIN)/thalweg $(ARGS)
 
-install: ## build for release and put `thalweg` into cargo's bin folder
-	$(CARGO) install --locked --path crates/thalweg --features sql
+install: ## build for release and put `thalweg` and `thalweg-sql` into cargo's bin folder
+	$(CARGO) install --locked --path crates/thalweg
+	$(CARGO) install --locked --path crates/app/sql-cli

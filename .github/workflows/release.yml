@@ -14,7 +14,7 @@ jobs:
 
   test:
     needs: check
-    uses: ./.github/workflows/test.yml
+    uses: ./.github/workflows/all.yml
 
   dist:
     needs: check

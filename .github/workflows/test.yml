@@ -4,6 +4,8 @@ on:
   push: {branches: [main]}
   pull_request:
   workflow_call:
+    inputs:
+      command: {type: string, required: true}
 
 permissions: {contents: read}
 
@@ -12,7 +14,9 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 350
     steps:
+      # With the history, from which the releases are built for the upgrades.
       - uses: actions/checkout@v4
+        with: {fetch-depth: 0}
       - uses: actions/setup-go@v5
         with: {go-version: "1.26", cache: false}
       - uses: actions/setup-java@v4
@@ -20,4 +24,4 @@ jobs:
       - uses: actions/setup-python@v5
         with: {python-version: "3.11"}
       # The tests with networks, disks and clocks of their own need root.
-      - run: sudo env "PATH=$PATH" "HOME=$HOME" "JAVA_HOME=$JAVA_HOME" CI=true .ci/run
+      - run: sudo env "PATH=$PATH" "HOME=$HOME" "JAVA_HOME=$JAVA_HOME" CI=true ${{ inputs.command || '.ci/run' }}

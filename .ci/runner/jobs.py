@@ -1,0 +1,107 @@
+"""What the runner starts, and what it reads from the output. Pure."""
+
+import re
+from dataclasses import dataclass, field, replace
+from enum import Enum
+
+REASON_LINES_MAX = 15
+REASON_CHARS_MAX = 400
+
+
+class Repeat(Enum):
+    """What is repeated when a job has failed."""
+
+    NEVER = "never"
+    WHOLE = "whole"
+    LIBTEST = "the failed tests of a Rust program"
+    PYTEST = "the failed tests of a target of make that passes ARGS to pytest"
+
+
+@dataclass(frozen=True)
+class Job:
+    """One process: a test program or a command."""
+
+    name: str
+    command: tuple[str, ...]
+    # The tests of a Rust program to run; all if there are none.
+    tests: tuple[str, ...] = ()
+    folder: str = "."
+    environment: dict[str, str] = field(default_factory=dict)
+    alone: bool = False
+    repeat: Repeat = Repeat.WHOLE
+    suite: str = ""
+
+    @property
+    def title(self) -> str:
+        return f"{self.suite}/{self.name}" if self.suite not in ("", self.name) else self.name
+
+    @property
+    def arguments(self) -> tuple[str, ...]:
+        return (*self.command, "--exact", *self.tests) if self.tests else self.command
+
+
+@dataclass(frozen=True)
+class Outcome:
+    """A job that has ended."""
+
+    job: Job
+    exit_code: int
+    output: str
+    seconds: float = 0.0
+    cpu_seconds: float = 0.0
+
+    @property
+    def passed(self) -> bool:
+        return self.exit_code == 0
+
+
+def failed_tests(outcome: Outcome) -> tuple[str, ...]:
+    """The tests that have failed. Empty if the output does not name all of them, as after a crash."""
+    if outcome.job.repeat is Repeat.LIBTEST:
+        listed = re.search(r"^failures:\n((?: {4}\S+\n)+)\ntest result: FAILED.*\s*\Z", outcome.output, re.MULTILINE)
+        return tuple(listed[1].split()) if listed else ()
+    if outcome.job.repeat is Repeat.PYTEST and not re.search(r"^ERROR ", outcome.output, re.MULTILINE):
+        # All cases of a test, because the name of a case may contain anything.
+        return tuple(dict.fromkeys(re.findall(r"^FAILED ([\w./]+::\w+)", outcome.output, re.MULTILINE)))
+    return ()
+
+
+def repetition(outcome: Outcome) -> Job | None:
+    """The job that repeats what has failed, and nothing else."""
+    job, tests = outcome.job, failed_tests(outcome)
+    if job.repeat is Repeat.NEVER:
+        return None
+    if tests and job.repeat is Repeat.LIBTEST:
+        return replace(job, tests=tests, environment={**job.environment, "RUST_TEST_THREADS": "1"})
+    if tests:
+        return replace(job, command=(*job.command, f"ARGS={' '.join(tests)}"))
+    return job
+
+
+def what_failed(outcome: Outcome) -> list[str]:
+    title = outcome.job.title
+    return [f"{title}: {test}" for test in failed_tests(outcome)] or [f"{title}: exit code {outcome.exit_code}"]
+
+
+def remarks(outcome: Outcome, kind: str) -> list[str]:
+    """What tests have said on lines that begin with `kind`: "repeated" or "not tested"."""
+    return [f"{outcome.job.title}: {text}" for text in re.findall(rf"^{kind}: (.*)", outcome.output, re.MULTILINE)]
+
+
+def passed_count(outcome: Outcome) -> int:
+    counts = re.findall(r"^(?:test result: \w+\. |(?:\d+ failed, )?)(\d+) passed", outcome.output, re.MULTILINE)
+    return sum(map(int, counts))
+
+
+def panics(output: str) -> list[str]:
+    """The messages of panics, without backtraces."""
+    lines, left = [], 0
+    for line in output.splitlines():
+        if " panicked at " in line:
+            left = REASON_LINES_MAX
+        elif line.lower().startswith(("stack backtrace:", "note: ", "---- ", "failures:")):
+            left = 0
+        if left > 0:
+            lines.append(line[:REASON_CHARS_MAX])
+            left -= 1
+    return lines

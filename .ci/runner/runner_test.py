@@ -1,0 +1,148 @@
+"""The rules of the runner, and its pool with real processes."""
+
+import contextlib
+import io
+import os
+import tempfile
+import time
+import unittest
+from pathlib import Path
+from unittest import mock
+
+import main
+import plan
+import pool
+from jobs import Job, Outcome, Repeat, failed_tests, passed_count, repetition
+from memory import Memory, subject_hash
+from suites import SUITES, Suite
+
+ROOT = Path(__file__).parents[2]
+PROGRAM = Job("system", ("system",), repeat=Repeat.LIBTEST)
+TWO_FAILED = """
+failures:
+
+---- a::one stdout ----
+failures:
+    printed_by_the_test
+
+failures:
+    a::one
+    b::two
+
+test result: FAILED. 5 passed; 2 failed; 0 ignored; 0 measured; 0 filtered out; finished in 1.00s
+
+"""
+
+
+def shell(name, script, **more):
+    return Job(name, ("sh", "-c", script), **more)
+
+
+class Repetitions(unittest.TestCase):
+    def test_only_the_failed_tests_are_repeated(self):
+        outcome = Outcome(PROGRAM, 101, TWO_FAILED)
+        self.assertEqual(repetition(outcome).arguments, ("system", "--exact", "a::one", "b::two"))
+        self.assertEqual(passed_count(outcome), 5)
+
+    def test_a_crashed_program_is_repeated_whole(self):
+        crashed = Outcome(PROGRAM, -6, TWO_FAILED + "test c::three ... \nstack overflow\n")
+        self.assertEqual(repetition(crashed), PROGRAM)
+
+    def test_pytest_repeats_its_failed_tests_unless_a_fixture_has_failed(self):
+        job = Job("sql", ("make", "test-sql"), repeat=Repeat.PYTEST)
+        output = "FAILED a.py::test_x[1; 2] - no\nFAILED a.py::test_x[3]\n2 failed, 7 passed in 1s\n"
+        self.assertEqual(repetition(Outcome(job, 2, output)).arguments, ("make", "test-sql", "ARGS=a.py::test_x"))
+        self.assertEqual(passed_count(Outcome(job, 2, output)), 7)
+        self.assertEqual(failed_tests(Outcome(job, 2, "ERROR a.py::test_y\n" + output)), ())
+
+
+class Plans(unittest.TestCase):
+    def test_each_test_is_in_one_job_and_a_new_one_in_make_test(self):
+        tests = ["new", "firehose::boto3_delivers", "firehose::other", "the_go_library_passes", "the_go_sdk_works"]
+        jobs = plan.divide([Job("clients", ("clients",)), PROGRAM], {"clients": tests}, SUITES)
+        self.assertIn(PROGRAM, jobs)
+        self.assertEqual(
+            {job.suite: job.tests for job in jobs if job.name == "clients"},
+            {"": tuple(tests[:2]), "firehose": (tests[2],), "go": (tests[3],), "sdks": (tests[4],)},
+        )
+
+    def test_a_name_without_a_test_is_noticed(self):
+        suite = Suite("s", "", (), tests={"kcl": ("renamed_", "kept_")})
+        unknown = plan.names_without_a_test({"kcl": ["kept_one"]}, [suite])
+        self.assertEqual([name for name in unknown if name.startswith("kcl")], ["kcl: renamed_…"])
+
+    def test_due_are_the_changed_suites_and_the_one_that_has_waited_longest(self):
+        suites = [*(Suite(name, "", ("x",)) for name in "abc"), Suite("never", "", ())]
+        hashes = dict.fromkeys("abc", "same")
+        self.assertEqual(list(plan.due(suites, hashes, {})), ["a", "b", "c"])
+        passes = {"a": plan.Pass("other", 3), "b": plan.Pass("same", 2), "c": plan.Pass("same", 1)}
+        self.assertEqual(
+            plan.due(suites, hashes, passes), {"c": "it has waited longest", "a": "its subject has changed"}
+        )
+
+    def test_a_build_stays_ahead_of_its_tests(self):
+        jobs = [Job("short", ()), Job("build", (), alone=True), Job("long", ())]
+        ordered = plan.longest_first(jobs, {"short": 1, "build": 2, "long": 3})
+        self.assertEqual([job.name for job in ordered], ["build", "long", "short"])
+
+
+class WithFiles(unittest.TestCase):
+    def setUp(self):
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.folder = Path(folder.name)
+        self.addCleanup(os.chdir, Path.cwd())
+        os.chdir(ROOT)
+
+    def run_suites(self, jobs, gate_began=None):
+        run, said = main.Run(self.folder), io.StringIO()
+        suites = [main.BY_NAME[name] for name in dict.fromkeys(job.suite for job in jobs)]
+        patched = mock.patch.multiple(main, all_jobs=lambda: jobs, install=lambda _: None)
+        with patched, contextlib.redirect_stdout(said):
+            passed = run.test(with_make_test=False, suites=suites, gate_began=gate_began)
+        return passed, said.getvalue(), run
+
+    def test_a_hash_follows_contents_and_names_and_a_missing_subject_is_an_error(self):
+        hashes = set()
+        (self.folder / "s").mkdir()
+        for name, text in [("a", "1"), ("a", "2"), ("b", "")]:
+            (self.folder / "s" / name).write_text(text)
+            hashes.add(subject_hash(self.folder, ["s"]))
+        self.assertEqual(len(hashes), 3)
+        self.assertRaisesRegex(FileNotFoundError, "moved", subject_hash, self.folder, ["moved"])
+
+    def test_a_damaged_memory_makes_all_suites_due(self):
+        (self.folder / "passes.json").write_text('{"go": {"subj')
+        self.assertEqual(Memory(self.folder).passes(), {})
+
+    def test_every_repetition_is_named(self):
+        second_time = shell("flaky", f"test -e {self.folder}/mark || ! touch {self.folder}/mark", suite="go")
+        passed, said, _ = self.run_suites([second_time, shell("inner", "echo repeated: a: busy", suite="java")])
+        self.assertTrue(passed)
+        self.assertIn("  go/flaky: exit code 1\n  java/inner: a: busy\n", said)
+        self.assertNotIn("No test was repeated", said)
+
+    def test_a_suite_that_fails_or_lacks_a_tool_stays_due(self):
+        self.run_suites([shell("check", "true", suite="go")])
+        jobs = [
+            shell("check", "false", suite="go"),
+            shell("check", "echo not tested: java: no mvn", suite="java"),
+            shell("check", "true", suite="python"),
+        ]
+        passed, said, run = self.run_suites(jobs)
+        self.assertFalse(passed)
+        self.assertIn("FAILED:\n  go/check: exit code 1\n", said)
+        self.assertEqual(list(run.memory.passes()), ["python"])
+
+    def test_the_gate_starts_no_suite_late(self):
+        jobs = [shell("check", "true", suite="go"), shell("check", "false", suite="sql")]
+        for minutes, left in [(61, ["go", "sql"]), (59, ["sql"])]:
+            passed, _, run = self.run_suites(jobs, gate_began=time.time() - minutes * 60)
+            self.assertTrue(passed)
+            self.assertEqual([suite.name for suite in run.left_due], left)
+            self.assertEqual("go" in run.memory.passes(), "go" not in left)
+
+    def test_a_job_that_hangs_is_killed(self):
+        with mock.patch.object(pool, "JOB_SECONDS_MAX", 0):
+            [outcome] = pool.run([shell("hangs", "sleep 60")], self.folder)
+        self.assertEqual((outcome.exit_code, "killed after" in outcome.output), (-9, True))

@@ -1,0 +1,221 @@
+"""The suites that `make test` leaves out, and what each one is about.
+
+Holds: a test is in `make test` unless a suite names it here, so that a new test cannot be forgotten.
+"""
+
+from dataclasses import dataclass, field
+
+from jobs import Job, Repeat
+
+# Packages that need DataFusion.
+SQL_PACKAGES = ("thalweg-sql", "thalweg-sql-cli")
+
+
+@dataclass(frozen=True)
+class Suite:
+    """Tests that run together, in the gate only if they are due."""
+
+    name: str
+    about: str
+    # Files and folders. A change in one of them makes the suite due. Without any, the gate never runs the suite.
+    subject: tuple[str, ...]
+    # What `.ci/setup` installs before the suite starts.
+    tools: tuple[str, ...] = ()
+    # Test programs, each with the beginnings of the names of the tests that belong to the suite.
+    tests: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    commands: tuple[Job, ...] = ()
+    # The gate starts the suite only in its first minutes: fewer for a suite that has a long build of its own.
+    start_within_minutes: int = 60
+
+
+EVERY_TEST = ("",)
+
+# `make test` proves every API of the node with one real client, so these stay in it although a suite names them.
+IN_MAKE_TEST = {
+    "clients": ("firehose::boto3_delivers", "lambda::boto3_manages_mappings_and_invokes"),
+}
+# What `make test` needs beside Rust and Python: chaos/process makes networks, disks and clocks.
+TOOLS_OF_MAKE_TEST = ("chaos", "openssl")
+
+NATIVE_API = (
+    "proto",
+    "crates/base/proto",
+    "crates/api/record-api",
+    "crates/consumers/consumer-groups",
+    "crates/consumers/queues",
+)
+AWS_API = ("crates/api/aws-protocol", "crates/api/aws-api", "crates/api/access")
+CLIENT_TESTS = ("tests/clients/support", "tests/clients/clients.rs")
+LANGUAGES = ("go", "java", "node")
+
+
+def in_client_tests(*names: str) -> tuple[str, ...]:
+    return (*CLIENT_TESTS, *(f"tests/clients/{name}" for name in names))
+
+
+def library(language: str, tools: tuple[str, ...], *also: str) -> Suite:
+    return Suite(
+        language,
+        f"the library in clients/{language}, with its linters and its page",
+        subject=(f"clients/{language}", f"docs/clients/{language}.md", *NATIVE_API, *in_client_tests(*also)),
+        tools=tools,
+        tests={"clients": (f"the_{language}_library_",)},
+    )
+
+
+def make(target: str) -> Job:
+    """A target that compiles or simulates. It takes every core, and fails the same way each time."""
+    return Job(target, ("make", "--no-print-directory", target), alone=True, repeat=Repeat.NEVER)
+
+
+SUITES = (
+    library("go", ("go",)),
+    library("java", ("java",)),
+    library("python", (), "groups"),
+    library("typescript", ("node",)),
+    Suite(
+        "conformance",
+        "the five libraries in the same scenarios, with faults",
+        subject=("clients", "crates/client", *NATIVE_API, *in_client_tests("conformance", "conformance.rs")),
+        tools=LANGUAGES,
+        tests={"conformance": EVERY_TEST},
+    ),
+    Suite(
+        "sdks",
+        "the AWS CLI and the SDKs for Go, Java, JavaScript and Rust; boto3 while nodes fail",
+        subject=(
+            *AWS_API,
+            *in_client_tests("cli", "go", "grpc", "java", "javascript", "python", "rust", "load"),
+            "tests/clients/load.rs",
+            "tests/clients/failover.rs",
+        ),
+        tools=(*LANGUAGES, "jq"),
+        tests={
+            "clients": (
+                "the_aws_cli_",
+                "the_go_sdk_",
+                "the_java_sdk_",
+                "the_javascript_sdk_",
+                "the_rust_sdk_",
+                "a_grpc_client_",
+            ),
+            "load": EVERY_TEST,
+            "failover": EVERY_TEST,
+        },
+    ),
+    Suite(
+        "kcl",
+        "three versions of the Kinesis Client Library",
+        subject=(*AWS_API, "crates/base/lease-tables", *in_client_tests("kcl", "kcl.rs")),
+        tools=("java",),
+        tests={"kcl": EVERY_TEST},
+    ),
+    Suite(
+        "firehose",
+        "delivery streams with five SDKs, Terraform's calls, DuckDB and pyarrow",
+        subject=(
+            *AWS_API,
+            "crates/consumers/delivery",
+            "crates/consumers/jobs",
+            "crates/data/egress",
+            "crates/data/formats",
+            *in_client_tests("firehose", "firehose.rs", "terraform", "cli", "go", "java", "javascript"),
+        ),
+        tools=(*LANGUAGES, "jq", "openssl"),
+        tests={"clients": ("firehose::",)},
+    ),
+    Suite(
+        "lambda",
+        "the runtimes of Lambda for Python and Node.js, and Terraform's calls",
+        subject=(
+            *AWS_API,
+            "crates/consumers/delivery",
+            "crates/consumers/jobs",
+            "crates/consumers/lambda",
+            "crates/consumers/triggers",
+            *in_client_tests("lambda", "lambda-node", "lambda.rs", "firehose", "firehose.rs", "terraform"),
+        ),
+        tools=("node", "cmake", "openssl"),
+        tests={"clients": ("lambda::",)},
+    ),
+    Suite(
+        "browser",
+        "the console in Chromium",
+        subject=("crates/api/console", *in_client_tests("console", "console.rs")),
+        tools=("node", "chromium"),
+        tests={"clients": ("console::",)},
+    ),
+    Suite(
+        "chart",
+        "the Helm chart, its alerts, the image and the packages",
+        subject=(
+            "helm",
+            "packaging",
+            "tests/chart",
+            # The packages quote these pages, and the alerts link to them.
+            "README.md",
+            "docs/clients",
+            "docs/operating",
+            "docs/reference/metrics.md",
+            "docs/reference/settings.md",
+            "crates/app/server/src/config",
+            "crates/app/server/src/metrics",
+        ),
+        tools=(*LANGUAGES, "promtool"),
+        tests={"chart": EVERY_TEST},
+    ),
+    Suite(
+        "compare",
+        "the driver of `make compare`",
+        subject=("tests/compare",),
+        tests={"compare": EVERY_TEST},
+    ),
+    Suite(
+        "sql",
+        "the program thalweg-sql, also beside DuckDB and with the clients of Postgres",
+        subject=(
+            "Cargo.lock",
+            "crates/app/cli",
+            "crates/app/sql",
+            "crates/app/sql-cli",
+            "crates/client",
+            "crates/data",
+            "tests/sql",
+        ),
+        tools=("psql",),
+        commands=(make("check-sql"), Job("sql", ("make", "--no-print-directory", "test-sql"), repeat=Repeat.PYTEST)),
+        start_within_minutes=40,
+    ),
+    Suite(
+        "simulation",
+        "whole clusters under faults: each seed that once failed, and ten fixed ones",
+        subject=(
+            "Cargo.lock",
+            "chaos/checker",
+            "chaos/simulation",
+            "crates/api/node-handles",
+            "crates/api/record-api",
+            "crates/app/server",
+            "crates/base",
+            "crates/client",
+            "crates/consumers",
+            "crates/log",
+        ),
+        commands=(make("simulate-known"),),
+        start_within_minutes=50,
+    ),
+    # A new seed may find a fault that has nothing to do with a change, so these stay out of the gate.
+    Suite(
+        "new-seeds",
+        "the simulation with seeds that are derived from the commit",
+        subject=(),
+        commands=(make("simulate-new"),),
+    ),
+    # A new machine builds three releases for this.
+    Suite(
+        "upgrades",
+        "a rolling upgrade from each release, and back",
+        subject=(),
+        commands=(Job("upgrades", ("tests/system/upgrades",)),),
+    ),
+)
