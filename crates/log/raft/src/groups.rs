@@ -19,6 +19,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use thalweg_storage::{Fence, NodeLog};
 use thalweg_types::{GroupId, NodeId, UnixMillis};
 use tokio::sync::watch;
@@ -71,7 +73,19 @@ impl RaftGroups {
     }
 
     /// Opens a group with the data in its log. Returns the group if it is open already.
-    pub async fn open(
+    ///
+    /// The future is boxed because an `async fn` is compiled in each crate that awaits it, and this one contains all of
+    /// openraft's core.
+    pub fn open(
+        &self,
+        id: GroupId,
+        options: GroupOptions,
+        machine: Box<dyn StateMachine>,
+    ) -> BoxFuture<'_, Result<Group, OpenError>> {
+        self.open_group(id, options, machine).boxed()
+    }
+
+    async fn open_group(
         &self,
         id: GroupId,
         options: GroupOptions,
