@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use thalweg_catalog::{Catalog, JobKind};
+use thalweg_catalog::Catalog;
 use thalweg_client::QueueShards;
 use thalweg_jobs::JobAdmin;
 use thalweg_node_handles::NodeHandles;
@@ -49,7 +49,7 @@ impl std::ops::Deref for QueueApi {
 }
 
 impl QueueApi {
-    /// The queues of a node. `jobs` finds and changes those of the kind [`JobKind::Queue`].
+    /// The queues of a node. `jobs` finds and changes them in the catalog.
     pub fn new(node: NodeHandles, jobs: JobAdmin) -> QueueApi {
         let watches = Watches::default();
         QueueApi(Arc::new(Shared { node, jobs, watches, counts: Arc::default(), images: Mutex::default() }))
