@@ -12,6 +12,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use thalweg_catalog::{ConsumerGroup, StreamDefinition};
 use thalweg_proto::convert::{sequence_number, to_shard_ref};
+use thalweg_proto::errors::Reason;
 use thalweg_proto::v1;
 use thalweg_types::{SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
 use tokio::time::Instant;
@@ -246,15 +247,17 @@ impl Backups {
         };
         let (started, timeout) = (Instant::now(), self.client.request_timeout());
         let mut backoff = Backoff::seeded(self.client.random().seed());
+        let mut doubted_since = None;
         loop {
             let error = match self.load_once(&to.address, request.clone(), started + timeout).await {
                 Ok(next_index) => return Ok(next_index),
                 Err(error) => error,
             };
             let is_final = match &error {
-                // The node may not have heard of the new stream yet.
-                CallError::Refused(refusal) if may_be_outdated(refusal.reason) => {
-                    started.elapsed() >= CATALOG_DELAY_MAX
+                // The node may not have heard of the new stream yet. Earlier releases answer `InUse` if they hear of it
+                // during the call. The time counts from the first such answer, because the node may have been down before.
+                CallError::Refused(refusal) if may_be_outdated(refusal.reason) || refusal.reason == Reason::InUse => {
+                    doubted_since.get_or_insert_with(Instant::now).elapsed() >= CATALOG_DELAY_MAX
                 }
                 CallError::Refused(refusal) => {
                     retry_decision(refusal, Idempotency::Idempotent) == RetryDecision::GiveUp

@@ -6,4 +6,5 @@ mod consuming;
 mod fake;
 mod producing;
 mod reading;
+mod restoring;
 mod tailing;
