@@ -22,6 +22,7 @@ pub mod deletion;
 mod layout;
 pub mod location;
 pub mod manifest;
+mod missing;
 pub mod progress;
 mod records;
 pub mod restore;

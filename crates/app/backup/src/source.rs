@@ -9,6 +9,7 @@ use thalweg_client::{
 };
 
 use crate::BackupError;
+use crate::missing::unless_outdated;
 
 /// A stream that is backed up.
 pub(crate) struct StreamSource<'a> {
@@ -97,7 +98,21 @@ impl ShardSource<'_> {
         }
         let StreamSource { client, name, found, .. } = self.stream;
         let options = ReadOptions { incarnation: Some(found.stream_id), max_bytes, ..ReadOptions::default() };
-        Ok(client.backups().read(name, self.shard, position, options).await?)
+        let read = || async move { Ok(client.backups().read(name, self.shard, position, options).await?) };
+        unless_outdated(read, || self.exists()).await
+    }
+
+    /// Whether the catalog that a majority confirms still has the shard.
+    async fn exists(&self) -> Result<bool, BackupError> {
+        let StreamSource { client, name, found, .. } = self.stream;
+        match client.backups().source(name).await {
+            Ok(now) => {
+                Ok(now.stream_id == found.stream_id && now.definition.shards.iter().any(|shard| shard.id == self.shard))
+            }
+            // `InUse`: the stream is being deleted, or another one of its name is being created.
+            Err(error) if matches!(error.reason(), Some(Reason::StreamNotFound | Reason::InUse)) => Ok(false),
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// Without a majority: the batches from `index` on that may not be committed.
@@ -112,10 +127,11 @@ impl ShardSource<'_> {
             return Ok(survivors.positions(groups).await);
         }
         let StreamSource { client, name, found, .. } = self.stream;
-        match client.backups().positions(name, found.stream_id, self.shard, groups).await {
+        let ask = || async move { Ok(client.backups().positions(name, found.stream_id, self.shard, groups).await?) };
+        match unless_outdated(ask, || self.exists()).await {
             // Retention has deleted the shard since it was copied.
-            Err(error) if error.reason() == Some(Reason::ShardNotFound) => Ok(Vec::new()),
-            read => Ok(read?),
+            Err(BackupError::Call(error)) if error.reason() == Some(Reason::ShardNotFound) => Ok(Vec::new()),
+            read => read,
         }
     }
 }
