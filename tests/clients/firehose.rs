@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use client_tests::{DevCluster, Program, Server, installed};
+use thalweg_sandbox::notice;
 use thalweg_test_cluster::{eventually, in_one_attempt};
 
 use crate::{CLI, GO, HANDLED_WITHIN, JAVA, JAVASCRIPT, passes};
@@ -79,7 +80,7 @@ async fn terraform_finds_no_difference_after_any_step() {
 pub(crate) fn has_terraform() -> bool {
     let has_providers = std::env::var_os("TERRAFORM_PROVIDERS").is_some();
     if !has_providers {
-        eprintln!("terraform: not tested, for want of TERRAFORM_PROVIDERS; see tests/clients/terraform/README.md");
+        notice::left_out("terraform", "TERRAFORM_PROVIDERS is not set; see tests/clients/terraform/README.md");
     }
     has_providers && TERRAFORM.can_run()
 }

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use client_tests::{DevCluster, Program};
 use serde_json::Value;
-use thalweg_sandbox::thalweg_binary;
+use thalweg_sandbox::{notice, thalweg_binary};
 
 /// The SDK is in the folder of the program in `clients.rs`, and compiled only once.
 const RUST: Program = Program {
@@ -38,6 +38,9 @@ async fn is_a_load(program: Program, sdk: &str, format: &str) {
         let mut report = Value::Null;
         // On a busy machine, no call may end within a short time.
         for duration in ["2s", "10s", "30s"] {
+            if !report.is_null() {
+                notice::repeated(format!("no call has ended in time; now for {duration}"));
+            }
             report = bench(&program, &cluster, records, duration).await;
             if report["records"].as_u64() > Some(0) && report["ack_latency_us"]["count"].as_u64() > Some(0) {
                 break;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use base64_simd::STANDARD as BASE64;
 use serde_json::{Value, json};
 use thalweg_client::{LimitsProfile, ListShards, ShardLimits, StreamPatch};
+use thalweg_sandbox::notice;
 use thalweg_types::{SequenceNumber, UnixMillis};
 use tokio::time::Instant;
 
@@ -262,6 +263,7 @@ async fn limits_hold_for_the_cluster_and_not_for_each_node() {
         // A new leader begins to count. On a busy machine, the other nodes hear of it late.
         tokio::time::sleep(Duration::from_secs(2)).await;
         assert_ne!(leader_term("shared-limits").await, term, "{broken}");
+        notice::repeated(format!("the leader has changed: {broken}"));
     }
 }
 

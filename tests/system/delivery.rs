@@ -8,6 +8,7 @@ use std::time::Duration;
 use thalweg_checker::{DeliveredObject, Hash, History, Outcome, Producer, Write, check_objects};
 use thalweg_client::deliveries::{DeliverySettings, GroupShardState, Place};
 use thalweg_client::{Client, GroupStart, ListShards, NodeId, Record, ShardFilter, ShardId, StreamName};
+use thalweg_sandbox::notice;
 use thalweg_test_cluster::{ClusterOptions, TestCluster, eventually};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -91,7 +92,10 @@ async fn check(storage: &Storage, history: &History) {
 async fn each_record_is_in_one_object_while_nodes_die_and_the_storage_fails() {
     let server = SeaweedFs::start().await;
     if server.is_none() {
-        eprintln!("without `weed` on the PATH, the small server of the tests keeps the objects");
+        notice::left_out(
+            "deliveries to SeaweedFS",
+            "`weed` is not on the PATH, so the server of the tests keeps the objects",
+        );
     }
     let storage = Arc::new(Storage::with_faults(server));
     let (mut cluster, client, stream) = cluster().await;

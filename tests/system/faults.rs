@@ -9,6 +9,7 @@ use std::time::Duration;
 use thalweg_client::{Client, NodeId, Options, Position, ReadOptions, Record, ShardId, StreamName};
 use thalweg_proto::v1::record_service_client::RecordServiceClient;
 use thalweg_proto::v1::{self, ReadRequest, ShardRef, position::At};
+use thalweg_sandbox::notice;
 use thalweg_test_cluster::{
     ClusterOptions, Load, LoadOptions, Strace, TestCluster, TestNode, Written, eventually, history, read_all,
 };
@@ -202,7 +203,10 @@ async fn a_full_disk_refuses_writes_serves_reads_and_recovers_with_room() {
     let dir = std::env::temp_dir();
     let free = free_bytes(&dir);
     if free < 16 * GIB {
-        return eprintln!("skipped: needs 16 GiB free in {}", dir.display());
+        return notice::left_out(
+            "a disk that fills up under a cluster",
+            format!("needs 16 GiB free in {}", dir.display()),
+        );
     }
     // The reserve is so large that 4 GiB decide whether the disk counts as full.
     let reserve = (free - 4 * GIB).to_string();
@@ -215,7 +219,10 @@ async fn a_full_disk_refuses_writes_serves_reads_and_recovers_with_room() {
     client.append(&stream, vec![Record::new("key", "before")]).await.unwrap();
 
     let Some(ballast) = ballast(&dir, 8 * GIB) else {
-        return eprintln!("skipped: no room can be taken in {}", dir.display());
+        return notice::not_tested(
+            "a disk that fills up under a cluster",
+            format!("`fallocate` fails in {}", dir.display()),
+        );
     };
     // The outcome of a write in flight may be unknown when the leader notices. Soon every write is definitely refused.
     let refused = async || {

@@ -7,6 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use thalweg_client::{Client, NodeId, Options, StreamName};
+use thalweg_sandbox::notice;
 use thalweg_test_cluster::{
     ClusterOptions, Load, LoadOptions, TestCluster, TestNode, Written, eventually, history, read_all,
 };
@@ -276,8 +277,7 @@ async fn nodes_whose_only_seed_is_one_name_for_all_of_them_form_one_cluster() {
     let (hosts, machines) = (dir.path().join("hosts"), [11, 12, 13].map(|machine| format!("127.0.0.{machine}")));
     std::fs::write(&hosts, machines.iter().map(|ip| format!("{ip} nodes.test\n")).collect::<String>()).unwrap();
     let Some(command) = with_hosts(&hosts) else {
-        eprintln!("skipped: this machine allows no name resolution of one's own (unshare --mount)");
-        return;
+        return notice::not_tested("one name as the seed of all nodes", "needs root and `unshare --mount`");
     };
     let port = std::net::TcpListener::bind((&*machines[0], 0)).unwrap().local_addr().unwrap().port();
     let mut processes = Processes(Vec::new());

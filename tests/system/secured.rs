@@ -22,6 +22,7 @@ use thalweg_client::{Client, CreateStream, Credentials, NewAccessKey, Options, R
 use thalweg_proto::credentials::token;
 use thalweg_proto::public_methods;
 use thalweg_sandbox::namespaces::{self, Network};
+use thalweg_sandbox::notice;
 use thalweg_sandbox::tools::run;
 use thalweg_server::{Config, Listeners, Node, OPERATOR_FILE};
 use thalweg_tls::dial::Dialler;
@@ -54,8 +55,7 @@ fn a_cluster_with_the_settings_of_the_security_page_answers_only_callers_with_a_
     let is_possible =
         namespaces::command(Network::Own).args(["ip", "link"]).output().is_ok_and(|ran| ran.status.success());
     if !is_possible {
-        assert!(!namespaces::is_required(), "needs `ip` and network namespaces");
-        return eprintln!("skipped: needs `ip` and network namespaces");
+        return notice::not_tested("the settings of the security page", "needs root, `ip` and network namespaces");
     }
     let mut again = namespaces::command(Network::Own);
     again.arg(std::env::current_exe().unwrap()).args(["--exact", "--nocapture"]);

@@ -11,6 +11,7 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
 use thalweg_client::{Record, StreamName};
+use thalweg_sandbox::notice;
 use thalweg_sandbox::thalweg_binary;
 use thalweg_test_cluster::{ClusterOptions, TestCluster, short_or_soak};
 use tokio::time::Instant;
@@ -84,7 +85,7 @@ fn anonymous_bytes(process: u32) -> u64 {
 async fn nodes_with_the_least_memory_survive_writers_of_large_records() {
     let groups = match MemoryGroups::create(3, MEMORY_BYTES) {
         Ok(groups) => groups,
-        Err(why) => return eprintln!("skipped: this user cannot limit the memory of processes: {why}"),
+        Err(why) => return notice::not_tested("nodes with the least memory", format!("needs a control group: {why}")),
     };
     let scratch = tempfile::tempdir().unwrap();
     let options = ClusterOptions::new(env!("CARGO_BIN_EXE_test-node"));

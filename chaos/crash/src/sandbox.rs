@@ -5,7 +5,8 @@ use std::ops::Deref;
 use std::path::PathBuf;
 
 use thalweg_sandbox::namespaces::{self, Network};
-pub use thalweg_sandbox::namespaces::{die_with_parent, is_inside, is_required};
+pub use thalweg_sandbox::namespaces::{die_with_parent, is_inside};
+pub use thalweg_sandbox::notice::is_required;
 use thalweg_sandbox::tools::run;
 pub use thalweg_sandbox::volume::{FileSystem, cut_command};
 use thalweg_sandbox::{RunDir, volume};

@@ -1,7 +1,8 @@
 //! A short run of all parts; `make crash` makes a long one.
 
-use std::io::Write;
 use std::process::Command;
+
+use thalweg_sandbox::notice;
 
 #[test]
 fn nothing_acknowledged_is_lost_in_silence_by_any_fault() {
@@ -11,9 +12,8 @@ fn nothing_acknowledged_is_lost_in_silence_by_any_fault() {
         .expect("the program starts");
     let (said, complaint) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     println!("{said}");
-    // This bypasses the test's output capture, so that a skipped test is visible even if everything passes.
-    if let Some(why) = said.lines().find(|line| line.starts_with("not run here: ")) {
-        let _ = writeln!(std::io::stderr(), "{why}");
+    if let Some(why) = said.lines().find_map(|line| line.strip_prefix("not run here: power cuts and bad disks: ")) {
+        notice::not_tested("power cuts and bad disks", why);
     }
     assert!(output.status.success(), "{said}\n{complaint}");
     assert!(said.contains("0 promises broken, 0 kinds of faults never happened"), "{said}");

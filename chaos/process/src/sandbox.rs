@@ -6,7 +6,8 @@ use std::path::Path;
 
 pub(crate) use thalweg_sandbox::RunDir;
 use thalweg_sandbox::namespaces::{self, Network};
-pub(crate) use thalweg_sandbox::namespaces::{die_with_parent, is_inside, is_required};
+pub(crate) use thalweg_sandbox::namespaces::{die_with_parent, is_inside};
+pub(crate) use thalweg_sandbox::notice::is_required;
 
 use crate::tools;
 

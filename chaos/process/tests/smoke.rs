@@ -1,10 +1,9 @@
 //! A short run against real servers, as `make chaos SCENARIO=smoke` does it.
 
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use thalweg_sandbox::thalweg_binary;
+use thalweg_sandbox::{notice, thalweg_binary};
 
 fn scenario(name: &str) -> PathBuf {
     PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo runs this")).join("../scenarios").join(name)
@@ -19,12 +18,10 @@ fn a_cluster_whose_nodes_die_halt_lose_power_and_are_cut_off_keeps_every_promise
     let output = chaos.output().expect("the program was just built");
     let (said, told) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     println!("{told}{said}");
-    assert!(output.status.success(), "see {}", results.display());
-    // This bypasses the test's output capture, so that a skipped test is visible even if everything passes.
-    if let Some(why) = said.lines().find(|line| line.starts_with("not run here: ")) {
-        let _ = writeln!(std::io::stderr(), "process chaos: {why}");
-        return;
+    if let Some(why) = said.lines().find_map(|line| line.strip_prefix("not run here: ")) {
+        return notice::not_tested("process chaos", why);
     }
+    assert!(output.status.success(), "see {}", results.display());
     assert!(said.contains("PASSED: smoke"), "it ended without a verdict");
     let report = std::fs::read_to_string(results.join("report.html")).expect("a run leaves a report");
     assert!(report.contains("<svg") && report.contains("power-cut") && !report.contains("http://"));

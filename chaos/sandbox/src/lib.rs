@@ -1,5 +1,5 @@
-//! Tools for test programs that start real servers: the server's binary, namespaces, a directory for each run, and
-//! file systems whose power can be cut.
+//! Tools for test programs that start real servers: the server's binary, namespaces, a directory for each run,
+//! file systems whose power can be cut, and [notices](notice) for the test runner.
 //!
 //! Holds: however a program ends, the kernel ends its processes, unmounts its file systems and frees its loop
 //! devices, unless the program is killed while one of its file systems is frozen. Only a directory may remain, and
@@ -7,6 +7,7 @@
 
 mod binary;
 pub mod namespaces;
+pub mod notice;
 pub mod run_dir;
 pub mod segment;
 pub mod tools;

@@ -13,8 +13,6 @@ use crate::tools;
 
 /// Set for a program inside the namespaces.
 const INSIDE: &str = "THALWEG_CHAOS_INSIDE";
-/// Makes a test fail, instead of being skipped, if this machine cannot run it.
-const REQUIRED: &str = "THALWEG_CHAOS_REQUIRED";
 
 /// Tools that every run needs, and the Debian packages that bring them.
 const TOOLS: [(&str, &str); 6] = [
@@ -59,11 +57,6 @@ pub fn missing(network: Network, more: &[(&str, &str)]) -> Option<String> {
     let net = network.option();
     let probe = format!("unshare {net} --mount --pid --fork --mount-proc mount -t tmpfs probe /mnt");
     tools::run(&probe).err().map(|error| format!("no namespaces or mounts: {error}"))
-}
-
-/// Whether a test that cannot run on this machine must fail.
-pub fn is_required() -> bool {
-    std::env::var_os(REQUIRED).is_some_and(|value| value == "1")
 }
 
 /// Whether this process is inside.

@@ -10,6 +10,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use thalweg_sandbox::notice;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::task::JoinHandle;
@@ -209,9 +210,7 @@ pub fn has_tools(program: &str, tools: &[&str]) -> bool {
     if missing.is_empty() {
         return true;
     }
-    let said = format!("{program}: not tested, for want of {}", missing.join(", "));
-    assert!(std::env::var_os("CI").is_none(), "{said}");
-    eprintln!("{said}");
+    notice::not_tested(program, format!("needs {}", missing.join(", ")));
     false
 }
 

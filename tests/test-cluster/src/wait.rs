@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use thalweg_sandbox::notice;
 use tokio::time::Instant;
 
 /// Interval between two polls.
@@ -27,16 +28,17 @@ pub async fn eventually<T>(
 }
 
 /// Calls `attempt` until it succeeds, a few times at most. For promises that hold while no node and no client is taken
-/// for dead: on a busy machine that happens without a fault, and records come again.
+/// for dead: on a busy machine that happens without a fault, and records come again. Each repetition is
+/// [named](notice::repeated).
 pub async fn in_one_attempt(mut attempt: impl AsyncFnMut() -> anyhow::Result<()>) -> anyhow::Result<()> {
-    let mut failures = Vec::new();
+    let mut failures = Vec::<String>::new();
     while failures.len() < ATTEMPTS_MAX {
+        if let Some(failure) = failures.last() {
+            notice::repeated(failure);
+        }
         match attempt().await {
             Ok(()) => return Ok(()),
-            Err(failure) => {
-                println!("attempt {} has failed: {failure:#}", failures.len() + 1);
-                failures.push(format!("{failure:#}"));
-            }
+            Err(failure) => failures.push(format!("{failure:#}")),
         }
     }
     anyhow::bail!("all attempts have failed: {failures:#?}")

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use crate::notice;
 use crate::support::{LONG, TestCluster};
 use thalweg_catalog::{Catalog, Changes};
 use thalweg_proto::peer::controller_peer_service_client::ControllerPeerServiceClient;
@@ -31,7 +32,10 @@ impl Ended {
 /// Repeats a test, each time with a new cluster, until one leader has led from its beginning to its end.
 /// The played node names the run that the others have worked with; its token is passed on.
 async fn under_one_leader(test: impl AsyncFn(&TestCluster, u64) -> Result<(), Ended>) {
-    for _ in 0..ATTEMPTS {
+    for attempt in 0..ATTEMPTS {
+        if attempt > 0 {
+            notice::repeated("the controller changed its leader");
+        }
         let mut cluster = TestCluster::formed(PLAYED).await;
         let token = token_of_played(&cluster).await;
         cluster.kill(PLAYED).await;

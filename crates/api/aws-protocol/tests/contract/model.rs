@@ -1,11 +1,9 @@
 //! The tables agree with AWS's published model.
 //!
 //! `model.txt` has one line for each operation, written by `model.py` from botocore's copy of the model. The
-//! tables are always compared with that file; the file is compared with botocore if botocore is installed.
+//! tables are always compared with that file; the file is compared with the version of botocore that wrote it.
 
 use std::fmt::{Display, Write as _};
-use std::io::Write as _;
-use std::process::Command;
 
 use thalweg_aws_protocol::Operation;
 use thalweg_aws_protocol::model::{Bounds, Shape, StructShape, TextShape};
@@ -27,25 +25,7 @@ fn the_tables_say_what_the_published_model_says() {
 
 #[test]
 fn the_fixture_is_what_botocore_has() {
-    let script = std::path::PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo runs this"))
-        .join("tests/contract/model.py");
-    let python = std::env::var("THALWEG_PYTHON").unwrap_or_else(|_| "python3".to_owned());
-    let output = match Command::new(&python).arg(script).output() {
-        Ok(output) => output,
-        Err(error) => return skipped(&format!("{python}: {error}")),
-    };
-    let told = String::from_utf8_lossy(&output.stdout);
-    match output.status.code() {
-        Some(0) => {}
-        Some(77) => skipped(told.trim()),
-        _ => panic!("{told}{}", String::from_utf8_lossy(&output.stderr)),
-    }
-}
-
-/// Prints the reason even if the output of tests is captured.
-#[allow(clippy::explicit_write, reason = "what eprintln prints is captured")]
-fn skipped(reason: &str) {
-    writeln!(std::io::stderr(), "SKIPPED the_fixture_is_what_botocore_has: {reason}").unwrap();
+    crate::sign_python::run("contract/model.py", b"");
 }
 
 #[test]

@@ -16,9 +16,7 @@ pub(crate) fn run(script: &str, input: &[u8]) -> Option<String> {
     let python = match python() {
         Ok(python) => python,
         Err(reason) => {
-            assert!(env::var_os("CI").is_none(), "{BOTOCORE} is needed in CI: {reason}");
-            // Not `eprintln!`, which the test runner hides when a test passes.
-            let _ = writeln!(std::io::stderr(), "SKIPPED {script}: no {BOTOCORE}: {reason}");
+            crate::notice::not_tested(script, format!("needs {BOTOCORE}: {reason}"));
             return None;
         }
     };
@@ -35,7 +33,8 @@ pub(crate) fn run(script: &str, input: &[u8]) -> Option<String> {
     stdin.write_all(input).expect("the script reads all its input before it prints");
     drop(stdin);
     let output = child.wait_with_output().expect("the script ends");
-    assert!(output.status.success(), "{}: {}", output.status, String::from_utf8_lossy(&output.stderr));
+    let said = [&output.stdout, &output.stderr].map(|said| String::from_utf8_lossy(said)).concat();
+    assert!(output.status.success(), "{}: {said}", output.status);
     Some(String::from_utf8(output.stdout).expect("the script prints UTF-8"))
 }
 
@@ -49,7 +48,8 @@ fn python() -> Result<PathBuf, String> {
     let lock = File::create(cache.join("venv.lock")).map_err(explain)?;
     lock.lock().map_err(explain)?;
     let (venv, python) = (cache.join("venv"), cache.join("venv/bin/python"));
-    if succeeds(Command::new(&python).args(["-c", "import botocore"])).is_err() {
+    let has_version = format!("import botocore; assert 'botocore==' + botocore.__version__ == '{BOTOCORE}'");
+    if succeeds(Command::new(&python).args(["-c", &has_version])).is_err() {
         succeeds(Command::new("python3").args(["-m", "venv"]).arg(venv))?;
         let install = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check", BOTOCORE];
         succeeds(Command::new(&python).args(install))?;

@@ -10,6 +10,7 @@ use futures::StreamExt;
 use thalweg_raft::Group;
 use thalweg_types::NodeId;
 
+use crate::notice;
 use crate::support::Cluster;
 
 const MEMBERS: [u64; 3] = [1, 2, 3];
@@ -154,7 +155,10 @@ impl Crowd {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn starved_nodes_repeat_no_election_because_of_other_groups() {
-    for _ in 0..ATTEMPTS_MAX {
+    for attempt in 0..ATTEMPTS_MAX {
+        if attempt > 0 {
+            notice::repeated("more than a tenth of the elections were repeated");
+        }
         let mut crowd = Crowd::new(short_or_soak(60, 1_000), STARVED).await;
         let founded = crowd.found().await.was_once("new groups");
         let restarted = crowd.restart().await.was_once("all nodes restarted");
@@ -176,6 +180,9 @@ fn a_group_costs_the_same_cpu_time_among_five_times_as_many() {
     let mut alone = std::process::Command::new(std::env::current_exe().unwrap());
     let ran = alone.args(["--exact", "--nocapture", &name]).env(ALONE, "1").output().unwrap();
     let said = [ran.stdout, ran.stderr].map(|said| String::from_utf8_lossy(&said).into_owned()).concat();
+    notice::pass_on(&said);
+    // Without the notices, which would be counted twice.
+    let said = said.replace("\nrepeated: ", "\n");
     println!("{said}");
     assert!(ran.status.success() && said.contains("1 passed"), "{said}");
 }
@@ -184,6 +191,9 @@ async fn compare_costs() {
     let mut ratios = Vec::<f64>::new();
     while ratios.last().is_none_or(|ratio| *ratio > DEARER_MAX) {
         assert!(ratios.len() < ATTEMPTS_MAX, "times as much CPU time a group: {ratios:?}");
+        if let Some(ratio) = ratios.last() {
+            notice::repeated(format!("a group took {ratio:.1} times as much CPU time"));
+        }
         ratios.push(cost_ratio().await);
     }
 }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use thalweg_raft::{Group, MembershipError, Payload, ProposeError};
 use thalweg_types::{GroupId, NodeId};
 
+use crate::notice;
 use crate::support::{Cluster, PATIENCE, SEARCHED_ANEW, assert_quick, bodies, command, leader_of, put};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -431,6 +432,7 @@ async fn a_follower_says_how_far_behind_it_is_and_whether_it_was_ever_close() {
         // It expects a leader only for a second, which a busy machine may take until here.
         attempts += 1;
         assert!(attempts < 10, "no leader has informed it yet");
+        notice::repeated("the replica no longer expected a leader when the test looked");
         drop(back);
         parts = cluster.stop_without_checkpoint(away).await;
     };

@@ -6,6 +6,9 @@ mod fence;
 mod full;
 mod gated;
 mod group;
+#[allow(dead_code, unreachable_pub, reason = "shared with other test programs")]
+#[path = "../../../../../chaos/sandbox/src/notice.rs"]
+mod notice;
 mod recover;
 mod repair;
 mod support;

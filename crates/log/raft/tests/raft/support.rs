@@ -318,6 +318,9 @@ pub(crate) async fn leader_of<'a>(groups: impl IntoIterator<Item = &'a Group>) -
 pub(crate) async fn assert_quick(limit: Duration, mut attempt: impl AsyncFnMut() -> Duration) {
     let mut slow = Vec::new();
     for _ in 0..ATTEMPTS_MAX {
+        if let Some(took) = slow.last() {
+            crate::notice::repeated(format!("took {took:?}, not less than {limit:?}"));
+        }
         match attempt().await {
             took if took < limit => return,
             took => slow.push(took),

@@ -6,6 +6,9 @@ mod cursors;
 mod feature_levels;
 mod group_lag;
 mod load;
+#[allow(dead_code, unreachable_pub, reason = "shared with other test programs")]
+#[path = "../../../../../chaos/sandbox/src/notice.rs"]
+mod notice;
 mod read;
 mod replicas;
 mod reshard;

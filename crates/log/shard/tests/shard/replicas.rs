@@ -11,6 +11,7 @@ use thalweg_shard::read::{ReadError, ReadPosition};
 use thalweg_types::{GroupId, NodeId, ShardId, StreamId};
 use tokio::sync::watch;
 
+use crate::notice;
 use crate::support::*;
 
 /// Long enough for a leader to start any duty that it has.
@@ -70,6 +71,9 @@ async fn after_a_restart_of_all_nodes_each_shard_elects_its_preferred_leader_at_
         let elections = terms.last().map(|before| sum - before);
         if elections.is_some_and(|elections| elections < u64::from(SHARDS) * 3 / 2) {
             return;
+        }
+        if let Some(elections) = elections.filter(|_| terms.len() < 3) {
+            notice::repeated(format!("{elections} elections for {SHARDS} shards"));
         }
         terms.push(sum);
         for id in 1..=3 {

@@ -55,6 +55,12 @@ fn block_bytes(dir: &Path) -> usize {
 mod tests {
     use super::*;
 
+    /// Tells the test runner, past the capture of the harness.
+    fn not_tested(why: &str) {
+        let line = format!("\nnot tested: a block that direct I/O refuses: the temporary folder {why}\n");
+        io::Write::write_all(&mut io::stderr(), line.as_bytes()).unwrap();
+    }
+
     #[test]
     fn the_probe_leaves_no_file_and_agrees_with_what_the_file_system_takes() {
         let dir = tempfile::tempdir().unwrap();
@@ -67,13 +73,12 @@ mod tests {
     fn a_file_system_that_opens_the_file_and_refuses_the_block_does_not_count() {
         let dir = tempfile::tempdir().unwrap();
         if !works_in(dir.path()) {
-            eprintln!("skipped: {} has no direct I/O", dir.path().display());
-            return;
+            return not_tested("has no direct I/O");
         }
         // No disk takes blocks of this size, as some file systems take none of 4 KiB.
         match try_write(&dir.path().join("probe"), 64) {
             Err(refused) => assert_eq!(refused.kind(), io::ErrorKind::InvalidInput, "{refused}"),
-            Ok(()) => eprintln!("skipped: {} has no blocks, as tmpfs", dir.path().display()),
+            Ok(()) => not_tested("has no blocks, as tmpfs"),
         }
     }
 }
