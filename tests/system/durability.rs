@@ -67,9 +67,6 @@ fn sync_times(trace: &str) -> Vec<u64> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_acknowledgement_follows_a_sync_on_a_majority() {
-    if !Strace::works() {
-        return eprintln!("skipped: strace is missing or may not trace here");
-    }
     let mut cluster = start().await;
     let nodes = nodes_that_synced_for_each_write(&mut cluster, Durability::Fsync).await;
     assert!(nodes.iter().all(|synced| *synced >= 2), "{nodes:?}");
@@ -77,9 +74,6 @@ async fn every_acknowledgement_follows_a_sync_on_a_majority() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn with_durability_os_an_acknowledgement_needs_no_sync() {
-    if !Strace::works() {
-        return eprintln!("skipped: strace is missing or may not trace here");
-    }
     let mut cluster = start().await;
     let nodes = nodes_that_synced_for_each_write(&mut cluster, Durability::Os).await;
     let synced = nodes.iter().filter(|synced| **synced >= 2).count();

@@ -162,9 +162,6 @@ async fn a_flipped_byte_in_the_record_store_is_never_served() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_whose_sync_fails_ends_with_a_message_and_the_others_go_on() {
-    if !Strace::works() {
-        return eprintln!("skipped: strace is missing or may not trace here");
-    }
     let (mut cluster, stream, id) = start().await;
     let client = cluster.client();
     let load = Load::start(&client, &stream, LoadOptions::default());

@@ -1,16 +1,21 @@
 //! Runs strace on a node, to see its system calls or to inject errors into them.
 
+use std::fs::File;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command};
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{TestNode, eventually};
 
 /// Maximum time in which strace attaches.
 const ATTACH_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// What lets strace attach.
+const REMEDY: &str = "this test needs strace and the right to trace: `apt-get install strace`, and run as root or after \
+                      `sysctl kernel.yama.ptrace_scope=0`; a container needs `--cap-add SYS_PTRACE`";
 
 /// A trace of one node. The node continues when the trace ends.
 #[derive(Debug)]
@@ -20,26 +25,28 @@ pub struct Strace {
 }
 
 impl Strace {
-    /// Whether strace works on this machine.
-    pub fn works() -> bool {
-        let probe = Command::new("strace").args(["-o", "/dev/null", "true"]).stderr(Stdio::null()).status();
-        probe.is_ok_and(|status| status.success())
-    }
-
     /// Attaches to all threads of a node, with these options of strace. Returns when strace is attached, or when the
-    /// node has ended because of an error that strace injects.
+    /// node has ended because of an error that strace injects. If strace cannot trace, the error says what to do.
     pub async fn attach(node: &TestNode, options: &[&str]) -> anyhow::Result<Strace> {
         let process = node.process_id().context("the node does not run")?;
         let output = node.scratch_path("strace");
+        let complaints = node.scratch_path("strace-stderr");
         let child = Command::new("strace")
             .args(["-f", "-ttt", "-p", &process.to_string(), "-o"])
             .arg(&output)
             .args(options)
-            .stderr(Stdio::null())
+            .stderr(File::create(&complaints)?)
             .spawn()
-            .context("cannot start strace")?;
-        let strace = Strace { child, output };
-        eventually("strace has attached", ATTACH_TIMEOUT, async || traced(process)).await?;
+            .with_context(|| format!("cannot start strace; {REMEDY}"))?;
+        let mut strace = Strace { child, output };
+        let attached = eventually("strace has attached", ATTACH_TIMEOUT, async || {
+            // In this order, because strace also ends with a node that has ended.
+            let has_ended = !matches!(strace.child.try_wait(), Ok(None));
+            traced(process).map(|()| true).or(has_ended.then_some(false))
+        });
+        if !attached.await.context(REMEDY)? {
+            bail!("strace cannot trace: {}; {REMEDY}", std::fs::read_to_string(&complaints)?.trim());
+        }
         Ok(strace)
     }
 
