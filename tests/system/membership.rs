@@ -107,18 +107,24 @@ async fn a_drained_node_hands_over_leaders_and_replicas_without_a_failed_write()
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_stays_dead_has_its_replicas_rebuilt_elsewhere() {
     let mut story = Story::begin_with_a_loss(4).await;
-    story.cluster.node(NodeId(1)).kill().unwrap();
-    replicas_moved_off(&story.client, &story.stream, NodeId(1)).await;
-    story.load.wait_acked(200).await.unwrap();
-    let returned = story.cluster.node(NodeId(1));
-    returned.restart().await.unwrap();
-    // If the node is slow, the balancer may want all of its replicas again before it has deleted one.
-    let settled = async || {
+    let dead = NodeId(1);
+    let holds = async || {
         let shards = story.client.streams().list_shards(&story.stream, ListShards::default()).await.ok()?;
-        let has_all = shards.iter().all(|shard| shard.replicas.contains(&NodeId(1)));
-        (has_all || returned.log().contains("deletes a replica that was released")).then_some(())
+        let held = shards.iter().filter(|shard| shard.present_replicas.contains(&dead)).count();
+        (held > 0).then_some(held)
     };
-    eventually("it gives up what it held", MOVE_TIMEOUT, settled).await.unwrap();
+    let held = eventually("the node has replicas", MOVE_TIMEOUT, holds).await.unwrap();
+    story.cluster.node(dead).kill().unwrap();
+    replicas_moved_off(&story.client, &story.stream, dead).await;
+    story.load.wait_acked(200).await.unwrap();
+    // Otherwise the balancer may give the node its replicas back before it has deleted them.
+    story.client.cluster().drain(dead).await.unwrap();
+    let returned = story.cluster.node(dead);
+    let deletions = |log: String| log.matches("deletes a replica that was released").count();
+    let before = deletions(returned.log());
+    returned.restart().await.unwrap();
+    let gave_up = async || (deletions(returned.log()) - before >= held).then_some(());
+    eventually("it gives up all that it held", MOVE_TIMEOUT, gave_up).await.unwrap();
     story.end().await;
 }
 
