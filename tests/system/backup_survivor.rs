@@ -3,9 +3,11 @@
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use thalweg_client::{GroupStart, NodeId, Record, SequenceNumber, StreamName};
+use thalweg_client::backup::GroupPosition;
+use thalweg_client::{GroupStart, NodeId, Record, SequenceNumber, ShardId, StreamName};
 use thalweg_proto::convert::to_shard_ref;
 use thalweg_proto::v1;
+use thalweg_proto::v1::load_service_client::LoadServiceClient;
 use thalweg_proto::v1::record_service_client::RecordServiceClient;
 use thalweg_sandbox::thalweg_binary;
 use thalweg_test_cluster::{ClusterOptions, TestCluster, eventually};
@@ -43,6 +45,18 @@ async fn has(address: &str, stream: thalweg_client::StreamId, number: SequenceNu
     eventually("the node has the newest record", PATIENCE, &mut read).await.unwrap();
 }
 
+/// Waits until one node knows that a group has come this far in a shard: like a record, a cursor may reach it last.
+async fn has_cursor(address: &str, stream: thalweg_client::StreamId, shard: ShardId, wanted: &GroupPosition) {
+    let mut loads = LoadServiceClient::connect(format!("http://{address}")).await.unwrap();
+    let request = v1::ListPositionsRequest { shard: Some(to_shard_ref(stream, shard)) };
+    let done = wanted.done.map(|done| done.to_string()).unwrap_or_default();
+    let knows = async || {
+        let positions = loads.list_positions(request).await.ok()?.into_inner().positions;
+        positions.iter().any(|position| position.done == done).then_some(())
+    };
+    eventually("the node has the newest cursor", PATIENCE, knows).await.unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn what_the_only_survivor_has_is_saved_and_restored_elsewhere() {
     let (name, dir): (StreamName, _) = ("orders".parse().unwrap(), tempfile::tempdir().unwrap());
@@ -59,6 +73,12 @@ async fn what_the_only_survivor_has_is_saved_and_restored_elsewhere() {
     let survivor = cluster.node(SURVIVOR).public_address();
     for record in expected.values().filter_map(|records| records.last()) {
         has(&survivor, stream, record.sequence_number).await;
+    }
+    let groups = client.backups().source(&name).await.unwrap().definition.groups;
+    for shard in expected.keys() {
+        for position in client.backups().positions(&name, stream, *shard, &groups).await.unwrap() {
+            has_cursor(&survivor, stream, *shard, &position).await;
+        }
     }
     for lost in [1, 2].map(NodeId) {
         cluster.node(lost).kill().unwrap();
