@@ -27,8 +27,6 @@ const GROUPS: u64 = 4;
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Size of the file system that fills up.
 const SMALL_BYTES: u64 = 24 * 1024 * 1024;
-/// Maximum number of attempts until the log survives a full disk.
-const FULL_ATTEMPTS: u32 = 5;
 /// The log looks at the free space several times within this.
 const FILL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -166,32 +164,19 @@ fn read_error(sandbox: &Sandbox) -> anyhow::Result<()> {
 /// Appends are definitely refused, votes and reads continue. When there is space again, the log accepts
 /// appends by itself.
 fn disk_full(sandbox: &Sandbox, kind: FileSystem) -> anyhow::Result<()> {
-    for _ in 0..FULL_ATTEMPTS {
-        if fill_under(sandbox, kind)? {
-            return Ok(());
-        }
-    }
-    bail!("a full disk ended the log {FULL_ATTEMPTS} times")
-}
-
-/// Returns `false` if the disk filled up during a move, which stops the log. Nothing is lost then,
-/// and the attempt ends.
-fn fill_under(sandbox: &Sandbox, kind: FileSystem) -> anyhow::Result<bool> {
     let bytes = if kind == FileSystem::Xfs { 320 * 1024 * 1024 } else { SMALL_BYTES };
     let volume = Volume::make(sandbox, &format!("full-{}", kind.name()), kind, bytes)?;
     let dir = volume.dir();
     let mut work = Work::start(&dir)?;
     work.calls(30);
     let ballast = dir.join("ballast");
-    // This makes it unlikely that a move is in progress when the disk fills up.
+    // The disk fills up under an idle log. The failpoints fill it at each step of a busy one.
     work.node.log.flush()?;
     fill(&ballast)?;
     work.calls(40);
     keep_full(&work, &ballast)?;
-    if matches!(*work.node.log.health().borrow(), Health::Failed(_)) {
-        std::fs::remove_file(&ballast)?;
-        return work.nothing_lost(&dir).map(|()| false);
-    }
+    let health = work.node.log.health().borrow().clone();
+    ensure!(!matches!(health, Health::Failed(_)), "a full disk has ended the log: {health:?}");
     let refused = append(&work, 1);
     ensure!(matches!(refused, Err(StorageError::Full { .. })), "an append with a full disk: {refused:?}");
     vote(&work, 1).context("a vote with a full disk")?;
@@ -202,7 +187,7 @@ fn fill_under(sandbox: &Sandbox, kind: FileSystem) -> anyhow::Result<bool> {
     work.calls(40);
     ensure!(work.history().acknowledged > before + 50, "it does not go on");
     work.reads()?;
-    work.nothing_lost(&dir).map(|()| true)
+    work.nothing_lost(&dir)
 }
 
 /// Waits until the log has noticed the full disk. Fills it again meanwhile, because XFS frees space in the background.
