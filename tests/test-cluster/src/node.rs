@@ -4,7 +4,6 @@
 //! value is dropped.
 
 use std::fs::{File, OpenOptions};
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
@@ -15,7 +14,7 @@ use thalweg_client::NodeId;
 use tokio::time::Instant;
 
 use crate::admin_port;
-use crate::ports::free_port;
+use crate::ports::Port;
 
 /// A node that is not ready by then is broken. The limit is generous, because test machines are busy.
 const READY_TIMEOUT: Duration = Duration::from_secs(180);
@@ -33,9 +32,9 @@ pub struct TestNode {
     /// The node id that it is started with.
     given_id: String,
     dir: PathBuf,
-    public: SocketAddr,
-    peer: SocketAddr,
-    admin: SocketAddr,
+    public: Port,
+    peer: Port,
+    admin: Port,
     launch: Launch,
     child: Option<Child>,
 }
@@ -70,9 +69,9 @@ impl TestNode {
     /// A node that is not running yet, with its data and log under `dir`.
     pub(crate) fn new(id: NodeId, dir: PathBuf, launch: Launch) -> anyhow::Result<TestNode> {
         std::fs::create_dir_all(&dir)?;
-        let address = || SocketAddr::from(([127, 0, 0, 1], free_port()));
+        let [public, peer, admin] = std::array::from_fn(|_| Port::reserve());
         let (given_id, child) = (id.to_string(), None);
-        Ok(TestNode { id, given_id, dir, public: address(), peer: address(), admin: address(), launch, child })
+        Ok(TestNode { id, given_id, dir, public, peer, admin, launch, child })
     }
 
     /// Its id.
@@ -82,17 +81,17 @@ impl TestNode {
 
     /// Its address for clients.
     pub fn public_address(&self) -> String {
-        self.public.to_string()
+        self.public.address().to_string()
     }
 
     /// Its address for other nodes.
     pub fn peer_address(&self) -> String {
-        self.peer.to_string()
+        self.peer.address().to_string()
     }
 
     /// Its address for health and metrics.
     pub fn admin_address(&self) -> String {
-        self.admin.to_string()
+        self.admin.address().to_string()
     }
 
     /// Its data directory.
@@ -170,9 +169,9 @@ impl TestNode {
         let pairs = [
             ("--node-id", self.given_id.clone()),
             ("--data-dir", self.data_dir().display().to_string()),
-            ("--public-address", self.public.to_string()),
-            ("--peer-address", self.peer.to_string()),
-            ("--admin-address", self.admin.to_string()),
+            ("--public-address", self.public.address().to_string()),
+            ("--peer-address", self.peer.address().to_string()),
+            ("--admin-address", self.admin.address().to_string()),
         ];
         pairs.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]).collect()
     }
@@ -185,7 +184,7 @@ impl TestNode {
 
     /// Returns `Ok` if the node reports that it is ready, or else its reason.
     pub async fn ready(&self) -> Result<(), String> {
-        match admin_port::get(self.admin, "/readyz").await {
+        match admin_port::get(self.admin.address(), "/readyz").await {
             Ok((200, _)) => Ok(()),
             Ok((_, reason)) => Err(reason.trim().to_owned()),
             Err(error) => Err(error.to_string()),
@@ -208,7 +207,7 @@ impl TestNode {
 
     /// Its metrics as text.
     pub async fn metrics(&self) -> anyhow::Result<String> {
-        Ok(admin_port::get(self.admin, "/metrics").await?.1)
+        Ok(admin_port::get(self.admin.address(), "/metrics").await?.1)
     }
 
     /// Ends it at once, like a crash of the process: SIGKILL.
@@ -281,12 +280,12 @@ impl TestNode {
 
     /// Moves its peer port to the address of another node.
     pub fn take_peer_address_of(&mut self, other: &TestNode) {
-        self.peer = other.peer;
+        self.peer = other.peer.clone();
     }
 
     /// Moves its peer port to a new address.
     pub fn move_peer_address(&mut self) {
-        self.peer.set_port(free_port());
+        self.peer = Port::reserve();
     }
 
     /// Everything its processes have logged.

@@ -59,6 +59,7 @@ impl Clock for SkewedClock {
 pub struct TestNode {
     pub id: u64,
     pub address: String,
+    port: ports::Port,
     pub identity: Arc<MemoryIdentity>,
     pub running: Option<Running>,
     disk: raft::Disk,
@@ -106,14 +107,12 @@ impl TestCluster {
 
     /// A node with a fresh disk.
     pub async fn add(&mut self, id: u64, seeds: &[u64]) {
-        let address = match self.nodes.get(&id) {
-            Some(known) => known.address.clone(),
-            None => format!("127.0.0.1:{}", ports::free_port()),
-        };
+        let port = self.nodes.get(&id).map_or_else(ports::Port::reserve, |known| known.port.clone());
+        let address = port.address().to_string();
         let incarnation = Incarnation(id * 1_000 + self.world.next_disk());
         let identity = Arc::new(MemoryIdentity::fresh(NodeId(id), incarnation));
         let (seeds, disk) = (seeds.to_vec(), self.world.fresh_disk());
-        self.nodes.insert(id, TestNode { id, address, identity, running: None, disk, seeds });
+        self.nodes.insert(id, TestNode { id, address, port, identity, running: None, disk, seeds });
     }
 
     /// Sets other seeds for the next start.
