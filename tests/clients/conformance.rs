@@ -12,6 +12,8 @@
 
 #[path = "conformance/agent.rs"]
 mod agent;
+#[path = "conformance/evidence.rs"]
+mod evidence;
 #[path = "conformance/log.rs"]
 mod log;
 #[path = "conformance/packed.rs"]
@@ -32,13 +34,16 @@ use thalweg_sandbox::thalweg_binary;
 use thalweg_test_cluster::{ClusterOptions, TestCluster};
 use tokio::sync::Mutex;
 
+fn options() -> ClusterOptions {
+    ClusterOptions::new(thalweg_binary().to_str().expect("the path is text")).set("THALWEG_LOG", evidence::NODE_LOG)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn every_language_passes_every_scenario() {
     let languages: Vec<Language> = agent::LANGUAGES.into_iter().filter(Language::can_run).collect();
     let scenarios = scenario::all().unwrap();
     join_all(languages.iter().map(|language| async { language.prepare().await.unwrap() })).await;
-    let options = ClusterOptions::new(thalweg_binary().to_str().expect("the path is text"));
-    let cluster = Mutex::new(TestCluster::start(options).await.unwrap());
+    let cluster = Mutex::new(TestCluster::start(options()).await.unwrap());
 
     // A fault of the cluster affects all, so these scenarios are played alone.
     let (alone, together): (Vec<Scenario>, Vec<Scenario>) =
@@ -55,8 +60,7 @@ async fn every_language_passes_every_scenario() {
 async fn every_language_gets_packed_records_one_by_one_and_acknowledges_each() {
     let languages: Vec<Language> = agent::LANGUAGES.into_iter().filter(Language::can_run).collect();
     join_all(languages.iter().map(|language| async { language.prepare().await.unwrap() })).await;
-    let options = ClusterOptions::new(thalweg_binary().to_str().expect("the path is text"));
-    let cluster = TestCluster::start(options).await.unwrap();
+    let cluster = TestCluster::start(options()).await.unwrap();
     let played = join_all(languages.iter().map(|language| packed::play(language, &cluster))).await;
     let complaints: Vec<String> = played.into_iter().flatten().collect();
     assert!(complaints.is_empty(), "\n{}", complaints.join("\n"));

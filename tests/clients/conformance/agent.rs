@@ -10,7 +10,7 @@ use anyhow::{Context, ensure};
 use client_tests::{has_tools, installed};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, ChildStdin, Command};
 use tokio::task::JoinHandle;
 
@@ -108,19 +108,26 @@ impl Agent {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn()?;
         let mut output = BufReader::new(child.stdout.take().expect("it is piped")).lines();
-        let mut stderr = child.stderr.take().expect("it is piped");
-        let log = log.clone();
+        let mut stderr = BufReader::new(child.stderr.take().expect("it is piped")).split(b'\n');
+        log.transcribe(&format!("process {number} starts: {}, pid {}", language.name, child.id().unwrap_or(0)));
+        let events_log = log.clone();
         let events = tokio::spawn(async move {
             while let Some(line) = output.next_line().await? {
+                events_log.transcribe(&format!("process {number}: {line}"));
                 let event = serde_json::from_str(&line).with_context(|| format!("no event: {line}"));
-                log.note(number, event)?;
+                events_log.note(number, event)?;
             }
             Ok(())
         });
+        let log = log.clone();
         let complaints = tokio::spawn(async move {
             let mut complaints = Vec::new();
-            let _ = stderr.read_to_end(&mut complaints).await;
-            String::from_utf8_lossy(&complaints).into_owned()
+            while let Ok(Some(line)) = stderr.next_segment().await {
+                let line = String::from_utf8_lossy(&line).into_owned();
+                log.transcribe(&format!("process {number}, stderr: {line}"));
+                complaints.push(line);
+            }
+            complaints.join("\n")
         });
         Ok(Agent { input: child.stdin.take(), child, events, complaints })
     }

@@ -6,6 +6,7 @@ use anyhow::bail;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use thalweg_test_cluster::history::now;
+use thalweg_types::{Clock, SystemClock};
 
 /// The place of a record: the shard and the sequence number.
 pub(crate) type Place = (u32, String);
@@ -86,6 +87,8 @@ struct State {
     missing: usize,
     /// An agent has written something else than events.
     malformed: Option<String>,
+    /// The steps and all output of the agents, a line each.
+    transcript: String,
 }
 
 impl Log {
@@ -117,6 +120,22 @@ impl Log {
         }
         state.events.push(Noted { process, at: now(), event });
         Ok(())
+    }
+
+    /// Adds a line to the transcript. Its time is given in UTC, as in the logs of nodes, and in milliseconds since the epoch, as
+    /// in the events of the cluster.
+    pub(crate) fn transcribe(&self, line: &str) {
+        let mut state = self.0.lock();
+        let at = SystemClock.now().0;
+        let seconds = at / 1_000;
+        let time =
+            format!("{:02}:{:02}:{:02}.{:03}", seconds / 3_600 % 24, seconds / 60 % 60, seconds % 60, at % 1_000);
+        state.transcript += &format!("{time} {at} {line}\n");
+    }
+
+    /// All lines that were transcribed.
+    pub(crate) fn transcript(&self) -> String {
+        self.0.lock().transcript.clone()
     }
 
     /// The number of events of a name for a command.

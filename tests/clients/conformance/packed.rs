@@ -9,6 +9,7 @@ use thalweg_proto::aggregated::{PackedRecord, pack};
 use thalweg_test_cluster::{TestCluster, eventually, in_one_attempt};
 
 use crate::agent::{Agent, Language};
+use crate::evidence;
 use crate::log::{Event, Log};
 use crate::play::STEP_TIMEOUT;
 use crate::scenario::{Command, Form};
@@ -21,22 +22,29 @@ pub(crate) async fn play(language: &Language, cluster: &TestCluster) -> Option<S
     // On a busy machine, a node may lose an agent, which then gets records again.
     let played = in_one_attempt(async || {
         number += 1;
-        try_play(language, cluster, number).await
+        let stream: StreamName = format!("packed-{}-{number}", language.name).parse()?;
+        let log: Arc<Log> = Arc::default();
+        let Err(error) = try_play(language, cluster, &stream, &log).await else { return Ok(()) };
+        let kept = evidence::keep(&stream, &log, &[format!("{error:#}")], cluster).await;
+        Err(error.context(kept))
     });
     played.await.err().map(|error| format!("{}: {error:#}", language.name))
 }
 
-async fn try_play(language: &Language, cluster: &TestCluster, number: u32) -> anyhow::Result<()> {
+async fn try_play(
+    language: &Language,
+    cluster: &TestCluster,
+    stream: &StreamName,
+    log: &Arc<Log>,
+) -> anyhow::Result<()> {
     let client = cluster.client();
-    let stream: StreamName = format!("packed-{}-{number}", language.name).parse()?;
-    cluster.create_stream(&stream, 1).await?;
-    client.groups().create(&stream, GROUP, GroupStart::TrimHorizon).await?;
+    cluster.create_stream(stream, 1).await?;
+    client.groups().create(stream, GROUP, GroupStart::TrimHorizon).await?;
     for record in [packed(&["one", "two", "three"]), Record::new("k", "alone"), packed(&["four", "five"])] {
-        client.append(&stream, vec![record]).await?;
+        client.append(stream, vec![record]).await?;
     }
 
-    let log: Arc<Log> = Arc::default();
-    let mut agent = Agent::start(language, &cluster.endpoints(), &log, 0)?;
+    let mut agent = Agent::start(language, &cluster.endpoints(), log, 0)?;
     let (id, member) = ("w".to_owned(), "m".to_owned());
     let work = Command::Work {
         id: id.clone(),
@@ -64,7 +72,7 @@ async fn try_play(language: &Language, cluster: &TestCluster, number: u32) -> an
     let text = |event| if let Event::Handled { data, .. } = event { Some(data) } else { None };
     let handled: Vec<String> = log.events().into_iter().filter_map(|noted| text(noted.event)).collect();
     ensure!(handled == ["one", "two", "three", "alone", "four", "five"], "it has handled {handled:?}");
-    let behind = client.groups().describe(&stream, GROUP).await?.shards[0].records_behind;
+    let behind = client.groups().describe(stream, GROUP).await?.shards[0].records_behind;
     ensure!(behind == 0, "{behind} records count as not done");
     Ok(())
 }

@@ -9,6 +9,7 @@ use anyhow::{Context, bail, ensure};
 use futures::future::join_all;
 use rustix::process::Signal;
 use thalweg_client::{Client, ListShards, NodeId, ShardId, StreamName, StreamStatus};
+use thalweg_sandbox::notice;
 use thalweg_test_cluster::history::now;
 use thalweg_test_cluster::{TestCluster, eventually};
 use tokio::sync::Mutex;
@@ -17,9 +18,9 @@ use tokio::time::Instant;
 
 use crate::agent::{Agent, Language};
 use crate::log::{Event, Log};
-use crate::queue;
 use crate::scenario::{Await, Command, Fault, Scenario, Step};
 use crate::verdict::{self, Leeway, Produced};
+use crate::{evidence, queue};
 
 /// Enough for a worker whose shards another one gets after it fell silent, on a busy machine.
 pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(180);
@@ -38,6 +39,7 @@ pub(crate) async fn play(scenario: &Scenario, languages: &[Language], cluster: &
     let stalls = Stalls::watch();
     let mut killed = None;
     for (number, step) in scenario.steps.iter().enumerate() {
+        plays.iter().for_each(|play| play.log.transcribe(&format!("step {}: {step:?}", number + 1)));
         let result = match step {
             Step::Fault(Fault::KillNode {}) => kill_node(cluster, &plays[0]).await.map(|node| killed = Some(node)),
             Step::Fault(Fault::StartNode {}) => start_node(cluster, killed.take()).await,
@@ -47,11 +49,19 @@ pub(crate) async fn play(scenario: &Scenario, languages: &[Language], cluster: &
             }
         };
         if let Err(error) = result {
-            return vec![format!("{}: step {}: {error:#}", scenario.name, number + 1)];
+            let complaint = format!("{}: step {}: {error:#}", scenario.name, number + 1);
+            return plays[0].with_evidence(vec![complaint], cluster).await;
         }
     }
-    let may_repeat = scenario.has_faults() || !stalls.were_short() || !was_calm(cluster).await;
-    join_all(plays.into_iter().map(|play| play.finish(may_repeat))).await.concat()
+    let mut may_repeat = scenario.has_faults();
+    if !may_repeat && let Some(why) = disturbance(&stalls, cluster).await {
+        notice::left_out(&format!("that the scenario {} handles no record twice", scenario.name), why);
+        may_repeat = true;
+    }
+    plays
+        .iter()
+        .for_each(|play| play.log.transcribe(&format!("the longest stall of the test: {:?}", stalls.longest())));
+    join_all(plays.into_iter().map(|play| play.finish(may_repeat, cluster))).await.concat()
 }
 
 /// Longest time for which this program did not run although it had something to do. Nodes and workers on the same machine
@@ -78,12 +88,8 @@ impl Stalls {
         Stalls { longest, watch }
     }
 
-    fn were_short(&self) -> bool {
-        let longest = Duration::from_millis(self.longest.load(Ordering::Relaxed));
-        if longest > Stalls::SHORT {
-            println!("The machine stood still for {longest:?}: records may come twice.");
-        }
-        longest <= Stalls::SHORT
+    fn longest(&self) -> Duration {
+        Duration::from_millis(self.longest.load(Ordering::Relaxed))
     }
 }
 
@@ -93,14 +99,14 @@ impl Drop for Stalls {
     }
 }
 
-/// Whether no node has taken another one for dead. On an overloaded machine that happens without a fault, and shards
-/// change their leaders and owners.
-async fn was_calm(cluster: &Mutex<TestCluster>) -> bool {
-    let is_calm = cluster.lock().await.nodes().iter().all(|node| !node.log().contains("peer is down"));
-    if !is_calm {
-        println!("The machine is so busy that nodes lost each other: records may come twice.");
+/// Why records may have come twice without a fault, if they may. On an overloaded machine, nodes take each other or a worker
+/// for dead, and shards change their leaders and owners.
+async fn disturbance(stalls: &Stalls, cluster: &Mutex<TestCluster>) -> Option<String> {
+    if stalls.longest() > Stalls::SHORT {
+        return Some(format!("the machine stood still for {:?}", stalls.longest()));
     }
-    is_calm
+    let lost_each_other = cluster.lock().await.nodes().iter().any(|node| node.log().contains("peer is down"));
+    lost_each_other.then(|| "the machine is so busy that nodes lost each other".to_owned())
 }
 
 async fn kill_node(cluster: &Mutex<TestCluster>, play: &Play<'_>) -> anyhow::Result<NodeId> {
@@ -245,7 +251,7 @@ impl<'s> Play<'s> {
     }
 
     /// Ends the agents. Returns the complaints.
-    async fn finish(mut self, may_repeat: bool) -> Vec<String> {
+    async fn finish(mut self, may_repeat: bool, cluster: &Mutex<TestCluster>) -> Vec<String> {
         let complaints = match self.failure.take() {
             Some(failure) => vec![failure],
             None => self.end_and_judge(may_repeat).await.unwrap_or_else(|error| vec![format!("{error:#}")]),
@@ -254,7 +260,17 @@ impl<'s> Play<'s> {
         let language =
             if self.scenario.other_language.is_empty() { own.to_owned() } else { format!("{own} and {other}") };
         let name = format!("{} ({}), {language}", self.scenario.name, self.scenario.about);
-        complaints.into_iter().map(|complaint| format!("{name}: {complaint}")).collect()
+        let complaints = complaints.into_iter().map(|complaint| format!("{name}: {complaint}")).collect();
+        self.with_evidence(complaints, cluster).await
+    }
+
+    /// If there are complaints, keeps the evidence and adds where it is.
+    async fn with_evidence(&self, mut complaints: Vec<String>, cluster: &Mutex<TestCluster>) -> Vec<String> {
+        if !complaints.is_empty() {
+            let kept = evidence::keep(&self.stream, &self.log, &complaints, &*cluster.lock().await).await;
+            complaints.push(format!("{}: {kept}", self.stream));
+        }
+        complaints
     }
 
     async fn end_and_judge(&mut self, may_repeat: bool) -> anyhow::Result<Vec<String>> {

@@ -19,5 +19,5 @@ pub mod report;
 pub use balancer::Balancer;
 pub use dev_cluster::{CREDENTIALS, DevCluster};
 pub use kcl::{KCL, KCL_PATIENCE, KclWorkers};
-pub use program::{Program, Running, Server, has_tools, installed};
+pub use program::{Program, Running, Server, cache, has_tools, installed};
 pub use report::Report;

@@ -216,9 +216,13 @@ pub fn has_tools(program: &str, tools: &[&str]) -> bool {
 
 /// The folder outside the checkout in which a program is installed.
 pub fn installed(program: &str) -> PathBuf {
-    let cache = std::env::var_os("THALWEG_CACHE").map(PathBuf::from);
+    cache().join("clients").join(program)
+}
+
+/// The folder outside the checkout in which tests keep files.
+pub fn cache() -> PathBuf {
     let home = || PathBuf::from(std::env::var_os("HOME").expect("HOME is set")).join(".cache/thalweg");
-    cache.unwrap_or_else(home).join("clients").join(program)
+    std::env::var_os("THALWEG_CACHE").map_or_else(home, PathBuf::from)
 }
 
 fn on_path(tool: &str) -> bool {

@@ -126,6 +126,11 @@ impl TestCluster {
         &mut self.nodes
     }
 
+    /// Everything that each node has logged.
+    pub fn logs(&self) -> Vec<(NodeId, String)> {
+        self.nodes.iter().map(|node| (node.id(), node.log())).collect()
+    }
+
     /// One node.
     pub fn node(&mut self, id: NodeId) -> &mut TestNode {
         self.nodes.iter_mut().find(|node| node.id() == id).expect("a node of this cluster")
