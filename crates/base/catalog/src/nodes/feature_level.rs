@@ -4,6 +4,10 @@
 //! each node reports its level, the catalog holds a level that every node has, and a command is proposed
 //! only if the catalog's level reaches [the command's](crate::Command::feature_level).
 //!
+//! Levels 1 to 3 are released and closed: a node that reports 3 understands exactly what that release did. A new
+//! command, field or format needs a constant with level 4, and [`FeatureLevel::CURRENT`] then has to name it.
+//! `tests/released` fails if a replicated command gains a variant or a field without that.
+//!
 //! Holds: the level of a catalog never falls, and a node below it cannot join.
 
 use std::fmt;
@@ -23,13 +27,16 @@ impl FeatureLevel {
     /// and new secrets of the cluster.
     /// Their shards keep the positions of consumer groups, and their readers know compressed batches.
     pub const NAMED_PEERS: FeatureLevel = FeatureLevel(2);
+
+    // Level 3 is released. Its three names are only for what that release has.
     /// The event log has [incidents](crate::Incident), and consumer groups may start at a certain record of a shard.
     pub const INCIDENTS: FeatureLevel = FeatureLevel(3);
     /// The nodes have [jobs](crate::Job), whose cursors have notes, and places outside the cluster.
     pub const JOBS: FeatureLevel = FeatureLevel(3);
     /// The nodes accept requests with more than 2,000 plain records.
     pub const LARGE_REQUESTS: FeatureLevel = FeatureLevel(3);
-    /// The level of this version.
+
+    /// The level of this version: the highest of those above.
     pub const CURRENT: FeatureLevel = FeatureLevel::INCIDENTS;
 
     /// The level that a node reported, where 0 stands for a version that reports none.
