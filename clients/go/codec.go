@@ -8,8 +8,6 @@ import (
 	protocodec "google.golang.org/grpc/encoding/proto"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
-
-	"thalweg/internal/thalwegv1"
 )
 
 // codec is gRPC's own for protobuf, with other buffers for large messages: gRPC clears a whole megabyte for each of them,
@@ -25,10 +23,6 @@ func newCodec() codec { return codec{encoding.GetCodecV2(protocodec.Name)} }
 func (codec) Name() string { return "" }
 
 func (c codec) Unmarshal(parts mem.BufferSlice, into any) error {
-	switch into.(type) {
-	case *workMessage, *thalwegv1.FollowResponse, *thalwegv1.ReceiveResponse:
-		heapBallast.noteMessage(parts.Len())
-	}
 	switch message := into.(type) {
 	case *workMessage:
 		return withJoined(parts, message.unmarshal)
