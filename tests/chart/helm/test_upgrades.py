@@ -1,6 +1,7 @@
 """What an upgrade keeps, checks and refuses, in a cluster where the chart is installed already."""
 
 import base64
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -11,6 +12,8 @@ from chart import CHART, VALUES, manifests, of_kind, render
 
 # The values of the first released chart, with their defaults.
 RELEASED = VALUES.parent / "values-0.1.0.yaml"
+# Those of each released chart.
+RELEASES = sorted(VALUES.parent.glob("values-*.yaml"))
 NAME = "streams-thalweg"
 
 
@@ -47,12 +50,19 @@ def test_an_upgrade_may_reuse_the_values_of_the_released_chart() -> None:
     assert both[0] == both[1]
 
 
-def test_each_released_value_still_has_its_default() -> None:
+def among(default: Any, released: Any) -> Any:
+    """The part of a default that a released chart had too. An empty mapping is a value, and not a group of values."""
+    if not isinstance(default, dict) or not isinstance(released, dict) or not released:
+        return default
+    return {key: default[key] for key in released}
+
+
+@pytest.mark.parametrize("release", RELEASES, ids=lambda file: file.stem)
+def test_each_released_value_still_has_its_default(release: Path) -> None:
     """An upgrade without values changes nothing but what the new chart itself does."""
-    defaults, released = (yaml.safe_load(file.read_text()) for file in (CHART / "values.yaml", RELEASED))
+    defaults, released = (yaml.safe_load(file.read_text()) for file in (CHART / "values.yaml", release))
     for key, value in released.items():
-        known = defaults[key]
-        assert (known if not isinstance(value, dict) else {part: known[part] for part in value}) == value
+        assert among(defaults[key], value) == value
 
 
 def jobs(values: dict[str, Any], installed: list[dict[str, Any]]) -> dict[str, list[str]]:
