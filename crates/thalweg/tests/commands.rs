@@ -3,6 +3,7 @@
 mod backups;
 mod command_line;
 mod dead_letters;
+mod json_output;
 mod queues;
 mod released;
 mod tables;

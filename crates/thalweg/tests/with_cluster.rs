@@ -6,8 +6,6 @@ use std::process::{Child, Command, Output, Stdio};
 
 use serde_json::Value;
 
-use crate::released::has_all_of;
-
 /// A cluster that is stopped when the value is dropped.
 pub(crate) struct Dev {
     process: Child,
@@ -28,6 +26,10 @@ impl Dev {
         assert!(line.contains("ready after"), "{line}");
         let ready: Value = serde_json::from_str(&std::fs::read_to_string(ready).unwrap()).unwrap();
         Dev { process, endpoint: ready["endpoints"][0].as_str().unwrap().to_owned() }
+    }
+
+    pub(crate) fn endpoint(&self) -> &str {
+        &self.endpoint
     }
 
     pub(crate) fn command(&self, arguments: &[&str]) -> Command {
@@ -283,62 +285,4 @@ fn any_program_can_be_a_worker_and_what_it_does_not_answer_comes_again() {
     assert!(dev.ok(&["group", "ls", "orders"]).contains("billing"));
     dev.ok(&["group", "delete", "orders", "billing", "--yes"]);
     assert_eq!(dev.run(&["group", "describe", "orders", "billing"]).status.code(), Some(3));
-}
-
-/// The fields of a value, each with its path and kind. Fields without a value are named, and have no kind.
-fn fields(path: &str, value: &Value) -> Vec<String> {
-    let kind = match value {
-        Value::Null => return Vec::new(),
-        Value::Object(inner) => {
-            let named = |(name, value): (&String, &Value)| {
-                let path = format!("{path}.{name}");
-                [vec![path.clone()], fields(&path, value)].concat()
-            };
-            return inner.iter().flat_map(named).collect();
-        }
-        Value::Array(inner) => return inner.iter().flat_map(|value| fields(&format!("{path}[]"), value)).collect(),
-        Value::Bool(_) => "true or false",
-        Value::Number(_) => "number",
-        Value::String(_) => "text",
-    };
-    vec![format!("{path} {kind}")]
-}
-
-#[test]
-fn json_lines_have_the_fields_that_they_had_in_a_release() {
-    let dev = Dev::start(1, &[]);
-    let mut found = Vec::new();
-    let mut run = |name: &str, more: &[&str]| {
-        let arguments: Vec<&str> = name.split(' ').chain(more.iter().copied()).chain(["-o", "json"]).collect();
-        let printed = dev.ok(&arguments);
-        let values: Vec<Value> = printed.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
-        assert!(!values.is_empty(), "{name} prints nothing");
-        found.extend(values.iter().flat_map(|value| fields(name, value)));
-        values
-    };
-    run("stream create", &["a", "--shards", "3"]);
-    let put = run("put", &["a", "hello", "--hash-key", "7"]);
-    run("stream ls", &[]);
-    run("stream describe", &["a"]);
-    run("stream shards", &["a"]);
-    run("stream split", &["a", "0"]);
-    run("stream merge", &["a", "1", "2"]);
-    run("stream scale", &["a", "--shards", "1"]);
-    run("stream retention", &["a", "7d"]);
-    run("stream set", &["a", "--mode", "on-demand"]);
-    run("tail", &["a", "--from", put[0]["sequence_number"].as_str().unwrap(), "-n", "1"]);
-    run("group create", &["a", "billing"]);
-    run("group ls", &["a"]);
-    run("group describe", &["a", "billing"]);
-    run("group seek", &["a", "billing", "--to", "latest", "--yes"]);
-    let backups = tempfile::tempdir().unwrap();
-    let folder = backups.path().to_str().unwrap();
-    run("backup create", &[folder]);
-    run("backup ls", &[folder]);
-    run("backup verify", &[folder]);
-    run("admin nodes", &[]);
-    run("admin events", &[]);
-    run("admin access-key create", &["--allow", "ListStreams"]);
-    run("admin access-key ls", &[]);
-    has_all_of("output.txt", found);
 }
