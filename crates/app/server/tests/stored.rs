@@ -2,6 +2,10 @@
 //!
 //! `stored/` has the packed directory of a node for each release that stored something new. With RELEASE in the
 //! environment, this version adds its own under that name, or that of the program in RELEASE_BIN.
+//!
+//! Holds: the nodes may call no host, and deliver only to a folder beside their data directory.
+
+mod jobs;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
@@ -28,6 +32,8 @@ const ZERO_BYTES: usize = 1_000_000;
 const SEGMENT_BYTES: u64 = 48 * 1024 * 1024;
 /// A folder from before consumer groups, compressed record batches, kept segments and sealed secrets.
 const FIRST: &str = "first-release";
+/// A folder from before jobs, queues and lease tables.
+const SECOND: &str = "second-release";
 /// The stream whose batches are compressed, and so large that the record store refers to the log for them.
 const TEXTS: &str = "texts";
 const TEXT_COUNT: usize = 20;
@@ -160,7 +166,7 @@ async fn has_everything(client: &Client) {
     let streams = client.streams().list().await.unwrap();
     let named: Vec<(&str, u32, u32)> = streams
         .iter()
-        .filter(|stream| ![TEXTS, ZEROS].contains(&stream.name.as_str()))
+        .filter(|stream| ![TEXTS, ZEROS, jobs::STREAM].contains(&stream.name.as_str()))
         .map(|stream| (stream.name.as_str(), stream.open_shard_count, stream.retention_hours))
         .collect();
     assert_eq!(named, [("clicks", 1, 24), ("orders", 2, YEAR_HOURS)]);
@@ -181,6 +187,7 @@ async fn start(data_dir: PathBuf, auth: Auth, clock: Arc<dyn Clock>) -> (Node, S
     let (public_address, peer_address, admin_address) = (any(), any(), any());
     let config = Config {
         node_id: 1.into(),
+        outgoing_dir: Some(outgoing_dir(&data_dir)),
         data_dir,
         public_address,
         peer_address,
@@ -238,6 +245,7 @@ impl Recorded {
         let mut command = Command::new(program);
         command.arg("server").args(["--node-id", "1"]).args(any.concat()).arg("--data-dir").arg(data_dir);
         command.arg("--sealing-key-file").arg(sealing_key_file(data_dir)).arg("--ready-file").arg(&ready);
+        command.arg("--outgoing-dir").arg(outgoing_dir(data_dir));
         command.env("THALWEG_SEGMENT_BYTES", SEGMENT_BYTES.to_string());
         let program = Program(command.spawn().unwrap());
         let addresses = tokio::time::timeout(READY_TIMEOUT, async {
@@ -270,6 +278,13 @@ fn sealing_key_file(data_dir: &Path) -> PathBuf {
     keys
 }
 
+/// Makes the folder for deliveries beside the directory. It is not packed.
+fn outgoing_dir(data_dir: &Path) -> PathBuf {
+    let folder = data_dir.with_extension("delivered");
+    std::fs::create_dir_all(&folder).unwrap();
+    folder
+}
+
 /// Packs the directory of a node as it is after a crash.
 async fn record(archive: &Path) {
     let dir = tempfile::tempdir().unwrap();
@@ -277,9 +292,11 @@ async fn record(archive: &Path) {
     let (node, client) = Recorded::start(&data_dir).await;
     fill(&client).await;
     fill_later(&client).await;
+    jobs::fill(&client).await;
     node.stop().await;
     let (node, client) = Recorded::start(&data_dir).await;
     fill_log(&client).await;
+    jobs::fill_log(&client).await;
     run(Command::new("cp").args(["-a", "--sparse=always", "running", "node"]).current_dir(&dir));
     let files = std::fs::read_dir(dir.path().join("node/wal")).unwrap().map(|file| file.unwrap().file_name());
     let is_kept = |file: OsString| file.to_string_lossy().starts_with("kept-");
@@ -291,10 +308,11 @@ async fn record(archive: &Path) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_finds_everything_that_a_release_has_stored_and_goes_on_with_it() {
     let folder = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo runs this")).join("tests/stored");
-    if let Some(release) = std::env::var_os("RELEASE") {
-        record(&folder.join(release).with_extension("tar.gz")).await;
+    if let Ok(release) = std::env::var("RELEASE") {
+        record(&folder.join(format!("{release}.tar.gz"))).await;
     }
-    let archives: BTreeSet<PathBuf> = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let files = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    let archives: BTreeSet<PathBuf> = files.filter(|file| file.extension().is_some_and(|end| end == "gz")).collect();
     assert!(!archives.is_empty());
     for archive in archives {
         println!("{}", archive.display());
@@ -305,15 +323,20 @@ async fn a_node_finds_everything_that_a_release_has_stored_and_goes_on_with_it()
         let begun = data_dir.join("identity.json").metadata().unwrap().modified().unwrap();
         let begun = begun.duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
         let clock = Arc::new(ManualClock::at(UnixMillis(begun + 60_000)));
-        let (node, address) = start(data_dir, Auth::Required, clock.clone()).await;
+        let (node, address) = start(data_dir.clone(), Auth::Required, clock.clone()).await;
         let key = (KEY.0.to_owned(), Secret::new(KEY.1));
-        let credentials = Some(Credentials::from_source(move || Some(key.clone()), clock));
+        let credentials = Some(Credentials::from_source(move || Some(key.clone()), clock.clone()));
         let options = Options { credentials, request_timeout: CALL_TIMEOUT, ..Options::new([address]) };
         let client = Client::connect(options).unwrap();
-        if !archive.ends_with(format!("{FIRST}.tar.gz")) {
+        let is_of = |release: &str| archive.ends_with(format!("{release}.tar.gz"));
+        if !is_of(FIRST) {
             has_what_is_later(&client).await;
         }
         has_everything(&client).await;
+        if !is_of(FIRST) && !is_of(SECOND) {
+            jobs::have_their_settings(&client).await;
+            jobs::continue_where_they_were(&client, &outgoing_dir(&data_dir), &clock).await;
+        }
         node.shutdown().await;
     }
 }
