@@ -22,7 +22,8 @@ pub(crate) const TABLE: &[Row] = &[
     Row { name: "lanes", floor: 1, uses: &[] },
     Row { name: "lease-tables", floor: 1, uses: &["types"] },
     Row { name: "wal", floor: 1, uses: &["types"] },
-    Row { name: "storage", floor: 1, uses: &["types", "wal"] },
+    Row { name: "sealing", floor: 1, uses: &["types", "input"] },
+    Row { name: "storage", floor: 1, uses: &["types", "wal", "sealing"] },
     Row { name: "egress", floor: 1, uses: &["types"] },
     Row { name: "formats", floor: 1, uses: &["types"] },
     Row { name: "tls", floor: 1, uses: &["types", "input"] },
@@ -88,8 +89,20 @@ pub(crate) const TABLE: &[Row] = &[
 ];
 
 /// The crates behind the commands.
-const BINARY_BUILDS: &[&str] =
-    &["types", "input", "aws-protocol", "lanes", "tls", "sql-filter", "client", "backup", "lambda", "sql", "server"];
+const BINARY_BUILDS: &[&str] = &[
+    "types",
+    "input",
+    "aws-protocol",
+    "lanes",
+    "sealing",
+    "tls",
+    "sql-filter",
+    "client",
+    "backup",
+    "lambda",
+    "sql",
+    "server",
+];
 
 /// The server builds all parts, so it may use them all.
 const SERVER_BUILDS: &[&str] = &[
@@ -99,6 +112,7 @@ const SERVER_BUILDS: &[&str] = &[
     "catalog",
     "wal",
     "lease-tables",
+    "sealing",
     "storage",
     "tls",
     "raft",

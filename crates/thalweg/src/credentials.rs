@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use thalweg_client::{Credentials, Secret};
 use thalweg_input::{access_key, text};
-use thalweg_server::{OPERATOR_FILE, open_secret};
+use thalweg_sealing::{OPERATOR_FILE, open_secret};
 use thalweg_types::trim_invisible;
 
 use crate::dev_key;

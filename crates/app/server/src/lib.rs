@@ -43,7 +43,6 @@ mod ports;
 mod tls;
 mod wiring;
 
-pub use access::operator_key::{OPERATOR_FILE, open_secret};
 pub use config::{Config, ConfigError, Setting};
 pub use data::Data;
 pub use data::node_id::{NodeIdError, NodeIdSetting};
@@ -59,4 +58,5 @@ pub use thalweg_access::{ADMINISTER, Auth};
 pub use thalweg_aws_api::{AccountLimits, Regions};
 pub use thalweg_console::ConsoleMode;
 pub use thalweg_record_api::ROOM_BYTES as PLAIN_BYTES;
+pub use thalweg_sealing::OPERATOR_FILE;
 pub use tls::{ClientTls, NodeTls, TlsSettings};

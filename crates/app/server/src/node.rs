@@ -26,7 +26,7 @@ use crate::access::given_key::GivenKey;
 use crate::access::grpc_access::GrpcAccess;
 use crate::access::operator_key::{self, OperatorKeyFile};
 use crate::core::{Core, CoreParts};
-use crate::data::sealing::{self, KeyWatch, SealingKeys, check_sealing};
+use crate::data::sealing::{self, KeyWatch, check_sealing};
 use crate::data::{self, Rebuild, identity, private_files};
 use crate::fronts::{self, HttpParts};
 use crate::health::reachability;
@@ -84,7 +84,7 @@ impl Node {
         let metrics_token = metrics_token(&config)?;
         let given_key = GivenKey::read(&config)?;
         check_sealing(&config)?;
-        let sealing_keys = SealingKeys::of(&config)?;
+        let sealing_keys = sealing::keys_of(&config)?;
         let (public, peer, admin) = (listeners.public(), listeners.peer(), listeners.admin());
         exposure::warn(&config, Listening { public, peer, admin });
         exposure::warn_of_files(&config);

@@ -49,6 +49,7 @@ pub use health::{Health, SYNC_BUCKETS, Stats};
 pub use node_log::{NodeLog, WrittenShare};
 pub use options::{Driver, Options};
 pub use recovery::OpenReport;
-pub use sealing::{Sealing, SealingKey, Unopened};
+pub use sealing::Sealing;
 pub use store::{MemoryStore, RecordStore, RocksOptions, RocksStore};
+pub use thalweg_sealing::{SealingKey, Unopened};
 pub use withdrawn::WITHDRAWN_FILE_BYTES_MAX;

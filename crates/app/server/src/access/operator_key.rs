@@ -14,16 +14,13 @@ use std::time::Duration;
 use thalweg_access::Auth;
 use thalweg_catalog::{Catalog, Secret};
 use thalweg_proto::credentials::{OPERATOR_KEY, derived_secret};
+use thalweg_sealing::{OPERATOR_FILE, SealingKeys};
 use thalweg_storage::Sealing;
 use thalweg_tls::private_file;
 use tokio::sync::watch;
 
 use crate::Config;
 use crate::data::identity::beside_other_tasks;
-use crate::data::sealing::{SealingKeys, is_sealed};
-
-/// The name of the file in the data directory.
-pub const OPERATOR_FILE: &str = "operator-credentials";
 
 /// The pause after the file could not be written.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
@@ -112,23 +109,11 @@ fn write(path: &Path, id: &str, secret: &Secret, sealing: Option<&SealingKeys>) 
     fs::rename(&partial, path)
 }
 
-/// The plain secret of an access key that was read from a file. The one that a node keeps may be sealed, and opens with
-/// a key of `sealing_key_file`.
-pub fn open_secret(secret: String, sealing_key_file: Option<&Path>) -> Result<String, String> {
-    if !is_sealed(&secret) {
-        return Ok(secret);
-    }
-    let file = sealing_key_file.ok_or(
-        "the secret is sealed: set THALWEG_SEALING_KEY_FILE to the file that the node has as `sealing_key_file`",
-    )?;
-    let keys = SealingKeys::read(file).map_err(|error| error.to_string())?;
-    keys.open_text(OPERATOR_FILE, &secret)
-        .ok_or_else(|| format!("the secret is sealed with a key that {} does not have", file.display()))
-}
-
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::PermissionsExt;
+
+    use thalweg_sealing::open_secret;
 
     use super::*;
 

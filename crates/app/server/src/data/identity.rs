@@ -19,8 +19,6 @@ use thalweg_types::{Incarnation, NodeId};
 use thalweg_wal::{Disk, OpenMode};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-use crate::data::sealing;
-
 const FILE: &str = "identity.json";
 
 /// Keeps the identity in a data directory.
@@ -107,9 +105,9 @@ impl IdentityStore for IdentityFile {
     fn load(&self) -> io::Result<Identity> {
         let mut identity = self.stored()?;
         if let Some(catalog) = catalog_in(&mut identity)
-            && sealing::is_sealed(catalog)
+            && thalweg_sealing::is_sealed(catalog)
         {
-            let opened = self.sealing.key().and_then(|key| sealing::open(&key, FILE, catalog));
+            let opened = self.sealing.key().and_then(|key| thalweg_sealing::open(&key, FILE, catalog));
             let opened = opened.and_then(|plain| String::from_utf8(plain).ok());
             *catalog =
                 opened.ok_or_else(|| io::Error::other(format!("the catalog in {FILE} is sealed with another key")))?;
@@ -120,7 +118,7 @@ impl IdentityStore for IdentityFile {
     fn save(&self, identity: &Identity) -> io::Result<()> {
         let mut identity = identity.clone();
         if let (Some(key), Some(catalog)) = (self.sealing.key(), catalog_in(&mut identity)) {
-            *catalog = sealing::seal(&key, FILE, catalog.as_bytes());
+            *catalog = thalweg_sealing::seal(&key, FILE, catalog.as_bytes());
         }
         let bytes = serde_json::to_vec_pretty(&identity)?;
         beside_other_tasks(|| replace_file(&*self.disk, &self.dir, FILE, &bytes))

@@ -18,23 +18,18 @@ mod key_watch;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use base64_simd::STANDARD as BASE64;
-use thalweg_storage::SealingKey;
+use thalweg_input::access_key::SEALED;
+use thalweg_sealing::{KeyFileError, OPERATOR_FILE, Opened, SealingKey, SealingKeys};
 use thalweg_types::trim_invisible;
 use thalweg_wal::Disk;
 
 use crate::Config;
-use crate::access::operator_key::OPERATOR_FILE;
 use crate::data::identity::replace_file;
 pub(crate) use begin::{at_start, begin_when_understood};
 pub(crate) use key_watch::KeyWatch;
 
 /// The data key's file in the data directory.
 const DATA_KEY_FILE: &str = "sealed-key";
-/// Begins a text that is sealed.
-const PREFIX: &str = thalweg_input::access_key::SEALED;
-/// Shorter keys could be guessed.
-const KEY_CHARS_MIN: usize = 32;
 /// Random bytes that can become a data key.
 pub(crate) type DataKey = [u8; 32];
 
@@ -42,13 +37,8 @@ pub(crate) type DataKey = [u8; 32];
 #[derive(Debug, thiserror::Error)]
 pub enum SealingError {
     /// The file with the keys cannot be used.
-    #[error("`sealing_key_file` {}: {why}", path.display())]
-    KeyFile {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong.
-        why: String,
-    },
+    #[error(transparent)]
+    KeyFile(#[from] KeyFileError),
     /// The data needs a key, and none is given.
     #[error("the secrets in {} are sealed: set `sealing_key_file` to the file with their key", dir.display())]
     Missing {
@@ -100,81 +90,14 @@ pub enum Sealed {
     WithOlderKey,
 }
 
-/// The keys of a `sealing_key_file`, the newest last.
-#[derive(Debug)]
-pub(crate) struct SealingKeys {
-    path: PathBuf,
-    keys: Vec<SealingKey>,
-}
-
-/// What a sealed text contained.
-pub(crate) struct Opened {
-    plain: Vec<u8>,
-    by_newest: bool,
-}
-
-impl SealingKeys {
-    /// Reads a file with one key a line. Empty lines and those that begin with `#` are left out.
-    pub(crate) fn read(path: &Path) -> Result<SealingKeys, SealingError> {
-        let refused = |why: String| SealingError::KeyFile { path: path.to_owned(), why };
-        let bytes = std::fs::read(path).map_err(|error| refused(error.to_string()))?;
-        let text = thalweg_input::text::decode(&bytes).map_err(|error| refused(error.to_string()))?;
-        Ok(SealingKeys { path: path.to_owned(), keys: parse(&text).map_err(refused)? })
-    }
-
-    /// The keys of this configuration, if it has any.
-    pub(crate) fn of(config: &Config) -> Result<Option<SealingKeys>, SealingError> {
-        config.sealing_key_file.as_deref().map(SealingKeys::read).transpose()
-    }
-
-    /// Seals `plain` with the newest key, as text that opens only for the same `place`.
-    pub(crate) fn seal(&self, place: &str, plain: &[u8]) -> String {
-        seal(self.keys.last().expect("a file without keys is refused"), place, plain)
-    }
-
-    fn open(&self, place: &str, text: &str) -> Option<Opened> {
-        let mut newest_first = self.keys.iter().rev().enumerate();
-        newest_first.find_map(|(age, key)| Some(Opened { plain: open(key, place, text)?, by_newest: age == 0 }))
-    }
-
-    /// The plain form of a secret that was sealed for `place`.
-    pub(crate) fn open_text(&self, place: &str, text: &str) -> Option<String> {
-        String::from_utf8(self.open(place, text)?.plain).ok()
-    }
-}
-
-fn parse(text: &str) -> Result<Vec<SealingKey>, String> {
-    let lines = text.lines().map(trim_invisible).enumerate();
-    let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
-    let keys = lines.map(|(number, line)| match line.chars().count() {
-        KEY_CHARS_MIN.. => Ok(SealingKey::new(line.as_bytes())),
-        _ => Err(format!("the key in line {} has less than {KEY_CHARS_MIN} characters; {REMEDY}", number + 1)),
-    });
-    let keys = keys.collect::<Result<Vec<_>, _>>()?;
-    if keys.is_empty() { Err(format!("the file has no key; {REMEDY}")) } else { Ok(keys) }
-}
-
-const REMEDY: &str = "`openssl rand -hex 32` makes one";
-
-/// Whether a text is sealed.
-pub(crate) fn is_sealed(text: &str) -> bool {
-    text.starts_with(PREFIX)
-}
-
-/// Seals bytes as text that opens only for the same `place`.
-pub(crate) fn seal(key: &SealingKey, place: &str, plain: &[u8]) -> String {
-    format!("{PREFIX}{}", BASE64.encode_to_string(key.seal(place.as_bytes(), plain)))
-}
-
-/// The plain bytes of a sealed text; `None` if the key does not fit.
-pub(crate) fn open(key: &SealingKey, place: &str, text: &str) -> Option<Vec<u8>> {
-    let sealed = BASE64.decode_to_vec(text.strip_prefix(PREFIX)?).ok()?;
-    key.open(place.as_bytes(), &sealed).ok().map(Vec::from)
+/// The keys of this configuration, if it has any.
+pub(crate) fn keys_of(config: &Config) -> Result<Option<SealingKeys>, SealingError> {
+    Ok(config.sealing_key_file.as_deref().map(SealingKeys::read).transpose()?)
 }
 
 /// How the secrets in the data directory of this configuration are kept. Fails if a node could not start with it.
 pub fn check_sealing(config: &Config) -> Result<Sealed, SealingError> {
-    let keys = SealingKeys::of(config)?;
+    let keys = keys_of(config)?;
     Ok(match (kept(&config.data_dir, keys.as_ref())?, keys) {
         (None, None) => Sealed::Never,
         (None, Some(_)) => Sealed::FromNextStart,
@@ -186,7 +109,7 @@ pub fn check_sealing(config: &Config) -> Result<Sealed, SealingError> {
 /// The data key of a node with a `sealing_key_file`. If it has none yet, `drawn` becomes its data key. Only the process
 /// that has locked the data directory may call this.
 fn data_key(config: &Config, disk: &dyn Disk, drawn: Option<&DataKey>) -> Result<Option<SealingKey>, SealingError> {
-    let (dir, keys) = (&config.data_dir, SealingKeys::of(config)?);
+    let (dir, keys) = (&config.data_dir, keys_of(config)?);
     let kept = kept(dir, keys.as_ref())?;
     let Some(keys) = keys else { return Ok(None) };
     let (is_current, data_key) = match (kept, drawn) {
@@ -209,14 +132,14 @@ fn kept(dir: &Path, keys: Option<&SealingKeys>) -> Result<Option<Opened>, Sealin
     let text = match std::fs::read_to_string(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             // A node that has sealed anything has sealed this file too.
-            let was_sealed = std::fs::read_to_string(dir.join(OPERATOR_FILE)).is_ok_and(|text| text.contains(PREFIX));
+            let was_sealed = std::fs::read_to_string(dir.join(OPERATOR_FILE)).is_ok_and(|text| text.contains(SEALED));
             return if was_sealed { Err(SealingError::Lost { path }) } else { Ok(None) };
         }
         text => text.map_err(|error| SealingError::DataKey { path, error })?,
     };
     let keys = keys.ok_or_else(|| SealingError::Missing { dir: dir.to_owned() })?;
     let opened = keys.open(DATA_KEY_FILE, trim_invisible(&text));
-    opened.map(Some).ok_or_else(|| SealingError::Wrong { dir: dir.to_owned(), path: keys.path.clone() })
+    opened.map(Some).ok_or_else(|| SealingError::Wrong { dir: dir.to_owned(), path: keys.path().to_owned() })
 }
 
 #[cfg(test)]
@@ -232,21 +155,13 @@ mod tests {
         Config { data_dir: dir.to_owned(), sealing_key_file: Some(dir.join("keys")), ..Config::default() }
     }
 
-    #[test]
-    fn keys_are_read_as_people_save_them() {
-        let (first, second) = ("0a".repeat(32), "+/=".repeat(15));
-        assert_eq!(parse(&format!("\u{feff}# old\r\n{first}\r\n\r\n  {second} ")).unwrap().len(), 2);
-        assert!(parse(&format!("{first}\nsecret")).unwrap_err().starts_with("the key in line 2 has less than 32"));
-        assert!(parse("\n# none\n").unwrap_err().contains("openssl rand -hex 32"));
-    }
-
     /// A new data key would make the controller's log unreadable, and the node would try to open it for ever.
     #[test]
     fn a_node_that_has_lost_its_data_key_does_not_start_with_another() {
         let dir = tempfile::tempdir().unwrap();
         let config = config(dir.path(), &"k".repeat(32));
         data_key(&config, &RealDisk, Some(&DRAWN)).unwrap();
-        let secret = SealingKeys::of(&config).unwrap().unwrap().seal(OPERATOR_FILE, b"secret");
+        let secret = keys_of(&config).unwrap().unwrap().seal(OPERATOR_FILE, b"secret");
         std::fs::write(dir.path().join(OPERATOR_FILE), format!("aws_secret_access_key = {secret}\n")).unwrap();
         std::fs::remove_file(dir.path().join(DATA_KEY_FILE)).unwrap();
         assert!(matches!(data_key(&config, &RealDisk, Some(&DRAWN)), Err(SealingError::Lost { .. })));
