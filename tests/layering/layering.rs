@@ -35,6 +35,14 @@ fn neither_a_node_nor_a_default_build_has_datafusion() {
     assert!(!has_datafusion(&["-p", "thalweg-server", "--all-features"]));
     assert!(!has_datafusion(&["-p", "thalweg"]));
     assert!(has_datafusion(&["-p", "thalweg", "--features", "sql"]));
+    assert!(has_datafusion(&["-p", "thalweg-sql-cli"]));
+}
+
+#[test]
+fn the_program_for_sql_has_no_node() {
+    let packages = workspace::built_with(&["-p", "thalweg-sql-cli", "--all-features"]);
+    let of_a_node = ["thalweg-server", "thalweg-storage", "thalweg-raft"];
+    expect_none(packages.into_iter().filter(|name| of_a_node.contains(&name.as_str())).collect());
 }
 
 #[test]

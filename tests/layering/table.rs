@@ -84,6 +84,8 @@ pub(crate) const TABLE: &[Row] = &[
     Row { name: "record-api", floor: 3, uses: &["types", "catalog", "proto", "sql-filter", "client", "node-handles"] },
     Row { name: "console", floor: 3, uses: &["types", "input", "catalog", "proto", "access", "client"] },
     Row { name: "sql", floor: 3, uses: &["types", "input", "egress", "tls", "formats", "sql-filter", "client"] },
+    Row { name: "cli", floor: 3, uses: &["types", "input", "aws-protocol", "sealing", "egress", "client"] },
+    Row { name: "sql-cli", floor: 3, uses: &["types", "input", "client", "sql", "cli"] },
     Row { name: "server", floor: 4, uses: SERVER_BUILDS },
     Row { name: "thalweg", floor: 5, uses: BINARY_BUILDS },
 ];
@@ -94,13 +96,13 @@ const BINARY_BUILDS: &[&str] = &[
     "input",
     "aws-protocol",
     "lanes",
-    "sealing",
     "tls",
     "sql-filter",
     "client",
     "backup",
     "lambda",
-    "sql",
+    "cli",
+    "sql-cli",
     "server",
 ];
 
@@ -216,6 +218,8 @@ pub(crate) const FENCES: &[Fence] = &[
             "node-handles",
             "backup",
             "sql",
+            "cli",
+            "sql-cli",
             "shard",
             "controller",
             "aws-api",
@@ -241,7 +245,7 @@ pub(crate) const FENCES: &[Fence] = &[
     Fence {
         what: "the command line",
         packages: &["clap", "clap_*", "comfy-table", "indicatif"],
-        only: &["thalweg"],
+        only: &["cli", "sql-cli", "thalweg"],
         tests_too: false,
     },
     Fence {
@@ -250,11 +254,23 @@ pub(crate) const FENCES: &[Fence] = &[
         only: &["server", "thalweg"],
         tests_too: false,
     },
-    Fence { what: "untyped errors", packages: &["anyhow"], only: &["thalweg"], tests_too: false },
+    Fence { what: "untyped errors", packages: &["anyhow"], only: &["cli", "sql-cli", "thalweg"], tests_too: false },
     Fence {
         what: "randomness",
         packages: &["rand", "rand_*", "getrandom"],
-        only: &["wal", "storage", "raft", "client", "shard", "controller", "aws-api", "delivery", "server", "thalweg"],
+        only: &[
+            "wal",
+            "storage",
+            "raft",
+            "client",
+            "shard",
+            "controller",
+            "aws-api",
+            "delivery",
+            "cli",
+            "server",
+            "thalweg",
+        ],
         tests_too: false,
     },
 ];

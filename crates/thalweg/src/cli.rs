@@ -2,8 +2,8 @@
 //!
 //! The arguments of each command are in its file under [`crate::commands`].
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
-use thalweg_input::duration;
+use clap::{Parser, Subcommand};
+pub(crate) use thalweg_cli::args::{ConnectArgs, Format, OutputArgs};
 
 use crate::commands::{
     admin, backup, bench, certs, completions, console, dead_letters, deliver, dev, doctor, function, group, put, queue,
@@ -99,53 +99,6 @@ pub(crate) enum Command {
     Doctor(doctor::DoctorArgs),
     /// Print a completion script for a shell
     Completions(completions::CompletionsArgs),
-}
-
-/// How to reach the cluster.
-#[derive(Args, Clone, Debug)]
-pub(crate) struct ConnectArgs {
-    // `connection` reads the variable and the default. If clap did, it would show this option in every usage line.
-    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', help = ENDPOINT_HELP)]
-    pub(crate) endpoint: Vec<String>,
-    #[arg(long, value_name = "DURATION", value_parser = duration::parse, help = TIMEOUT_HELP)]
-    pub(crate) timeout: Option<std::time::Duration>,
-    #[arg(long, value_name = "FILE", help = CREDENTIALS_HELP)]
-    pub(crate) credentials: Option<std::path::PathBuf>,
-    #[arg(long, value_name = "FILE", help = AUTHORITY_HELP)]
-    pub(crate) tls_authority: Option<std::path::PathBuf>,
-    #[arg(long, value_name = "FILE", help = CERTIFICATE_HELP)]
-    pub(crate) tls_certificate: Option<std::path::PathBuf>,
-    #[arg(long, value_name = "FILE", help = KEY_HELP)]
-    pub(crate) tls_key: Option<std::path::PathBuf>,
-}
-
-const AUTHORITY_HELP: &str = "PEM file with the authorities whose certificates are trusted. With it, an endpoint \
-     without http:// means TLS [env: THALWEG_TLS_AUTHORITY] [default: those of this machine]";
-const CERTIFICATE_HELP: &str = "PEM file with the certificate to show to nodes that demand one \
-     [env: THALWEG_TLS_CERTIFICATE]";
-const KEY_HELP: &str = "PEM file with the private key of that certificate [env: THALWEG_TLS_KEY]";
-const ENDPOINT_HELP: &str = "Addresses of one or more nodes, for TLS as https://HOST:PORT; the client learns the others \
-     from them [env: THALWEG_ENDPOINT] [default: 127.0.0.1:4567]";
-const CREDENTIALS_HELP: &str = "File with the access key, for clusters that require one \
-     [env: THALWEG_CREDENTIALS] [default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY]";
-const TIMEOUT_HELP: &str = "Time limit of the command; for commands that stream records, of each request to the \
-     cluster [default: 10s]";
-
-/// How to print results.
-#[derive(Args, Clone, Copy, Debug)]
-pub(crate) struct OutputArgs {
-    /// Output format [default: table on a terminal, JSON lines otherwise]
-    #[arg(short, long, value_enum)]
-    pub(crate) output: Option<Format>,
-}
-
-/// The forms in which results are printed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Format {
-    /// Aligned columns
-    Table,
-    /// One JSON object a line
-    Json,
 }
 
 #[cfg(test)]

@@ -12,12 +12,9 @@ pub(crate) mod dev;
 pub(crate) mod doctor;
 pub(crate) mod function;
 pub(crate) mod group;
-mod logging;
 pub(crate) mod put;
 pub(crate) mod queue;
 pub(crate) mod server;
-pub(crate) mod signals;
-#[cfg_attr(not(feature = "sql"), path = "commands/sql_missing.rs")]
 pub(crate) mod sql;
 pub(crate) mod stream;
 pub(crate) mod table;
@@ -27,8 +24,10 @@ pub(crate) mod work;
 
 use std::process::ExitCode;
 
+use thalweg_cli::logging;
+use thalweg_cli::signals::{self, interruptible};
+
 use crate::cli::{Cli, Command};
-use crate::exit::Exit;
 
 /// Runs the command. Ctrl-C and SIGTERM abort `stream`, `group`, `deliver`, `tail`, `backup` and `admin`. `dev`, `server`, `put`
 /// and `work` handle the signals themselves, because they shut down in order.
@@ -58,12 +57,5 @@ pub(crate) async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Tail(args) => interruptible(tail::run(args)).await,
         Command::Sql(args) => sql::run(*args).await,
         Command::Admin(command) => interruptible(admin::run(command)).await,
-    }
-}
-
-async fn interruptible(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<ExitCode> {
-    tokio::select! {
-        outcome = work => outcome.map(|()| ExitCode::SUCCESS),
-        () = signals::asked_to_end() => Ok(Exit::Interrupted.into()),
     }
 }

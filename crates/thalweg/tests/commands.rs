@@ -6,6 +6,8 @@ mod dead_letters;
 mod json_output;
 mod queues;
 mod released;
+#[cfg(not(feature = "sql"))]
+mod sql_hand_over;
 mod tables;
 mod triggers;
 mod typed_and_saved;

@@ -207,7 +207,7 @@ fn state(state: NodeState) -> &'static str {
 }
 
 async fn remove(args: RemoveArgs) -> anyhow::Result<()> {
-    super::stream::confirm::by_name("remove node", &args.node.to_string(), args.yes)?;
+    thalweg_cli::confirm::by_name("remove node", &args.node.to_string(), args.yes)?;
     let connection = args.connect.open()?;
     let doing = format!("removing node {} and rebuilding its replicas on others", args.node);
     connection.change(doing, NODES_COMMAND, connection.cluster().remove(NodeId(args.node))).await?;

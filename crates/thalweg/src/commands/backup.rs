@@ -4,16 +4,16 @@ mod delete;
 mod restore;
 mod restore_tables;
 
-use std::env;
 use std::time::Duration;
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use serde_json::json;
-use thalweg_backup::{Backup, BackupError, Damage, Location, Progress, S3Access, manifest};
+use thalweg_backup::{Backup, BackupError, Damage, Location, Progress, manifest};
+use thalweg_cli::s3::s3_access;
 use thalweg_client::{Client, ReadError, Reason, StreamName, UnixMillis};
 use thalweg_input::duration;
-use thalweg_types::{Clock, SystemClock, visible};
+use thalweg_types::{Clock, SystemClock};
 
 use crate::cli::{ConnectArgs, OutputArgs};
 use crate::exit::{Exit, Failure};
@@ -106,32 +106,6 @@ pub(crate) async fn run(command: BackupCommand) -> anyhow::Result<()> {
         BackupCommand::Delete(args) => delete::run(args).await,
     }
 }
-
-/// The key and the address of S3-compatible storage, from the variables that AWS tools read.
-pub(super) fn s3_access(timeout: Option<Duration>) -> Result<S3Access, Failure> {
-    let variable =
-        |name: &str| env::var(name).ok().filter(|value| !value.trim().is_empty()).map(|v| v.trim().to_owned());
-    let without_checksums = match variable(CHECKSUM_VARIABLE).map(|value| value.to_ascii_lowercase()).as_deref() {
-        None | Some("when_supported") => false,
-        Some("when_required") => true,
-        Some(other) => {
-            let text = format!("{CHECKSUM_VARIABLE} is `{}`: use when_supported or when_required", visible(other));
-            return Err(Failure::usage(text));
-        }
-    };
-    Ok(S3Access {
-        key_id: variable("AWS_ACCESS_KEY_ID"),
-        secret: variable("AWS_SECRET_ACCESS_KEY"),
-        token: variable("AWS_SESSION_TOKEN"),
-        region: variable("AWS_REGION").or_else(|| variable("AWS_DEFAULT_REGION")),
-        endpoint: variable("AWS_ENDPOINT_URL_S3").or_else(|| variable("AWS_ENDPOINT_URL")),
-        timeout,
-        without_checksums,
-    })
-}
-
-/// AWS tools have this setting for storage that does not know checksums.
-const CHECKSUM_VARIABLE: &str = "AWS_REQUEST_CHECKSUM_CALCULATION";
 
 fn client(connect: &ConnectArgs) -> Result<Client, Failure> {
     Ok(connect.client()?.with_request_timeout(connect.timeout.unwrap_or(CALL_TIMEOUT)))

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
+use thalweg_cli::confirm;
 use thalweg_client::dead_letters::WaitingLetters;
 use thalweg_client::{DeadLetter, DeadLetters, Reason, StreamName};
 use thalweg_types::visible;
 
-use super::stream::confirm;
 use crate::cli::{ConnectArgs, OutputArgs};
 use crate::connection::Connection;
 use crate::exit::Failure;

@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use thalweg_cli::confirm;
 use thalweg_client::deliveries::{DeliverySettings, GroupShardState};
 use thalweg_input::duration;
 
 use super::group::group_start;
-use super::stream::confirm;
 use crate::cli::{ConnectArgs, OutputArgs};
 use crate::connection::Connection;
 use crate::exit::{Exit, Failure};

@@ -5,10 +5,10 @@
 mod show;
 
 use clap::{Args, Subcommand};
+use thalweg_cli::confirm;
 use thalweg_client::{CallError, GroupStart, MoveEffect, Reason, SequenceNumber, ShardId, ShardStart, StartPosition};
 use thalweg_types::{Clock, SystemClock};
 
-use super::stream::confirm;
 use crate::cli::{ConnectArgs, Format, OutputArgs};
 use crate::exit::Failure;
 use crate::names::{self, StreamArg};

@@ -8,12 +8,12 @@ mod show;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use thalweg_cli::confirm;
 use thalweg_client::queues::{CreateQueueRequest, QueueSettings, UpdateQueueRequest};
 use thalweg_client::wire;
 use thalweg_input::duration;
 
 use super::group::group_start;
-use super::stream::confirm;
 use crate::cli::{ConnectArgs, OutputArgs};
 use crate::exit::Failure;
 use crate::names::{self, StreamArg};

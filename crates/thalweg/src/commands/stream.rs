@@ -5,7 +5,6 @@
 //! [`set`] changes settings, [`check`] looks for missing replicas, [`hot`] for heavy keys.
 
 mod check;
-pub(crate) mod confirm;
 mod create;
 mod hot;
 mod scale;
@@ -15,6 +14,7 @@ mod show;
 use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
+use thalweg_cli::confirm;
 use thalweg_client::{Durability, HashKey, ListShards, ShardFilter, ShardId, StreamDescription, StreamName};
 use thalweg_input::duration;
 use thalweg_types::limits::SHARDS_PER_STREAM_MAX;

@@ -6,10 +6,10 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use serde_json::{Value as Json, json};
+use thalweg_cli::confirm;
 use thalweg_client::tables::{Operation, RefusalKind, TableError, Tables, checked_name};
 use thalweg_types::{UnixMillis, trim_invisible, visible};
 
-use super::stream::confirm;
 use crate::cli::{ConnectArgs, Format, OutputArgs};
 use crate::exit::{Exit, Failure};
 use crate::human;

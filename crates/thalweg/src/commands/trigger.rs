@@ -6,13 +6,13 @@ mod settings;
 mod show;
 
 use clap::{Args, Subcommand};
+use thalweg_cli::confirm;
 use thalweg_client::triggers::{Trigger, TriggerSettings};
 use thalweg_client::{CallError, Reason, StreamName};
 
 use self::settings::{SettingsArgs, new_secret};
 use super::dead_letters;
 use super::group::group_start;
-use super::stream::confirm;
 use crate::cli::{ConnectArgs, OutputArgs};
 use crate::connection::Connection;
 use crate::exit::Failure;

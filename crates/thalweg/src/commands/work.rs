@@ -21,8 +21,7 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::ArgPredicate;
 use futures::FutureExt;
-use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use thalweg_cli::member::made_up_member;
 use thalweg_client::{GroupBatch, Reason, WorkError, Worker};
 use thalweg_input::duration;
 use thalweg_lanes::Rules;
@@ -155,7 +154,7 @@ pub(crate) async fn run(args: WorkArgs) -> anyhow::Result<ExitCode> {
     // Not earlier: a mistake in the command must leave no group.
     let mut backlog = backlog(&connection, &args).await?;
     create_group(&connection, &args).await?;
-    let member = args.member.clone().unwrap_or_else(|| made_up_member(&mut StdRng::from_os_rng()));
+    let member = args.member.clone().unwrap_or_else(made_up_member);
     let consumer = connection.watcher().consumer(&args.stream);
     let consumer = if args.aggregated { consumer.whole_records() } else { consumer };
     let worker = consumer.group(args.group()).max_records(1);
@@ -245,14 +244,6 @@ async fn create_group(connection: &Connection, args: &WorkArgs) -> anyhow::Resul
         Err(error) if matches!(error.reason(), Some(Reason::AlreadyExists | Reason::PermissionDenied)) => Ok(()),
         Err(error) => Err(error.into()),
     }
-}
-
-/// Containers may share the name of a host, and each have a process of this number.
-pub(super) fn made_up_member(random: &mut StdRng) -> String {
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    let host = Some(host.trim()).filter(|host| !host.is_empty()).unwrap_or("worker").to_owned();
-    let host: String = host.chars().take(64).collect();
-    format!("{host}-{}-{:08x}", std::process::id(), random.random::<u32>())
 }
 
 impl Handler {

@@ -2,12 +2,12 @@
 
 use clap::Args;
 use serde_json::json;
+use thalweg_cli::confirm;
 use thalweg_client::{DiskContents, NodeId, Recovery, RecoveryDisk, ShardId, StreamName};
 use tokio::time::{Duration, sleep, timeout};
 
 use super::NODES_COMMAND;
 use crate::cli::{ConnectArgs, OutputArgs};
-use crate::commands::stream::confirm;
 use crate::connection::Connection;
 use crate::exit::{Exit, Failure};
 use crate::names;

@@ -4,11 +4,11 @@ use clap::Args;
 use serde_json::{Value, json};
 use thalweg_backup::location::Store;
 use thalweg_backup::{Backup, BackupError, Deleted, Free, Location, Progress, manifest, superseded};
+use thalweg_cli::confirm;
 use thalweg_types::{Clock, SystemClock};
 
 use super::{PLACE_HELP, StorageArgs, s3_access, watched};
 use crate::cli::OutputArgs;
-use crate::commands::stream::confirm;
 use crate::human;
 use crate::output::{print_facts, tell};
 

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
+use thalweg_cli::confirm;
 use thalweg_client::queue::{RECORDS_MAX, ReceivedRecord};
 use thalweg_client::{Queue, QueueRecord};
 use thalweg_types::visible;
 
 use super::{ConfirmedArgs, NameArgs};
-use crate::commands::stream::confirm;
 use crate::commands::tail::object;
 use crate::connection::Connection;
 use crate::exit::{Exit, Failure};

@@ -3,111 +3,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
 use serde_json::{Value, json};
+use thalweg_cli::args::Format;
+use thalweg_cli::member::made_up_member;
+use thalweg_cli::output::{Listing, print_facts, tell};
+use thalweg_cli::signals::Signals;
+use thalweg_cli::sql::schedule::{CreateArgs, LsArgs, NameArgs, ScheduleCommand, WorkerArgs};
+use thalweg_cli::{confirm, human, logging};
 use thalweg_input::duration;
-use thalweg_input::time::{self, Moment};
 use thalweg_sql::schedule::{Schedule, Schedules, Stored, Timing, Worker};
 use thalweg_sql::{Engine, Options};
 use thalweg_types::{Clock, SystemClock, UnixMillis, visible};
 
-use super::MemoryArgs;
-use super::tables::TableArgs;
-use crate::cli::{ConnectArgs, Format, OutputArgs};
-use crate::commands::signals::Signals;
-use crate::commands::stream::confirm;
-use crate::commands::{logging, work};
-use crate::human;
-use crate::names::{self, StreamArg};
-use crate::output::{Listing, print_facts, tell};
+use crate::{options, tables};
 
 /// A window that no worker has taken after this time shows that none runs, or that all are busy.
 const UNTAKEN_MS: u64 = 5_000;
-
-/// What to do with schedules.
-#[derive(Debug, Subcommand)]
-pub(super) enum ScheduleCommand {
-    /// Create a schedule; `thalweg sql worker` computes it
-    Create(Box<CreateArgs>),
-    /// List the schedules
-    #[command(visible_alias = "list")]
-    Ls(LsArgs),
-    /// Show a schedule: how far it is, and what it waits for
-    Describe(NameArgs),
-    /// Delete a schedule; its rows stay
-    Delete {
-        #[command(flatten)]
-        args: NameArgs,
-        /// Do not ask for confirmation
-        #[arg(long)]
-        yes: bool,
-    },
-}
-
-#[derive(Args, Debug)]
-#[command(after_help = "\
-Example:
-  thalweg sql schedule create failed-a-minute --every 1m --into alerts \\
-    \"SELECT customer, count(*) AS failed FROM orders WHERE status = 'failed' GROUP BY customer\"")]
-pub(super) struct CreateArgs {
-    /// Its name: letters, digits, `_`, `-` and `.`
-    #[arg(value_parser = names::plain)]
-    name: String,
-    /// The query. Its tables have the records of one window
-    query: String,
-    /// How often a window ends
-    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
-    every: Duration,
-    /// The stream that gets each row as JSON, with window_start and window_end
-    #[arg(long, value_name = "STREAM")]
-    into: StreamArg,
-    /// The length of a window; more than --every makes windows slide [default: as --every]
-    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
-    over: Option<Duration>,
-    /// The column with the time by which records belong to windows; needs --delay [default: their arrival]
-    #[arg(long, value_name = "COLUMN")]
-    by: Option<String>,
-    /// How long a window waits for records that arrive later than the time in --by says
-    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
-    delay: Option<Duration>,
-    /// Begin with the window that has this time, such as -1h [default: now]
-    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = time::parse)]
-    from: Option<Moment>,
-    #[command(flatten)]
-    tables: TableArgs,
-    #[command(flatten)]
-    memory: MemoryArgs,
-    #[command(flatten)]
-    common: LsArgs,
-}
-
-#[derive(Args, Debug)]
-pub(super) struct LsArgs {
-    #[command(flatten)]
-    connect: ConnectArgs,
-    #[command(flatten)]
-    output: OutputArgs,
-}
-
-#[derive(Args, Debug)]
-pub(super) struct NameArgs {
-    /// The schedule
-    #[arg(value_parser = names::plain)]
-    name: String,
-    #[command(flatten)]
-    common: LsArgs,
-}
-
-#[derive(Args, Debug)]
-pub(super) struct WorkerArgs {
-    /// Windows at a time, of different schedules
-    #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..=64))]
-    concurrency: u8,
-    #[command(flatten)]
-    memory: MemoryArgs,
-    #[command(flatten)]
-    connect: ConnectArgs,
-}
 
 pub(super) async fn run(command: ScheduleCommand) -> anyhow::Result<()> {
     match command {
@@ -148,7 +59,8 @@ async fn create(args: CreateArgs) -> anyhow::Result<()> {
     let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let (every_ms, over_ms) = (millis(args.every), millis(args.over.unwrap_or(args.every)));
     let timing = Timing { every_ms, over_ms, by: args.by, delay_ms: args.delay.map_or(0, millis) };
-    let engine = Engine::new(Options { tables: args.tables.definitions(&client).await?, ..args.memory.options() })?;
+    let tables = tables::definitions(&args.tables, &client).await?;
+    let engine = Engine::new(Options { tables, ..options(&args.memory) })?;
     let (name, query, into) = (args.name, args.query, (*args.into).clone());
     let schedule = Schedule { name: name.clone(), query, into, timing, tables: Default::default(), created: now };
     let schedule = cluster.wait("checking the query", schedule.complete(&engine, &client)).await?;
@@ -164,8 +76,8 @@ async fn create(args: CreateArgs) -> anyhow::Result<()> {
 /// Computes windows until a signal. A second one does not wait for the windows that are begun.
 pub(super) async fn work(args: WorkerArgs) -> anyhow::Result<()> {
     let _log = logging::start("warn,thalweg_sql=info");
-    let (engine, client) = (Engine::new(args.memory.options())?, args.connect.client()?);
-    let name = work::made_up_member(&mut rand::SeedableRng::from_os_rng());
+    let (engine, client) = (Engine::new(options(&args.memory))?, args.connect.client()?);
+    let name = made_up_member();
     let worker = Worker { name, engine, client, clock: Arc::new(SystemClock), at_once: args.concurrency.into() };
     let (mut first, mut both) = (Signals::listen(), Signals::listen());
     tokio::select! {

@@ -10,7 +10,7 @@ use crate::exit::Failure;
 const BYTES_MAX: u64 = 1024 * 1024;
 
 /// The text of a file.
-pub(crate) fn read(file: &Path) -> Result<String, Failure> {
+pub fn read(file: &Path) -> Result<String, Failure> {
     let mut bytes = Vec::new();
     let unread = |why: String| Failure::usage(format!("cannot read `{}`: {why}", visible(&file.to_string_lossy())));
     let source: Box<dyn Read> = match file == Path::new("-") {

@@ -1,25 +1,28 @@
 //! Waits for the signals that ask the process to end.
 
+use std::process::ExitCode;
 use std::time::Duration;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+use crate::exit::Exit;
+
 /// Receives Ctrl-C and SIGTERM from the moment it is created.
-pub(crate) struct Signals {
+pub struct Signals {
     /// `None` if no handlers can be installed: the signals then end the process directly.
     handlers: Option<(Signal, Signal)>,
 }
 
 impl Signals {
     /// Begins to listen.
-    pub(crate) fn listen() -> Signals {
+    pub fn listen() -> Signals {
         let interrupt = signal(SignalKind::interrupt());
         let terminate = signal(SignalKind::terminate());
         Signals { handlers: interrupt.ok().zip(terminate.ok()) }
     }
 
     /// Returns at the next signal.
-    pub(crate) async fn next(&mut self) {
+    pub async fn next(&mut self) {
         let Some((interrupt, terminate)) = &mut self.handlers else { return std::future::pending().await };
         tokio::select! {
             _ = interrupt.recv() => {}
@@ -30,7 +33,7 @@ impl Signals {
 
 /// Runs a start to its end, and says whether `asked` happened meanwhile. If the start then takes longer than `patience`, it
 /// is given up: the next one continues as after a crash.
-pub(crate) async fn unless_asked<T>(
+pub async fn unless_asked<T>(
     starting: impl Future<Output = T>,
     asked: impl Future<Output = ()>,
     patience: Duration,
@@ -43,8 +46,16 @@ pub(crate) async fn unless_asked<T>(
 }
 
 /// Returns on Ctrl-C or SIGTERM.
-pub(crate) async fn asked_to_end() {
+pub async fn asked_to_end() {
     Signals::listen().next().await;
+}
+
+/// Runs `work` until it ends, or until Ctrl-C or SIGTERM aborts it.
+pub async fn interruptible(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<ExitCode> {
+    tokio::select! {
+        outcome = work => outcome.map(|()| ExitCode::SUCCESS),
+        () = asked_to_end() => Ok(Exit::Interrupted.into()),
+    }
 }
 
 #[cfg(test)]

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use rustyline::DefaultEditor;
 use rustyline::error::ReadlineError;
+use thalweg_cli::exit;
+use thalweg_cli::output::tell;
 
 use super::query::Runner;
-use crate::exit;
-use crate::output::tell;
 
 pub(super) async fn run(runner: &Runner) -> anyhow::Result<()> {
     let (mut editor, history) = (DefaultEditor::new()?, history_file());

@@ -12,7 +12,7 @@ use thalweg_aws_protocol::arn::StreamArn;
 use thalweg_client::{ArnScope, Client, Cluster, ConnectError, Options, Streams, TlsFiles, environment};
 use tokio::time::Instant;
 
-use crate::cli::ConnectArgs;
+use crate::args::ConnectArgs;
 use crate::credentials;
 use crate::exit::{self, Exit, Failure};
 use crate::names::StreamArg;
@@ -25,27 +25,27 @@ const INNER_DOMAIN_VARIABLE: &str = "THALWEG_INNER_DOMAIN";
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 
 /// A command's connection to its cluster. All calls share the time limit of the command.
-pub(crate) struct Connection {
+pub struct Connection {
     client: Client,
     deadline: Option<Instant>,
 }
 
 impl ConnectArgs {
     /// Connects to the cluster that the options name.
-    pub(crate) fn open(&self) -> Result<Connection, Failure> {
+    pub fn open(&self) -> Result<Connection, Failure> {
         let deadline = self.timeout.map(|timeout| Instant::now() + timeout);
         Ok(Connection { client: self.client()?, deadline })
     }
 
     /// As [`ConnectArgs::open`], for a command about a stream. If an ARN names the stream, checks that it is of this cluster.
-    pub(crate) async fn open_for(&self, stream: &StreamArg) -> anyhow::Result<Connection> {
+    pub async fn open_for(&self, stream: &StreamArg) -> anyhow::Result<Connection> {
         let connection = self.open()?;
         connection.check_arn(stream).await?;
         Ok(connection)
     }
 
     /// A client with `--timeout` as the limit of each call.
-    pub(crate) fn client(&self) -> Result<Client, Failure> {
+    pub fn client(&self) -> Result<Client, Failure> {
         let variable = env::var_os(ENDPOINT_VARIABLE).map(|value| value.to_string_lossy().into_owned());
         let (endpoints, source) = endpoints(&self.endpoint, variable.as_deref());
         let mut options = Options::new(endpoints);
@@ -79,7 +79,7 @@ impl ConnectArgs {
 
     /// How long to wait for work in the cluster: the option for this work (`said`), or else `--timeout`,
     /// or else the default.
-    pub(crate) fn patience(&self, said: Option<Duration>, default: Duration) -> Duration {
+    pub fn patience(&self, said: Option<Duration>, default: Duration) -> Duration {
         said.or(self.timeout).unwrap_or(default)
     }
 }
@@ -95,7 +95,7 @@ fn endpoints(flag: &[String], variable: Option<&str>) -> (Vec<String>, &'static 
 
 impl Connection {
     /// The client, with the rest of the command's time as the limit of each call.
-    pub(crate) fn client(&self) -> Client {
+    pub fn client(&self) -> Client {
         match self.deadline {
             None => self.client.clone(),
             Some(deadline) => self.client.with_request_timeout(deadline.saturating_duration_since(Instant::now())),
@@ -103,28 +103,28 @@ impl Connection {
     }
 
     /// Calls about streams.
-    pub(crate) fn streams(&self) -> Streams {
+    pub fn streams(&self) -> Streams {
         self.client().streams()
     }
 
     /// Calls about the cluster itself.
-    pub(crate) fn cluster(&self) -> Cluster {
+    pub fn cluster(&self) -> Cluster {
         self.client().cluster()
     }
 
     /// A client without the deadline of the command, for waits that have their own time limit.
-    pub(crate) fn watcher(&self) -> &Client {
+    pub fn watcher(&self) -> &Client {
         &self.client
     }
 
     /// Waits for an answer. If that takes longer than half a second, shows on stderr what the command is
     /// doing and, if no node can be reached, why.
-    pub(crate) async fn wait<T>(&self, doing: impl Display, answer: impl Future<Output = T>) -> T {
+    pub async fn wait<T>(&self, doing: impl Display, answer: impl Future<Output = T>) -> T {
         self.watch(|| doing.to_string(), answer).await
     }
 
     /// As [`Connection::wait`], with a text that shows the progress.
-    pub(crate) async fn watch<T>(&self, doing: impl Fn() -> String, answer: impl Future<Output = T>) -> T {
+    pub async fn watch<T>(&self, doing: impl Fn() -> String, answer: impl Future<Output = T>) -> T {
         let said = || match self.client.connection_trouble() {
             Some(trouble) => format!("{}: {trouble}; trying again", doing()),
             None => doing(),
@@ -133,14 +133,14 @@ impl Connection {
     }
 
     /// Waits for something that may come at any time. Shows a message only if no node can be reached.
-    pub(crate) async fn attend<T>(&self, doing: impl Display, work: impl Future<Output = T>) -> T {
+    pub async fn attend<T>(&self, doing: impl Display, work: impl Future<Output = T>) -> T {
         let trouble = || self.client.connection_trouble().map(|trouble| format!("{doing}: {trouble}; trying again"));
         progress::with_progress(trouble, work).await
     }
 
     /// As [`Connection::wait`], for a change. If its outcome is unknown, the error names `look`, the
     /// command that shows the outcome.
-    pub(crate) async fn change<T, E>(
+    pub async fn change<T, E>(
         &self,
         doing: impl Display,
         look: &str,

@@ -11,7 +11,7 @@ const HOUR: Duration = Duration::from_secs(3_600);
 
 /// A number of bytes: `512`, `64KiB`, `1.5MiB`, `2GB`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Size(pub(crate) u64);
+pub struct Size(pub u64);
 
 impl FromStr for Size {
     type Err = String;
@@ -22,7 +22,7 @@ impl FromStr for Size {
 }
 
 /// A size that fits 32 bits and is not 0, as a number of bytes.
-pub(crate) fn parse_size_u32(given: &str) -> Result<u32, String> {
+pub fn parse_size_u32(given: &str) -> Result<u32, String> {
     let Size(bytes) = given.parse()?;
     match u32::try_from(bytes) {
         Ok(bytes) if bytes > 0 => Ok(bytes),
@@ -31,13 +31,13 @@ pub(crate) fn parse_size_u32(given: &str) -> Result<u32, String> {
 }
 
 /// Formats a count: `3`, or `2 of 3` if some are missing.
-pub(crate) fn part(there: u32, all: u32) -> String {
+pub fn part(there: u32, all: u32) -> String {
     if there >= all { all.to_string() } else { format!("{there} of {all}") }
 }
 
 /// How fast to send.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Rate {
+pub enum Rate {
     /// As fast as the cluster takes it.
     Max,
     /// Records a second.
@@ -69,7 +69,7 @@ impl FromStr for Rate {
 
 impl Rate {
     /// Records a second when records have this size; nothing for the maximum.
-    pub(crate) fn records_per_second(self, record_bytes: u64) -> Option<f64> {
+    pub fn records_per_second(self, record_bytes: u64) -> Option<f64> {
         match self {
             Rate::Max => None,
             Rate::Records(records) => Some(records),
@@ -79,7 +79,7 @@ impl Rate {
 }
 
 /// Hours of retention: `48`, `48h`, `7d`, `1 year`.
-pub(crate) fn parse_hours(given: &str) -> Result<u32, String> {
+pub fn parse_hours(given: &str) -> Result<u32, String> {
     let is_number = given.bytes().all(|byte| byte.is_ascii_digit()) && !given.is_empty();
     let with_unit = if is_number { format!("{given}h") } else { given.to_owned() };
     let retention = duration::parse(&with_unit).map_err(|error| error.to_string())?;
@@ -94,22 +94,22 @@ pub(crate) fn parse_hours(given: &str) -> Result<u32, String> {
 }
 
 /// Hours as people say them: `24 h`, `7 d`.
-pub(crate) fn hours(hours: u32) -> String {
+pub fn hours(hours: u32) -> String {
     if hours > 24 && hours.is_multiple_of(24) { format!("{} d", hours / 24) } else { format!("{hours} h") }
 }
 
 /// Bytes with a binary unit.
-pub(crate) fn bytes(bytes: u64) -> String {
+pub fn bytes(bytes: u64) -> String {
     size::format(bytes)
 }
 
 /// An instant as text, to the millisecond.
-pub(crate) fn instant(instant: UnixMillis) -> String {
+pub fn instant(instant: UnixMillis) -> String {
     time::format(instant)
 }
 
 /// A latency in the unit that suits it.
-pub(crate) fn latency(micros: u64) -> String {
+pub fn latency(micros: u64) -> String {
     match micros {
         0..1_000 => format!("{micros} µs"),
         1_000..1_000_000 => format!("{:.2} ms", micros as f64 / 1e3),

@@ -9,18 +9,18 @@ use std::io::{IsTerminal, Write};
 use comfy_table::{ColumnConstraint, ContentArrangement, Table, Width, presets};
 use serde_json::Value;
 
-use crate::cli::{Format, OutputArgs};
+use crate::args::{Format, OutputArgs};
 
 impl OutputArgs {
     /// The given format, or else a table on a terminal and JSON lines otherwise.
-    pub(crate) fn format(self) -> Format {
+    pub fn format(self) -> Format {
         let suited = if std::io::stdout().is_terminal() { Format::Table } else { Format::Json };
         self.output.unwrap_or(suited)
     }
 }
 
 /// Rows of one kind, as table cells and as JSON objects.
-pub(crate) struct Listing {
+pub struct Listing {
     header: Vec<String>,
     rows: Vec<Vec<String>>,
     objects: Vec<Value>,
@@ -28,19 +28,19 @@ pub(crate) struct Listing {
 
 impl Listing {
     /// A listing with these columns.
-    pub(crate) fn new(header: &[impl AsRef<str>]) -> Listing {
+    pub fn new(header: &[impl AsRef<str>]) -> Listing {
         let header = header.iter().map(|name| name.as_ref().to_owned()).collect();
         Listing { header, rows: Vec::new(), objects: Vec::new() }
     }
 
     /// Adds a row: its cells and its object.
-    pub(crate) fn push(&mut self, cells: Vec<String>, object: Value) {
+    pub fn push(&mut self, cells: Vec<String>, object: Value) {
         self.rows.push(cells);
         self.objects.push(object);
     }
 
     /// Prints it to stdout.
-    pub(crate) fn print(&self, format: Format) -> std::io::Result<()> {
+    pub fn print(&self, format: Format) -> std::io::Result<()> {
         match format {
             Format::Json => print_text(&self.lines()),
             Format::Table => {
@@ -114,7 +114,7 @@ fn chars(text: &str) -> usize {
 }
 
 /// One thing and its facts: a fact a line for people, one object for programs.
-pub(crate) fn print_facts(format: Format, facts: &[(&str, String)], object: &Value) -> std::io::Result<()> {
+pub fn print_facts(format: Format, facts: &[(&str, String)], object: &Value) -> std::io::Result<()> {
     print_text(&match format {
         Format::Json => format!("{object}\n"),
         Format::Table => render_facts(facts, terminal_width()),
@@ -123,7 +123,7 @@ pub(crate) fn print_facts(format: Format, facts: &[(&str, String)], object: &Val
 
 /// Names and values in two columns. Values are wrapped between words to fit into `room` characters. A longer word stays
 /// whole, so that it can be copied.
-pub(crate) fn render_facts(facts: &[(&str, String)], room: Option<usize>) -> String {
+pub fn render_facts(facts: &[(&str, String)], room: Option<usize>) -> String {
     let names = facts.iter().map(|(name, _)| chars(name)).max().unwrap_or(0);
     let room = room.map_or(usize::MAX, |room| room.saturating_sub(names + GAP).max(WRAPPED_CHARS_MIN));
     let mut text = String::new();
@@ -157,19 +157,19 @@ fn wrapped(line: &str, room: usize) -> Vec<String> {
 }
 
 /// Characters of a line, if stdout is a terminal that knows its width.
-pub(crate) fn terminal_width() -> Option<usize> {
+pub fn terminal_width() -> Option<usize> {
     plain_table().width().filter(|width| *width > 0).map(usize::from)
 }
 
 /// Writes text to stdout.
-pub(crate) fn print_text(text: &str) -> std::io::Result<()> {
+pub fn print_text(text: &str) -> std::io::Result<()> {
     let mut stdout = std::io::stdout().lock();
     stdout.write_all(text.as_bytes())?;
     stdout.flush()
 }
 
 /// Writes a line for people to stderr. If that fails, the command continues.
-pub(crate) fn tell(line: &str) {
+pub fn tell(line: &str) {
     let _ = writeln!(std::io::stderr().lock(), "{line}");
 }
 

@@ -18,7 +18,7 @@ const MOMENT: Duration = Duration::from_millis(500);
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Waits for `work`. If that takes longer than `MOMENT`, shows the text of `what`, and updates it when it changes.
-pub(crate) async fn with_progress<T>(what: impl Fn() -> Option<String>, work: impl Future<Output = T>) -> T {
+pub async fn with_progress<T>(what: impl Fn() -> Option<String>, work: impl Future<Output = T>) -> T {
     let mut work = pin!(work);
     let mut sign = WaitMessage::default();
     loop {
@@ -68,7 +68,7 @@ impl Drop for WaitMessage {
 }
 
 /// A spinner with a text that can change. It disappears when it is finished.
-pub(crate) fn spinner(text: impl Into<String>) -> ProgressBar {
+pub fn spinner(text: impl Into<String>) -> ProgressBar {
     let spinner = hidden_unless_terminal(ProgressBar::new_spinner());
     spinner.set_style(style("{spinner} {msg} [{elapsed}]"));
     spinner.set_message(text.into());
@@ -77,7 +77,7 @@ pub(crate) fn spinner(text: impl Into<String>) -> ProgressBar {
 }
 
 /// A bar of `total` steps.
-pub(crate) fn bar(total: u64, text: impl Into<String>) -> ProgressBar {
+pub fn bar(total: u64, text: impl Into<String>) -> ProgressBar {
     let bar = hidden_unless_terminal(ProgressBar::new(total));
     bar.set_style(style("{msg} {wide_bar} {pos}/{len} [{elapsed}]"));
     bar.set_message(text.into());

@@ -8,34 +8,19 @@ use std::io::{IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use clap::ValueEnum;
+use thalweg_cli::args::Format;
+use thalweg_cli::exit::Failure;
+use thalweg_cli::output::{Listing, tell};
+use thalweg_cli::sql::Form;
+use thalweg_cli::{confirm, human, progress};
 use thalweg_client::Client;
 use thalweg_sql::output::{self, Writer};
 use thalweg_sql::{Figures, Query, Session, SqlError};
 use thalweg_types::visible;
 use tokio::time::Instant;
 
-use crate::cli::Format;
-use crate::commands::stream::confirm;
-use crate::exit::Failure;
-use crate::output::{Listing, tell};
-use crate::{human, progress};
-
 /// A table is printed in parts of so many rows, each with its own widths.
 const TABLE_ROWS: usize = 1_000;
-
-/// The forms in which rows are written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(super) enum Form {
-    /// Aligned columns
-    Table,
-    /// One JSON object a line
-    Json,
-    /// With a line of names; a text that a spreadsheet would compute gets a ' in front
-    Csv,
-    /// Compressed with zstd
-    Parquet,
-}
 
 pub(super) struct Runner {
     session: Session,

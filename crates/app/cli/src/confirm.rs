@@ -5,19 +5,19 @@ use std::io::{BufRead, IsTerminal, Write};
 use crate::exit::Failure;
 
 /// Returns `Ok` if the deletion is confirmed, by `--yes` or by the name typed on a terminal.
-pub(crate) fn by_name(what: &str, name: &str, yes: bool) -> anyhow::Result<()> {
+pub fn by_name(what: &str, name: &str, yes: bool) -> anyhow::Result<()> {
     let question = format!("This will {what} `{name}` and its data permanently. Type the name to confirm: ");
     by_word(&format!("{what} `{name}`"), &question, name, yes)
 }
 
 /// As [`by_name`], for a change that keeps the data; `effect` says what it means.
-pub(crate) fn by_typing(what: &str, name: &str, effect: &str, yes: bool) -> anyhow::Result<()> {
+pub fn by_typing(what: &str, name: &str, effect: &str, yes: bool) -> anyhow::Result<()> {
     let question = format!("This will {what} `{name}`: {effect}. Type the name to confirm: ");
     by_word(&format!("{what} `{name}`"), &question, name, yes)
 }
 
 /// Asks a question to which only `word` is a yes. `change` completes the hint where there is no terminal.
-pub(crate) fn by_word(change: &str, question: &str, word: &str, yes: bool) -> anyhow::Result<()> {
+pub fn by_word(change: &str, question: &str, word: &str, yes: bool) -> anyhow::Result<()> {
     if yes {
         return Ok(());
     }

@@ -11,11 +11,11 @@ use std::path::{Path, PathBuf};
 
 /// The link to a key, which exists as long as this value.
 #[derive(Debug)]
-pub(crate) struct DevKeyLink(PathBuf);
+pub struct DevKeyLink(PathBuf);
 
 impl DevKeyLink {
     /// Links `key` as that of the cluster at `endpoint`.
-    pub(crate) fn new(endpoint: &str, key: &Path) -> io::Result<DevKeyLink> {
+    pub fn new(endpoint: &str, key: &Path) -> io::Result<DevKeyLink> {
         let link = path(endpoint).ok_or_else(|| io::Error::other("this user has no home directory"))?;
         std::fs::create_dir_all(link.parent().expect("the path has a directory"))?;
         // A cluster that was killed leaves its link.

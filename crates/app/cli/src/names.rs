@@ -11,14 +11,14 @@ use thalweg_types::{HashKeyError, ShardIdError, trim_invisible, visible};
 /// A stream, given by its name or its ARN. The account of an ARN is checked by the connection, which
 /// asks the cluster for its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct StreamArg {
+pub struct StreamArg {
     name: StreamName,
     arn: Option<StreamArn>,
 }
 
 impl StreamArg {
     /// The ARN by which the stream was named, if it was.
-    pub(crate) fn arn(&self) -> Option<&StreamArn> {
+    pub fn arn(&self) -> Option<&StreamArn> {
         self.arn.as_ref()
     }
 }
@@ -60,24 +60,25 @@ impl fmt::Display for StreamArg {
 }
 
 /// A shard: `shardId-000000000007`, or its number alone.
-pub(crate) fn shard(given: &str) -> Result<ShardId, ShardIdError> {
+pub fn shard(given: &str) -> Result<ShardId, ShardIdError> {
     trim_invisible(given).parse()
 }
 
 /// A point of the hash space, in decimal.
-pub(crate) fn hash_key(given: &str) -> Result<HashKey, HashKeyError> {
+pub fn hash_key(given: &str) -> Result<HashKey, HashKeyError> {
     trim_invisible(given).parse()
 }
 
 /// A node's id.
-pub(crate) fn node(given: &str) -> Result<u64, String> {
+pub fn node(given: &str) -> Result<u64, String> {
     let given = trim_invisible(given);
     given.parse().map_err(|_| format!("`{}` is not a node's id: a number such as 3", visible(given)))
 }
 
 /// A node, given by its id or by the name of its host.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum NodeArg {
+pub enum NodeArg {
+    /// Its id.
     Id(NodeId),
     /// The host of its address, or the first label of it, such as the name of a pod.
     Host(String),
@@ -101,7 +102,7 @@ impl FromStr for NodeArg {
 impl NodeArg {
     /// The nodes that are meant: one for an id, and for a host all that run there. Nodes that do not answer count only
     /// if none does, because the host may have got a new node after its disk was lost.
-    pub(crate) fn among(&self, nodes: &[NodeDescription]) -> Vec<NodeId> {
+    pub fn among(&self, nodes: &[NodeDescription]) -> Vec<NodeId> {
         let is_at = |address: &str, wanted: &str| {
             let address = address.to_ascii_lowercase();
             let host = address.rsplit_once(':').map_or(&*address, |(host, _)| host);
@@ -130,7 +131,7 @@ impl fmt::Display for NodeArg {
 }
 
 /// The name of something that has no rules of its own here, such as an access key.
-pub(crate) fn plain(given: &str) -> Result<String, String> {
+pub fn plain(given: &str) -> Result<String, String> {
     match trim_invisible(given) {
         "" => Err("it is empty".to_owned()),
         name => Ok(name.to_owned()),

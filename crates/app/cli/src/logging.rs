@@ -13,7 +13,7 @@ use tracing_subscriber::{EnvFilter, Layer, Registry, reload};
 
 /// Starts to log with the filter in `THALWEG_LOG`, or else with `usual`, but only errors of openraft
 /// itself. Lines are text on a terminal and JSON otherwise.
-pub(crate) fn start(usual: &str) -> Log {
+pub fn start(usual: &str) -> Log {
     let asked = EnvFilter::try_from_env("THALWEG_LOG").ok();
     let was_asked = asked.is_some();
     let (filter, handle) = reload::Layer::new(asked.unwrap_or_else(|| by_default(usual)));
@@ -29,14 +29,14 @@ fn by_default(usual: &str) -> EnvFilter {
 }
 
 /// The running log. Its level can be changed unless `THALWEG_LOG` sets it.
-pub(crate) struct Log {
+pub struct Log {
     filter: Option<reload::Handle<EnvFilter, Registry>>,
 }
 
 impl Log {
     /// Logs only errors from here on, because nodes that shut down together warn about lost connections
     /// to each other. A filter from `THALWEG_LOG` stays as it is.
-    pub(crate) fn errors_only(&self) {
+    pub fn errors_only(&self) {
         if let Some(filter) = &self.filter {
             let _ = filter.reload(by_default("error"));
         }

@@ -1,0 +1,26 @@
+//! What the programs `thalweg` and `thalweg-sql` share, so that all commands connect, print and fail alike.
+//!
+//! ```text
+//!   program ─ parse ─► args, sql, names, human ─► a command ─► connection (credentials) ─► thalweg-client
+//!                                                     │
+//!                        output (tables, JSON lines) · progress (stderr) · exit (codes and next steps)
+//! ```
+//! Holds: this crate contains neither a node nor DataFusion, so a change in one program does not rebuild the other.
+
+pub mod args;
+pub mod confirm;
+pub mod connection;
+mod credentials;
+pub mod dev_key;
+pub mod exit;
+pub mod human;
+pub mod logging;
+pub mod member;
+pub mod names;
+pub mod output;
+pub mod program;
+pub mod progress;
+pub mod s3;
+pub mod signals;
+pub mod sql;
+pub mod text_file;

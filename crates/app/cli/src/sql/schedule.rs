@@ -1,0 +1,100 @@
+//! The arguments of `thalweg sql schedule` and `thalweg sql worker`.
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use thalweg_input::duration;
+use thalweg_input::time::{self, Moment};
+
+use super::{MemoryArgs, TableArgs};
+use crate::args::{ConnectArgs, OutputArgs};
+use crate::names::{self, StreamArg};
+
+/// What to do with schedules.
+#[derive(Debug, Subcommand)]
+pub enum ScheduleCommand {
+    /// Create a schedule; `thalweg sql worker` computes it
+    Create(Box<CreateArgs>),
+    /// List the schedules
+    #[command(visible_alias = "list")]
+    Ls(LsArgs),
+    /// Show a schedule: how far it is, and what it waits for
+    Describe(NameArgs),
+    /// Delete a schedule; its rows stay
+    Delete {
+        #[command(flatten)]
+        args: NameArgs,
+        /// Do not ask for confirmation
+        #[arg(long)]
+        yes: bool,
+    },
+}
+
+/// Arguments of `thalweg sql schedule create`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Example:
+  thalweg sql schedule create failed-a-minute --every 1m --into alerts \\
+    \"SELECT customer, count(*) AS failed FROM orders WHERE status = 'failed' GROUP BY customer\"")]
+pub struct CreateArgs {
+    /// Its name: letters, digits, `_`, `-` and `.`
+    #[arg(value_parser = names::plain)]
+    pub name: String,
+    /// The query. Its tables have the records of one window
+    pub query: String,
+    /// How often a window ends
+    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+    pub every: Duration,
+    /// The stream that gets each row as JSON, with window_start and window_end
+    #[arg(long, value_name = "STREAM")]
+    pub into: StreamArg,
+    /// The length of a window; more than --every makes windows slide [default: as --every]
+    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+    pub over: Option<Duration>,
+    /// The column with the time by which records belong to windows; needs --delay [default: their arrival]
+    #[arg(long, value_name = "COLUMN")]
+    pub by: Option<String>,
+    /// How long a window waits for records that arrive later than the time in --by says
+    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+    pub delay: Option<Duration>,
+    /// Begin with the window that has this time, such as -1h [default: now]
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = time::parse)]
+    pub from: Option<Moment>,
+    #[command(flatten)]
+    pub tables: TableArgs,
+    #[command(flatten)]
+    pub memory: MemoryArgs,
+    #[command(flatten)]
+    pub common: LsArgs,
+}
+
+/// Arguments of `thalweg sql schedule ls`, which the other commands have too.
+#[derive(Args, Debug)]
+pub struct LsArgs {
+    #[command(flatten)]
+    pub connect: ConnectArgs,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// Arguments of a command about one schedule.
+#[derive(Args, Debug)]
+pub struct NameArgs {
+    /// The schedule
+    #[arg(value_parser = names::plain)]
+    pub name: String,
+    #[command(flatten)]
+    pub common: LsArgs,
+}
+
+/// Arguments of `thalweg sql worker`.
+#[derive(Args, Debug)]
+pub struct WorkerArgs {
+    /// Windows at a time, of different schedules
+    #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..=64))]
+    pub concurrency: u8,
+    #[command(flatten)]
+    pub memory: MemoryArgs,
+    #[command(flatten)]
+    pub connect: ConnectArgs,
+}

@@ -1,0 +1,100 @@
+//! `thalweg sql`: queries over streams, computed in this process.
+//!
+//! The program `thalweg-sql` is this library, and so is the feature `sql` of `thalweg`. [`thalweg_cli::sql`] has the arguments.
+//! [`query`] runs statements and prints their rows, [`prompt`] reads them from a terminal, [`tables`] applies the options that
+//! say how records are read, and [`schedule`] has the scheduled queries and their workers.
+
+mod prompt;
+mod query;
+mod schedule;
+mod tables;
+
+use std::io::IsTerminal;
+use std::path::Path;
+use std::process::ExitCode;
+
+use anyhow::Context;
+use thalweg_cli::exit::{Exit, Failure};
+use thalweg_cli::output::tell;
+use thalweg_cli::s3::s3_access;
+use thalweg_cli::signals::{self, interruptible};
+use thalweg_cli::sql::{ListenArgs, MemoryArgs, SqlArgs, SqlCommand};
+use thalweg_cli::{logging, text_file};
+use thalweg_client::{Client, TlsFiles};
+use thalweg_sql::postgres::Listener;
+use thalweg_sql::{ArchiveAccess, Engine, Options, SqlError};
+use tokio::net::TcpListener;
+
+use crate::query::Runner;
+
+/// Options for streams of JSON, of which any amount may be read.
+fn options(memory: &MemoryArgs) -> Options {
+    let (tables, archives) = Default::default();
+    Options { tables, archives, read_bytes_max: u64::MAX, memory_bytes: memory.memory, pushes_down: true }
+}
+
+/// Runs the command.
+pub async fn run(mut args: SqlArgs) -> anyhow::Result<ExitCode> {
+    let outcome = match args.command.take() {
+        Some(SqlCommand::Schedule(command)) => interruptible(schedule::run(command)).await,
+        Some(SqlCommand::Worker(args)) => schedule::work(args).await.map(|()| ExitCode::SUCCESS),
+        None => ask(args).await,
+    };
+    outcome.map_err(with_exit)
+}
+
+async fn ask(args: SqlArgs) -> anyhow::Result<ExitCode> {
+    let client = args.connect.client()?;
+    let archives = ArchiveAccess { folder: args.archive_dir, s3: s3_access(args.connect.timeout)? };
+    let (tables, read_bytes_max) =
+        (tables::definitions(&args.tables, &client).await?, if args.yes { u64::MAX } else { args.max_read });
+    let engine = Engine::new(Options {
+        tables,
+        archives,
+        read_bytes_max,
+        pushes_down: !args.no_pushdown,
+        ..options(&args.memory)
+    })?;
+    if args.listen.listen.is_some() {
+        return listen(engine, client, args.listen).await;
+    }
+    let runner = Runner::new(engine.session(client.clone())?, client, (args.output, args.to), args.stats)?;
+    let text = match (args.query, args.file) {
+        (Some(query), _) => query,
+        (None, None) if std::io::stdin().is_terminal() => {
+            return prompt::run(&runner).await.map(|()| ExitCode::SUCCESS);
+        }
+        (None, file) => text_file::read(file.as_deref().unwrap_or(Path::new("-")))?,
+    };
+    interruptible(runner.run(&text)).await
+}
+
+async fn listen(engine: Engine, client: Client, args: ListenArgs) -> anyhow::Result<ExitCode> {
+    let _log = logging::start("warn");
+    let tls = args.certificate.zip(args.key).map(|identity| TlsFiles { identity: Some(identity), authority: None });
+    let (listener, address) = (Listener::new(engine, client, tls, args.insecure)?, args.listen.unwrap_or_default());
+    let socket = TcpListener::bind(&address).await.with_context(|| format!("cannot listen at `{address}`"))?;
+    let bound = socket.local_addr()?;
+    tell(&format!("listening at {bound}: psql -h {} -p {} -U ACCESS_KEY_ID thalweg", bound.ip(), bound.port()));
+    tokio::select! {
+        () = listener.serve(socket) => {}
+        () = signals::asked_to_end() => {}
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// The error as one whose exit code is known.
+fn with_exit(error: anyhow::Error) -> anyhow::Error {
+    let Some(known) = error.downcast_ref::<SqlError>().cloned() else { return error };
+    let exit = match known {
+        SqlError::Call(error) => return error.into(),
+        SqlError::Read(error) => return error.into(),
+        SqlError::Invalid(_) | SqlError::TooLarge { .. } => Exit::Usage,
+        SqlError::NotFound(_) => Exit::NotFound,
+        SqlError::Exists(_) => Exit::Conflict,
+        SqlError::Failed(_) => Exit::Generic,
+    };
+    // The engine quotes the values of records.
+    let lines: Vec<_> = format!("{error:#}").lines().map(|line| thalweg_types::visible(line).to_string()).collect();
+    Failure::new(exit, lines.join("\n")).into()
+}

@@ -1,0 +1,65 @@
+//! Replaces this process with `thalweg-sql`.
+//!
+//! Holds: the process id, the environment and the open files stay, so signals, the terminal and the exit code need no
+//! forwarding. Only a program of this version runs, because the help and the checks of the arguments are those of this one.
+
+use std::env;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
+
+use anyhow::{Context, bail};
+use thalweg_types::visible;
+
+use super::SqlArgs;
+use crate::exit::Failure;
+
+const PROGRAM: &str = "thalweg-sql";
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+const REMEDY: &str = "every release has both programs, and in a checkout `make dev SQL=1` builds both";
+
+/// Returns only if `thalweg-sql` cannot take over. It parses the arguments again.
+pub(crate) async fn run(_: SqlArgs) -> anyhow::Result<ExitCode> {
+    let program = find()?;
+    check_version(&program)?;
+    // `thalweg` has no options of its own, so `sql` is its first argument.
+    let error = Command::new(&program).args(env::args_os().skip(2)).exec();
+    Err(error).with_context(|| cannot_start(&program))
+}
+
+/// The program beside the real file of this one, or else on `PATH`.
+fn find() -> Result<PathBuf, Failure> {
+    let own = env::current_exe().and_then(std::fs::canonicalize).ok();
+    let beside = own.as_deref().and_then(Path::parent).map(Path::to_owned);
+    let path = env::var_os("PATH").unwrap_or_default();
+    // An empty entry would mean the current folder, whose files may be anyone's.
+    let on_path = env::split_paths(&path).filter(|folder| !folder.as_os_str().is_empty());
+    let mut candidates = beside.iter().cloned().chain(on_path).map(|folder| folder.join(PROGRAM));
+    candidates.find(|file| file.is_file()).ok_or_else(|| {
+        let folder = beside.as_deref().map_or_else(|| "the folder of this one".to_owned(), shown);
+        Failure::usage(format!("SQL needs the program `{PROGRAM}`, which is neither in {folder} nor on PATH: {REMEDY}"))
+    })
+}
+
+fn check_version(program: &Path) -> anyhow::Result<()> {
+    // `output` does not pass on stdin, which may have the statements.
+    let answer = Command::new(program).arg("--version").output().with_context(|| cannot_start(program))?;
+    if !answer.status.success() {
+        let why = String::from_utf8_lossy(&answer.stderr);
+        bail!("{}: `--version` ended with {}: {}", cannot_start(program), answer.status, visible(why.trim()));
+    }
+    let version = String::from_utf8_lossy(&answer.stdout);
+    if version.trim() != format!("{PROGRAM} {VERSION}") {
+        let (program, version) = (shown(program), visible(version.trim()));
+        bail!("{program} is `{version}`, but this is thalweg {VERSION}: install both of one version; {REMEDY}");
+    }
+    Ok(())
+}
+
+fn cannot_start(program: &Path) -> String {
+    format!("cannot start {}", shown(program))
+}
+
+fn shown(path: &Path) -> String {
+    format!("`{}`", visible(&path.to_string_lossy()))
+}
