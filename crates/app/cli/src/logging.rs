@@ -1,4 +1,4 @@
-//! The log of nodes, on stderr.
+//! The log of nodes and of workers, on stderr.
 
 use std::fmt;
 use std::io::IsTerminal;
@@ -14,7 +14,8 @@ use tracing_subscriber::{EnvFilter, Layer, Registry, reload};
 /// Starts to log with the filter in `THALWEG_LOG`, or else with `usual`, but only errors of openraft
 /// itself. Lines are text on a terminal and JSON otherwise.
 pub fn start(usual: &str) -> Log {
-    let asked = EnvFilter::try_from_env("THALWEG_LOG").ok();
+    let asked = std::env::var("THALWEG_LOG").ok();
+    let asked = asked.and_then(|filter| EnvFilter::builder().parse(with_current_targets(&filter)).ok());
     let was_asked = asked.is_some();
     let (filter, handle) = reload::Layer::new(asked.unwrap_or_else(|| by_default(usual)));
     let people = std::io::stderr().is_terminal();
@@ -22,6 +23,33 @@ pub fn start(usual: &str) -> Log {
     // If logging was started before in this process (tests), the first start applies.
     let _ = Registry::default().with(lines(people, colours, filter, std::io::stderr)).try_init();
     Log { filter: (!was_asked).then_some(handle) }
+}
+
+/// The log targets of released crates that have another name now: the former name, and the current one.
+const RENAMED_TARGETS: &[(&str, &str)] = &[
+    ("thalweg_filter", "thalweg_sql_filter"),
+    ("thalweg_functions", "thalweg_lambda"),
+    ("thalweg_gateway", "thalweg_aws_api"),
+    ("thalweg_groups", "thalweg_consumer_groups"),
+    ("thalweg_kinesis", "thalweg_aws_protocol"),
+    ("thalweg_lake", "thalweg_formats"),
+    ("thalweg_objects", "thalweg_formats"),
+    ("thalweg_places", "thalweg_egress"),
+    ("thalweg_plain", "thalweg_record_api"),
+    ("thalweg_tables", "thalweg_lease_tables"),
+];
+
+/// The filter with the current names of the crates, so that one that was written for a release selects the same lines.
+fn with_current_targets(filter: &str) -> String {
+    let directives = filter.split(',').map(|directive| {
+        // A directive is `crate::module[span]=level`, and all after the crate is optional.
+        let name = directive.split([':', '[', '=']).next().unwrap_or_default().trim();
+        match RENAMED_TARGETS.iter().find(|(former, _)| *former == name) {
+            Some((former, current)) => directive.replacen(former, current, 1),
+            None => directive.to_owned(),
+        }
+    });
+    directives.collect::<Vec<_>>().join(",")
 }
 
 fn by_default(usual: &str) -> EnvFilter {
@@ -104,6 +132,23 @@ mod tests {
 
         fn flush(&mut self) -> std::io::Result<()> {
             Ok(())
+        }
+    }
+
+    #[test]
+    fn a_filter_of_a_release_names_the_crates_that_were_renamed() {
+        for (released, current) in [
+            ("thalweg_gateway=debug", "thalweg_aws_api=debug"),
+            (
+                "warn,thalweg_groups::work=trace,thalweg_plain",
+                "warn,thalweg_consumer_groups::work=trace,thalweg_record_api",
+            ),
+            ("thalweg_functions[call{id=1}]=info", "thalweg_lambda[call{id=1}]=info"),
+        ] {
+            assert_eq!(with_current_targets(released), current);
+        }
+        for same in ["", "info,thalweg::audit=off", "thalweg_aws_api=debug", "thalweg_gateways", "h2[thalweg_plain]"] {
+            assert_eq!(with_current_targets(same), same);
         }
     }
 
