@@ -4,12 +4,14 @@ FROM rust:1.95-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends libclang-14-dev && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked -p thalweg --features sql && strip --strip-debug -o /thalweg target/release/thalweg
+# One build each, so that the node's dependencies do not get the features that DataFusion asks for.
+RUN cargo build --release --locked -p thalweg && cargo build --release --locked -p thalweg-sql-cli \
+  && strip --strip-debug -o /thalweg target/release/thalweg && strip --strip-debug -o /thalweg-sql target/release/thalweg-sql
 
 FROM debian:bookworm-slim
 RUN apt-get update && apt-get install -y --no-install-recommends libstdc++6 ca-certificates && rm -rf /var/lib/apt/lists/* \
   && install -d -o 65532 -g 65532 /data
-COPY --from=build /thalweg /usr/bin/thalweg
+COPY --from=build /thalweg /thalweg-sql /usr/bin/
 USER 65532:65532
 EXPOSE 4567
 ENTRYPOINT ["/usr/bin/thalweg"]

@@ -128,3 +128,15 @@ def test_the_prompt_asks_before_a_large_read_outlives_an_error_and_keeps_a_histo
     finally:
         prompt.kill()
     assert "FROM orders;" in (cluster.folder / "thalweg/sql-history").read_text()
+
+
+def test_the_second_program_typed_directly_is_the_same_command(cluster, orders):
+    def directly(*arguments):
+        command = [f"{BINARY}-sql", *arguments]
+        return subprocess.run(command, env=cluster.environment, capture_output=True, text=True, timeout=900)
+
+    for arguments, code in [(["SELECT count(*) FROM orders"], 0), (["schedule", "describe", "none"], 3)]:
+        direct, started = directly(*arguments, "--timeout", "60s"), cluster.attempt("sql", *arguments)
+        assert (direct.returncode, started.returncode, direct.stdout) == (code, code, started.stdout)
+    version = subprocess.run([BINARY, "--version"], capture_output=True, text=True, check=True).stdout
+    assert directly("--version").stdout == version.replace("thalweg", "thalweg-sql")
