@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use client_tests::Program;
-use thalweg_sandbox::thalweg_binary;
+use thalweg_sandbox::{notice, thalweg_binary};
 
 /// Several times as long as the slowest takes on a busy machine.
 const RUN_TIMEOUT: Duration = Duration::from_secs(600);
@@ -63,4 +63,7 @@ async fn succeeds(program: Program, script: &str) {
     let (told, complaints) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     println!("{told}");
     assert!(output.status.success(), "{script}: {}\n{told}{complaints}", output.status);
+    if let Some(why) = told.lines().find_map(|line| line.strip_prefix("not run here: ")) {
+        notice::not_tested(script, why);
+    }
 }
