@@ -79,7 +79,7 @@ serviceMonitor:
 alerts:
   enabled: false
   labels: {}
-  # The release had docs/operations.md. The default follows the page, which has moved.
+  # The release had this page at the top of docs/. The default follows the page, which has moved.
   page: docs/operating/operations.md
 dashboard:
   enabled: false
