@@ -126,7 +126,7 @@ fn additions_and_private_changes_remove_no_line() {
         ("name: &str", "stream: &str,"),
         ("wait: Duration", "wait: std::time::Duration"),
         ("fn check(&self)", "pub fn check(&self, strictly: bool)"),
-        ("Handle(u8)", "Handle { id: u64 }"),
+        ("Handle(u8);", "Handle { id: u64 }"),
         ("Oldest, ", "Oldest, Newest, "),
         ("fn connect(&self);", "fn connect(&self); fn close(&self) {}"),
         ("Id, Unused", "Id"),
