@@ -107,6 +107,14 @@ fn a_program_that_cannot_start_is_named_with_the_cause() {
 }
 
 #[test]
+fn a_file_that_may_not_run_does_not_hide_the_program_on_the_path() {
+    let installation = Installation::new();
+    std::fs::write(installation.file("installed/thalweg-sql"), "").unwrap();
+    installation.add_sql("path", VERSION, "echo ran");
+    assert_eq!(text(&installation.run(&["sql", "SELECT 1"]).stdout), "ran\n");
+}
+
+#[test]
 fn help_completions_and_usage_errors_need_no_second_program() {
     let installation = Installation::new();
     for arguments in [&["sql", "--help"][..], &["help", "sql"], &["completions", "bash"]] {

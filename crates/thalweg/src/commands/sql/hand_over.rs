@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use anyhow::{Context, bail};
+use rustix::fs::{Access, access};
 use thalweg_types::visible;
 
 use super::SqlArgs;
@@ -16,7 +17,7 @@ use crate::exit::Failure;
 
 const PROGRAM: &str = "thalweg-sql";
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-const REMEDY: &str = "every release has both programs, and in a checkout `make dev SQL=1` builds both";
+const REMEDY: &str = "the packages have both programs, and in a checkout `make dev SQL=1` builds both";
 
 /// Returns only if `thalweg-sql` cannot take over. It parses the arguments again.
 pub(crate) async fn run(_: SqlArgs) -> anyhow::Result<ExitCode> {
@@ -28,17 +29,24 @@ pub(crate) async fn run(_: SqlArgs) -> anyhow::Result<ExitCode> {
 }
 
 /// The program beside the real file of this one, or else on `PATH`.
-fn find() -> Result<PathBuf, Failure> {
+fn find() -> anyhow::Result<PathBuf> {
     let own = env::current_exe().and_then(std::fs::canonicalize).ok();
     let beside = own.as_deref().and_then(Path::parent).map(Path::to_owned);
     let path = env::var_os("PATH").unwrap_or_default();
     // An empty entry would mean the current folder, whose files may be anyone's.
     let on_path = env::split_paths(&path).filter(|folder| !folder.as_os_str().is_empty());
-    let mut candidates = beside.iter().cloned().chain(on_path).map(|folder| folder.join(PROGRAM));
-    candidates.find(|file| file.is_file()).ok_or_else(|| {
-        let folder = beside.as_deref().map_or_else(|| "the folder of this one".to_owned(), shown);
-        Failure::usage(format!("SQL needs the program `{PROGRAM}`, which is neither in {folder} nor on PATH: {REMEDY}"))
-    })
+    let candidates = beside.iter().cloned().chain(on_path).map(|folder| folder.join(PROGRAM));
+    let files: Vec<PathBuf> = candidates.filter(|file| file.is_file()).collect();
+    // As a shell does, pass over files that this user may not run.
+    if let Some(program) = files.iter().find(|file| access(*file, Access::EXEC_OK).is_ok()) {
+        return Ok(program.clone());
+    }
+    if let Some(file) = files.first() {
+        bail!("{}: Permission denied; allow it with `chmod +x`", cannot_start(file));
+    }
+    let folder = beside.as_deref().map_or_else(|| "the folder of this one".to_owned(), shown);
+    let text = format!("SQL needs the program `{PROGRAM}`, which is neither in {folder} nor on PATH: {REMEDY}");
+    Err(Failure::usage(text).into())
 }
 
 fn check_version(program: &Path) -> anyhow::Result<()> {
