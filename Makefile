@@ -29,7 +29,7 @@ BUILD := $(CARGO) build $(LOCKED) $(if $(filter dev,$(PROFILE)),,--profile $(PRO
 help: ## say what there is
 	@echo "Thalweg: make TARGET [ARGS=...] [PROFILE=release]"
 	@echo
-	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1|\2/p' Makefile | awk -F'|' '{ printf "%-16s %s\n", $$1, $$2 }'
+	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1|\2/p' Makefile | awk -F'|' '{ printf "%-21s %s\n", $$1, $$2 }'
 	@echo
 	@echo "First time here: \`make dev\`, then the tour in README.md from a second terminal."
 	@echo "One crate at a time: .ci/cargo test -p thalweg-wal"
@@ -38,13 +38,15 @@ help: ## say what there is
 dev: ## build and start a three-node cluster in one process (ARGS="--nodes 1"; SQL=1 with `thalweg sql`)
 	@[ -d $(BIN) ] || echo 'The first build takes about eight minutes on two idle cores: RocksDB, then some 300 crates.'
 	$(BUILD) -p thalweg $(if $(filter dev,$(PROFILE)),--no-default-features)
-	$(if $(SQL),$(BUILD) $(SQL_PACKAGES))
+	$(if $(filter-out 0,$(SQL)),$(BUILD) $(SQL_PACKAGES))
 	@echo 'In a second terminal: export PATH="$(BIN):$$PATH"'
 	@exec $(BIN)/thalweg dev $(ARGS)
 
 test: ## test the log and every API of the node (SUITES="go sql" runs those suites instead; ARGS go to `cargo test`)
 ifeq ($(ARGS),)
 	@.ci/tests $(if $(SUITES),suites $(SUITES))
+else ifneq ($(SUITES),)
+	$(error SUITES and ARGS do not go together; for one test, use `.ci/cargo test -p PACKAGE NAME`)
 else
 	$(CARGO) test $(LOCKED) $(KEEP_GOING) $(WITHOUT_SQL) $(ARGS)
 endif
