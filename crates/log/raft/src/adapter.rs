@@ -30,7 +30,7 @@
 //! | publishes its metrics later than it sends | [`network`] waits for them; `read/read_index.rs` asks the core | none | none known |
 //! | allocates rings of 4,096 commands and 1,024 answers for each group, and in time touches all their 784 KiB | none; `crates/app/server/src/memory.rs` warns | none | 0.10.2 lets them grow |
 //! | passes on only the text of a storage error | `recovery/repair.rs` keeps the damaged entry | none | none known |
-//! | logs an error for each message to a group that was closed in order | `crates/thalweg/src/commands/logging.rs` drops that line | `of_groups_that_end_only_those_that_were_closed_in_order_are_not_logged` | none known |
+//! | logs an error for each message to a group that was closed in order | `crates/app/cli/src/logging.rs` drops that line | `of_groups_that_end_only_those_that_were_closed_in_order_are_not_logged` | none known |
 //! | asserts, in debug builds, that no snapshot ends in an earlier term than the log that it replaces | `Cargo.toml` turns its debug assertions off | seed 702049 of `chaos/simulation/seeds.txt` | related: [#1894] |
 //! | counted entries as synced that were not, when a replica became leader (earlier versions) | the pin | none | [#2118] |
 //!
