@@ -19,7 +19,7 @@ fn only_applied_entries_move_and_all_stay_readable() {
     node.log.group(A).set_applied(24);
     node.log.flush().unwrap();
     assert_eq!(node.store.read(A, 24, 99, usize::MAX).unwrap(), entries(24..25, 2000));
-    assert_eq!(node.log.stats().moved_bytes, entries(0..25, 2000).iter().map(|e| e.byte_count() as u64).sum());
+    assert_eq!(node.log.stats().moved_bytes, entries(0..25, 2000).iter().map(|e| e.byte_count() as u64).sum::<u64>());
     assert_eq!(read_all(&node.log.group(A), 0, 10_000), entries(0..40, 2000));
     let node = node.crash();
     assert_eq!(node.log.group(A).state().applied_hint, Some(24));
@@ -50,7 +50,7 @@ fn what_is_trimmed_or_destroyed_before_it_moves_is_never_written_to_the_store() 
     node.log.group(B).destroy(ignored());
     node.write();
     node.log.flush().unwrap();
-    assert_eq!(node.log.stats().moved_bytes, entries(30..40, 2000).iter().map(|e| e.byte_count() as u64).sum());
+    assert_eq!(node.log.stats().moved_bytes, entries(30..40, 2000).iter().map(|e| e.byte_count() as u64).sum::<u64>());
     assert_eq!(node.log.stats().movable_bytes, 0);
 }
 
