@@ -44,6 +44,13 @@ fn build(release: bool) {
     // With the features of the tests, as `.ci/cargo` builds it, so that no dependency is compiled again.
     let profile: &[&str] = if release { &["--release"] } else { &["-p", "thalweg-features", "--examples"] };
     command.args(["build", "-p", "thalweg", "--bin", "thalweg"]).args(profile).current_dir(root());
+    // Cargo sets these for a test. The build script of `ring` watches them, so all that depends on it would be compiled again.
+    let of_this_test = ["CARGO_MANIFEST_", "CARGO_PKG_", "OUT_DIR"];
+    for (name, _) in std::env::vars_os() {
+        if of_this_test.iter().any(|beginning| name.to_string_lossy().starts_with(beginning)) {
+            command.env_remove(name);
+        }
+    }
     let status = command.status().expect("cargo runs, since it runs this test");
     assert!(status.success(), "cargo build -p thalweg: {status}");
 }
