@@ -3,7 +3,7 @@
 //! `stored/` has the packed directory of a node for each release that stored something new. With RELEASE in the
 //! environment, this version adds its own under that name, or that of the program in RELEASE_BIN.
 //!
-//! Holds: the nodes may call no host, and deliver only to a folder beside their data directory.
+//! Holds: the jobs may call no host, and deliver only to a folder beside their data directory.
 
 mod jobs;
 
@@ -324,16 +324,19 @@ async fn a_node_finds_everything_that_a_release_has_stored_and_goes_on_with_it()
         let begun = begun.duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
         let clock = Arc::new(ManualClock::at(UnixMillis(begun + 60_000)));
         let (node, address) = start(data_dir.clone(), Auth::Required, clock.clone()).await;
-        let key = (KEY.0.to_owned(), Secret::new(KEY.1));
-        let credentials = Some(Credentials::from_source(move || Some(key.clone()), clock.clone()));
-        let options = Options { credentials, request_timeout: CALL_TIMEOUT, ..Options::new([address]) };
-        let client = Client::connect(options).unwrap();
+        let connect = |(id, secret): (&str, &str)| {
+            let key = (id.to_owned(), Secret::new(secret));
+            let credentials = Some(Credentials::from_source(move || Some(key.clone()), clock.clone()));
+            Client::connect(Options { credentials, request_timeout: CALL_TIMEOUT, ..Options::new([&address]) }).unwrap()
+        };
+        let client = connect(KEY);
         let is_of = |release: &str| archive.ends_with(format!("{release}.tar.gz"));
         if !is_of(FIRST) {
             has_what_is_later(&client).await;
         }
         has_everything(&client).await;
         if !is_of(FIRST) && !is_of(SECOND) {
+            let client = connect(jobs::KEY);
             jobs::have_their_settings(&client).await;
             jobs::continue_where_they_were(&client, &outgoing_dir(&data_dir), &clock).await;
         }

@@ -15,12 +15,14 @@ use thalweg_client::queue::ReceivedRecord;
 use thalweg_client::queues::QueueSettings;
 use thalweg_client::tables::Operation;
 use thalweg_client::triggers::TriggerSettings;
-use thalweg_client::{Client, CreateStream, GroupStart, Queue, Record, Rejection};
+use thalweg_client::{Client, CreateStream, GroupStart, NewAccessKey, Queue, Record, Rejection, Secret};
 use thalweg_types::ManualClock;
 
 use super::{READY_TIMEOUT, YEAR_HOURS, name};
 
 pub(super) const STREAM: &str = "payments";
+/// An access key that may administer the cluster, which calls for places and lease tables need.
+pub(super) const KEY: (&str, &str) = ("STOREDADMIN", "another-secret-that-opens-nothing-but-these-folders");
 const HANDLED: Range<u64> = 0..10;
 const WAITING: Range<u64> = 10..20;
 /// The queue's records that are a dead letter, acknowledged out of order, and received without an answer.
@@ -65,6 +67,9 @@ fn has_caught_up(shards: &[GroupShard]) -> bool {
 pub(super) async fn fill(client: &Client) {
     let stream = CreateStream { retention_hours: Some(YEAR_HOURS), shard_count: Some(1), ..Default::default() };
     client.streams().create(&name(STREAM), stream).await.unwrap();
+    let import = Some((KEY.0.to_owned(), Secret::new(KEY.1)));
+    let allowed = Some(["*", "AdministerCluster"].map(str::to_owned).into());
+    client.cluster().create_access_key(NewAccessKey { import, allowed, ..Default::default() }).await.unwrap();
     create_jobs(client).await;
     let key = json!([{ "AttributeName": "leaseKey", "KeyType": "HASH" }]);
     let attributes = json!([{ "AttributeName": "leaseKey", "AttributeType": "S" }]);
@@ -98,7 +103,7 @@ async fn create_jobs(client: &Client) {
     deliveries.create("lake", &stream, lake, start).await.unwrap();
     // The function has no address: its runtime asks the node for invocations.
     let function = Function { name: "mail".into(), timeout_ms: Some(600_000), ..Function::default() };
-    client.functions().put(function, "a-secret-of-a-runtime-that-opens-nothing").await.unwrap();
+    client.functions().put(function, "aSecretOfARuntimeThatOpensNothing0").await.unwrap();
     let trigger = TriggerSettings { function: "mail".into(), batch_size: Some(4), ..TriggerSettings::default() };
     client.triggers().create("notify", &stream, trigger, "", start).await.unwrap();
     let queue = QueueSettings { visibility_ms: Some(VISIBILITY_MS), max_receives: Some(5) };
