@@ -156,6 +156,7 @@ SUITES = (
             "README.md",
             "docs/clients",
             "docs/operating",
+            "docs/operations.md",
             "docs/reference/metrics.md",
             "docs/reference/settings.md",
             "crates/app/server/src/config",

@@ -162,8 +162,8 @@ alerts:
   # Rules for the Prometheus operator. They need the service monitor.
   enabled: false
   labels: {}
-  # Where readers of an alert find docs/operating/operations.md, which says what to do.
-  page: docs/operating/operations.md
+  # Where readers of an alert find docs/operations.md, which says what to do.
+  page: docs/operations.md
 
 dashboard:
   # For Grafana's sidecar, which finds it by this label. It needs the service monitor.

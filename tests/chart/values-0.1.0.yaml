@@ -11,7 +11,7 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# Settings of `thalweg server`, as docs/reference/settings.md lists them, for example
+# Settings of `thalweg server`, as docs/settings.md lists them, for example
 #   auth: required
 #   node_dead_after: 10min
 # The chart itself sets the addresses, seeds, ids and the data directory.
@@ -39,7 +39,7 @@ metricsToken:
   enabled: true
 
 persistence:
-  # Of each node's volume. Growing it later: see docs/operating/kubernetes.md.
+  # Of each node's volume. Growing it later: see docs/kubernetes.md.
   size: 20Gi
   # Default: the cluster's default storage class.
   storageClass: ""
@@ -69,7 +69,7 @@ external:
 
 tls:
   enabled: true
-  # A secret with tls.crt, tls.key and ca.crt, as cert-manager writes it, for the names in docs/operating/kubernetes.md.
+  # A secret with tls.crt, tls.key and ca.crt, as cert-manager writes it, for the names in docs/kubernetes.md.
   # Default: NAME-tls, which the installation makes and each upgrade renews. Nodes read changed files by themselves.
   secretName: ""
   # More host names and IP addresses at which clients reach the nodes, for the certificate that the chart makes.
@@ -109,8 +109,8 @@ alerts:
   # Rules for the Prometheus operator. They need the service monitor.
   enabled: false
   labels: {}
-  # Where readers of an alert find docs/operating/operations.md, which says what to do.
-  page: docs/operating/operations.md
+  # Where readers of an alert find docs/operations.md, which says what to do.
+  page: docs/operations.md
 
 dashboard:
   # For Grafana's sidecar, which finds it by this label. It needs the service monitor.

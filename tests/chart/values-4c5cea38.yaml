@@ -79,8 +79,7 @@ serviceMonitor:
 alerts:
   enabled: false
   labels: {}
-  # The release had this page at the top of docs/. The default follows the page, which has moved.
-  page: docs/operating/operations.md
+  page: docs/operations.md
 dashboard:
   enabled: false
   labels:

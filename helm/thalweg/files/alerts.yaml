@@ -1,6 +1,6 @@
 # Alert rules for Prometheus. A server outside of Kubernetes reads this file as it is, with `rule_files`.
 # The Helm chart installs the same rules, limited to the nodes of its release: see templates/alerts.yaml.
-# docs/operating/operations.md says what to do for each alert.
+# docs/operations.md says what to do for each alert.
 groups:
   - name: thalweg
     rules:
@@ -12,7 +12,7 @@ groups:
         annotations:
           summary: "Only {{ $value }} nodes of Thalweg answer"
           description: See why the other nodes do not run, and bring them back with their disks.
-          runbook_url: docs/operating/operations.md#thalwegnodesmissing
+          runbook_url: docs/operations.md#thalwegnodesmissing
       - alert: ThalwegNodeNotReady
         expr: thalweg_ready == 0
         for: 10m
@@ -20,7 +20,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot serve clients"
           description: Read the reason at /readyz on the node's admin port.
-          runbook_url: docs/operating/operations.md#thalwegnodenotready
+          runbook_url: docs/operations.md#thalwegnodenotready
       # An election takes seconds. Until it ends, the shard can be neither written nor read.
       - alert: ThalwegShardsWithoutLeader
         expr: thalweg_shards_without_leader > 0
@@ -29,7 +29,7 @@ groups:
         annotations:
           summary: "{{ $value }} shards have no leader that {{ $labels.instance }} reaches"
           description: Bring back the nodes that have the other replicas.
-          runbook_url: docs/operating/operations.md#thalwegshardswithoutleader
+          runbook_url: docs/operations.md#thalwegshardswithoutleader
       # Records are written and read without it. Nothing expires, so the disks fill up.
       - alert: ThalwegControllerWithoutLeader
         expr: sum(thalweg_controller_leader) == 0
@@ -38,7 +38,7 @@ groups:
         annotations:
           summary: "The controller of the cluster has no leader"
           description: Bring back the nodes that vote in the controller.
-          runbook_url: docs/operating/operations.md#thalwegcontrollerwithoutleader
+          runbook_url: docs/operations.md#thalwegcontrollerwithoutleader
       # Rebuilding begins when a node has been away for 5 minutes, and should end 10 minutes later.
       - alert: ThalwegShardsUnderReplicated
         expr: max(thalweg_shards_under_replicated) > 0
@@ -47,7 +47,7 @@ groups:
         annotations:
           summary: "{{ $value }} shards lack replicas"
           description: Add the nodes that are missing. Do not stop another node before all shards are whole.
-          runbook_url: docs/operating/operations.md#thalwegshardsunderreplicated
+          runbook_url: docs/operations.md#thalwegshardsunderreplicated
       - alert: ThalwegDiskFullSoon
         expr: thalweg_disk_full_in_seconds < 86400 and thalweg_disk_takes_writes == 1
         for: 30m
@@ -55,7 +55,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} is full in {{ $value | humanizeDuration }}"
           description: Grow the disk, add nodes, or shorten the retention of large streams.
-          runbook_url: docs/operating/operations.md#thalwegdiskfullsoon
+          runbook_url: docs/operations.md#thalwegdiskfullsoon
       - alert: ThalwegLogTakesNoWrites
         expr: thalweg_disk_takes_writes == 0
         for: 1m
@@ -63,7 +63,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} is full or has failed"
           description: Grow the disk, or shorten the retention of large streams.
-          runbook_url: docs/operating/operations.md#thalweglogtakesnowrites
+          runbook_url: docs/operations.md#thalweglogtakesnowrites
       # The store is tried again by itself. The log goes on until it is full.
       - alert: ThalwegStoreTakesNoWrites
         expr: thalweg_store_takes_writes == 0
@@ -72,21 +72,21 @@ groups:
         annotations:
           summary: "The record store of {{ $labels.instance }} accepts no records"
           description: Read the reason in the node's log, and grow the disk if it is full.
-          runbook_url: docs/operating/operations.md#thalwegstoretakesnowrites
+          runbook_url: docs/operations.md#thalwegstoretakesnowrites
       - alert: ThalwegStoreDamaged
         expr: thalweg_store_damaged == 1
         labels: {severity: critical}
         annotations:
           summary: "Files of the record store of {{ $labels.instance }} are damaged"
           description: Replace the disk, or set rebuild_damaged_store, while the other nodes are well.
-          runbook_url: docs/operating/operations.md#thalwegstoredamaged
+          runbook_url: docs/operations.md#thalwegstoredamaged
       - alert: ThalwegDiskReturnsWrongBytes
         expr: increase(thalweg_corrupt_entries_total[1h]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has found damaged entries"
           description: Other nodes restore the entries. Replace the disk before it damages more.
-          runbook_url: docs/operating/operations.md#thalwegdiskreturnswrongbytes
+          runbook_url: docs/operations.md#thalwegdiskreturnswrongbytes
       # A repair takes seconds while a node with an intact copy answers.
       - alert: ThalwegDamageNotRepaired
         expr: thalweg_groups_damaged > 0
@@ -95,7 +95,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} gets no intact copy of a damaged entry"
           description: Bring back the nodes that have the other replicas. Do not delete their disks.
-          runbook_url: docs/operating/operations.md#thalwegdamagenotrepaired
+          runbook_url: docs/operations.md#thalwegdamagenotrepaired
       # Errors that a client cannot cause: for wrong requests and exceeded limits there are other reasons.
       - alert: ThalwegRequestsFail
         expr: >-
@@ -109,7 +109,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} fails {{ $value | humanizePercentage }} of the requests"
           description: Look for other alerts first, then for `request failed` in the node's log.
-          runbook_url: docs/operating/operations.md#thalwegrequestsfail
+          runbook_url: docs/operations.md#thalwegrequestsfail
       # Records are kept for a day at least, so such a consumer has fallen far behind.
       - alert: ThalwegConsumerLosesRecords
         expr: min by (stream, consumer) (thalweg_kinesis_consumer_expires_in_milliseconds) < 3600000
@@ -118,7 +118,7 @@ groups:
         annotations:
           summary: "Records of {{ $labels.stream }} expire within an hour, unread by {{ $labels.consumer }}"
           description: Lengthen the retention of the stream, then make the consumer faster.
-          runbook_url: docs/operating/operations.md#thalwegconsumerlosesrecords
+          runbook_url: docs/operations.md#thalwegconsumerlosesrecords
       - alert: ThalwegGroupLosesRecords
         expr: min by (stream, group) (thalweg_consumer_group_loses_records_in_seconds) < 3600
         for: 1m
@@ -126,7 +126,7 @@ groups:
         annotations:
           summary: "Records of {{ $labels.stream }} expire within an hour, unhandled by the consumer group {{ $labels.group }}"
           description: Lengthen the retention of the stream, then start more workers or make them faster.
-          runbook_url: docs/operating/operations.md#thalweggrouplosesrecords
+          runbook_url: docs/operations.md#thalweggrouplosesrecords
       - alert: ThalwegGroupBehind
         # Deliveries collect records for as long as they are told.
         expr: max by (stream, group) (thalweg_consumer_group_lag_seconds{group!~".*:.*"}) > 600
@@ -135,7 +135,7 @@ groups:
         annotations:
           summary: "The consumer group {{ $labels.group }} of {{ $labels.stream }} is {{ $value | humanizeDuration }} behind"
           description: Look at `thalweg group describe`, and start more workers or make them faster.
-          runbook_url: docs/operating/operations.md#thalweggroupbehind
+          runbook_url: docs/operations.md#thalweggroupbehind
       - alert: ThalwegGroupWithoutWorkers
         expr: >-
           min by (stream, group) (thalweg_consumer_group_members{group!~".*:.*"}) == 0
@@ -145,7 +145,7 @@ groups:
         annotations:
           summary: "The consumer group {{ $labels.group }} of {{ $labels.stream }} has records and no workers"
           description: Start its workers, or delete the group if it is not needed.
-          runbook_url: docs/operating/operations.md#thalweggroupwithoutworkers
+          runbook_url: docs/operations.md#thalweggroupwithoutworkers
       - alert: ThalwegDeliveryFails
         expr: sum by (delivery) (increase(thalweg_delivery_failures_total[10m])) > 0
         for: 10m
@@ -153,7 +153,7 @@ groups:
         annotations:
           summary: "The delivery {{ $labels.delivery }} waits for its destination"
           description: "`thalweg deliver describe {{ $labels.delivery }}` says why. Nothing is lost until retention ends."
-          runbook_url: docs/operating/operations.md#thalwegdeliveryfails
+          runbook_url: docs/operations.md#thalwegdeliveryfails
       - alert: ThalwegQueueHasDeadLetters
         expr: sum by (queue) (thalweg_queue_dead_letters) > 0
         for: 5m
@@ -161,7 +161,7 @@ groups:
         annotations:
           summary: "The queue {{ $labels.queue }} has {{ $value }} dead letters"
           description: "`thalweg queue dead-letters {{ $labels.queue }}` says why. They expire with the stream's retention."
-          runbook_url: docs/operating/operations.md#thalwegqueuehasdeadletters
+          runbook_url: docs/operations.md#thalwegqueuehasdeadletters
       - alert: ThalwegQueueFull
         expr: sum by (queue) (thalweg_queue_full_shards) > 0
         for: 5m
@@ -169,7 +169,7 @@ groups:
         annotations:
           summary: "The queue {{ $labels.queue }} hands out no new records of {{ $value }} shards"
           description: Too many records are in flight or dead. Mend the workers, then restore or drop the dead letters.
-          runbook_url: docs/operating/operations.md#thalwegqueuefull
+          runbook_url: docs/operations.md#thalwegqueuefull
       - alert: ThalwegConnectionsRefused
         expr: increase(thalweg_connections_refused_total[5m]) > 0
         for: 5m
@@ -177,7 +177,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} closes new connections"
           description: Raise the limit of open files, or let clients keep their connections.
-          runbook_url: docs/operating/operations.md#thalwegconnectionsrefused
+          runbook_url: docs/operations.md#thalwegconnectionsrefused
       # Nodes try again every few seconds. Single refusals come with restarts.
       - alert: ThalwegPeersRefused
         expr: increase(thalweg_peer_refusals_total[5m]) > 5
@@ -186,7 +186,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses connections from or to a node that is not the expected one"
           description: Read in the node's log which address leads to which node, and correct the address.
-          runbook_url: docs/operating/operations.md#thalwegpeersrefused
+          runbook_url: docs/operations.md#thalwegpeersrefused
       # Signed requests of clients are refused from a difference of 5 minutes on.
       - alert: ThalwegClocksDiffer
         expr: abs(thalweg_clock_offset_seconds) > 30
@@ -195,7 +195,7 @@ groups:
         annotations:
           summary: "The clock of {{ $labels.instance }} differs from the other nodes by {{ $value | humanizeDuration }}"
           description: Let the machine synchronise its clock, for example with chrony.
-          runbook_url: docs/operating/operations.md#thalwegclocksdiffer
+          runbook_url: docs/operations.md#thalwegclocksdiffer
       # The node takes over a renewed file by itself.
       - alert: ThalwegCertificateExpires
         expr: thalweg_certificate_expiry_timestamp_seconds - time() < 14 * 86400
@@ -203,7 +203,7 @@ groups:
         annotations:
           summary: "The certificate `{{ $labels.file }}` of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: Renew the file. Clients or other nodes refuse an expired certificate.
-          runbook_url: docs/operating/operations.md#thalwegcertificateexpires
+          runbook_url: docs/operations.md#thalwegcertificateexpires
       # The node runs until it is stopped.
       - alert: ThalwegSealingKeyLost
         expr: thalweg_sealing_key_lost == 1
@@ -212,4 +212,4 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} would not start again: its sealing key is lost"
           description: Put the key back into sealing_key_file, or replace the node while the others run.
-          runbook_url: docs/operating/operations.md#thalwegsealingkeylost
+          runbook_url: docs/operations.md#thalwegsealingkeylost

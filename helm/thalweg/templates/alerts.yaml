@@ -2,7 +2,7 @@
 {{- $name := include "thalweg.name" . }}
 {{- $selector := printf "{namespace=%q,job=\"%s-nodes\"}" .Release.Namespace $name }}
 {{- /* Prometheus knows the nodes of this release by the names of their pods. */}}
-{{- $text := .Files.Get "files/alerts.yaml" | replace "instance" "pod" | replace "docs/operating/operations.md" .Values.alerts.page }}
+{{- $text := .Files.Get "files/alerts.yaml" | replace "instance" "pod" | replace "docs/operations.md" .Values.alerts.page }}
 {{- /* The chart knows how many nodes there should be, also before they have formed a cluster. */}}
 {{- $text = $text | replace "(max(thalweg_peers_expected) + 1 or vector(1))" (.Values.replicas | toString) }}
 apiVersion: monitoring.coreos.com/v1

@@ -19,7 +19,7 @@ from records import connect
 from statefulset import Pod, StatefulSet, wait_until
 
 PAGE = ROOT / "docs" / "reference" / "metrics.md"
-OPERATIONS = ROOT / "docs" / "operating" / "operations.md"
+OPERATIONS = ROOT / "docs" / "operations.md"
 TABLE = "| metric | type | labels | meaning |\n|---|---|---|---|\n"
 # A day of retention left for the consumer, and counters that stand still.
 HEALTHY = {
@@ -245,7 +245,7 @@ def test_alerts_and_dashboard_use_only_metrics_of_the_page() -> None:
 def test_each_alert_leads_to_what_to_do() -> None:
     """The manual has a section for each alert, under the link that the alert carries."""
     sections = {
-        f"docs/operating/operations.md#{title.lower()}" for title in re.findall(r"^### (\w+)$", OPERATIONS.read_text(), re.M)
+        f"docs/operations.md#{title.lower()}" for title in re.findall(r"^### (\w+)$", OPERATIONS.read_text(), re.M)
     }
     assert {rule["annotations"]["runbook_url"] for rule in rules()} == sections
 
