@@ -112,7 +112,7 @@ def test_a_query_ends_with_its_connection(listener):
         connection.pgconn.finish()
 
 
-@pytest.mark.skipif(not shutil.which("psql"), reason="needs psql")
+@pytest.mark.skipif(not shutil.which("psql") and not os.environ.get("CI"), reason="needs psql")
 def test_psql_lists_describes_and_asks(listener):
     def psql(command):
         settings = f"{listener} user={KEY[0]} password={KEY[1]}"

@@ -81,12 +81,13 @@ fn certificates_are_accepted_by_openssl_for_their_purpose_and_no_other() {
         let arguments = ["verify", "-x509_strict", "-purpose", purpose, "-CAfile", "authority.pem", name];
         Command::new("openssl").args(arguments).current_dir(&dir).output().map(|output| output.status.success())
     };
-    // Machines without openssl check the rest.
     if accepted("any", "authority.pem").is_ok() {
         let (node, app) = ("node-1.example.com.pem", "app.pem");
         let purposes = [("sslserver", node), ("sslclient", node), ("sslclient", app), ("sslserver", app)];
         let verdicts = purposes.map(|(purpose, name)| accepted(purpose, name).unwrap());
         assert_eq!(verdicts, [true, true, true, false]);
+    } else {
+        crate::notice::not_tested("the purposes of certificates", "`openssl` is not on the PATH");
     }
     let renewed = thalweg(&["certs", "renew", "--dir", dir.to_str().unwrap()]);
     assert_eq!((renewed.status.code(), text(&renewed.stdout).lines().count()), (Some(0), 2), "{renewed:?}");

@@ -4,6 +4,9 @@ mod backups;
 mod command_line;
 mod dead_letters;
 mod json_output;
+#[allow(dead_code, unreachable_pub, reason = "shared with other test programs")]
+#[path = "../../../chaos/sandbox/src/notice.rs"]
+mod notice;
 mod queues;
 mod released;
 #[cfg(not(feature = "sql"))]

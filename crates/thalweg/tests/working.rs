@@ -26,6 +26,9 @@ const ATTEMPTS_MAX: usize = 5;
 fn in_one_attempt(story: impl Fn() -> Result<(), String>) {
     let mut complaints = Vec::new();
     while complaints.len() < ATTEMPTS_MAX {
+        if let Some(complaint) = complaints.last() {
+            crate::notice::repeated(complaint);
+        }
         match story() {
             Ok(()) => return,
             Err(complaint) => complaints.push(complaint),
