@@ -49,10 +49,11 @@ class Run:
                 self.memory.note_seconds(outcome.job.title, outcome.seconds)
         again, failed = self.repeat([outcome for outcome in first if not outcome.passed])
         for name in {outcome.job.suite for outcome in first} - {""}:
-            is_whole = not any(remarks(one, "not tested") for one in first if one.job.suite == name)
+            skipped = any(remarks(one, "not tested") for one in first if one.job.suite == name)
             if any(outcome.job.suite == name for outcome in failed):
                 self.memory.note_failure(name)
-            elif is_whole:
+            # With CI set, a missing tool fails. What tests leave out even then must not keep a suite due for ever.
+            elif not skipped or os.environ.get("CI"):
                 self.memory.note_pass(name, plan.Pass(self.hashes[name], time.time()))
         print(*report.slowest(first), *report.summary(first, again, failed), sep="\n")
         print(f"The output of each program is in {self.logs}")

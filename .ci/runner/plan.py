@@ -7,7 +7,7 @@ from jobs import Job
 from suites import IN_MAKE_TEST, Suite
 
 # These start first on a machine that has not timed its programs yet.
-LONGEST = ("system", "clients", "smoke", "commands", "catalog")
+LONGEST = ("system", "crash", "kinesis", "raft", "clients", "commands", "smoke", "models")
 
 
 @dataclass(frozen=True)

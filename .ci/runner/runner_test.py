@@ -94,11 +94,11 @@ class WithFiles(unittest.TestCase):
         self.addCleanup(os.chdir, Path.cwd())
         os.chdir(ROOT)
 
-    def run_suites(self, jobs, gate_began=None):
+    def run_suites(self, jobs, gate_began=None, ci=""):
         run, said = main.Run(self.folder), io.StringIO()
         suites = [main.BY_NAME[name] for name in dict.fromkeys(job.suite for job in jobs)]
         patched = mock.patch.multiple(main, all_jobs=lambda: jobs, install=lambda _: None)
-        with patched, contextlib.redirect_stdout(said):
+        with patched, mock.patch.dict(os.environ, CI=ci), contextlib.redirect_stdout(said):
             passed = run.test(with_make_test=False, suites=suites, gate_began=gate_began)
         return passed, said.getvalue(), run
 
@@ -133,6 +133,8 @@ class WithFiles(unittest.TestCase):
         self.assertFalse(passed)
         self.assertIn("FAILED:\n  go/check: exit code 1\n", said)
         self.assertEqual(list(run.memory.passes()), ["python"])
+        _, _, run = self.run_suites(jobs, ci="1")
+        self.assertEqual(list(run.memory.passes()), ["java", "python"])
 
     def test_the_gate_starts_no_suite_late(self):
         jobs = [shell("check", "true", suite="go"), shell("check", "false", suite="sql")]
