@@ -33,6 +33,13 @@ const SEARCHES_OF_A_VIEWER_MAX: usize = 2;
 /// Most pages of shards that a node reads at a time, and most downloads.
 const PAGES_MAX: usize = 12;
 const DOWNLOADS_MAX: usize = 4;
+/// The replicas of a busy shard are always a little behind their commit index.
+const USUAL_LAG_MS: u64 = 1_000;
+
+/// Whether a page is empty although the shard may have more: its replica is catching up, or has no leader.
+pub(crate) fn is_from_stale_replica(page: &ReadPage) -> bool {
+    page.records.is_empty() && page.end.is_none() && page.millis_behind_latest > USUAL_LAG_MS
+}
 
 /// The shards of one stream.
 pub(crate) trait Source: Sync {

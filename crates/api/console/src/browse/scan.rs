@@ -72,6 +72,8 @@ pub(crate) struct Found {
     pub(crate) bytes_left: Option<u64>,
     /// The shards that could not be read to the end. The result may lack their records.
     pub(crate) failed: Vec<(ShardId, PageError)>,
+    /// The shards that were read from a replica that may lack their newest records.
+    pub(crate) stale: Vec<ShardId>,
 }
 
 impl Scan<'_> {
@@ -112,6 +114,7 @@ impl Scan<'_> {
             read_bytes: readers.iter().map(|reader| reader.read_bytes).sum(),
             bytes_left: readers.iter().filter(|reader| reader.frontier.is_some()).map(ShardReader::bytes_left).sum(),
             failed,
+            stale: readers.iter().filter(|reader| reader.is_stale).map(|reader| reader.shard.id).collect(),
         })
     }
 

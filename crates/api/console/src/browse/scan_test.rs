@@ -76,6 +76,16 @@ impl Source for Shards {
     }
 }
 
+/// Replicas that are this many milliseconds behind.
+struct Lagging(Shards, u64);
+
+impl Source for Lagging {
+    async fn page(&self, shard: ShardId, at: Position, max_bytes: u32) -> Result<(ReadPage, f64), PageError> {
+        let (page, write_load) = self.0.page(shard, at, max_bytes).await?;
+        Ok((ReadPage { millis_behind_latest: self.1, ..page }, write_load))
+    }
+}
+
 /// Scans from one end, and goes on until everything is read.
 async fn all_scans(
     source: &Shards,
@@ -126,6 +136,27 @@ async fn a_shard_that_does_not_answer_is_named_and_the_others_are_read() {
     let source = Shards(vec![shard(ShardId(0), &[(0, 0, 3, 0)]), Vec::new()], 0.0);
     let found = all_scans(&source, None, Direction::Older, 50, Duration::from_secs(1)).await.remove(0);
     assert_eq!((found.rows.len(), found.failed[0].0), (3, ShardId(1)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stale_replica_is_named_if_it_may_lack_wanted_records() {
+    let stale = async |lag_ms, from| {
+        let source = Lagging(Shards(vec![shard(ShardId(0), &[(0, 10, 1, 0), (0, 10, 1, 0)])], 0.0), lag_ms);
+        let scan = Scan {
+            shards: &[&description(0)],
+            filter: &Filter::new(None, None).unwrap(),
+            unpacks: true,
+            direction: Direction::Older,
+            from,
+            until: Place::START,
+            rows_max: 50,
+            patience: Duration::from_secs(1),
+        };
+        scan.run(&source).await.unwrap().stale
+    };
+    assert_eq!(stale(60_000, Place::END).await, [ShardId(0)]);
+    assert!(stale(60_000, Place::at(UnixMillis(CREATED.0 + 15))).await.is_empty());
+    assert!(stale(5, Place::END).await.is_empty());
 }
 
 #[tokio::test(start_paused = true)]

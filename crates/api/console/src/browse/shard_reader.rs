@@ -7,8 +7,8 @@ use std::ops::Range;
 
 use thalweg_client::{ConsumedRecord, Position, ShardDescription, UnixMillis};
 
-use super::Source;
 use super::place::{Direction, Place, Rank};
+use super::{Source, is_from_stale_replica};
 use crate::answer::PageError;
 
 /// The bytes that a step reads grow between these.
@@ -32,6 +32,8 @@ pub(super) struct ShardReader<'s> {
     pub(super) read_bytes: u64,
     /// How busy the node of the last page was with writes.
     pub(super) write_load: f64,
+    /// Whether a replica has answered that may lack wanted records.
+    pub(super) is_stale: bool,
 }
 
 impl<'s> ShardReader<'s> {
@@ -51,6 +53,7 @@ impl<'s> ShardReader<'s> {
             read_entries: 0,
             read_bytes: 0,
             write_load: 0.0,
+            is_stale: false,
         })
     }
 
@@ -81,6 +84,7 @@ impl<'s> ShardReader<'s> {
                 break;
             }
             let (page, write_load) = source.page(self.shard.id, Position::Index(next), self.step_bytes as u32).await?;
+            self.is_stale |= is_from_stale_replica(&page);
             // A replica that has not applied the last entries returns nothing new.
             (next, self.write_load) = (if page.next_index > next { page.next_index } else { wanted.end }, write_load);
             for record in page.records.into_iter().filter(|record| record.sequence_number.raft_index() < wanted.end) {
@@ -111,9 +115,10 @@ impl<'s> ShardReader<'s> {
     }
 
     /// The index of the first batch that arrived at `time` or later, or the end of the log.
-    async fn index_at(&self, source: &impl Source, time: UnixMillis) -> Result<u64, PageError> {
+    async fn index_at(&mut self, source: &impl Source, time: UnixMillis) -> Result<u64, PageError> {
         let position = if time <= self.shard.created { Position::TrimHorizon } else { Position::AtTime(time) };
         let (page, _) = source.page(self.shard.id, position, 1).await?;
+        self.is_stale |= is_from_stale_replica(&page);
         Ok(page.records.first().map_or(page.next_index, |first| first.sequence_number.raft_index()))
     }
 }

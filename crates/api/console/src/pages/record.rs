@@ -4,7 +4,7 @@ use maud::html;
 use thalweg_client::{HashRange, Position, SequenceNumber, StreamName, UserRecord};
 
 use crate::answer::{Answer, PageError};
-use crate::browse::{Place, Source};
+use crate::browse::{Place, Source, is_from_stale_replica};
 use crate::changes::{self, Action};
 use crate::query::Link;
 use crate::view::data::Form;
@@ -30,6 +30,9 @@ async fn find(visit: &Visit, name: &StreamName) -> Result<UserRecord, PageError>
     };
     let stream = visit.client.streams().describe(name).await?;
     let (page, _) = (visit, &stream).page(number.shard(), position, 1).await?;
+    if is_from_stale_replica(&page) {
+        return Err(PageError::unavailable("the replicas that answer have no leader, or are catching up; try again"));
+    }
     let first = page
         .records
         .into_iter()

@@ -63,6 +63,7 @@ impl Listing<'_> {
             self.older.iter().flat_map(|found| &found.rows),
         );
         let count: usize = self.found().map(|found| found.rows.len()).sum();
+        let stale: BTreeSet<_> = self.found().flat_map(|found| &found.stale).copied().collect();
         let rows = html! {
             @for row in newer { (self.row(visit, row)) }
             @if let Start::Around(time) = self.start { tr.moment { td colspan="5" { "↑ later\u{2003}" (units::instant(time)) "\u{2003}earlier ↓" } } }
@@ -89,6 +90,9 @@ impl Listing<'_> {
             @if let Some((_, error)) = self.found().flat_map(|found| &found.failed).next() {
                 @let failed: Vec<_> = self.found().flat_map(|found| &found.failed).map(|(shard, _)| *shard).collect();
                 (Tone::Bad.note(html! { "Records of these shards are missing here: " (parts::shard_list(&self.image.stream().name, &failed)) ". " (text::message(&error.text)) }))
+            }
+            @if !stale.is_empty() {
+                (Tone::Warn.note(html! { "The newest records of these shards may be missing here: " (parts::shard_list(&self.image.stream().name, &Vec::from_iter(stale))) ". The replicas that answer have no leader, or are catching up. " a href="cluster" { "See the cluster" } }))
             }
             @if !self.similar_keys.is_empty() { (self.suggestions(visit)) }
             @else if count == 0 { (self.hints(visit)) }
@@ -121,6 +125,7 @@ impl Listing<'_> {
         let read: u64 = self.found().map(|found| found.read_bytes).sum();
         let left: Option<u64> = self.found().map(|found| found.bytes_left).sum();
         let (from, until) = (self.next(Direction::Older), self.next(Direction::Newer));
+        let is_certain = self.found().all(|found| found.failed.is_empty() && found.stale.is_empty());
         html! {
             strong { (units::count(count, "record")) @if self.is_search { " found" } @if self.is_search && (from.is_some() || until.is_some()) { ", and there may be more" } "." }
             " Read " (units::bytes(read))
@@ -129,7 +134,7 @@ impl Listing<'_> {
                 [only] => { " in shard " (only.0) }
                 _ => { " in " (units::count(self.shards.len(), "shard")) }
             }
-            @if from.is_none() && until.is_none() { ", which is all." } @else {
+            @if from.is_none() && until.is_none() { @if is_certain { ", which is all" } "." } @else {
                 ", between " @if let Some(from) = from { (units::instant(from.time())) } @else { "the oldest record" }
                 " and " @if let Some(until) = until { (units::instant(until.time())) } @else { "now" } "."
             }
