@@ -4,13 +4,12 @@ use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use thalweg_client::backup::GroupPosition;
-use thalweg_client::{GroupStart, NodeId, Record, SequenceNumber, ShardId, StreamName};
+use thalweg_client::{GroupStart, NodeId, Record, ShardId, StreamName};
 use thalweg_proto::convert::to_shard_ref;
 use thalweg_proto::v1;
 use thalweg_proto::v1::load_service_client::LoadServiceClient;
-use thalweg_proto::v1::record_service_client::RecordServiceClient;
 use thalweg_sandbox::thalweg_binary;
-use thalweg_test_cluster::{ClusterOptions, TestCluster, eventually};
+use thalweg_test_cluster::{ClusterOptions, TestCluster, eventually, wait_applied};
 
 use crate::backup::{records, work};
 
@@ -30,19 +29,6 @@ fn typed(endpoint: &str, arguments: &[&str]) -> Output {
 
 fn stderr(output: &Output) -> &str {
     std::str::from_utf8(&output.stderr).unwrap()
-}
-
-/// Waits until one node has this record: it may not have heard yet that the others have it.
-async fn has(address: &str, stream: thalweg_client::StreamId, number: SequenceNumber) {
-    let mut records = RecordServiceClient::connect(format!("http://{address}")).await.unwrap();
-    let at = Some(v1::position::At::AfterSequenceNumber(number.to_string()));
-    let request = v1::ReadRequest {
-        shard: Some(to_shard_ref(stream, number.shard())),
-        position: Some(v1::Position { at }),
-        ..v1::ReadRequest::default()
-    };
-    let mut read = async || records.read(request.clone()).await.ok();
-    eventually("the node has the newest record", PATIENCE, &mut read).await.unwrap();
 }
 
 /// Waits until one node knows that a group has come this far in a shard: like a record, a cursor may reach it last.
@@ -72,7 +58,7 @@ async fn what_the_only_survivor_has_is_saved_and_restored_elsewhere() {
     let expected = records(&client, &name).await;
     let survivor = cluster.node(SURVIVOR).public_address();
     for record in expected.values().filter_map(|records| records.last()) {
-        has(&survivor, stream, record.sequence_number).await;
+        wait_applied(&survivor, stream, record.sequence_number).await.unwrap();
     }
     let groups = client.backups().source(&name).await.unwrap().definition.groups;
     for shard in expected.keys() {

@@ -11,7 +11,7 @@ use thalweg_client::{
 };
 use thalweg_proto::v1::KclReport;
 use thalweg_server::OPERATOR_FILE;
-use thalweg_test_cluster::{ClusterOptions, TestCluster, eventually};
+use thalweg_test_cluster::{ClusterOptions, TestCluster, eventually, wait_applied};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpSocket;
 
@@ -51,9 +51,15 @@ impl Browser {
 
     /// Waits until a page has a text.
     async fn sees(&self, page: &str, wanted: &str) -> String {
-        let look =
-            async || Some(self.ask("GET", &format!("/console/{page}"), "").await).filter(|page| page.contains(wanted));
-        eventually(&format!("`{page}` has `{wanted}`"), PATIENCE, look).await.unwrap()
+        let mut last = String::new();
+        let look = async || {
+            last = self.ask("GET", &format!("/console/{page}"), "").await;
+            last.contains(wanted).then_some(())
+        };
+        if let Err(error) = eventually(&format!("`{page}` has `{wanted}`"), PATIENCE, look).await {
+            panic!("{error}; the last answer was {last}");
+        }
+        last
     }
 
     async fn log_in(&mut self, key: &AccessKey) {
@@ -168,8 +174,9 @@ async fn a_change_needs_the_setting_the_right_and_a_confirmation_and_is_audited(
 async fn it_names_a_missing_node_shows_records_without_a_majority_and_can_be_switched_off() {
     let mut cluster = TestCluster::start(ClusterOptions::new(env!("CARGO_BIN_EXE_test-node"))).await.unwrap();
     let (browser, orders) = (Browser::at(cluster.endpoints()[0].clone()), "orders".parse().unwrap());
-    cluster.create_stream(&orders, 3).await.unwrap();
-    cluster.client().with_request_timeout(PATIENCE).append(&orders, vec![Record::new("k", "kept")]).await.unwrap();
+    let stream = cluster.create_stream(&orders, 3).await.unwrap().id;
+    let written = cluster.client().append(&orders, vec![Record::new("k", "kept")]).await.unwrap();
+    wait_applied(&browser.node, stream, written[0].sequence_number).await.unwrap();
     browser.sees("", "healthy").await;
     assert!(browser.ask("GET", "/", "").await.contains("href=\"console/\""));
     cluster.node(NodeId(3)).kill().unwrap();
@@ -177,6 +184,8 @@ async fn it_names_a_missing_node_shows_records_without_a_majority_and_can_be_swi
     cluster.node(NodeId(2)).kill().unwrap();
     browser.sees("cluster", "The controller has no leader").await;
     browser.sees("records?stream=orders", "kept").await;
+    let page = browser.sees("records?stream=orders", "The newest records of these shards may be missing").await;
+    assert!(!page.contains("which is all"), "{page}");
 
     cluster.node(NodeId(1)).set("THALWEG_CONSOLE", "off");
     cluster.node(NodeId(1)).kill().unwrap();

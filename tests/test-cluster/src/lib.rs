@@ -31,7 +31,7 @@ pub use history::{Mark, ReadBack, Written};
 pub use images::ImageWatch;
 pub use load::{Load, LoadOptions};
 pub use node::TestNode;
-pub use read::{Tail, read_all};
+pub use read::{Tail, read_all, wait_applied};
 pub use strace::Strace;
 pub use wait::{eventually, in_one_attempt};
 

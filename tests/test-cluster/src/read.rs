@@ -8,18 +8,35 @@ use std::time::Duration;
 
 use anyhow::bail;
 use thalweg_client::{
-    Client, ConsumedBatch, ConsumedRecord, Consumer, ListShards, Position, ReadOptions, ShardId, ShardProgress,
-    StartPosition, StreamName,
+    Client, ConsumedBatch, ConsumedRecord, Consumer, ListShards, Position, ReadOptions, SequenceNumber, ShardId,
+    ShardProgress, StartPosition, StreamId, StreamName,
 };
+use thalweg_proto::convert::to_shard_ref;
+use thalweg_proto::v1;
+use thalweg_proto::v1::record_service_client::RecordServiceClient;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::history::{Mark, Page, ReadBack, Written, now, slim};
+use crate::wait::eventually;
 
 /// Maximum time until an acknowledged record is readable at every replica.
 const SILENCE_MAX: Duration = Duration::from_secs(90);
 /// How long one page may wait for a first record.
 const PAGE_WAIT: Duration = Duration::from_secs(1);
+
+/// Waits until the node at `address` serves a record. A follower learns of a commit later than the writer does, and
+/// never if the other nodes are killed first.
+pub async fn wait_applied(address: &str, stream: StreamId, number: SequenceNumber) -> anyhow::Result<()> {
+    let mut records = RecordServiceClient::connect(format!("http://{address}")).await?;
+    let request = v1::ReadRequest {
+        shard: Some(to_shard_ref(stream, number.shard())),
+        position: Some(Position::Index(number.raft_index()).into()),
+        ..v1::ReadRequest::default()
+    };
+    let read = async || records.read(request.clone()).await.ok().filter(|page| !page.get_ref().batches.is_empty());
+    eventually("the node has applied the record", SILENCE_MAX, read).await.map(drop)
+}
 
 /// Reads every record of a stream page by page, parents before children.
 pub async fn read_all(client: &Client, stream: &StreamName, written: &Written) -> anyhow::Result<ReadBack> {
