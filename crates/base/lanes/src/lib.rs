@@ -1,5 +1,5 @@
-//! The core of every worker loop: which records a handler gets next, and up to where a shard is done. Pure: time is an
-//! argument, a [`Duration`](std::time::Duration) since any start that the caller chooses.
+//! Which records a handler gets next, and up to where a shard is done, for triggers, the Rust worker and `thalweg work`.
+//! Pure: time is an argument, a [`Duration`](std::time::Duration) since any start that the caller chooses.
 //!
 //! ```text
 //!   add ──► lane ──► start ──► handler ──► finish ──┬─ done ─────────────────────────────► done up to here
