@@ -12,6 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import cargo
+import conda
 import plan
 import pool
 import report
@@ -153,7 +154,8 @@ def arguments() -> argparse.Namespace:
 
 
 def main(asked: argparse.Namespace) -> bool:
-    run = Run(Path(os.environ["THALWEG_CACHE"]) / "tests")
+    cache = Path(os.environ["THALWEG_CACHE"]).absolute()
+    run = Run(cache / "tests")
     match asked.command:
         case "list":
             due = run.due()
@@ -163,7 +165,7 @@ def main(asked: argparse.Namespace) -> bool:
         case "unsteady":
             return repeat_under_load(asked.program, asked.filters, asked.minutes, run.logs)
         case "all":
-            os.environ["CI"] = "1"
+            os.environ.update(conda.provide(cache / "conda", os.environ), CI="1")
             return run.test(with_make_test=True, suites=SUITES)
         case "suites":
             return run.test(with_make_test=False, suites=[BY_NAME[name] for name in dict.fromkeys(asked.names)])

@@ -9,6 +9,7 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
+import conda
 import main
 import plan
 import pool
@@ -143,6 +144,17 @@ class WithFiles(unittest.TestCase):
             self.assertTrue(passed)
             self.assertEqual([suite.name for suite in run.left_due], left)
             self.assertEqual("go" in run.memory.passes(), "go" not in left)
+
+    def test_tools_of_conda_forge_are_demanded_and_installed_once(self):
+        tools, machine = self.folder / "conda", {"PATH": str(self.folder)}
+        self.assertRaisesRegex(FileNotFoundError, "Install micromamba", conda.provide, tools, machine)
+        micromamba = self.folder / "micromamba"
+        micromamba.write_text(f"#!/bin/sh\nmkdir {tools}")
+        micromamba.chmod(0o755)
+        found = {"PATH": f"{self.folder}:{tools}/bin", "TERRAFORM_PROVIDERS": f"{tools}/plugins"}
+        self.assertEqual(conda.provide(tools, machine), found)
+        micromamba.unlink()
+        self.assertEqual(conda.provide(tools, machine), found)
 
     def test_a_job_that_hangs_is_killed(self):
         with mock.patch.object(pool, "JOB_SECONDS_MAX", 0):

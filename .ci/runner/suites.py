@@ -103,9 +103,17 @@ SUITES = (
             "failover": EVERY_TEST,
         },
     ),
+    # It waits minutes for the timers of the KCL. It stands before `kcl`, which takes all other tests of the program.
+    Suite(
+        "kcl-move",
+        "KCL 3.5 takes over the three tables of KCL 3.4",
+        subject=(),
+        tools=("java",),
+        tests={"kcl": ("kcl_3_5_moves_",)},
+    ),
     Suite(
         "kcl",
-        "three versions of the Kinesis Client Library",
+        "versions 2 and 3 of the Kinesis Client Library, with faults",
         subject=(*AWS_API, "crates/base/lease-tables", *in_client_tests("kcl", "kcl.rs")),
         tools=("java",),
         tests={"kcl": EVERY_TEST},

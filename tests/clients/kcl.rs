@@ -8,7 +8,7 @@ use std::time::Duration;
 use client_tests::{Balancer, CREDENTIALS, KCL, KCL_PATIENCE, KclWorkers, Server};
 use serde_json::{Value, json};
 use thalweg_client::{ListShards, NewAccessKey, NodeId, Secret, ShardDescription, StreamName, StreamStatus};
-use thalweg_sandbox::{notice, thalweg_binary};
+use thalweg_sandbox::thalweg_binary;
 use thalweg_test_cluster::{ClusterOptions, DynamoDb, Load, LoadOptions, TestCluster, eventually, soaking};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -108,9 +108,6 @@ async fn end(applications: &mut [KclWorkers], worker: &str, how: Step) {
 /// KCL 3.4 has three tables. KCL 3.5 moves their items into one, with a transaction, in two deployments.
 #[tokio::test(flavor = "multi_thread")]
 async fn kcl_3_5_moves_the_tables_of_kcl_3_4() {
-    if !soaking() {
-        return notice::left_out("the move from KCL 3.4 to 3.5", "runs only with SOAK=1");
-    }
     let Some(mut stage) = Stage::start().await else { return };
     let mut application = KclWorkers::new("billing", &stage.server).unwrap();
     let mut tables = DynamoDb::new(&stage.server.endpoint, KCL_PATIENCE);
