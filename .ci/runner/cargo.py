@@ -7,6 +7,7 @@ import subprocess
 from pathlib import Path
 
 from jobs import Job, Repeat
+from plan import with_distinct_names
 from suites import SQL_PACKAGES
 
 WORKSPACE = ("--workspace", *(word for package in SQL_PACKAGES for word in ("--exclude", package)))
@@ -31,7 +32,7 @@ def build() -> list[Job]:
             }
             command = (message["executable"],)
             jobs.append(Job(name, command, folder=str(folder), environment=environment, repeat=Repeat.LIBTEST))
-    return sorted(jobs, key=lambda job: job.name)
+    return sorted(with_distinct_names(jobs), key=lambda job: job.name)
 
 
 def tests_of(program: Job) -> list[str]:

@@ -1,13 +1,15 @@
 """Which tests and suites run, and in which order. Pure."""
 
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from pathlib import Path
 
 from jobs import Job
 from suites import IN_MAKE_TEST, Suite
 
-# These start first on a machine that has not timed its programs yet.
-LONGEST = ("system", "crash", "kinesis", "raft", "clients", "commands", "smoke", "models")
+# The longest programs, for a machine that has not timed them yet.
+USUAL_SECONDS = {"system": 450, "crash": 90, "kinesis": 80, "raft": 70, "smoke": 50, "commands": 45, "models": 40}
 
 
 @dataclass(frozen=True)
@@ -16,6 +18,12 @@ class Pass:
 
     subject_hash: str
     at: float
+
+
+def with_distinct_names(programs: Sequence[Job]) -> list[Job]:
+    """Puts the folder before a name that two packages use, because logs and times are kept by name."""
+    uses = Counter(job.name for job in programs)
+    return [replace(job, name=f"{Path(job.folder).name}:{job.name}") if uses[job.name] > 1 else job for job in programs]
 
 
 def suite_of(program: str, test: str, suites: Iterable[Suite]) -> str:
@@ -54,7 +62,7 @@ def longest_first(jobs: Iterable[Job], seconds: Mapping[str, float]) -> list[Job
     """So that the end does not wait for a long job. Jobs that run alone come first and keep their order."""
 
     def expected(job: Job) -> float:
-        return float("inf") if job.alone else seconds.get(job.title, 600.0 if job.name in LONGEST else 0.0)
+        return float("inf") if job.alone else seconds.get(job.title, USUAL_SECONDS.get(job.name, 0))
 
     return sorted(jobs, key=expected, reverse=True)
 

@@ -81,6 +81,14 @@ class Plans(unittest.TestCase):
             plan.due(suites, hashes, passes), {"c": "it has waited longest", "a": "its subject has changed"}
         )
 
+    def test_a_new_machine_starts_the_longest_program_first(self):
+        jobs = [Job("access:lib", ()), Job("crash", ()), PROGRAM]
+        self.assertEqual(plan.longest_first(jobs, {}), jobs[::-1])
+
+    def test_programs_of_one_name_do_not_share_a_log(self):
+        jobs = [Job("api", (), folder="crates/proto"), Job("api", (), folder="crates/client"), PROGRAM]
+        self.assertEqual([job.title for job in plan.with_distinct_names(jobs)], ["proto:api", "client:api", "system"])
+
     def test_a_build_stays_ahead_of_its_tests(self):
         jobs = [Job("short", ()), Job("build", (), alone=True), Job("long", ())]
         ordered = plan.longest_first(jobs, {"short": 1, "build": 2, "long": 3})
