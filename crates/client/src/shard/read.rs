@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_proto::convert::to_shard_ref;
-use thalweg_proto::errors::WireError;
+use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::record_service_client::RecordServiceClient;
 use thalweg_proto::v1::{self, position::At};
 use thalweg_types::compression::uncompressed_len;
@@ -328,6 +328,7 @@ impl PageRequest<'_> {
         let deadline = Instant::now() + timeout;
         let mut backoff = Backoff::seeded(client.random().seed());
         let (mut hint, mut missing_since, mut asked) = (None, None, Vec::new());
+        let mut needs_leader = self.position == Position::Latest;
         loop {
             let image = routing.known_of(options.incarnation, timeout).await?;
             let skips_leader = self.skips_leader && image.shard(shard).is_some_and(|shard| shard.replicas.len() > 1);
@@ -342,6 +343,7 @@ impl PageRequest<'_> {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };
+            needs_leader |= error.reason == Reason::NotLeader;
             let delay = backoff.next_for_other_node();
             let give_up_at = match retry_decision(&error, Idempotency::Idempotent) {
                 RetryDecision::GiveUp if !may_be_outdated(error.reason) => {
@@ -362,6 +364,7 @@ impl PageRequest<'_> {
                 }
             };
             if Instant::now() + delay >= give_up_at {
+                let error = if needs_leader { without_leader(error) } else { error };
                 return Err(ReadError::Refused { shard, error });
             }
             tokio::time::sleep(delay).await;
@@ -413,6 +416,15 @@ impl PageRequest<'_> {
             Err(error) => Err(error),
         }
     }
+}
+
+/// Adds the cause to the last error of a read, which only names the replica that was asked last.
+fn without_leader(last: WireError) -> WireError {
+    if !matches!(last.reason, Reason::NotLeader | Reason::Unavailable | Reason::OutcomeUnknown) {
+        return last;
+    }
+    let cause = "this read needs the shard's leader, and none answers; see whether a majority of its replicas runs";
+    WireError { message: format!("{cause} (the last error: {})", last.message), ..last }
 }
 
 /// Whether this client refused an answer because of its length. An error that a node sends has details.
