@@ -184,8 +184,9 @@ async fn it_names_a_missing_node_shows_records_without_a_majority_and_can_be_swi
     cluster.node(NodeId(2)).kill().unwrap();
     browser.sees("cluster", "The controller has no leader").await;
     browser.sees("records?stream=orders", "kept").await;
-    let page = browser.sees("records?stream=orders", "The newest records of these shards may be missing").await;
-    assert!(!page.contains("which is all"), "{page}");
+    let page = browser.sees("records?stream=orders", "may be missing here").await;
+    assert!(!page.contains("which is all") && !page.contains("--last"), "{page}");
+    browser.sees("letters?stream=orders", "see whether a majority of its replicas runs").await;
 
     cluster.node(NodeId(1)).set("THALWEG_CONSOLE", "off");
     cluster.node(NodeId(1)).kill().unwrap();

@@ -183,6 +183,8 @@ fn command(visit: &Visit, listing: &Listing<'_>) -> Command {
         .map(|shards| shards[0].0);
     let tail = visit.command("tail").argument(&listing.image.stream().name).flag_if("shard", shard);
     match listing.start {
+        // `--last` needs the leaders.
+        Start::NEWEST if !listing.stale().is_empty() => tail.switch("no-follow").flag("from", "trim-horizon"),
         Start::NEWEST if listing.follow_since.is_some() => tail.flag("last", ROWS),
         Start::NEWEST => tail.switch("no-follow").flag("last", ROWS),
         Start::From(_, Place::START) => tail.flag("limit", ROWS).flag("from", "trim-horizon"),

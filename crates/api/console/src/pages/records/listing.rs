@@ -43,6 +43,16 @@ impl Listing<'_> {
         self.newer.iter().chain(&self.older)
     }
 
+    /// The shards whose newest records may be missing.
+    pub(super) fn stale(&self) -> BTreeSet<ShardId> {
+        self.found().flat_map(|found| &found.stale).copied().collect()
+    }
+
+    fn named(&self, shards: &BTreeSet<ShardId>) -> Markup {
+        let list = parts::shard_list(&self.image.stream().name, &Vec::from_iter(shards.iter().copied()));
+        html! { @if shards.len() == 1 { "shard " } @else { "shards " } (list) }
+    }
+
     /// Where the list goes on in a direction.
     fn next(&self, direction: Direction) -> Option<Place> {
         let (ahead, behind) =
@@ -63,7 +73,7 @@ impl Listing<'_> {
             self.older.iter().flat_map(|found| &found.rows),
         );
         let count: usize = self.found().map(|found| found.rows.len()).sum();
-        let stale: BTreeSet<_> = self.found().flat_map(|found| &found.stale).copied().collect();
+        let stale = self.stale();
         let rows = html! {
             @for row in newer { (self.row(visit, row)) }
             @if let Start::Around(time) = self.start { tr.moment { td colspan="5" { "↑ later\u{2003}" (units::instant(time)) "\u{2003}earlier ↓" } } }
@@ -88,11 +98,11 @@ impl Listing<'_> {
             }
             @if self.candidates > SHARDS_MAX { (self.other_shards(visit)) }
             @if let Some((_, error)) = self.found().flat_map(|found| &found.failed).next() {
-                @let failed: Vec<_> = self.found().flat_map(|found| &found.failed).map(|(shard, _)| *shard).collect();
-                (Tone::Bad.note(html! { "Records of these shards are missing here: " (parts::shard_list(&self.image.stream().name, &failed)) ". " (text::message(&error.text)) }))
+                @let failed: BTreeSet<_> = self.found().flat_map(|found| &found.failed).map(|(shard, _)| *shard).collect();
+                (Tone::Bad.note(html! { "Records of " (self.named(&failed)) " are missing here. " (text::message(&error.text)) }))
             }
             @if !stale.is_empty() {
-                (Tone::Warn.note(html! { "The newest records of these shards may be missing here: " (parts::shard_list(&self.image.stream().name, &Vec::from_iter(stale))) ". The replicas that answer have no leader, or are catching up. " a href="cluster" { "See the cluster" } }))
+                (Tone::Warn.note(html! { "The newest records of " (self.named(&stale)) " may be missing here. The replicas that answer have no leader, or are catching up. " a href="cluster" { "See the cluster" } }))
             }
             @if !self.similar_keys.is_empty() { (self.suggestions(visit)) }
             @else if count == 0 { (self.hints(visit)) }
