@@ -48,7 +48,7 @@ ifeq ($(ARGS),)
 else ifneq ($(SUITES),)
 	$(error SUITES and ARGS do not go together; for one test, use `.ci/cargo test -p PACKAGE NAME`)
 else
-	$(CARGO) test $(LOCKED) $(KEEP_GOING) $(WITHOUT_SQL) $(ARGS)
+	$(CARGO) test $(LOCKED) $(KEEP_GOING) $(if $(filter -p --package,$(ARGS)),,$(WITHOUT_SQL)) $(ARGS)
 endif
 
 test-all: ## run `make test`, every suite, and new seeds of the simulation; a missing tool is a failure
