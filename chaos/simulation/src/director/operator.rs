@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use thalweg_wal::Disk;
 
@@ -85,7 +86,8 @@ impl Director {
     pub(super) fn lose_fences(&mut self, event: &Event) -> bool {
         let victim = self.world.plan.victim;
         let is_restoring = self.is_up(victim) && self.has_doubts(victim);
-        if is_restoring || self.power.values().any(|power| *power == Power::Gone) {
+        // The machine of a lost disk may still run, with an empty one.
+        if is_restoring || self.world.machine(victim).removed.load(Relaxed) {
             return false;
         }
         let until = Some(self.now() + event.for_ms);
