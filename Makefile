@@ -18,6 +18,8 @@ OUT ?= dist
 # DataFusion doubles the time of a build, so it is only in the second program, and that is built apart from the node: in
 # one command with it, the node would get other features of its dependencies.
 SQL_PACKAGES := -p thalweg-sql -p thalweg-sql-cli
+# Link-time optimisation is for consensus. Over DataFusion it would be the longest step of a release.
+SQL_RELEASE := --config profile.release.lto=false
 WITHOUT_SQL := --workspace --exclude thalweg-sql --exclude thalweg-sql-cli
 BUILD := $(CARGO) build $(LOCKED) $(if $(filter dev,$(PROFILE)),,--profile $(PROFILE))
 
@@ -38,7 +40,7 @@ help: ## say what there is
 dev: ## build and start a three-node cluster in one process (ARGS="--nodes 1"; SQL=1 with `thalweg sql`)
 	@[ -d $(BIN) ] || echo 'The first build takes about eleven minutes on two cores: RocksDB, then some 300 crates.'
 	$(BUILD) -p thalweg $(if $(filter dev,$(PROFILE)),--no-default-features)
-	$(if $(filter-out 0,$(SQL)),$(BUILD) $(SQL_PACKAGES))
+	$(if $(filter-out 0,$(SQL)),$(BUILD) $(SQL_RELEASE) $(SQL_PACKAGES))
 	@echo 'In a second terminal: export PATH="$(BIN):$$PATH"'
 	@exec $(BIN)/thalweg dev $(ARGS)
 
@@ -165,7 +167,7 @@ crash: ## cut the power under a node's log, damage its files, break its disk (CU
 
 dist: ## build for release and pack it into OUT=dist: archive, .deb, image, licences, checksums
 	$(CARGO) build $(LOCKED) --release -p thalweg
-	$(CARGO) build $(LOCKED) --release -p thalweg-sql-cli
+	$(CARGO) build $(LOCKED) --release $(SQL_RELEASE) -p thalweg-sql-cli
 	packaging/dist $(CARGO_TARGET_DIR)/release/thalweg $(OUT)
 
 crates: ## pack the binary and the Rust client as a registry of crates gets them
@@ -177,4 +179,4 @@ kubernetes: ## try the Helm chart on a real Kubernetes on this machine, as root 
 
 install: ## build for release and put `thalweg` and `thalweg-sql` into cargo's bin folder
 	$(CARGO) install --locked --path crates/thalweg
-	$(CARGO) install --locked --path crates/app/sql-cli
+	$(CARGO) install --locked $(SQL_RELEASE) --path crates/app/sql-cli
