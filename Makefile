@@ -38,7 +38,7 @@ help: ## say what there is
 	@echo "Builds are kept in $(CARGO_TARGET_DIR)"
 
 dev: ## build and start a three-node cluster in one process (ARGS="--nodes 1"; SQL=1 with `thalweg sql`)
-	@[ -d $(BIN) ] || echo 'The first build takes about eleven minutes on two cores: RocksDB, then some 300 crates.'
+	@[ -d $(BIN) ] || echo 'The first build takes about ten minutes on two cores: RocksDB, then some 300 crates.'
 	$(BUILD) -p thalweg $(if $(filter dev,$(PROFILE)),--no-default-features)
 	$(if $(filter-out 0,$(SQL)),$(BUILD) $(SQL_RELEASE) $(SQL_PACKAGES))
 	@echo 'In a second terminal: export PATH="$(BIN):$$PATH"'
