@@ -86,6 +86,10 @@ pub trait DiskFile: Send + Sync {
     fn drop_cache(&self) -> io::Result<()> {
         Ok(())
     }
+    /// Whether the file has lost its last name since it was opened. Writes and syncs still succeed then.
+    fn is_deleted(&self) -> bool {
+        false
+    }
     /// Whether the file has no bytes.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)

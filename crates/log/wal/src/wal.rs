@@ -118,6 +118,7 @@ impl Wal {
         if let Err(error) = self.write_block(&header, records, bytes, cache) {
             return Err(self.withdraw_block(error));
         }
+        self.check_not_deleted().map_err(|reason| AppendError::Failed { reason })?;
         let positions = self.positions(records);
         self.offset += page_ceil(bytes);
         *self.used.entry(self.segment).or_default() += page_ceil(bytes);
@@ -246,6 +247,7 @@ impl Wal {
         if let Err(error) = self.file.sync_data() {
             return Err(SyncError::Failed { reason: self.fail("syncing the log", &error) });
         }
+        self.check_not_deleted().map_err(|reason| SyncError::Failed { reason })?;
         self.durable_lsn = self.last_lsn;
         Ok(())
     }
@@ -403,6 +405,14 @@ impl Wal {
 
     fn check(&self) -> Result<(), String> {
         self.failed.clone().map_or(Ok(()), Err)
+    }
+
+    /// No start would find the blocks of a deleted segment, so they must not be acknowledged.
+    fn check_not_deleted(&mut self) -> Result<(), String> {
+        match self.file.is_deleted() {
+            true => Err(self.fail("writing the log", &io::Error::other("its file in the data directory was deleted"))),
+            false => Ok(()),
+        }
     }
 
     fn fail(&mut self, doing: &str, error: &io::Error) -> String {

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustix::buffer::spare_capacity;
-use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate, fdatasync, statvfs};
+use rustix::fs::{Advice, AtFlags, FallocateFlags, StatxFlags, fadvise, fallocate, fdatasync, statvfs, statx};
 use rustix::io::{Errno, pread, pwritev};
 
 use self::direct::DirectWriter;
@@ -25,6 +25,8 @@ pub struct RealDisk;
 struct RealFile {
     file: File,
     direct: DirectWriter,
+    /// False on a file system that reports no links for any file.
+    counts_links: bool,
 }
 
 impl Disk for RealDisk {
@@ -38,7 +40,9 @@ impl Disk for RealDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let mut options = File::options();
         options.read(true).write(mode != OpenMode::Read).create_new(mode == OpenMode::CreateNew);
-        Ok(Arc::new(RealFile { file: options.open(path)?, direct: DirectWriter::default() }))
+        let file = options.open(path)?;
+        let counts_links = links(&file).is_some_and(|links| links > 0);
+        Ok(Arc::new(RealFile { file, direct: DirectWriter::default(), counts_links }))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
@@ -135,9 +139,18 @@ impl DiskFile for RealFile {
         self.file.set_len(len)
     }
 
+    fn is_deleted(&self) -> bool {
+        self.counts_links && links(&self.file) == Some(0)
+    }
+
     fn drop_cache(&self) -> io::Result<()> {
         Ok(fadvise(&self.file, 0, None, Advice::DontNeed)?)
     }
+}
+
+/// The number of names of a file. It asks for no times, because the kernel would then update them at the next write.
+fn links(file: &File) -> Option<u32> {
+    statx(file, c"", AtFlags::EMPTY_PATH, StatxFlags::NLINK).ok().map(|stat| stat.stx_nlink)
 }
 
 /// Writes at most [`PARTS_MAX`] parts and returns the offset after them.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use thalweg_wal::{AppendError, Integrity, OpenError, SimDisk, SyncError, Wal};
+use thalweg_wal::{AppendError, Integrity, OpenError, Options, RealDisk, SimDisk, SyncError, Wal};
 
 use crate::support::{fill, open, options, record, records, segment_path};
 
@@ -219,4 +219,18 @@ fn segments_are_released_without_a_descriptor_to_spare() {
     disk.set_opens_left(Some(0));
     log.wal.release_below(log.wal.current_segment()).unwrap();
     assert!(log.wal.room() > 2 * crate::support::SEGMENT_BYTES, "the released files can be reused");
+}
+
+#[test]
+fn a_log_whose_directory_was_deleted_confirms_neither_a_sync_nor_an_append() {
+    let deleted = || {
+        let dir = tempfile::tempdir().unwrap();
+        let options = Options { dir: dir.path().to_owned(), ..options() };
+        let (mut wal, _) = Wal::open(Arc::new(RealDisk), options, &mut |_, _| {}).unwrap();
+        wal.append(&[record(0)]).unwrap();
+        dir.close().unwrap();
+        wal
+    };
+    assert!(deleted().sync().unwrap_err().to_string().contains("was deleted"));
+    assert!(matches!(deleted().append(&[record(1)]), Err(AppendError::Failed { .. })));
 }
