@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use thalweg_catalog::GroupStart;
+use thalweg_catalog::{FeatureLevel, GroupStart};
 use thalweg_proto::errors::{Reason, WireError};
 pub use thalweg_proto::v1::error::Reason as PutReason;
 use thalweg_proto::v1::{FollowEnd, FollowPosition, FollowRequest, FollowResponse, follow_end};
@@ -16,7 +16,7 @@ use tonic::Streaming;
 use crate::client::Client;
 use crate::transport::backoff::Backoff;
 use crate::transport::retry::{CallError, Idempotency, is_broken_connection};
-use crate::transport::stub;
+use crate::transport::{stub, version};
 use crate::user_record::UserRecord;
 
 /// What a [`Follow`] reads.
@@ -107,10 +107,11 @@ impl Follow {
     }
 
     async fn open(&self) -> Result<Streaming<FollowResponse>, CallError> {
+        let needs = self.request.end.is_some().then_some((FeatureLevel::JOBS, "filtered reads with an end"));
         let follow = |line| {
             let request =
                 FollowRequest { positions: self.positions.values().copied().collect(), ..self.request.clone() };
-            async move { stub::plain(line).follow(request).await }
+            async move { stub::plain(version::checked(line, needs).await?).follow(request).await }
         };
         self.client.call(Idempotency::Idempotent, follow).await
     }

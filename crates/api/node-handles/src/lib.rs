@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use thalweg_catalog::{Applied, Catalog, CatalogOperation};
+use thalweg_catalog::{Applied, Catalog, CatalogOperation, FeatureLevel, JobTerms};
 use thalweg_client::Client;
 use thalweg_proto::errors::WireError;
 use thalweg_types::Clock;
@@ -15,6 +15,8 @@ use tokio::sync::watch;
 
 /// How long a change that another node has confirmed may take to arrive in this node's catalog.
 pub const CATALOG_DELAY_MAX: Duration = Duration::from_secs(1);
+/// How long a new cluster may take to raise its feature level.
+const UPGRADE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Carries out a change of the catalog, and resolves when this node's catalog contains it.
 pub type ChangeCatalog = Arc<dyn Fn(CatalogOperation) -> BoxFuture<'static, Result<Applied, WireError>> + Send + Sync>;
@@ -26,6 +28,8 @@ pub struct NodeHandles {
     pub client: Client,
     /// The catalog of this node.
     pub catalog: watch::Receiver<Arc<Catalog>>,
+    /// Whether jobs are held, and what the settings of the nodes allow them.
+    pub job_terms: watch::Receiver<JobTerms>,
     /// Changes the catalog.
     pub change: ChangeCatalog,
     /// The clock of this node.
@@ -34,6 +38,22 @@ pub struct NodeHandles {
     pub calls_end: watch::Receiver<Option<&'static str>>,
     /// Distinguishes the calls of this node from those of others.
     pub seed: u64,
+}
+
+impl NodeHandles {
+    /// Whether all nodes have this feature level. It waits for that only in a new cluster.
+    pub async fn has_level(&self, level: FeatureLevel) -> bool {
+        let patience = if self.job_terms.borrow().is_upgrading { Duration::ZERO } else { UPGRADE_TIMEOUT };
+        let mut catalog = self.catalog.clone();
+        let _ = tokio::time::timeout(patience, catalog.wait_for(|catalog| catalog.feature_level() >= level)).await;
+        self.catalog.borrow().feature_level() >= level
+    }
+
+    /// Whether deliveries and triggers wait until a move of the cluster is confirmed. [`thalweg_catalog::JOBS_HELD`] is
+    /// the text for it.
+    pub fn holds_jobs(&self) -> bool {
+        self.job_terms.borrow().is_held
+    }
 }
 
 /// The newest catalog, once it has what a call names or [`CATALOG_DELAY_MAX`] has passed. What is missing at first may

@@ -1,12 +1,13 @@
 //! The data of a node, opened from one directory: its identity and its log.
 //!
 //! [`identity`] is the file that says to which node the directory belongs, and [`node_id`] chooses the id of a new one.
-//! [`sealing`] and [`private_files`] keep what is in the directory from others.
+//! [`sealing`] and [`private_files`] keep what is in the directory from others. [`presence`] notices if it disappears.
 //!
 //! Holds: an identity without its log is refused; see [`identity`].
 
 pub(crate) mod identity;
 pub(crate) mod node_id;
+pub(crate) mod presence;
 pub(crate) mod private_files;
 pub(crate) mod sealing;
 

@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -11,6 +12,7 @@ use thalweg_tls::directory::DirectoryError;
 use thalweg_types::{Clock, SystemClock};
 
 use crate::access::operator_key;
+use crate::machine_clock::MachineClock;
 use crate::memory::available_memory_bytes;
 use crate::{Auth, Config, Listeners, Node, Regions, StartError, TlsSettings};
 
@@ -145,6 +147,8 @@ impl DevCluster {
                 outgoing_hosts: DEV_HOSTS.map(str::to_owned).to_vec(),
                 outgoing_dir: Some(data_dir.join("delivered")),
                 buckets_as_folders: true,
+                // The ports change at each start.
+                confirm_move: true,
                 memory_bytes: Some(available_memory_bytes() / u64::from(options.nodes.max(1))),
                 ..Config::default()
             };
@@ -167,7 +171,7 @@ impl DevCluster {
         };
         let starting = prepared.into_iter().map(|(config, listeners)| {
             let config = Config { seeds: seeds.clone(), ..config };
-            Node::start(config, listeners)
+            Node::start_among(Some(options.nodes.max(1)), config, listeners, Arc::new(MachineClock))
         });
         let nodes = futures::future::try_join_all(starting).await?;
         futures::future::try_join_all(nodes.iter().map(Node::wait_ready)).await.map_err(DevError::Form)?;

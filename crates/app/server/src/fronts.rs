@@ -112,6 +112,7 @@ pub(crate) fn build(core: &mut Core, calling: &Calling, http: Option<HttpParts<'
     let node = NodeHandles {
         client: calling.client.clone(),
         catalog: core.controller().catalog(),
+        job_terms: core.controller().job_terms(),
         change: Arc::new(core.controller().changer()),
         clock: core.clock(),
         calls_end,

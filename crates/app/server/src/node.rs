@@ -11,6 +11,7 @@ mod own_client;
 mod serve;
 
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use thalweg_access::Access;
@@ -46,6 +47,7 @@ pub struct Node {
     /// The identity of this node, and how its record store is rebuilt, if that is allowed.
     rebuilds: Option<(Arc<dyn IdentityStore>, Rebuild)>,
     operator_key: OperatorKeyFile,
+    data_dir: PathBuf,
 }
 
 impl Node {
@@ -69,7 +71,13 @@ impl Node {
     }
 
     /// As [`Node::start`], with wall-clock time from `clock`, for tests that span days.
-    pub async fn start_with(
+    pub async fn start_with(config: Config, listeners: Listeners, clock: Arc<dyn Clock>) -> Result<Node, StartError> {
+        Node::start_among(None, config, listeners, clock).await
+    }
+
+    /// As [`Node::start_with`]. `fixed_nodes` is the size of a cluster that is not meant to grow.
+    pub(crate) async fn start_among(
+        fixed_nodes: Option<u32>,
         mut config: Config,
         listeners: Listeners,
         clock: Arc<dyn Clock>,
@@ -99,7 +107,9 @@ impl Node {
         let rebuilds = rebuilds.map(|rebuild| (data.identity.clone(), rebuild));
         let connectors = Connectors::new(tls.as_ref());
         let parts = CoreParts { id, data, clock, seed: drawn.core_seed, connector: connectors.peer };
-        let mut core = Core::start(core_options(&config, &listeners), parts).map_err(StartError::Identity)?;
+        let mut options = core_options(&config, &listeners);
+        options.controller.fixed_nodes = fixed_nodes;
+        let mut core = Core::start(options, parts).map_err(StartError::Identity)?;
         let (seed, advertised) = (drawn.front_seed, public_address(&config, &listeners));
         let client = own_client::client(&config, (public, advertised.clone()), connectors.public, &core, seed);
         if let Some(key) = given_key {
@@ -125,7 +135,7 @@ impl Node {
             fronts::build(&mut core, &calling, Some(HttpParts { config: &config, access: &access, tls: tls.as_ref() }));
         let ports = PortParts { tls, grpc_access, metrics_token, sealing_keys: key_watch, unfound };
         serve::start(&mut core, listeners, fronts, ports);
-        Ok(Node { core, rebuilds, operator_key })
+        Ok(Node { core, rebuilds, operator_key, data_dir: config.data_dir })
     }
 
     /// This node's id.
@@ -156,7 +166,7 @@ impl Node {
         Some(Credentials::new(id, secret))
     }
 
-    /// Resolves, with the reason, when the node must end: its disk failed, a raft group stopped, or
+    /// Resolves, with the reason, when the node must end: its disk failed, its data was deleted, a raft group stopped, or
     /// the cluster refused it.
     pub async fn failed(&self) -> String {
         let damaged = async {
@@ -165,7 +175,12 @@ impl Node {
                 None => std::future::pending().await,
             }
         };
-        tokio::select! { biased; reason = self.core.failed() => reason, reason = damaged => reason }
+        tokio::select! {
+            biased;
+            reason = self.core.failed() => reason,
+            reason = damaged => reason,
+            reason = data::presence::lost(&self.data_dir) => reason,
+        }
     }
 
     /// Resolves when the process has to [start again](start_again) after an orderly shutdown, because the cluster is

@@ -59,6 +59,7 @@ pub use invariants::Broken;
 pub use jobs::{DEFINITION_BYTES_MAX, JOB_NAME_CHARS_MAX, Job, JobChange, JobKind, RetentionHold};
 pub use nodes::demands::{ClientDemands, Demand, Demands, Stance};
 pub use nodes::feature_level::FeatureLevel;
+pub use nodes::job_terms::{JOBS_HELD, JobTerms, OutgoingSettings};
 pub use nodes::node::{Node, NodeChange, NodeRegistration, NodeState};
 pub use nodes::observed::{Observations, Observed, Step};
 pub use nodes::replica_report::{ReplicaReport, ReplicaReports};

@@ -29,6 +29,9 @@ const META_REQUEST_ID: &str = "request_id";
 /// Metadata key: the change is agreed on and still being carried out.
 const META_UNDER_WAY: &str = "under_way";
 
+const UNKNOWN_METHOD: &str =
+    "not all nodes are upgraded: the node that answered does not know this call; upgrade all nodes, and try again";
+
 macro_rules! reasons {
     ($($(#[$doc:meta])* $variant:ident = $text:literal => $code:ident, perhaps_applied: $perhaps:literal;)*) => {
         /// Why a call failed, for machines. Stable across releases.
@@ -191,6 +194,7 @@ impl WireError {
         let details = status.get_error_details();
         let info = details.error_info().filter(|info| info.domain == DOMAIN);
         let error = match info.and_then(|info| Some((info.reason.parse::<Reason>().ok()?, info.metadata.clone()))) {
+            _ if is_unknown_method(status) => WireError::new(Reason::InvalidArgument, UNKNOWN_METHOD),
             Some((reason, metadata)) => WireError { reason, message: status.message().to_owned(), metadata },
             None if was_never_sent(status) => WireError::new(Reason::Unavailable, status.message()),
             None => WireError::new(reason_of_bare(status.code()), status.message()),
@@ -205,8 +209,18 @@ impl WireError {
 /// Refuses `what` until the cluster uses the features of this version: until then, the older version may be installed
 /// again, and its replicas could not read the result. `Unavailable` has clients try again at once.
 pub fn not_upgraded(reason: Reason, what: &str) -> WireError {
+    let cause = "not all nodes are upgraded, or the way back is still open";
     let remedy = "upgrade them, and try again after `rollback_window`";
-    WireError::new(reason, format!("{what} need a newer version on all nodes: {remedy}"))
+    WireError::new(reason, format!("{what} need a newer version on all nodes: {remedy} ({cause})"))
+}
+
+/// Whether the node has no such method. Its router answers without a text, its check of access keys with one.
+pub fn is_unknown_method(status: &Status) -> bool {
+    match status.code() {
+        Code::Unimplemented => status.message().is_empty(),
+        Code::InvalidArgument => status.message().starts_with("there is no method "),
+        _ => false,
+    }
 }
 
 /// Whether the connection could not be made, or had ended before the request was written to it.
@@ -263,6 +277,15 @@ mod tests {
         assert!(WireError::from_status(&Status::cancelled("gone")).perhaps_applied());
         assert!(!WireError::from_status(&Status::resource_exhausted("slow down")).perhaps_applied());
         assert!(!WireError::from_status(&Status::unauthenticated("who are you?")).perhaps_applied());
+    }
+
+    #[test]
+    fn a_call_that_a_node_does_not_know_says_that_not_all_nodes_are_upgraded() {
+        let with_keys = WireError::new(Reason::InvalidArgument, "there is no method /thalweg.v1.New/Call");
+        for status in [Status::unimplemented(""), with_keys.into()] {
+            let error = WireError::from_status(&status);
+            assert!(error.message.starts_with("not all nodes are upgraded") && !error.perhaps_applied(), "{error}");
+        }
     }
 
     #[tokio::test]

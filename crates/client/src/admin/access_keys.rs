@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use thalweg_catalog::{AccessKey, Secret};
+use thalweg_catalog::{AccessKey, FeatureLevel, Secret};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1;
 use thalweg_proto::wire;
@@ -13,7 +13,7 @@ use thalweg_types::UnixMillis;
 
 use crate::admin::cluster::Cluster;
 use crate::transport::retry::{CallError, Idempotency};
-use crate::transport::stub;
+use crate::transport::{stub, version};
 
 /// A new access key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -87,6 +87,7 @@ impl Cluster {
         streams: Option<BTreeSet<String>>,
     ) -> Result<AccessKey, CallError> {
         let (id, secret) = key.import.unwrap_or_else(|| (String::new(), Secret::new("")));
+        let needs = streams.is_some().then_some((FeatureLevel::NAMED_PEERS, "keys that are limited to streams"));
         let request = v1::CreateAccessKeyRequest {
             id,
             secret: secret.reveal().to_owned(),
@@ -97,7 +98,7 @@ impl Cluster {
         };
         let call = |line| {
             let request = request.clone();
-            async move { stub::cluster(line).create_access_key(request).await }
+            async move { stub::cluster(version::checked(line, needs).await?).create_access_key(request).await }
         };
         let answer = self.client().call(Idempotency::NotIdempotent, call).await?;
         let key = answer.key.ok_or_else(|| CallError::BadAnswer("the access key is missing".to_owned()))?;

@@ -197,7 +197,7 @@ impl Cluster {
         // A node of an earlier version does not know that nodes can be left out.
         match plan.survivors.iter().find(|survivor| left_out.contains(survivor)) {
             Some(kept) => {
-                Err(CallError::BadAnswer(format!("node {kept} cannot be left out: an earlier version has answered")))
+                Err(CallError::BadAnswer(format!("node {kept} cannot be left out: not all nodes are upgraded")))
             }
             None => Ok(plan),
         }
@@ -234,6 +234,13 @@ impl Cluster {
             disks: answer.disks.into_iter().map(Into::into).collect(),
             doubts: answer.doubts,
         })
+    }
+
+    /// Confirms that a cluster which has started at other addresses is no copy, so that its deliveries and triggers go on.
+    /// Returns whether they were held.
+    pub async fn confirm_move(&self) -> Result<bool, CallError> {
+        let call = |line| async move { stub::cluster(line).confirm_move(v1::ConfirmMoveRequest {}).await };
+        Ok(self.client.call(Idempotency::IdempotentAndSlow, call).await?.jobs_were_held)
     }
 
     /// Changes settings of the account. Settings that the patch does not name stay as they are.

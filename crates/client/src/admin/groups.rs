@@ -4,7 +4,7 @@
 
 mod lag;
 
-use thalweg_catalog::{ConsumerGroup, GroupStart};
+use thalweg_catalog::{ConsumerGroup, FeatureLevel, GroupStart};
 use thalweg_proto::convert::sequence_number;
 use thalweg_proto::errors::WireError;
 use thalweg_proto::v1::{self, GroupShardState, MemberState};
@@ -86,6 +86,9 @@ pub enum ShardStart {
     After(SequenceNumber),
 }
 
+/// An older node would move the group in all shards.
+const SHARD_MOVES: (FeatureLevel, &str) = (FeatureLevel::INCIDENTS, "moves in one shard");
+
 fn to_shard_start(shard: ShardId, start: ShardStart) -> v1::ShardStart {
     use v1::shard_start::At;
     let at = match start {
@@ -105,11 +108,15 @@ impl Client {
 
 /// Calls one method of the group service. The request is cloned for each attempt.
 macro_rules! call {
-    ($self:ident, $repeat:ident, $method:ident, $request:expr) => {{
+    ($self:ident, $repeat:ident, $method:ident, $request:expr) => {
+        call!($self, $repeat, $method, $request, None)
+    };
+    ($self:ident, $repeat:ident, $method:ident, $request:expr, $needs:expr) => {{
+        let needs: crate::transport::version::Needs = $needs;
         let request = $request;
         let call = |line: crate::transport::retry::CallChannel| {
             let request = request.clone();
-            async move { stub::groups(line).$method(request).await }
+            async move { stub::groups(crate::transport::version::checked(line, needs).await?).$method(request).await }
         };
         $self.0.call(Idempotency::$repeat, call).await
     }};
@@ -137,7 +144,8 @@ impl Groups {
     ) -> Result<ConsumerGroup, CallError> {
         let (stream_name, group, start) = (stream.to_string(), group.to_owned(), Some(wire::to_group_start(start)));
         let request = v1::CreateGroupRequest { stream_name, group, start, filter: filter.to_owned() };
-        let created = known(call!(self, Idempotent, create_group, request)?.group)?;
+        let needs = (!filter.is_empty()).then_some((FeatureLevel::JOBS, "filters"));
+        let created = known(call!(self, Idempotent, create_group, request, needs)?.group)?;
         if !filter.is_empty() && created.filter.is_none() {
             return Err(CallError::BadAnswer("the node has created the group without its filter".to_owned()));
         }
@@ -185,8 +193,9 @@ impl Groups {
     ) -> Result<GroupDescription, CallError> {
         let (stream_name, group) = (stream.to_string(), group.to_owned());
         let if_moved_to = if_moved_to.map(wire::to_group_start);
+        let needs = if_shard_moved_to.is_some().then_some(SHARD_MOVES);
         let request = v1::DescribeGroupRequest { stream_name, group, if_moved_to, if_shard_moved_to };
-        let answer = call!(self, Idempotent, describe_group, request)?;
+        let answer = call!(self, Idempotent, describe_group, request, needs)?;
         Ok(GroupDescription {
             group: known(answer.group)?,
             members: answer.members.into_iter().map(GroupMember::from).collect(),
@@ -212,7 +221,7 @@ impl Groups {
         let shard_start = Some(to_shard_start(shard, start));
         let (stream_name, group) = (stream.to_string(), group.to_owned());
         let request = v1::SeekGroupRequest { stream_name, group, start: None, shard_start };
-        known(call!(self, NotIdempotent, seek_group, request)?.group)
+        known(call!(self, NotIdempotent, seek_group, request, Some(SHARD_MOVES))?.group)
     }
 
     /// Deletes a group and its positions.

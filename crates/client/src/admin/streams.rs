@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use thalweg_catalog::{RetentionChange, Rules, StreamPatch, StreamSettings};
+use thalweg_catalog::{FeatureLevel, RetentionChange, Rules, StreamPatch, StreamSettings};
 use thalweg_proto::errors::Reason;
 use thalweg_proto::v1::{self, Durability, ShardFilter};
 use thalweg_proto::wire;
@@ -77,11 +77,15 @@ pub struct ScaleProgress {
 
 /// Calls one method of the stream service. The request is cloned for each attempt.
 macro_rules! call {
-    ($self:ident, $repeat:ident, $method:ident, $request:expr) => {{
+    ($self:ident, $repeat:ident, $method:ident, $request:expr) => {
+        call!($self, $repeat, $method, $request, None)
+    };
+    ($self:ident, $repeat:ident, $method:ident, $request:expr, $needs:expr) => {{
+        let needs: crate::transport::version::Needs = $needs;
         let request = $request;
         let call = |line: crate::transport::retry::CallChannel| {
             let request = request.clone();
-            async move { stub::streams(line).$method(request).await }
+            async move { stub::streams(crate::transport::version::checked(line, needs).await?).$method(request).await }
         };
         $self.client().call(Idempotency::$repeat, call).await
     }};
@@ -166,7 +170,9 @@ impl Streams {
             kinesis_rules: self.by_kinesis_rules(),
             stream_id: self.stream_id(),
         };
-        described(call!(self, Idempotent, update_stream, request)?.stream)
+        let level = patch.feature_level();
+        let needs = (level > FeatureLevel::FIRST).then_some((level, "these settings"));
+        described(call!(self, Idempotent, update_stream, request, needs)?.stream)
     }
 
     /// Removes tags, then sets others. Missing tags are ignored.

@@ -4,6 +4,7 @@
 //! decides, with the pauses of [`backoff`]. The [`pool`] has a connection to each node: [`endpoint`] reads its address,
 //! [`connect`] opens it, and [`inner_domain`] has
 //! other names for it. A [`stub`] sends the messages of one service, with the [`credentials`] of the client.
+//! [`version`] keeps new fields from nodes that would ignore them.
 
 pub(crate) mod backoff;
 pub mod call;
@@ -15,3 +16,4 @@ pub(crate) mod leader_call;
 pub(crate) mod pool;
 pub(crate) mod retry;
 pub(crate) mod stub;
+pub(crate) mod version;

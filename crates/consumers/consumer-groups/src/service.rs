@@ -2,7 +2,6 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::Stream;
 use thalweg_catalog::{CatalogOperation, FeatureLevel, GroupStart, HandledRecords};
@@ -22,9 +21,6 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::context::{Context, Parts, find_stream};
 use crate::{describe, starts, work};
-
-/// How long a new cluster may take to find out that all its nodes know consumer groups.
-const UPGRADE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Answers clients.
 pub struct ConsumerGroupApi(Arc<Context>);
@@ -71,9 +67,7 @@ impl ConsumerGroupApi {
 
     /// Whether all nodes have this level, or have it soon.
     async fn knows(&self, level: FeatureLevel) -> bool {
-        let mut catalog = self.0.parts.node.catalog.clone();
-        let upgraded = catalog.wait_for(|catalog| catalog.feature_level() >= level);
-        matches!(tokio::time::timeout(UPGRADE_TIMEOUT, upgraded).await, Ok(Ok(_)))
+        self.0.parts.node.has_level(level).await
     }
 
     /// The newest records, if a group is to start after them.

@@ -132,11 +132,13 @@ impl DeliveryApi {
     }
 
     async fn flush(&self, name: &str) -> Result<u64, WireError> {
+        self.jobs.must_not_be_held()?;
         let flushed = self.jobs.change(&self.jobs.find(name).await?, JobChange::Flush).await?;
         Ok(flushed.job.flush_until.map_or(0, |until| until.0))
     }
 
     async fn retry(&self, name: &str, after: &str) -> Result<RetryDeliveryResponse, WireError> {
+        self.jobs.must_not_be_held()?;
         let _turn = self.retries.lock().await;
         let found = self.jobs.find(name).await?;
         let definition: Definition = serde_json::from_str(&found.job.definition)

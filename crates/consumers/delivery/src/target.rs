@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt};
-use thalweg_catalog::{Catalog, Place};
+use thalweg_catalog::{Catalog, OutgoingSettings, Place};
 use thalweg_egress::{Outgoing, PlaceError, Refused, S3Access};
 
 use crate::compute::compute;
@@ -137,6 +137,39 @@ impl Meaning {
         }
     }
 
+    /// The destinations of the records and of the error output.
+    fn of_both(
+        definition: &Definition,
+        catalog: &Catalog,
+        outside: &Outside,
+    ) -> Result<(Meaning, Option<Meaning>), TargetError> {
+        let mean = |destination: &Destination| Meaning::of(destination, &definition.place, catalog, outside);
+        let (records, errors) = (mean(&definition.destination()?)?, definition.errors("")?);
+        // The place of a service has no key for a bucket.
+        let is_service = matches!(records, Meaning::Service { .. });
+        let errors = errors.map(|(errors, _)| match is_service {
+            true => Meaning::of(&errors, &definition.errors_place, catalog, outside),
+            false => mean(&errors),
+        });
+        Ok((records, errors.transpose()?))
+    }
+
+    fn is_allowed(&self, settings: &OutgoingSettings) -> bool {
+        match self {
+            Meaning::Bucket { place, .. } => {
+                let access =
+                    S3Access { region: place.region.clone(), endpoint: place.endpoint.clone(), ..S3Access::default() };
+                Outgoing::lists(&settings.hosts, &access.url())
+            }
+            Meaning::Placeless { .. } => settings.has_dir && settings.buckets_as_folders,
+            Meaning::Folder => settings.has_dir,
+            Meaning::Service {
+                destination: Destination::Endpoint { url } | Destination::Search { url, .. }, ..
+            } => Outgoing::lists(&settings.hosts, url),
+            Meaning::Service { .. } => false,
+        }
+    }
+
     fn storage(&self, outside: &Outside) -> Result<Option<Arc<dyn Storage>>, TargetError> {
         let folder = || outside.folder.as_ref().ok_or(TargetError::NoFolder);
         Ok(Some(match (self, &outside.placeless) {
@@ -182,6 +215,14 @@ async fn put_all(storage: &dyn Storage, objects: Vec<Object>, existing: Existing
 }
 
 impl Target {
+    /// Whether a node with these settings may reach the destination and the error output. It opens neither.
+    pub(crate) fn is_allowed(definition: &Definition, catalog: &Catalog, settings: &OutgoingSettings) -> bool {
+        let outside = Outside { placeless: PlacelessBuckets::Folders, ..Outside::default() };
+        Meaning::of_both(definition, catalog, &outside).is_ok_and(|(records, errors)| {
+            records.is_allowed(settings) && errors.is_none_or(|errors| errors.is_allowed(settings))
+        })
+    }
+
     /// The destination of a delivery. `open` is the one that was used before.
     pub(crate) fn of(
         definition: &Definition,
@@ -189,15 +230,7 @@ impl Target {
         outside: &Outside,
         open: Option<Target>,
     ) -> Result<Target, TargetError> {
-        let mean = |destination: &Destination| Meaning::of(destination, &definition.place, catalog, outside);
-        let (records, errors) = (mean(&definition.destination()?)?, definition.errors("")?);
-        // The place of a service has no key for a bucket.
-        let is_service = matches!(records, Meaning::Service { .. });
-        let errors = errors.map(|(errors, _)| match is_service {
-            true => Meaning::of(&errors, &definition.errors_place, catalog, outside),
-            false => mean(&errors),
-        });
-        let meanings = (records, errors.transpose()?);
+        let meanings = Meaning::of_both(definition, catalog, outside)?;
         if let Some(open) = open.filter(|open| open.meanings == meanings) {
             return Ok(open);
         }

@@ -10,7 +10,7 @@ use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use thalweg_catalog::{Catalog, Job, JobKind, Stream};
+use thalweg_catalog::{Catalog, Job, JobKind, OutgoingSettings, Stream};
 use thalweg_client::Client;
 use thalweg_consumer_groups::{HeldShard, NodeMember, Progress, WaitingRecords};
 use thalweg_jobs::Work;
@@ -80,6 +80,10 @@ impl Deliver {
 impl Work for Deliver {
     fn kind(&self) -> JobKind {
         JobKind::Deliver
+    }
+
+    fn is_allowed(&self, job: &Job, catalog: &Catalog, settings: &OutgoingSettings) -> bool {
+        serde_json::from_str(&job.definition).is_ok_and(|definition| Target::is_allowed(&definition, catalog, settings))
     }
 
     fn run(&self, member: Arc<NodeMember>) -> BoxFuture<'static, ()> {

@@ -3,21 +3,18 @@
 //! Holds: a change returns when this node's catalog contains it.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use thalweg_catalog::{
-    Catalog, CatalogOperation, ConsumerGroup, FeatureLevel, GroupStart, HandledRecords, Job, JobChange, JobKind, Stream,
+    Catalog, CatalogOperation, ConsumerGroup, FeatureLevel, GroupStart, HandledRecords, JOBS_HELD, Job, JobChange,
+    JobKind, Stream,
 };
 use thalweg_consumer_groups::{ConsumerGroupApi, Parts};
-use thalweg_node_handles::{ChangeCatalog, catalog_with};
+use thalweg_node_handles::{ChangeCatalog, NodeHandles, catalog_with};
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_proto::v1::DescribeGroupResponse;
 use thalweg_types::{StreamName, visible};
 use tokio::sync::watch;
-
-/// How long a new cluster may take to find out that all its nodes know jobs.
-const UPGRADE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The jobs of one kind.
 #[derive(Clone)]
@@ -26,6 +23,7 @@ pub struct JobAdmin {
     groups: Arc<ConsumerGroupApi>,
     catalog: watch::Receiver<Arc<Catalog>>,
     change: ChangeCatalog,
+    node: NodeHandles,
 }
 
 /// A job in the catalog.
@@ -50,7 +48,7 @@ impl JobAdmin {
     /// Administers the jobs of this kind.
     pub fn new(kind: JobKind, parts: Parts) -> JobAdmin {
         let (catalog, change) = (parts.node.catalog.clone(), parts.node.change.clone());
-        JobAdmin { kind, groups: Arc::new(ConsumerGroupApi::new(parts)), catalog, change }
+        JobAdmin { kind, node: parts.node.clone(), groups: Arc::new(ConsumerGroupApi::new(parts)), catalog, change }
     }
 
     /// The newest catalog, as soon as it meets a condition or a change from another node would have arrived.
@@ -90,13 +88,16 @@ impl JobAdmin {
         Ok(found)
     }
 
+    /// Refuses a call that would reach the destination of a job while jobs are held.
+    pub fn must_not_be_held(&self) -> Result<(), WireError> {
+        if self.node.holds_jobs() { Err(WireError::new(Reason::InUse, JOBS_HELD)) } else { Ok(()) }
+    }
+
     /// Refuses a call while nodes of an earlier version are in the cluster.
     pub async fn must_be_upgraded(&self) -> Result<(), WireError> {
-        let mut catalog = self.catalog.clone();
-        let upgraded = catalog.wait_for(|catalog| catalog.feature_level() >= FeatureLevel::JOBS);
-        match tokio::time::timeout(UPGRADE_TIMEOUT, upgraded).await {
-            Ok(Ok(_)) => Ok(()),
-            _ => Err(not_upgraded(Reason::InUse, "deliveries, triggers and queues")),
+        match self.node.has_level(FeatureLevel::JOBS).await {
+            true => Ok(()),
+            false => Err(not_upgraded(Reason::InUse, "deliveries, triggers and queues")),
         }
     }
 

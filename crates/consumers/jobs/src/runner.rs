@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use thalweg_catalog::{Catalog, JobKind};
+use thalweg_catalog::{Catalog, Job, JobKind, OutgoingSettings};
 use thalweg_consumer_groups::{MemberError, NodeMember, Parts};
 use thalweg_types::{NodeId, StreamId, StreamName};
 use tokio::sync::watch;
@@ -24,6 +24,9 @@ const REJOIN_PAUSE: Duration = Duration::from_secs(1);
 pub trait Work: Send + Sync + 'static {
     /// The kind.
     fn kind(&self) -> JobKind;
+
+    /// Whether a node with these settings may reach all that the job writes to or calls.
+    fn is_allowed(&self, job: &Job, catalog: &Catalog, settings: &OutgoingSettings) -> bool;
 
     /// Works on the shards that the member holds, until it is dropped. The member's catalog has the definition.
     fn run(&self, member: Arc<NodeMember>) -> BoxFuture<'static, ()>;
@@ -76,16 +79,20 @@ impl Runner {
 
     fn wanted(&self, catalog: &Catalog) -> BTreeMap<JobId, Arc<dyn Work>> {
         let peers = self.peers_up.borrow().clone();
-        let up: Vec<NodeId> = catalog.active_nodes().map(|node| node.id).filter(|id| peers.contains(id)).collect();
+        let terms = self.parts.node.job_terms.borrow().clone();
+        let mut up: Vec<NodeId> = catalog.active_nodes().map(|node| node.id).filter(|id| peers.contains(id)).collect();
         let mut wanted = BTreeMap::new();
         // A node that is being drained leaves the work to the others.
-        if !up.is_empty() && !catalog.active_nodes().any(|node| node.id == self.node) {
+        let is_drained = !up.is_empty() && !catalog.active_nodes().any(|node| node.id == self.node);
+        if is_drained || terms.is_held {
             return wanted;
         }
+        up.push(self.node);
         for (stream, group, job) in catalog.jobs().filter(|(stream, _, job)| stream.serves() && !job.is_paused) {
             let open = stream.visible_shards().filter(|shard| shard.is_open()).count();
             let Some(work) = self.works.get(&job.kind) else { continue };
-            if is_chosen(self.node, up.iter().copied(), (stream.id, &group.name), open) {
+            let able = terms.candidates(&up, |settings| work.is_allowed(job, catalog, settings));
+            if able.contains(&self.node) && is_chosen(self.node, able.into_iter(), (stream.id, &group.name), open) {
                 let (name, group, generation) = (stream.name.clone(), group.name.clone(), group.generation);
                 wanted.insert(JobId { stream: stream.id, name, group, generation }, work.clone());
             }

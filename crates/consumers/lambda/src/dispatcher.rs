@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
-use thalweg_catalog::{Catalog, Function};
+use thalweg_catalog::{Catalog, Function, JOBS_HELD, JobTerms};
 use thalweg_client::Client;
 use thalweg_client::functions::{Finish, FunctionDescription, Functions, Invocation, Outcome, Taken};
 use thalweg_egress::Outgoing;
@@ -47,6 +47,8 @@ pub struct DispatcherParts {
     pub client: Client,
     /// The newest catalog on this node.
     pub catalog: watch::Receiver<Arc<Catalog>>,
+    /// Whether jobs are held, and which hosts the other nodes may call.
+    pub job_terms: watch::Receiver<JobTerms>,
     /// The other nodes that it reaches.
     pub peers_up: watch::Receiver<BTreeSet<NodeId>>,
     /// Whether it is being shut down.
@@ -174,6 +176,7 @@ impl Dispatcher {
         };
         Ok(match address {
             None => inbox.invoke(invocation, &self.0.running).await,
+            Some(_) if self.0.parts.job_terms.borrow().is_held => Outcome::NotStarted(JOBS_HELD.to_owned()),
             Some(Ok(address)) => inbox.call(&address, invocation).await,
             Some(Err(why)) => Outcome::NotStarted(why),
         })
@@ -245,7 +248,12 @@ impl Dispatcher {
         let parts = &self.0.parts;
         let (catalog, peers) = (parts.catalog.borrow().clone(), parts.peers_up.borrow().clone());
         let up = catalog.active_nodes().map(|node| node.id).filter(|id| *id == parts.node || peers.contains(id));
-        let node = choose(name, up).filter(|node| *node != parts.node && !is_forwarded)?;
+        let url = catalog.function(name).and_then(|function| function.url.as_deref());
+        let able = parts
+            .job_terms
+            .borrow()
+            .candidates(&Vec::from_iter(up), |settings| url.is_none_or(|url| Outgoing::lists(&settings.hosts, url)));
+        let node = choose(name, able.into_iter()).filter(|node| *node != parts.node && !is_forwarded)?;
         Some((node, self.client_of(node)?))
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use thalweg_catalog::{Job, JobKind};
+use thalweg_catalog::{Catalog, Job, JobKind, OutgoingSettings};
 use thalweg_client::{Client, UserRecord};
 use thalweg_consumer_groups::{HeldShard, NodeMember};
 use thalweg_egress::Outgoing;
@@ -86,6 +86,13 @@ impl Trigger {
 impl Work for Trigger {
     fn kind(&self) -> JobKind {
         JobKind::Trigger
+    }
+
+    fn is_allowed(&self, job: &Job, _: &Catalog, settings: &OutgoingSettings) -> bool {
+        // The node with the inbox of a named function makes the call.
+        serde_json::from_str::<Definition>(&job.definition).is_ok_and(|definition| {
+            definition.function.is_some() || Outgoing::lists(&settings.hosts, &definition.call_url())
+        })
     }
 
     fn run(&self, member: Arc<NodeMember>) -> BoxFuture<'static, ()> {

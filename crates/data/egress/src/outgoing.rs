@@ -128,6 +128,11 @@ impl Outgoing {
         Outgoing { rules: rules.into(), own_ports: own_ports.into() }
     }
 
+    /// Whether a node with these rules in `outgoing_hosts` may call the service at `url`.
+    pub fn lists<'a>(rules: impl IntoIterator<Item = &'a String>, url: &str) -> bool {
+        Outgoing::new(rules.into_iter().flat_map(|rule| rule.parse()).collect(), Vec::new()).check(url).is_ok()
+    }
+
     /// Whether the service at `url` may be called, as far as that can be told without a look at its addresses.
     pub fn check(&self, url: &str) -> Result<(), Refused> {
         let malformed = || Refused::Malformed(visible(url).to_string());

@@ -18,6 +18,7 @@ use thalweg_raft::{PeerRecord, Run};
 use thalweg_types::{GroupId, Incarnation, NodeId};
 use tokio::sync::watch;
 
+use crate::membership::moves::Moves;
 use crate::membership::past::OwnRun;
 
 /// What a node stores about itself.
@@ -39,6 +40,9 @@ pub struct Identity {
     /// The peer address at which the cluster accepted the node last.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub home: Option<String>,
+    /// The moves of the whole cluster.
+    #[serde(default, skip_serializing_if = "Moves::is_none")]
+    pub moves: Moves,
     /// What the node knows of the others.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub peers: Vec<KnownPeer>,
@@ -96,7 +100,18 @@ impl Identity {
     pub fn fresh(node: NodeId, incarnation: Incarnation) -> Identity {
         let (runs, peers) = (Vec::new(), Vec::new());
         let (cluster, home, recovery) = (None, None, None);
-        Identity { node, incarnation, cluster, starts: 0, runs, home, peers, unfilled: true, recovery }
+        Identity {
+            node,
+            incarnation,
+            cluster,
+            starts: 0,
+            runs,
+            home,
+            moves: Moves::default(),
+            peers,
+            unfilled: true,
+            recovery,
+        }
     }
 
     /// Whether the cluster has other nodes, as far as this node knows.

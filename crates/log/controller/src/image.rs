@@ -40,6 +40,8 @@ pub struct ClusterImage {
     pub problems: NodeProblems,
     /// The node that leads the controller, where known.
     pub controller_leader: Option<NodeId>,
+    /// See [`Options::fixed_nodes`](crate::Options::fixed_nodes).
+    pub fixed_nodes: Option<u32>,
 }
 
 impl ClusterImage {

@@ -53,7 +53,7 @@ fn entries_withdrawn(me: NodeId, files: &[String]) -> Incident {
 }
 
 /// Returns false if there is no leader, or a node of an earlier version, which knows no such events.
-async fn record(forwarder: &Forwarder, incident: Incident) -> bool {
+pub(crate) async fn record(forwarder: &Forwarder, incident: Incident) -> bool {
     let deadline = Instant::now() + RECORD_TIMEOUT;
     let recorded = execute(forwarder, &CatalogOperation::NoteIncident { incident }, deadline).await;
     recorded.inspect_err(|error| debug!(error.message, "cannot record an incident yet")).is_ok()

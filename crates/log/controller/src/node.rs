@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 use crate::controller_replica::ControllerReplica;
 use crate::dialer::Dialer;
 use crate::identity::Keeper;
+use crate::job_terms::Terms;
 use crate::membership::place::Place;
 use crate::random::Random;
 use crate::{ClusterImage, Options};
@@ -24,6 +25,7 @@ pub(crate) struct Node {
     pub(crate) keeper: Arc<Keeper>,
     /// Where this node starts. At home once its cluster has accepted its address.
     pub(crate) place: Mutex<Place>,
+    pub(crate) terms: Terms,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) random: Random,
     pub(crate) dialer: Dialer,

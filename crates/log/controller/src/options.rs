@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use thalweg_catalog::ClientDemands;
 use thalweg_catalog::on_demand::ScalingParameters;
+use thalweg_catalog::{ClientDemands, OutgoingSettings};
 
 /// Settings of one node's membership, and of the control loops that it runs while it leads.
 #[derive(Clone, Debug)]
@@ -33,6 +33,12 @@ pub struct Options {
     pub separate_region: String,
     /// What this node's settings demand of clients. Default: nothing.
     pub client_demands: ClientDemands,
+    /// What the jobs of this node may use outside the cluster. Default: nothing.
+    pub outgoing: OutgoingSettings,
+    /// Whether jobs go on without an operator when the cluster starts at other addresses. Default: no.
+    pub confirm_move: bool,
+    /// The number of nodes of a cluster that is not meant to grow. A shard with so many replicas lacks none. Default: none.
+    pub fixed_nodes: Option<u32>,
 }
 
 /// What a node registers about itself each time it starts.
@@ -62,6 +68,9 @@ impl Options {
             kinesis_account: String::new(),
             separate_region: String::new(),
             client_demands: ClientDemands::default(),
+            outgoing: OutgoingSettings::default(),
+            confirm_move: false,
+            fixed_nodes: None,
         }
     }
 }

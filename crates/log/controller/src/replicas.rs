@@ -51,7 +51,7 @@ impl<'i> Presence<'i> {
             let present = self.nodes(shard).count() as u32;
             counts.placed = counts.placed.min(shard.replicas.len() as u32);
             counts.present = counts.present.min(present.min(stream.replication));
-            counts.under_replicated += u32::from(present < stream.replication);
+            counts.under_replicated += u32::from(present < expected(stream, self.image.fixed_nodes));
         }
         match counts.placed {
             u32::MAX => ReplicaCounts::default(),
@@ -71,6 +71,11 @@ impl<'i> Presence<'i> {
         shards.flat_map(|shard| self.nodes(shard)).for_each(|node| *counts.entry(node).or_default() += 1);
         counts
     }
+}
+
+/// A shard with fewer replicas than this is under-replicated.
+pub(crate) fn expected(stream: &Stream, fixed_nodes: Option<u32>) -> u32 {
+    stream.replication.min(fixed_nodes.unwrap_or(u32::MAX))
 }
 
 fn counted(stream: &Stream) -> impl Iterator<Item = &Shard> {

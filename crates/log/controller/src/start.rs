@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use thalweg_catalog::{Applied, Catalog, CatalogOperation, ReplicaReports};
+use thalweg_catalog::{Applied, Catalog, CatalogOperation, JobTerms, ReplicaReports};
 use thalweg_proto::errors::WireError;
 use thalweg_proto::peer::controller_peer_service_server::ControllerPeerServiceServer;
 use thalweg_proto::v1::backup_service_server::BackupServiceServer;
@@ -24,12 +24,13 @@ use crate::catalog_budget::CatalogBudget;
 use crate::controller_replica::ControllerReplica;
 use crate::dialer::Dialer;
 use crate::identity::{IdentityStore, Keeper};
+use crate::job_terms::{self, Terms};
 use crate::leader::hub::Hub;
 use crate::leader::propose::Proposer;
 use crate::membership::introduction::{SavedRuns, introduce, save_records, save_records_now, settle_missing_runs};
 use crate::membership::past::{self, OwnRun};
 use crate::membership::place::Place;
-use crate::membership::{Refused, recovery};
+use crate::membership::{Refused, recovery, swap};
 use crate::node::Node;
 use crate::random::Random;
 use crate::services::forward::{Forwarder, Mutator};
@@ -82,17 +83,21 @@ impl Controller {
         let missing_runs = watch::Sender::new(None);
         let missing = missing_runs.subscribe();
         parts.groups.keep_runs(Box::new(SavedRuns { identity: keeper.clone(), missing: missing_runs }));
-        let place = Place::of(&keeper.get(), &options.advertised.peer_address, &options.seeds).into();
+        let place = Place::of(&keeper.get(), &options.advertised.peer_address, &options.seeds);
+        let problems = Problems::default();
+        let terms = Terms::new(&options, keeper.clone(), problems.clone(), place.is_move_of_cluster(&keeper.get()));
+        let image = ClusterImage { fixed_nodes: options.fixed_nodes, ..ClusterImage::default() };
         let own = options.local_peer_address.clone().map(|local| (options.advertised.peer_address.clone(), local));
         let node = Arc::new(Node {
             options,
             keeper,
-            place,
+            place: place.into(),
+            terms,
             clock: parts.clock,
             random,
             dialer: Dialer::new(parts.connector, parts.groups.clone(), own),
             groups: parts.groups,
-            image: watch::channel(Arc::new(ClusterImage::default())).0,
+            image: watch::channel(Arc::new(image)).0,
             catalog: watch::channel(Arc::default()).0,
             replica: ControllerReplica::default(),
             restart: watch::channel(false).0,
@@ -107,7 +112,7 @@ impl Controller {
             node: node.clone(),
         });
         let forwarder = Arc::new(Forwarder { node: node.clone(), proposer, membership: membership.clone() });
-        let (watchers, problems) = (Arc::<Watchers>::default(), Problems::default());
+        let watchers = Arc::<Watchers>::default();
         let (leaderless, introduced) = (watch::Sender::default(), watch::Sender::new(false));
         let observations = parts.observations;
         let mut tasks = JoinSet::new();
@@ -123,6 +128,8 @@ impl Controller {
         tasks.spawn(agent::local::run(node.image.clone(), observations));
         tasks.spawn(leaderless::run(forwarder.clone(), leaderless.clone()));
         tasks.spawn(incidents::run(forwarder.clone()));
+        tasks.spawn(job_terms::record_events(forwarder.clone()));
+        tasks.spawn(swap::watch(node.clone(), problems.clone()));
         tasks.spawn(routing::run(node.image.subscribe(), watchers.clone()));
         tasks.spawn(leader::drive::run(forwarder.proposer.clone()));
         Ok(ControllerHandle { node, forwarder, introduced, watchers, problems, leaderless, tasks })
@@ -203,6 +210,11 @@ impl ControllerHandle {
     /// Watches the progress of this node towards membership of its cluster.
     pub fn membership(&self) -> watch::Receiver<Membership> {
         self.forwarder.membership.subscribe()
+    }
+
+    /// Watches whether jobs are held, and what the settings of the nodes allow them.
+    pub fn job_terms(&self) -> watch::Receiver<JobTerms> {
+        self.node.terms.current.subscribe()
     }
 
     /// What is wrong with this node although it runs.

@@ -38,6 +38,8 @@ pub(crate) enum AdminCommand {
     Remove(RemoveArgs),
     /// Continue without most of the nodes, after they were lost for good
     Recover(recover::RecoverArgs),
+    /// Let deliveries and triggers go on after the whole cluster has moved to other addresses
+    ConfirmMove(ConfirmMoveArgs),
     /// Make another replica the leader of a shard
     TransferLeader(TransferArgs),
     /// Show what happened to nodes, streams and shards, and why
@@ -77,6 +79,16 @@ pub(crate) struct RemoveArgs {
     connect: ConnectArgs,
 }
 
+/// Arguments of `thalweg admin confirm-move`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+A cluster that starts at other addresses may be a copy, so it holds its deliveries and triggers. After this command
+they write to the same buckets and call the same webhooks as before. In a copy, first delete or change them.")]
+pub(crate) struct ConfirmMoveArgs {
+    #[command(flatten)]
+    connect: ConnectArgs,
+}
+
 /// Arguments of `thalweg admin transfer-leader`.
 #[derive(Args, Debug)]
 pub(crate) struct TransferArgs {
@@ -110,6 +122,7 @@ pub(crate) async fn run(command: AdminCommand) -> anyhow::Result<()> {
         AdminCommand::Drain(args) => drain::run(args).await,
         AdminCommand::Remove(args) => remove(args).await,
         AdminCommand::Recover(args) => recover::run(args).await,
+        AdminCommand::ConfirmMove(args) => confirm_move(args).await,
         AdminCommand::TransferLeader(args) => transfer(args).await,
         AdminCommand::Events(args) => events::run(args).await,
         AdminCommand::Place(command) => place::run(command).await,
@@ -212,6 +225,15 @@ async fn remove(args: RemoveArgs) -> anyhow::Result<()> {
     let doing = format!("removing node {} and rebuilding its replicas on others", args.node);
     connection.change(doing, NODES_COMMAND, connection.cluster().remove(NodeId(args.node))).await?;
     tell(&format!("node {} is removed; its replicas are being rebuilt on others", args.node));
+    Ok(())
+}
+
+async fn confirm_move(args: ConfirmMoveArgs) -> anyhow::Result<()> {
+    let connection = args.connect.open()?;
+    tell(match connection.change("confirming the move", NODES_COMMAND, connection.cluster().confirm_move()).await? {
+        true => "the move is confirmed; deliveries and triggers go on",
+        false => "no jobs are held, so there is nothing to confirm",
+    });
     Ok(())
 }
 

@@ -182,6 +182,9 @@ settings! {
     outgoing_dir: Option<PathBuf> as "FOLDER" = None;
     /// For tests: as long as the cluster has no default place, a bucket is a folder in `outgoing_dir`.
     buckets_as_folders: bool = false;
+    /// Whether deliveries and triggers go on when the whole cluster starts at other addresses. Without it they are held until
+    /// `thalweg admin confirm-move`, because the cluster may be a copy.
+    confirm_move: bool = false;
     /// File with a token. With it, the admin port answers requests for anything but health only if they have the
     /// header `Authorization: Bearer TOKEN`.
     metrics_token_file: Option<PathBuf> as "FILE" = None;

@@ -55,7 +55,8 @@ impl IdentityFile {
     fn check(&self, identity: &Identity, node: NodeId) -> io::Result<()> {
         if identity.node != node {
             return Err(io::Error::other(format!(
-                "{} belongs to node {}, not to node {node}: start it with --node-id {} or give another --data-dir",
+                "{} belongs to node {}, not to node {node}: start it with --node-id {} or give another --data-dir. If the \
+                 volumes of the two nodes are swapped, swap them back",
                 self.dir.display(),
                 identity.node,
                 identity.node,

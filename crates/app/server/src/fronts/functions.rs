@@ -15,6 +15,7 @@ pub(super) fn dispatcher(core: &Core, calling: &Calling, http: Option<HttpParts<
         node: core.id(),
         client: calling.client.clone(),
         catalog: core.controller().catalog(),
+        job_terms: core.controller().job_terms(),
         peers_up: core.groups().peers_up(),
         stopping: core.stopping(),
         outgoing: calling.outside.outgoing.clone(),

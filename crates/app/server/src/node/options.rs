@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use thalweg_access::AccessConfig;
 use thalweg_aws_api::Regions;
+use thalweg_catalog::OutgoingSettings;
 use thalweg_client::Client;
 use thalweg_controller::{Advertised, Identity};
 use thalweg_delivery::{Outside, PlacelessBuckets};
-use thalweg_egress::Outgoing;
+use thalweg_egress::{HostRule, Outgoing};
 use thalweg_storage::{Driver, RocksOptions};
 use thalweg_types::{Incarnation, NodeId, UnixMillis, trim_invisible};
 use thalweg_wal::RealDisk;
@@ -128,6 +129,17 @@ fn controller_options(config: &Config, listeners: &Listeners) -> thalweg_control
     options.node_dead_after = config.node_dead_after;
     options.rollback_window = config.rollback_window;
     options.client_demands = client_demands::of(config);
+    options.confirm_move = config.confirm_move;
+    options.outgoing = OutgoingSettings {
+        hosts: config
+            .outgoing_hosts
+            .iter()
+            .flat_map(|rule| rule.parse::<HostRule>())
+            .map(|rule| rule.to_string())
+            .collect(),
+        has_dir: config.outgoing_dir.is_some(),
+        buckets_as_folders: config.buckets_as_folders,
+    };
     options.kinesis_account = config.account.clone();
     if config.regions == Regions::Separate {
         options.separate_region = config.region.clone();

@@ -96,7 +96,7 @@ impl Command {
             Command::SetReplicas { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::ReplicasSettled { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::NoteGroup { .. } => (NAMED_PEERS, CatalogGrowth::Nothing),
-            Command::NoteIncident { .. } => (FeatureLevel::INCIDENTS, CatalogGrowth::Nothing),
+            Command::NoteIncident { incident } => (incident.kind.feature_level(), CatalogGrowth::Nothing),
             Command::NoteReplicas { .. } => (NAMED_PEERS, CatalogGrowth::Nothing),
         }
     }

@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use thalweg_types::NodeId;
 
+use crate::FeatureLevel;
+
 /// Longest text of an incident, in bytes. The event log keeps many.
 const TEXT_BYTES_MAX: usize = 1000;
 
@@ -28,6 +30,10 @@ pub enum IncidentKind {
     LogsInDoubt,
     /// A replica withdrew entries that it knew to be committed.
     EntriesWithdrawn,
+    /// The cluster started at other addresses, and holds its jobs.
+    JobsHeld,
+    /// An operator confirmed that it has moved.
+    MoveConfirmed,
 }
 
 impl Incident {
@@ -39,12 +45,23 @@ impl Incident {
 }
 
 impl IncidentKind {
+    pub(crate) fn feature_level(self) -> FeatureLevel {
+        match self {
+            IncidentKind::WithoutLeader | IncidentKind::LogsInDoubt | IncidentKind::EntriesWithdrawn => {
+                FeatureLevel::INCIDENTS
+            }
+            IncidentKind::JobsHeld | IncidentKind::MoveConfirmed => FeatureLevel::MANAGED_JOBS,
+        }
+    }
+
     /// The kind as one word.
     pub fn name(self) -> &'static str {
         match self {
             IncidentKind::WithoutLeader => "controller_without_leader",
             IncidentKind::LogsInDoubt => "logs_in_doubt",
             IncidentKind::EntriesWithdrawn => "entries_withdrawn",
+            IncidentKind::JobsHeld => "jobs_held",
+            IncidentKind::MoveConfirmed => "move_confirmed",
         }
     }
 }

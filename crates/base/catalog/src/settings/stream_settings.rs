@@ -168,7 +168,7 @@ impl StreamPatch {
     }
 
     /// The level from which on all nodes understand the change. Older ones would ignore a field that they do not know.
-    pub(crate) fn feature_level(&self) -> FeatureLevel {
+    pub fn feature_level(&self) -> FeatureLevel {
         self.touched().into_iter().map(|(_, level)| level).max().unwrap_or(FeatureLevel::FIRST)
     }
 

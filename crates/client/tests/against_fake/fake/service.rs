@@ -290,6 +290,13 @@ impl ClusterService for Node {
         Ok(Response::new(v1::DeleteAccessKeyResponse {}))
     }
 
+    async fn confirm_move(
+        &self,
+        _: Request<v1::ConfirmMoveRequest>,
+    ) -> Result<Response<v1::ConfirmMoveResponse>, Status> {
+        unimplemented()
+    }
+
     async fn replace_secret(
         &self,
         _: Request<v1::ReplaceSecretRequest>,

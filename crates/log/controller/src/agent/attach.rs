@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use thalweg_catalog::{ClientDemands, FeatureLevel, NodeState, Refusal, ReplicaReports};
 use thalweg_proto::errors::{META_LEADER_ADDRESS, WireError};
-use thalweg_proto::peer::{CatalogUpdate, Report};
+use thalweg_proto::peer::{CatalogUpdate, OutgoingSettings, Report};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
@@ -17,7 +17,7 @@ use super::merge::{merge, read};
 use super::trust::Trust;
 use crate::membership::Membership;
 use crate::node::Node;
-use crate::{Problems, report};
+use crate::{Moves, Problems, job_terms, report};
 
 /// Changes within this time are sent in one report.
 const SPACING: Duration = Duration::from_millis(5);
@@ -98,6 +98,10 @@ async fn receive(
             Ok(None) => return Ended { elsewhere: None, why: "the leader ended the stream".to_owned() },
             Err(status) => return status.into(),
         };
+        if let Err(error) = node.terms.follow(&update) {
+            warn!(%error, "cannot save that the cluster has moved");
+            return Ended { elsewhere: None, why: error.to_string() };
+        }
         let (decoded, outcome) = read(&update, &last_sent);
         if let Err(error) = &outcome {
             warn!(%error, "cannot apply the controller's update of the catalog; requesting the whole catalog");
@@ -107,6 +111,7 @@ async fn receive(
             last_sent = catalog.clone();
             node.show_catalog(catalog);
         }
+        job_terms::note_upgrade(node, &update, &last_sent);
         node.image.send_modify(|image| *image = Arc::new(merge(image, decoded, address)));
         if outcome.is_ok() {
             settle_in(node, &agent.membership);
@@ -139,6 +144,8 @@ struct Reporter {
     trust: watch::Receiver<Trust>,
     client_demands: ClientDemands,
     problems: Problems,
+    moves: watch::Receiver<Moves>,
+    outgoing: OutgoingSettings,
 }
 
 impl Reporter {
@@ -147,7 +154,9 @@ impl Reporter {
         let (node_id, incarnation) = (node.id().0, node.keeper.get().incarnation.0);
         let (observations, sent) = (agent.observations.clone(), Arc::default());
         let (client_demands, problems) = (node.options.client_demands, agent.problems.clone());
-        Reporter { node_id, incarnation, observations, sent, trust, client_demands, problems }
+        let moves = node.terms.moves.subscribe();
+        let outgoing = job_terms::outgoing_to_wire(node.id(), &node.options.outgoing);
+        Reporter { node_id, incarnation, observations, sent, trust, client_demands, problems, moves, outgoing }
     }
 
     fn next_report(&mut self) -> Report {
@@ -164,6 +173,8 @@ impl Reporter {
             feature_level: FeatureLevel::CURRENT.0,
             client_demands: Some(report::demands_to_wire(&self.client_demands)),
             problems: self.problems.list(),
+            moves: Some((*self.moves.borrow_and_update()).into()),
+            outgoing: Some(self.outgoing.clone()),
         }
     }
 
@@ -175,6 +186,7 @@ impl Reporter {
                 changed = self.observations.changed(), if open => open = changed.is_ok(),
                 Ok(()) = self.trust.changed() => {}
                 Ok(()) = problems.changed() => {}
+                Ok(()) = self.moves.changed() => {}
                 () = tokio::time::sleep(KEEPALIVE) => {}
             }
             tokio::time::sleep_until(sent_at + SPACING).await;

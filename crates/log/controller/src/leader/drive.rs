@@ -70,7 +70,8 @@ async fn rounds(proposer: &Proposer) {
         upgrade: Upgrade::default(),
         former_secret: FormerSecretEnd::default(),
     };
-    let (mut missing_replicas, mut failures) = (MissingReplicas::default(), Failures::default());
+    let mut missing_replicas = MissingReplicas::new(proposer.node.options.fixed_nodes);
+    let mut failures = Failures::default();
     loop {
         changes.mark_unchanged();
         applied.mark_unchanged();

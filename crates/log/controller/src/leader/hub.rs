@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use imbl::{OrdMap, OrdSet};
 use parking_lot::Mutex;
-use thalweg_catalog::{ClientDemands, FeatureLevel, Observations, Observed, ReplicaReport};
+use thalweg_catalog::{ClientDemands, FeatureLevel, Observations, Observed, OutgoingSettings, ReplicaReport};
 use thalweg_types::{GroupId, NodeId};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -26,6 +26,7 @@ pub(crate) struct SoftState {
     pub(crate) followers: Arc<Followers>,
     pub(crate) connected: Arc<BTreeSet<NodeId>>,
     pub(crate) problems: Arc<NodeProblems>,
+    pub(crate) outgoing: Arc<BTreeMap<NodeId, OutgoingSettings>>,
 }
 
 /// Identifies one Attach stream. A node that attaches again gets a new one.
@@ -74,6 +75,8 @@ pub(crate) struct AboutNode {
     /// What its settings demand of clients. `None` if its version does not report it.
     pub(crate) client_demands: Option<ClientDemands>,
     pub(crate) problems: Vec<String>,
+    /// `None` if its version does not report them.
+    pub(crate) outgoing: Option<OutgoingSettings>,
 }
 
 impl Hub {
@@ -186,7 +189,7 @@ impl Hub {
     fn publish(&self, state: &State) {
         let (leaders, followers) = (state.leaders.clone(), state.followers.clone());
         let (connected, problems) = (Arc::new(state.connected()), Arc::new(state.problems()));
-        let now = SoftState { leaders, followers, connected, problems };
+        let now = SoftState { leaders, followers, connected, problems, outgoing: Arc::new(state.outgoing()) };
         self.soft.send_if_modified(|soft| {
             let same = *soft == now;
             *soft = now;
@@ -297,6 +300,10 @@ impl State {
 
     fn client_demands(&self) -> BTreeMap<NodeId, ClientDemands> {
         self.sessions.iter().filter_map(|(node, live)| Some((*node, live.about.client_demands?))).collect()
+    }
+
+    fn outgoing(&self) -> BTreeMap<NodeId, OutgoingSettings> {
+        self.sessions.iter().filter_map(|(node, live)| Some((*node, live.about.outgoing.clone()?))).collect()
     }
 
     fn problems(&self) -> NodeProblems {

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use super::hub::{ClusterView, Hub};
 use super::round::FIRST_REPORTS_TIMEOUT;
 use super::scope::SWEEP_REST;
+use crate::replicas;
 
 /// Time between two checks. Rounds may follow each other much faster.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -30,9 +31,14 @@ pub(crate) struct MissingReplicas {
     check_at: Option<Instant>,
     /// For each node, since when the observation differs from the event log.
     differs_since: BTreeMap<Option<NodeId>, Instant>,
+    fixed_nodes: Option<u32>,
 }
 
 impl MissingReplicas {
+    pub(crate) fn new(fixed_nodes: Option<u32>) -> MissingReplicas {
+        MissingReplicas { fixed_nodes, ..MissingReplicas::default() }
+    }
+
     /// Returns the events that are due.
     pub(crate) fn due(&mut self, catalog: &Catalog, hub: &Hub, log: &EventLog) -> Vec<Command> {
         let now = Instant::now();
@@ -50,7 +56,7 @@ impl MissingReplicas {
             self.differs_since.clear();
             return Vec::new();
         }
-        let (missing, recorded) = (missing(catalog, view), log.replicas_missing());
+        let (missing, recorded) = (missing(catalog, view, self.fixed_nodes), log.replicas_missing());
         let begun = missing.keys().filter(|node| !recorded.contains(node));
         let ended = recorded.iter().filter(|node| !missing.contains_key(node));
         let since = |node: &Option<NodeId>| (*node, self.differs_since.get(node).copied().unwrap_or(now));
@@ -63,7 +69,7 @@ impl MissingReplicas {
 
 /// The replicas that are missing. A replica that is being built to replace another one does not count;
 /// the one that it replaces does.
-fn missing(catalog: &Catalog, view: &ClusterView) -> Missing {
+fn missing(catalog: &Catalog, view: &ClusterView, fixed_nodes: Option<u32>) -> Missing {
     let mut missing = Missing::new();
     let mut note = |node: Option<NodeId>, silent: bool, wanted: u32, present: u32| {
         let seen = missing.entry(node).or_insert(ReplicasSeen { node, silent, ..ReplicasSeen::default() });
@@ -76,7 +82,8 @@ fn missing(catalog: &Catalog, view: &ClusterView) -> Missing {
     for (stream, shard) in kept {
         let followers = view.followers.get(&shard.group).map_or(&[][..], |nodes| nodes);
         let is_present = |host: &NodeId| view.connected.contains(host) && followers.contains(host);
-        let (wanted, present) = (stream.replication, shard.hosts().filter(is_present).count() as u32);
+        let (wanted, present) =
+            (replicas::expected(stream, fixed_nodes), shard.hosts().filter(is_present).count() as u32);
         let present = present.min(wanted);
         if shard.replicas.len() < wanted as usize {
             note(None, false, wanted, present);

@@ -35,7 +35,9 @@ pub(crate) enum Unanswered {
     NotLeader { leader: Option<NodeId> },
     #[error("the controller takes no commands: {0}")]
     Unavailable(String),
-    #[error("this needs feature level {needs}, but some nodes may run a version that has only {has}")]
+    #[error(
+        "not all nodes are upgraded: this needs feature level {needs}, but some nodes may run a version that has only {has}"
+    )]
     TooNew { needs: FeatureLevel, has: FeatureLevel },
     // Perhaps applied.
     #[error("the outcome is unknown: {0}")]

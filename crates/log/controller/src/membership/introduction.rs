@@ -256,7 +256,7 @@ fn note_place(node: &Node) {
     let former = former.into_iter().collect::<Vec<_>>().join(", ");
     warn!(
         "the data of this cluster was last used at {former}, where no node answers. If those nodes start again, there are \
-         two clusters, and what is written here stays here"
+         two clusters, and neither gets the records of the other"
     );
 }
 

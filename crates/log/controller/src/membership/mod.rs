@@ -15,15 +15,18 @@
 //! registers a node that knows its cluster. At each later start, [`introduction`] comes first: it compares the [`past`]
 //! and the [`place`] of this node with what the others know. [`relocation`] decides whether a node may take another
 //! address. [`recovery`] lets the survivors continue after most nodes were lost.
+//! [`moves`] counts the moves of the whole cluster, and [`swap`] notices swapped data directories.
 
 pub(crate) mod bootstrap;
 pub(crate) mod forming;
 pub(crate) mod introduction;
 pub(crate) mod join;
+pub(crate) mod moves;
 pub(crate) mod past;
 pub(crate) mod place;
 pub(crate) mod recovery;
 mod relocation;
+pub(crate) mod swap;
 
 /// The progress of a node towards membership of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -34,6 +34,11 @@ impl Place {
             Some(_) => Place::Apart,
         }
     }
+
+    /// Whether the whole cluster is elsewhere. A single node is, whatever its seeds name.
+    pub(crate) fn is_move_of_cluster(self, identity: &Identity) -> bool {
+        self == Place::Apart || self == Place::Moved && !identity.has_peers()
+    }
 }
 
 /// The address at which the cluster accepted this node last. Versions that did not save it knew their own address if the

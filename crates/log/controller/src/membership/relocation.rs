@@ -25,7 +25,9 @@ enum Answer {
     Caller,
     /// Another process with the same node id and cluster.
     SameNode,
-    /// A node with another id or cluster.
+    /// Another node of the same cluster.
+    Peer(u64),
+    /// A node of another cluster, or of none.
     OtherNode(u64),
 }
 
@@ -66,8 +68,11 @@ async fn ask(dialer: &Dialer, address: &str, request: &JoinRequest) -> Answer {
         return Answer::Nothing;
     };
     let answer = answer.into_inner();
-    if (answer.node_id, &answer.cluster_id) != (request.node_id, &request.cluster_id) {
+    if answer.cluster_id != request.cluster_id {
         return Answer::OtherNode(answer.node_id);
+    }
+    if answer.node_id != request.node_id {
+        return Answer::Peer(answer.node_id);
     }
     // Versions without runs name only their own address.
     let is_caller = match answer.token {
@@ -88,7 +93,7 @@ fn judge(facts: &Facts<'_>) -> Result<Address, Refusal> {
         Answer::Nothing | Answer::SameNode => {
             return not_yet(format!("node {id} says that others reach it at {to}, but it does not answer there"));
         }
-        Answer::OtherNode(other) => {
+        Answer::Peer(other) | Answer::OtherNode(other) => {
             return not_yet(format!("node {id} says that others reach it at {to}, but node {other} answers there"));
         }
     }
@@ -107,6 +112,10 @@ fn judge(facts: &Facts<'_>) -> Result<Address, Refusal> {
             "the cluster has node {id} at {from} since it left {}, so its newest data is there; {moved_on}",
             request.home
         ));
+    }
+    // The node cannot return to an address that another one has taken, as after a swap of two volumes.
+    if matches!(at_known, Answer::Peer(_)) {
+        return Ok(Address::New);
     }
     // Versions that do not tell their home do not tell their seeds either.
     if request.home.is_empty() || request.seeds_name_home {
@@ -135,7 +144,7 @@ mod tests {
 
     #[test]
     fn a_node_gets_another_address_only_if_nothing_else_can_be_that_node() {
-        use Answer::{Caller, Nothing, OtherNode, SameNode};
+        use Answer::{Caller, Nothing, OtherNode, Peer, SameNode};
         let (active, dead) = (NodeState::Active, NodeState::Dead { since: UnixMillis(1), draining: false });
         // Its home, whether its seeds name it, the state of the node, and what answers at the old and the new address.
         let cases = [
@@ -149,6 +158,7 @@ mod tests {
             ("old", false, active, Nothing, Nothing, "does not answer there", "an address that leads nowhere"),
             ("old", false, active, Nothing, OtherNode(2), "node 2 answers there", "an address of another node"),
             ("old", true, active, Caller, OtherNode(2), "keeps", "an address that was mistyped"),
+            ("old", true, active, Peer(2), Caller, "", "two volumes are swapped"),
             ("older", false, active, Nothing, Caller, "since it left older", "data from before another move"),
             ("", false, active, Nothing, Caller, "take old out of its `seeds`", "an earlier version"),
             ("", false, dead, Nothing, Caller, "", "an earlier version, after a while"),

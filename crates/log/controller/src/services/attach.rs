@@ -13,10 +13,10 @@ use tokio::sync::{mpsc, watch};
 use tonic::{Status, Streaming};
 
 use crate::controller_replica::ControllerReplica;
-use crate::leader::hub::{AboutNode, Hub, Session, SoftState};
+use crate::leader::hub::{AboutNode, Session, SoftState};
 use crate::leader::propose::Proposer;
 use crate::node::Node;
-use crate::{Leader, report};
+use crate::{Leader, job_terms, report};
 
 /// Fewest changes between two whole catalogs.
 const WHOLE_AFTER_MIN: usize = 1_000;
@@ -67,7 +67,7 @@ pub(crate) async fn begin(
     }
     check_registration(&node.replica, &first)?;
     let session = proposer.hub.attach(NodeId(first.node_id), FeatureLevel::reported(first.feature_level));
-    note(&proposer.hub, session, &first);
+    note(&proposer, session, &first);
     let (sender, updates) = mpsc::channel(1);
     let takes_changes = watch::Sender::new(first.takes_changes);
     tokio::spawn(serve_session(proposer, encoded, session, reports, takes_changes, sender));
@@ -88,7 +88,7 @@ async fn serve_session(
     let listen = async {
         while let Ok(Some(report)) = reports.message().await {
             takes_changes.send_if_modified(|takes| std::mem::replace(takes, report.takes_changes) != *takes);
-            if !note(&proposer.hub, session, &report) {
+            if !note(&proposer, session, &report) {
                 return;
             }
         }
@@ -102,9 +102,12 @@ async fn serve_session(
     proposer.hub.detach(session);
 }
 
-fn note(hub: &Hub, session: Session, report: &Report) -> bool {
+fn note(proposer: &Proposer, session: Session, report: &Report) -> bool {
+    let Proposer { node, hub, .. } = proposer;
+    node.terms.merge(report.moves.unwrap_or_default().into());
+    let outgoing = report.outgoing.as_ref().map(job_terms::outgoing_from_wire);
     let client_demands = report.client_demands.as_ref().map(report::demands_from_wire);
-    hub.note_node(session, AboutNode { client_demands, problems: report.problems.clone() });
+    hub.note_node(session, AboutNode { client_demands, problems: report.problems.clone(), outgoing });
     hub.report(session, report.replicas.iter().map(report::from_wire).collect())
 }
 
@@ -153,9 +156,11 @@ async fn send_updates(
 ) {
     let (mut applied, mut soft) = (proposer.node.replica.applied.subscribe(), proposer.hub.soft());
     let mut last_sent: Option<LastSent> = None;
+    let mut moves = proposer.node.terms.moves.subscribe();
     loop {
         let (catalog, now) = (applied.borrow_and_update().clone(), soft.borrow_and_update().clone());
         let update = difference(encoded, last_sent.as_ref(), *takes_changes.borrow_and_update(), &catalog, &now);
+        let update = CatalogUpdate { moves: Some((*moves.borrow_and_update()).into()), ..update };
         let changes = last_sent.filter(|_| update.catalog.is_empty()).map_or(0, |sent| sent.changes);
         last_sent = Some(LastSent { catalog, soft: now, changes: changes + usize::from(!update.changes.is_empty()) });
         if updates.send(Ok(update)).await.is_err() {
@@ -164,6 +169,7 @@ async fn send_updates(
         tokio::select! {
             changed = applied.changed() => if changed.is_err() { return },
             changed = soft.changed() => if changed.is_err() { return },
+            changed = moves.changed() => if changed.is_err() { return },
             // The node cannot apply changes any more and needs the whole catalog.
             _ = takes_changes.wait_for(|takes| !takes), if last_sent.as_ref().is_some_and(|sent| sent.changes > 0) => {}
         }
@@ -208,6 +214,8 @@ fn difference(
         followers: changed(&before.followers, &now.followers).map(followers).collect(),
         tells_followers: true,
         problems: now.problems.iter().map(problems).collect(),
+        moves: None,
+        outgoing: now.outgoing.iter().map(|(node, settings)| job_terms::outgoing_to_wire(*node, settings)).collect(),
     }
 }
 

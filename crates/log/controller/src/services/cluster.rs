@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use thalweg_catalog::{CatalogOperation, FORMER_SECRET_LIFE_MS, NodeState, Refusal, Secret};
+use thalweg_catalog::{CatalogOperation, FORMER_SECRET_LIFE_MS, FeatureLevel, NodeState, Refusal, Secret};
 use thalweg_proto::convert::{shard_id, stream_name};
 use thalweg_proto::errors::WireError;
 use thalweg_proto::v1::cluster_service_server::{ClusterService, ClusterServiceServer};
@@ -108,6 +108,7 @@ impl ClusterService for ClusterApi {
             kinesis_account: self.mutator.node.options.kinesis_account.clone(),
             separate_region: self.mutator.node.options.separate_region.clone(),
             no_leader: leaderless.map(|leaderless| leaderless.diagnosis.texts.clone()).unwrap_or_default(),
+            node_feature_level: FeatureLevel::CURRENT.0,
         }))
     }
 
@@ -142,6 +143,15 @@ impl ClusterService for ClusterApi {
         request: Request<RecoverClusterRequest>,
     ) -> Result<Response<RecoverClusterResponse>, Status> {
         Ok(Response::new(recover::recover(&self.mutator.forwarder, request.into_inner()).await?))
+    }
+
+    async fn confirm_move(
+        &self,
+        request: Request<ConfirmMoveRequest>,
+    ) -> Result<Response<ConfirmMoveResponse>, Status> {
+        must_be_member(&self.mutator.forwarder.membership)?;
+        let deadline = self.mutator.with_timeout_of(&request).deadline();
+        Ok(Response::new(ConfirmMoveResponse { jobs_were_held: self.node().terms.confirm_move(deadline).await? }))
     }
 
     async fn transfer_leader(

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_catalog::{Applied, CatalogOperation, Outcome};
-use thalweg_proto::errors::{Reason, WireError};
+use thalweg_catalog::{Applied, CatalogOperation, Command, Outcome};
+use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_proto::origin::Origin;
 use thalweg_proto::peer::{ExecuteRequest, execute_response};
 use tokio::sync::watch;
@@ -95,6 +95,7 @@ pub(crate) async fn execute(
     deadline: Instant,
 ) -> Result<Answer, WireError> {
     must_be_member(&forwarder.membership)?;
+    must_be_understood(&forwarder.node, operation)?;
     let (mut hint, mut why) = (None, "the controller has no leader".to_owned());
     let (mut perhaps, mut redirects) = (false, 0);
     while Instant::now() < deadline {
@@ -113,6 +114,18 @@ pub(crate) async fn execute(
     }
     let reason = if perhaps { Reason::OutcomeUnknown } else { Reason::Unavailable };
     Err(WireError::new(reason, why))
+}
+
+/// Refuses an operation above the catalog's feature level. A leader of an older version would skip the fields that it does
+/// not know, and carry out the rest. If the level is about to rise, the leader is asked until it has risen.
+fn must_be_understood(node: &Node, operation: &CatalogOperation) -> Result<(), WireError> {
+    let catalog = node.catalog.borrow().clone();
+    let is_upgrading = node.terms.current.borrow().is_upgrading;
+    let is_too_new = |command: Command| command.feature_level() > catalog.feature_level();
+    match is_upgrading && operation.command(&catalog, node.now(), 0).is_ok_and(is_too_new) {
+        true => Err(not_upgraded(Reason::InUse, "changes of this kind")),
+        false => Ok(()),
+    }
 }
 
 /// Fails while this node has not joined its cluster.

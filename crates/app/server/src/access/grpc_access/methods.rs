@@ -242,6 +242,7 @@ const METHODS: &[Method] = &[
     change("thalweg.v1.ClusterService/CreateAccessKey", ADMINISTERS),
     question("thalweg.v1.ClusterService/ListAccessKeys", ADMINISTERS),
     change("thalweg.v1.ClusterService/DeleteAccessKey", ADMINISTERS),
+    change("thalweg.v1.ClusterService/ConfirmMove", ADMINISTERS),
     change("thalweg.v1.ClusterService/ReplaceSecret", ADMINISTERS),
     change("thalweg.v1.ClusterService/UpdateAccount", Rule::Message(account_change)),
     question("thalweg.v1.ClusterService/ListEvents", ADMINISTERS),
