@@ -145,6 +145,18 @@ async fn copies_that_start_while_all_originals_are_down_form_a_cluster_of_their_
     let originals: BTreeSet<String> = cluster.nodes().iter().map(TestNode::peer_address).collect();
     assert_eq!(addresses(&cluster.client()).await, originals);
     assert_eq!(addresses(&client).await, copies.iter().map(TestNode::peer_address).collect());
+    let held = async |client: &Client| {
+        let nodes = client.cluster().describe().await.unwrap().nodes;
+        nodes.iter().filter(|node| node.problems.concat().contains("jobs are held")).count()
+    };
+    eventually("all copies hold their jobs", PATIENCE, async || (held(&client).await == 3).then_some(()))
+        .await
+        .unwrap();
+    assert_eq!(held(&cluster.client()).await, 0);
+    assert!(client.cluster().confirm_move().await.unwrap());
+    eventually("one confirmation is for all", PATIENCE, async || (held(&client).await == 0).then_some(()))
+        .await
+        .unwrap();
     write(&client, 200).await;
     check(&cluster, &written).await;
 }
@@ -246,6 +258,27 @@ async fn nodes_whose_names_lead_to_each_other_are_told_so_and_keep_their_address
     }
     cluster.wait_ready().await.unwrap();
     check(&cluster, &written).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_nodes_whose_volumes_are_swapped_go_on_at_each_other_s_addresses() {
+    let mut cluster = cluster(3).await;
+    cluster.create_stream(&orders(), SHARDS).await.unwrap();
+    let written = write(&cluster.client(), 50).await;
+    let swapped = [2, 3].map(NodeId);
+    swapped.iter().for_each(|id| cluster.node(*id).kill().unwrap());
+    let [second, third] = swapped.map(|id| cluster.node(id).data_dir());
+    let aside = cluster.node(swapped[0]).scratch_path("aside");
+    for (from, to) in [(&second, &aside), (&third, &second), (&aside, &third)] {
+        std::fs::rename(from, to).unwrap();
+    }
+    for id in swapped {
+        cluster.node(id).take_new_id();
+        cluster.node(id).start().unwrap();
+    }
+    cluster.wait_ready().await.unwrap();
+    check(&cluster, &written).await;
+    write(&cluster.client(), 50).await;
 }
 
 /// Processes that end with the test.

@@ -1,5 +1,6 @@
 //! Whole nodes in this process, one module a subject.
 
+mod accidents;
 mod browsers;
 mod delivery_rights;
 mod dev;

@@ -195,6 +195,8 @@ async fn start(data_dir: PathBuf, auth: Auth, clock: Arc<dyn Clock>) -> (Node, S
         auth,
         sealing_key_file: Some(keys),
         segment_bytes: SEGMENT_BYTES,
+        // Only the node that fills a directory checks no keys. It starts twice.
+        confirm_move: auth == Auth::Off,
         ..Config::default()
     };
     let listeners = Listeners::bind(&config).await.unwrap();
@@ -247,6 +249,7 @@ impl Recorded {
         command.arg("--sealing-key-file").arg(sealing_key_file(data_dir)).arg("--ready-file").arg(&ready);
         command.arg("--outgoing-dir").arg(outgoing_dir(data_dir));
         command.env("THALWEG_SEGMENT_BYTES", SEGMENT_BYTES.to_string());
+        command.env("THALWEG_CONFIRM_MOVE", "true");
         let program = Program(command.spawn().unwrap());
         let addresses = tokio::time::timeout(READY_TIMEOUT, async {
             loop {
@@ -336,6 +339,7 @@ async fn a_node_finds_everything_that_a_release_has_stored_and_goes_on_with_it()
         }
         has_everything(&client).await;
         if !is_of(FIRST) && !is_of(SECOND) {
+            assert!(client.cluster().confirm_move().await.unwrap(), "jobs are held at another address");
             let client = connect(jobs::KEY);
             jobs::have_their_settings(&client).await;
             jobs::continue_where_they_were(&client, &outgoing_dir(&data_dir), &clock).await;

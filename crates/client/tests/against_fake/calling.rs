@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use thalweg_client::{
-    CallError, Charge, Client, ConnectError, CreateStream, ListEvents, ListShards, NewAccessKey, NodeId, Options,
-    Position, ProduceError, ReadOptions, Reason, Record, Refusal, Secret, ShardId, ShardLimits, StreamId, StreamMode,
-    StreamName, StreamPatch, wire,
+    CallError, Charge, Client, ConnectError, CreateStream, GroupStart, ListEvents, ListShards, NewAccessKey, NodeId,
+    Options, Position, ProduceError, ReadOptions, Reason, Record, Refusal, Secret, ShardId, ShardLimits, ShardStart,
+    StreamId, StreamMode, StreamName, StreamPatch, wire,
 };
 use tokio::time::Instant;
 
@@ -226,4 +226,27 @@ async fn a_client_that_all_nodes_refuse_hears_so_at_once() {
         }
     };
     tokio::time::timeout(Duration::from_secs(10), written).await.expect("the client goes on asking");
+}
+
+/// The fake describes its cluster as the first release does.
+#[tokio::test(start_paused = true)]
+async fn a_request_is_not_sent_to_a_node_that_would_ignore_one_of_its_fields() {
+    let fake = Fake::start(1);
+    let client = fake.client();
+    let start = ShardStart::Common(GroupStart::Latest);
+    let patch = StreamPatch { replication: Some(1), ..StreamPatch::default() };
+    for refused in [
+        client.groups().create_filtered(&stream(), "g", GroupStart::Latest, "a = 1").await.unwrap_err(),
+        client.groups().seek_shard(&stream(), "g", ShardId(0), start).await.unwrap_err(),
+        client.groups().preview_seek_shard(&stream(), "g", ShardId(0), start).await.unwrap_err(),
+        client.streams().update(&stream(), &patch).await.unwrap_err(),
+        client
+            .cluster()
+            .create_access_key_for(NewAccessKey::default(), Some(["a*".to_owned()].into()))
+            .await
+            .unwrap_err(),
+    ] {
+        assert_eq!(refused.reason(), Some(Reason::InUse), "{refused}");
+        assert!(refused.to_string().contains("not all nodes are upgraded"), "{refused}");
+    }
 }
