@@ -77,6 +77,34 @@ fn the_longest_chains_fit_the_stack_of_a_task() {
     assert!(format!("a = {}", vec!["1"; 1_000].join("+")).parse::<Filter>().is_err());
 }
 
+#[test]
+fn no_repetition_overflows_the_stack_or_keeps_the_parser_busy() {
+    for (head, repeated, tail) in [
+        ("", "INTERVAL ", "+"),
+        ("", "INTERVAL INTERVAL INTERVAL CASE WHEN a OR ", "+"),
+        ("", "NOT - ", ""),
+        ("", "case NOT IN (1) OR ", "+"),
+        ("", "CAST(", "a"),
+        ("", "a.not(", "+"),
+        ("a::", "ARRAY<", "int"),
+        ("a::", "TABLE(a int, b ", "int"),
+        ("a::int", "[]", ""),
+        ("a", "::a", ""),
+        ("a", " NOTNULL", ""),
+        ("1", "+1", ""),
+        ("a IN (SELECT 1 FROM ", "(", "a"),
+        ("a IN (SELECT 1 FROM a", " JOIN or", ")"),
+        ("a IN (SELECT 1,1", " UNION SELECT 1,1", ")"),
+    ] {
+        for count in [2, 7, 8, 40, 2_000 / repeated.len()] {
+            let text = format!("{head}{}{tail}", repeated.repeat(count));
+            assert!(text.parse::<Filter>().is_err(), "{text}");
+        }
+    }
+    let times = ["TIMESTAMP WITH TIME ZONE '2026-12-20T06:00:00Z'"; 30].join(", ");
+    assert!(passes(&format!("NOT (at NOT IN ({times})) AND {}a IS NULL", "a.".repeat(200)), ORDER));
+}
+
 proptest! {
     #[test]
     fn any_words_are_refused_or_evaluated(words in prop::collection::vec(prop::sample::select(&[

@@ -7,6 +7,7 @@
 //! or does not fit is unknown, and so is its negation. Values are converted by the rules of [`thalweg_formats::Scalar`].
 
 mod condition;
+mod effort;
 #[cfg(test)]
 mod filter_test;
 mod like;
@@ -20,6 +21,7 @@ use thalweg_formats::Picker;
 use thalweg_types::RecordView;
 
 use condition::{Condition, Row};
+pub use effort::BoundedDialect;
 pub use parse::FilterError;
 pub use spaces::with_plain_spaces;
 

@@ -6,11 +6,12 @@ use serde_json::Value;
 use sqlparser::ast::{self, BinaryOperator, DataType, Expr, Ident, UnaryOperator};
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::{Parser, ParserError};
-use sqlparser::tokenizer::Token;
+use sqlparser::tokenizer::{Token, Tokenizer};
 use thalweg_formats::{ColumnType, Scalar};
 use thalweg_types::visible;
 
 use crate::condition::{Condition, Constant, Operand};
+use crate::effort::{BoundedDialect, has_long_comparison};
 use crate::like::Pattern;
 
 /// Also bounds the depth of a chain of operators, which the parser does not.
@@ -49,8 +50,13 @@ pub(crate) fn parse(text: &str) -> Result<(Condition, Vec<String>), FilterError>
         ParserError::TokenizerError(why) | ParserError::ParserError(why) => FilterError::Syntax(why),
     };
     let text = &crate::with_plain_spaces(text);
-    let mut parser =
-        Parser::new(&PostgreSqlDialect {}).with_recursion_limit(DEPTH_MAX).try_with_sql(text).map_err(syntax)?;
+    let tokens = Tokenizer::new(&PostgreSqlDialect {}, text).tokenize_with_location();
+    let tokens = tokens.map_err(|error| syntax(error.into()))?;
+    if has_long_comparison(&tokens) {
+        return Err(FilterError::Syntax("it has too many words without AND or OR between them".to_owned()));
+    }
+    let dialect = BoundedDialect::for_tokens(tokens.len());
+    let mut parser = Parser::new(&dialect).with_recursion_limit(DEPTH_MAX).with_tokens_with_locations(tokens);
     let expression = parser.parse_expr().map_err(syntax)?;
     parser.expect_token(&Token::EOF).map_err(syntax)?;
     let mut members = Members::default();
