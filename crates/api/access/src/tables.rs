@@ -1,7 +1,7 @@
 //! The step *authorize* for lease tables.
 //!
 //! Holds: a table counts as a stream of the same name for the patterns of an access key, and only its own policy applies
-//! to it.
+//! to it. The table of schedules is for administrators, because workers run its queries with their own key.
 
 use std::sync::Arc;
 
@@ -9,10 +9,13 @@ use thalweg_types::StreamName;
 
 use crate::policy::PolicyContext;
 use crate::rule::{self, AccessDecision, AttachedPolicy};
-use crate::{Access, BadPolicy, Caller, Denial, Policy};
+use crate::{ADMINISTER, Access, BadPolicy, Caller, Denial, Policy};
 
 /// Its name before the actions of policies.
 const SERVICE: &str = "dynamodb";
+
+/// The table in which `thalweg sql` keeps its schedules.
+const SCHEDULES: &str = "thalweg-sql-schedules";
 
 /// The policy of a table. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -52,6 +55,12 @@ impl Access {
             table.and_then(|table| table.policy.clone()).map(|policy| AttachedPolicy { resources, policy: policy.0 });
         let (account, access_key, peer, now) = (&*self.config.account, &*caller.key, caller.peer, self.clock.now());
         let request = PolicyContext { account, access_key, action, resources: [None, None], peer, now };
+        let administering = PolicyContext { action: ADMINISTER, ..request };
+        if table.is_some_and(|table| table.name.local() == SCHEDULES)
+            && rule::decide(key.as_deref(), &administering, None, &[]) != AccessDecision::Allowed
+        {
+            return Err(Denial::NotAllowed);
+        }
         match rule::decide(key.as_deref(), &request, table.map(|table| &table.name), policy.as_slice()) {
             AccessDecision::Allowed => Ok(()),
             AccessDecision::DeniedByPolicy(resource) => Err(Denial::ByPolicy { resource: resource.map(Into::into) }),
