@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use thalweg_aws_protocol::arn::StreamArn;
-use thalweg_client::{ArnScope, Client, Cluster, ConnectError, Options, Streams, TlsFiles, environment};
+use thalweg_client::{ArnScope, Client, Cluster, ConnectError, Credentials, Options, Streams, TlsFiles, environment};
 use tokio::time::Instant;
 
 use crate::args::ConnectArgs;
@@ -46,11 +46,19 @@ impl ConnectArgs {
 
     /// A client with `--timeout` as the limit of each call.
     pub fn client(&self) -> Result<Client, Failure> {
+        self.client_with(|endpoints| credentials::find(self.credentials.as_deref(), endpoints))
+    }
+
+    /// As [`ConnectArgs::client`], with the key that `credentials` returns for the endpoints.
+    pub fn client_with(
+        &self,
+        credentials: impl FnOnce(&[String]) -> Result<Option<Credentials>, Failure>,
+    ) -> Result<Client, Failure> {
         let variable = env::var_os(ENDPOINT_VARIABLE).map(|value| value.to_string_lossy().into_owned());
         let (endpoints, source) = endpoints(&self.endpoint, variable.as_deref());
         let mut options = Options::new(endpoints);
         options.request_timeout = self.timeout.unwrap_or(TIMEOUT_DEFAULT);
-        options.credentials = credentials::find(self.credentials.as_deref(), &options.endpoints)?;
+        options.credentials = credentials(&options.endpoints)?;
         options.tls = self.tls_files()?;
         options.inner_domain = env::var(INNER_DOMAIN_VARIABLE).unwrap_or_default();
         Client::connect(options).map_err(|error| match error {

@@ -54,6 +54,11 @@ impl Credentials {
         self.1.as_ref().map(|voucher| voucher())
     }
 
+    /// The id and the secret that the next call would use, to hand them to a process that works for this one.
+    pub fn key(&self) -> Option<(String, Secret)> {
+        (self.0.key)()
+    }
+
     /// A code with which a browser logs in to the console with this key: once, and within a minute.
     pub fn console_code(&self) -> Option<String> {
         self.token(CONSOLE_LOGIN)
