@@ -58,6 +58,8 @@ async fn records_that_a_worker_gives_up_are_put_back_as_they_were() {
     }
     let expected = [("never".to_owned(), (Cause::Refused, 1, false)), ("no".to_owned(), (Cause::Failed, 3, true))];
     assert_eq!(letters, expected.into());
+    let early = client.dead_letters(&dead).put_back_planned(&Default::default()).await.unwrap();
+    assert_eq!(early.records, 0, "a plan covers only the letters that it has counted");
     client.dead_letters(&dead).put_back(Some(&again)).await.unwrap();
     assert_eq!(client.dead_letters(&dead).put_back(Some(&again)).await.unwrap().records, 0);
     let consumer = client.consumer(&again).from(StartPosition::TrimHorizon).until(EndPosition::Now);

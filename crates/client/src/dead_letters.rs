@@ -1,7 +1,7 @@
 //! Dead letters: records that a handler could not take, kept in an ordinary stream.
 //!
 //! ```text
-//!   stream ──► worker ── given up ──► write ──► dead-letter stream ──► waiting, put_back ──► a stream
+//!   stream ──► worker ── given up ──► write ──► dead-letter stream ──► waiting ──► plan ──► put_back ──► a stream
 //! ```
 //! The positions of the consumer group [`PUT_BACK_GROUP`] of a dead-letter stream say which letters were put back.
 //!
@@ -9,6 +9,7 @@
 //! twice, and none is passed over.
 
 mod letter;
+mod plan;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -18,6 +19,7 @@ use thalweg_types::limits::RECORD_BYTES_MAX;
 use thalweg_types::{HashRange, Record, SequenceNumber, ShardId, StreamName};
 
 pub use self::letter::DeadLetter;
+pub use self::plan::{PutBackOptions, PutBackPlan, UnknownOrigin};
 use crate::{
     AppendError, CallError, Client, ConsumeError, ConsumedRecord, Consumer, CreateStream, EndPosition, GroupStart,
     Position, ProduceError, ReadError, ReadOptions, ShardStart, StartPosition, UserRecord,
@@ -54,6 +56,15 @@ pub enum DeadLetterError {
     /// The records cannot be written.
     #[error("cannot write records to `{0}`")]
     Append(StreamName, #[source] AppendError),
+    /// Letters name streams that lack their group or trigger. Nothing was put back.
+    #[error("nothing was put back: {}", Vec::from_iter(.0.iter().map(ToString::to_string)).join("; "))]
+    UnknownOrigins(Vec<UnknownOrigin>),
+    /// A stream that letters name does not exist, or the cluster did not answer. Nothing was put back.
+    #[error("nothing was put back: cannot check the stream `{0}`, which letters name")]
+    Origin(StreamName, #[source] CallError),
+    /// The letters name too many streams and groups to check them. Nothing was put back.
+    #[error("the letters name more than {} groups: put them into a stream of their own", plan::ORIGINS_MAX)]
+    TooManyOrigins,
 }
 
 /// What [`DeadLetters::put_back`] has done.
@@ -66,6 +77,8 @@ pub struct PutBack {
     pub expired: u64,
     /// Records of the stream that are no dead letters, and were passed over.
     pub others: u64,
+    /// Letters that were passed over because of [`PutBackOptions::skipped`].
+    pub skipped: u64,
 }
 
 /// The letters that existed when reading began, and were not put back. Made by [`DeadLetters::waiting`].
@@ -147,8 +160,15 @@ impl DeadLetters {
     }
 
     /// Writes the records of the waiting letters to the stream `to`, or else to the streams that they came from. They are
-    /// new records there, which **every** reader of that stream gets.
+    /// new records there, which **every** reader of that stream gets. Fails as [`DeadLetters::plan`] does if a letter names a
+    /// stream that lacks its group or trigger.
     pub async fn put_back(&self, to: Option<&StreamName>) -> Result<PutBack, DeadLetterError> {
+        let plan = self.plan(PutBackOptions { to: to.cloned(), ..PutBackOptions::default() }).await?;
+        self.put_back_planned(&plan).await
+    }
+
+    /// Puts back the letters that a plan for this stream has counted. Later ones go on waiting.
+    pub async fn put_back_planned(&self, plan: &PutBackPlan) -> Result<PutBack, DeadLetterError> {
         let (mut waiting, mut report) = (self.waiting().await?, PutBack::default());
         loop {
             let mut records: BTreeMap<StreamName, Vec<Record>> = BTreeMap::new();
@@ -157,9 +177,16 @@ impl DeadLetters {
                 && bytes < STEP_BYTES
                 && let Some((number, letter)) = waiting.next().await.transpose()?
             {
+                if !plan.covers(number) {
+                    continue;
+                }
                 positions.insert(number.shard(), number);
                 letters += 1;
-                let stream = to.unwrap_or(&letter.stream).clone();
+                if plan.options.skipped.contains(&letter.stream) {
+                    report.skipped += 1;
+                    continue;
+                }
+                let stream = plan.options.to.as_ref().unwrap_or(&letter.stream).clone();
                 let Some(UserRecord { partition_key, explicit_hash_key, data, .. }) = self.record_of(letter).await?
                 else {
                     report.expired += 1;

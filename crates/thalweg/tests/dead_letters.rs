@@ -1,6 +1,6 @@
 //! `thalweg work` with a handler that fails, and `thalweg dead-letters`.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::with_cluster::{Dev, text};
 
@@ -43,6 +43,7 @@ fn a_failing_record_becomes_a_dead_letter_and_is_put_back_once() {
 
     let refused = dev.run(&["dead-letters", "put-back", "orders.dead"]);
     assert!(text(&refused.stderr).contains("--yes"), "{refused:?}");
+    assert!(text(&refused.stderr).contains("to `orders`"), "{refused:?}");
     for expected in [count, 0] {
         assert_eq!(objects(&dev.ok(&["dead-letters", "put-back", "orders.dead", "--yes"]))[0]["records"], expected);
     }
@@ -61,4 +62,39 @@ fn without_a_stream_for_dead_letters_the_command_ends_at_the_failing_record() {
     }
     assert_eq!(work(&dev, &["--dead-letters", "orders"]).0, Some(2));
     assert_eq!(work(&dev, &["--max-age", "1h"]).0, Some(2));
+}
+
+#[test]
+fn a_letter_reaches_a_stream_without_its_group_or_trigger_only_with_an_option() {
+    let dev = with(&["secret"]);
+    let records = |stream| objects(&dev.ok(&["tail", stream, "--from", "trim-horizon", "--no-follow"]));
+    let number = records("orders")[0]["sequence_number"].clone();
+    for stream in ["dead", "mine"] {
+        dev.ok(&["stream", "create", stream, "--shards", "1"]);
+    }
+    let forge = |group: &str, data: Option<&str>| {
+        let letter = json!({
+            "dead_letter": 1, "stream": "orders", "group": group, "shard": "shardId-000000000000", "sequence_number": number,
+            "arrived_ms": 1, "partition_key": "k", "cause": "failed", "reason": "", "attempts": 1, "data": data,
+        });
+        dev.ok(&["put", "dead", &letter.to_string(), "--key", "k"]);
+    };
+    let put_back = |options: &[&str], code, said: &str| {
+        let output = dev.run(&[&["dead-letters", "put-back", "dead", "--yes"], options].concat());
+        assert!(output.status.code() == Some(code) && text(&output.stderr).contains(said), "{output:?}");
+    };
+
+    forge("billing", Some("forged"));
+    put_back(&[], 2, "`orders` and `billing`, but the stream has no such group");
+    put_back(&["--to", "mine"], 0, "write 1 record to `mine`");
+
+    // Without data, a letter makes the command read the stream that it names.
+    forge("trigger:mail", None);
+    put_back(&["--to", "mine", "--trust", "mine"], 2, "no such trigger");
+    put_back(&["--skip", "orders"], 0, "");
+    assert_eq!((records("orders").len(), records("mine").len()), (1, 1));
+
+    forge("deleted", None);
+    put_back(&["--to", "mine", "--trust", "orders"], 0, "read 1 record of `orders`");
+    assert_eq!(Vec::from_iter(records("mine").iter().map(|record| &record["data"])), ["forged", "secret"]);
 }

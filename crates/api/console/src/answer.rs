@@ -171,9 +171,12 @@ impl From<ConsumeError> for PageError {
 impl From<DeadLetterError> for PageError {
     fn from(error: DeadLetterError) -> PageError {
         match error {
-            DeadLetterError::Call(error) => error.into(),
+            DeadLetterError::Call(error) | DeadLetterError::Origin(_, error) => error.into(),
             DeadLetterError::Consume(error) => error.into(),
             DeadLetterError::Read(error) => error.into(),
+            DeadLetterError::UnknownOrigins(_) => PageError::invalid(format!(
+                "{error}. Such letters may be made up: `thalweg dead-letters put-back` takes `--trust` or `--skip` for them"
+            )),
             DeadLetterError::Append(_, ref cause) => {
                 WireError::new(cause.first().reason(), format!("{error}: {cause}")).into()
             }

@@ -126,7 +126,7 @@ async fn draft(visit: &Visit) -> Result<(&'static Row, Draft), PageError> {
         Action::Scale => streams::scale(visit).await,
         Action::Put => streams::put(visit).await,
         Action::Seek => readers::seek(visit).await,
-        Action::PutBack => readers::put_back(visit),
+        Action::PutBack => readers::put_back(visit).await,
         Action::Restore => readers::restore(visit).await,
         Action::RetryDelivery => readers::retry_delivery(visit),
         Action::Drain | Action::CancelDrain => nodes::drain(visit, row.action == Action::CancelDrain).await,

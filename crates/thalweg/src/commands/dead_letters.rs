@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use thalweg_cli::confirm;
-use thalweg_client::dead_letters::WaitingLetters;
+use thalweg_client::dead_letters::{DeadLetterError, PutBackOptions, WaitingLetters};
 use thalweg_client::{DeadLetter, DeadLetters, Reason, StreamName};
 use thalweg_types::visible;
 
@@ -60,6 +60,12 @@ pub(crate) struct PutBackArgs {
     /// The stream for the records [default: the one that each came from]
     #[arg(long, value_name = "STREAM")]
     to: Option<StreamArg>,
+    /// Read and write this stream although it lacks the group or trigger that its letters name
+    #[arg(long, value_name = "STREAM", value_delimiter = ',')]
+    trust: Vec<StreamArg>,
+    /// Pass over the letters that name this stream; they do not wait any more afterwards
+    #[arg(long, value_name = "STREAM", value_delimiter = ',')]
+    skip: Vec<StreamArg>,
     /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
@@ -119,7 +125,7 @@ fn tell_others(others: u64, stream: &StreamName) {
 
 async fn list(LsArgs { letters: args, limit }: LsArgs) -> anyhow::Result<()> {
     let (cluster, mut waiting) = open(&args).await?;
-    let mut listing = Listing::new(&["ARRIVED", "GROUP", "KEY", "CAUSE", "ATTEMPTS", "REASON"]);
+    let mut listing = Listing::new(&["ARRIVED", "STREAM", "GROUP", "KEY", "CAUSE", "ATTEMPTS", "REASON"]);
     for listed in 0.. {
         let Some((_, letter)) = cluster.attend(reading(&args.stream), waiting.next()).await.transpose()? else { break };
         if listed == limit {
@@ -137,6 +143,7 @@ fn cells(letter: &DeadLetter) -> Vec<String> {
     let reason: String = letter.reason.chars().take(REASON_CHARS_MAX).collect();
     vec![
         human::instant(letter.record.arrived),
+        letter.stream.to_string(),
         visible(&letter.group).to_string(),
         visible(&letter.record.partition_key).to_string(),
         letter.cause_name().to_owned(),
@@ -166,18 +173,39 @@ async fn count(args: StreamArgs) -> anyhow::Result<()> {
     Ok(print_facts(args.output.format(), &facts, &json!({"letters": letters, "origins": origins}))?)
 }
 
-async fn put_back(PutBackArgs { letters: args, to, yes }: PutBackArgs) -> anyhow::Result<()> {
+async fn put_back(PutBackArgs { letters: args, to, trust, skip, yes }: PutBackArgs) -> anyhow::Result<()> {
     if to.as_deref() == Some(&*args.stream) {
         return Err(Failure::usage("--to names the dead-letter stream itself: give another stream").into());
     }
-    let effect = "every reader of the streams that they came from gets the records again, not only the one that gave \
-                  them up (--to writes them to another stream)";
-    confirm::by_typing("put back the letters of", &args.stream.to_string(), effect, yes || to.is_some())?;
+    let names = |streams: Vec<StreamArg>| streams.iter().map(|stream| StreamName::clone(stream)).collect();
+    let options = PutBackOptions { to: to.as_deref().cloned(), trusted: names(trust), skipped: names(skip) };
     let cluster = args.connect.open_for(&args.stream).await?;
     let letters = cluster.watcher().dead_letters(&args.stream);
-    let done = cluster.wait("putting records back", letters.put_back(to.as_deref())).await?;
+    let plan = cluster.wait(reading(&args.stream), letters.plan(options)).await.map_err(with_remedy)?;
+    for step in plan.steps() {
+        tell(&format!("putting back will {step}"));
+    }
+    let effect = "every reader of these streams gets the records again, not only the one that gave them up (--to writes \
+                  them to another stream)";
+    confirm::by_typing("put back the letters of", &args.stream.to_string(), effect, yes || to.is_some())?;
+    let done = cluster.wait("putting records back", letters.put_back_planned(&plan)).await?;
     tell_others(done.others, &args.stream);
     let mut facts = vec![("put back", done.records.to_string())];
     facts.extend((done.expired > 0).then(|| ("expired", format!("{}, whose letters had no data", done.expired))));
-    Ok(print_facts(args.output.format(), &facts, &json!({"records": done.records, "expired": done.expired}))?)
+    facts.extend((done.skipped > 0).then(|| ("skipped", done.skipped.to_string())));
+    let object = json!({
+        "records": done.records,
+        "expired": done.expired,
+        "skipped": done.skipped,
+        "streams_read": Vec::from_iter(plan.reads().keys().map(ToString::to_string)),
+        "streams_written": Vec::from_iter(plan.writes().keys().map(ToString::to_string)),
+    });
+    Ok(print_facts(args.output.format(), &facts, &object)?)
+}
+
+fn with_remedy(error: DeadLetterError) -> anyhow::Error {
+    let DeadLetterError::UnknownOrigins(_) = error else { return error.into() };
+    let remedy = "Every writer of a dead-letter stream can make up letters, so look at them with `thalweg dead-letters ls`. \
+                  Then add --trust STREAM if they are real, or --skip STREAM to pass over them";
+    Failure::usage(format!("{error}\n{remedy}")).into()
 }

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use maud::html;
+use thalweg_client::dead_letters::PutBackOptions;
 use thalweg_client::queue::RECORDS_MAX;
 use thalweg_client::{GroupStart, MoveEffect, SequenceNumber, ShardStart, StreamName};
 use thalweg_input::time;
 
-use super::{Draft, Plan, fields, input};
+use super::{CALL_TIMEOUT, Draft, Plan, fields, input};
 use crate::answer::PageError;
 use crate::browse::moment::{self, When};
 use crate::query::Link;
@@ -63,16 +64,31 @@ fn without_inputs(title: String, plan: Plan, back: Link) -> Draft {
     Draft { title, inputs: Vec::new(), plan: Ok(Some(plan)), back }
 }
 
-pub(super) fn put_back(visit: &Visit) -> Result<Draft, PageError> {
+pub(super) async fn put_back(visit: &Visit) -> Result<Draft, PageError> {
     let stream = visit.query.stream()?;
-    let (letters, back) = (visit.client.dead_letters(&stream), Link::of_stream("letters", &stream));
+    let back = Link::of_stream("letters", &stream);
+    let plan = plan_put_back(visit, &stream, back.clone()).await.map(Some);
+    Ok(Draft { title: "put back the dead letters".to_owned(), inputs: Vec::new(), plan, back })
+}
+
+async fn plan_put_back(visit: &Visit, stream: &StreamName, back: Link) -> Result<Plan, PageError> {
+    let _permit = visit.console.reading().begin_search(&visit.viewer)?;
+    let letters = visit.client.dead_letters(stream);
+    let late = |_| PageError::unavailable("the letters are too many for a page: use `thalweg dead-letters put-back`");
+    let plan = tokio::time::timeout(CALL_TIMEOUT, letters.plan(PutBackOptions::default())).await.map_err(late)??;
+    // A stream that is read is written too.
+    let streams = format!("[{}]", Vec::from_iter(plan.writes().keys().map(ToString::to_string)).join(","));
+    if visit.query.get("streams").is_some_and(|shown| shown != streams) {
+        return Err(PageError::invalid("nothing was put back: the letters name other streams by now, so look again"));
+    }
     let effect = html! {
         "The records of all waiting letters are written to their streams again, as new records. "
+        @for step in plan.steps() { (text::message(&format!("This will {step}."))) " " }
         strong { "Every reader of those streams gets them" } ", not only the one that gave them up."
     };
-    let (command, next) = (visit.command("dead-letters put-back").argument(&stream), back.clone());
-    let run = async move { Ok(letters.put_back(None).await.map(|_| next)?) };
-    Ok(without_inputs("put back the dead letters".to_owned(), Plan::new(effect, command, fields(visit), run), back))
+    let command = visit.command("dead-letters put-back").argument(stream);
+    let run = async move { Ok(letters.put_back_planned(&plan).await.map(|_| back)?) };
+    Ok(Plan::new(effect, command, fields(visit).with("streams", streams), run))
 }
 
 pub(super) async fn restore(visit: &Visit) -> Result<Draft, PageError> {

@@ -39,7 +39,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     let content = html! {
         div.heading { h2 { "Dead letters" } @if !rows.is_empty() { p.buttons { (changes::button(visit, Action::PutBack, Some(&name), |link| link)) } } }
         @if rows.is_empty() && is_whole { p { "No letter waits here." } }
-        @if !rows.is_empty() { (parts::table("Dead letters", &["Record of", "Given up by", "Key", "#Attempts", "Reason", "Data"], html! { @for row in &rows { (row) } })) }
+        @if !rows.is_empty() { (parts::table("Dead letters", &["Record of", "Stream", "Given up by", "Key", "#Attempts", "Reason", "Data"], html! { @for row in &rows { (row) } })) }
         @if !is_whole { (Tone::Plain.note("These are the oldest, and there may be more. The commands below read all.")) }
         (parts::commands(&["dead-letters ls", "dead-letters count"].map(|words| visit.command(words).argument(&name))))
     };
@@ -70,6 +70,7 @@ fn row(stream: &StreamName, number: SequenceNumber, letter: &DeadLetter) -> Mark
     html! {
         tr {
             th scope="row" { a href=(record::link(stream, number, None)) { (units::exact_instant(letter.record.arrived)) } }
+            td.clip.short { (text::line(&letter.stream.to_string())) }
             td.clip.short { (text::line(&letter.group)) }
             td.clip.short { (traffic::key_link(&letter.stream, &letter.record.partition_key)) }
             td.n { (letter.attempts) }
