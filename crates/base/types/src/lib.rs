@@ -14,6 +14,7 @@ mod hash_key;
 mod ids;
 pub mod limits;
 mod record_view;
+pub mod secrets;
 mod sequence_number;
 mod serde_text;
 mod shard_id;

@@ -10,6 +10,7 @@ use reqwest::header::HeaderValue;
 use reqwest::{Response, Url};
 use serde::{Deserialize, Serialize};
 use thalweg_client::UserRecord;
+use thalweg_egress::SentSecrets;
 use thalweg_types::visible;
 
 use crate::compute::compute;
@@ -23,8 +24,6 @@ const BYTES_MAX: usize = 4 * 1024 * 1024;
 const SHOWN_CHARS_MAX: usize = 300;
 /// Most bytes of an answer, as the protocol says.
 const ANSWER_BYTES_MAX: usize = 1024 * 1024;
-/// Shorter parts of an address are taken for words, which an answer may have for other reasons.
-const SECRET_BYTES_MIN: usize = 8;
 
 /// What requests have beside their records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -138,7 +137,8 @@ impl HttpEndpoint {
         let answer = request.body(body).send().await.map_err(|error| Refusal::Later(told(&error)))?;
         let status = answer.status();
         let (text, is_whole) = read_answer(answer, ANSWER_BYTES_MAX).await.map_err(Refusal::Later)?;
-        let said = || format!("{} answers {status}: {}", origin(&self.url), shown(&self.without_secrets(&text)));
+        let masked = || SentSecrets::new(&self.url, None, self.access_key.as_deref()).mask(&text);
+        let said = || format!("{} answers {status}: {}", origin(&self.url), shown(&masked()));
         match status.as_u16() {
             200 if !is_whole => Err(Refusal::Later(format!("{}, which is longer than 1 MiB", said()))),
             200 => match serde_json::from_str::<Answer>(&text) {
@@ -148,19 +148,6 @@ impl HttpEndpoint {
             400 | 413 | 415 | 422 => Err(Refusal::Content(said())),
             _ => Err(Refusal::Later(said())),
         }
-    }
-
-    /// An answer without what it repeats of the access key and of the address.
-    fn without_secrets(&self, answer: &str) -> String {
-        let mut secrets: Vec<String> = self.access_key.iter().cloned().collect();
-        if let Ok(url) = Url::parse(&self.url) {
-            secrets.extend(url.password().into_iter().chain(url.query()).map(str::to_owned));
-            let values = url.query_pairs().map(|(_, value)| value.into_owned());
-            let parts = url.path().split('/').chain([url.username()]).map(str::to_owned).chain(values);
-            secrets.extend(parts.filter(|part| part.len() >= SECRET_BYTES_MIN));
-        }
-        secrets.retain(|secret| !secret.is_empty());
-        secrets.iter().fold(answer.to_owned(), |text, secret| text.replace(secret, "…"))
     }
 }
 

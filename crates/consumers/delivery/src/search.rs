@@ -5,6 +5,7 @@
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use thalweg_client::UserRecord;
+use thalweg_egress::SentSecrets;
 
 use crate::failed::{Cause, Failed};
 use crate::http_endpoint::{origin, read_answer, shown, told};
@@ -72,11 +73,13 @@ impl Search {
     /// Halves a request for as long as the cluster finds it too large.
     async fn send_all(&self, documents: Vec<Document>) -> Result<Vec<Failed>, String> {
         let (mut failed, mut parts) = (Vec::new(), vec![documents]);
+        let (user, password) = self.user.as_ref().map(|(user, password)| (user.as_str(), password.as_str())).unzip();
+        let secrets = SentSecrets::new(&self.url, user, password);
         while let Some(mut part) = parts.pop().filter(|part| !part.is_empty()) {
             let (status, text) = self.post(&part).await?;
-            let said = || format!("{} answers {status}: {}", origin(&self.url), shown(&text));
+            let said = || format!("{} answers {status}: {}", origin(&self.url), shown(&secrets.mask(&text)));
             match status.as_u16() {
-                200..=299 => failed.extend(refused(part, &text).map_err(|why| why.unwrap_or_else(said))?),
+                200..=299 => failed.extend(refused(part, &text, &secrets).map_err(|why| why.unwrap_or_else(said))?),
                 413 if part.len() > 1 => parts.extend([part.split_off(part.len() / 2), part]),
                 413 => failed.extend(part.pop().map(|(record, _)| Failed::new(record, Cause::Refused, said()))),
                 _ => return Err(said()),
@@ -99,7 +102,7 @@ impl Search {
 
 /// The records that an answer refuses for good. Fails if all have to be sent again, with the reason if the answer is one of
 /// the bulk API.
-fn refused(documents: Vec<Document>, answer: &str) -> Result<Vec<Failed>, Option<String>> {
+fn refused(documents: Vec<Document>, answer: &str, secrets: &SentSecrets) -> Result<Vec<Failed>, Option<String>> {
     let answer: Answer<'_> = serde_json::from_str(answer).map_err(|_| None)?;
     if !answer.errors {
         return Ok(Vec::new());
@@ -109,7 +112,7 @@ fn refused(documents: Vec<Document>, answer: &str) -> Result<Vec<Failed>, Option
     }
     let mut failed = Vec::new();
     for ((record, _), Item { index: Outcome { status, error } }) in documents.into_iter().zip(answer.items) {
-        let message = || error.map(|error| shown(error.get())).unwrap_or_default();
+        let message = || error.map(|error| shown(&secrets.mask(error.get()))).unwrap_or_default();
         match status {
             200..=299 => {}
             // The user lacks a right, the index is missing or blocked, or the cluster is busy: no fault of the record.
@@ -145,7 +148,8 @@ mod tests {
 
     fn outcome(status: u16) -> Result<usize, Option<String>> {
         let answer = format!(r#"{{"errors":true,"items":[{{"index":{{"status":{status},"error":"why"}}}}]}}"#);
-        refused(vec![(record(1, 0, "{}").into(), String::new())], &answer).map(|failed| failed.len())
+        refused(vec![(record(1, 0, "{}").into(), String::new())], &answer, &SentSecrets::default())
+            .map(|failed| failed.len())
     }
 
     #[test]

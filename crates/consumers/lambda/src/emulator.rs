@@ -9,7 +9,7 @@ use bytes::Bytes;
 use reqwest::Url;
 use serde_json::Value;
 use thalweg_client::functions::Outcome;
-use thalweg_egress::Outgoing;
+use thalweg_egress::{Outgoing, SentSecrets};
 
 use crate::payload::{self, ANSWER_BYTES_MAX, error_text};
 
@@ -50,6 +50,7 @@ pub fn cause_of(error: reqwest::Error) -> String {
 pub(crate) struct Emulator {
     client: reqwest::Client,
     url: String,
+    secrets: SentSecrets,
 }
 
 impl Emulator {
@@ -57,7 +58,11 @@ impl Emulator {
     pub(crate) fn new(given: &str, timeout: Duration, outgoing: &Outgoing) -> Result<Emulator, String> {
         let url = call_url(given);
         outgoing.check(&url).map_err(|refused| refused.to_string())?;
-        Ok(Emulator { client: outgoing.http_client(&url, timeout).map_err(cause_of)?, url })
+        Ok(Emulator {
+            client: outgoing.http_client(&url, timeout).map_err(cause_of)?,
+            url,
+            secrets: SentSecrets::new(given, None, None),
+        })
     }
 
     pub(crate) async fn call(&self, event: Bytes, timeout: Duration) -> Outcome {
@@ -80,7 +85,11 @@ impl Emulator {
         {
             body.extend_from_slice(&chunk);
         }
-        Ok(outcome(answer.status().as_u16(), answer.headers().contains_key("x-amz-function-error"), body.into()))
+        let has_error_header = answer.headers().contains_key("x-amz-function-error");
+        if !answer.status().is_success() || has_error_header || is_error(&body) {
+            body = self.secrets.mask(&String::from_utf8_lossy(&body)).into_bytes();
+        }
+        Ok(outcome(answer.status().as_u16(), has_error_header, body.into()))
     }
 }
 

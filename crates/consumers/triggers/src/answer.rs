@@ -9,6 +9,7 @@ use std::time::Duration;
 use serde_json::Value;
 use thalweg_client::UserRecord;
 use thalweg_client::functions::Outcome;
+use thalweg_egress::SentSecrets;
 use thalweg_lambda::{emulator, error_text};
 use thalweg_lanes::Answer;
 use thalweg_types::visible;
@@ -33,6 +34,8 @@ pub(crate) struct Response {
     pub(crate) has_function_error: bool,
     /// Longer than [`BODY_BYTES_MAX`] if the rest was not read.
     pub(crate) body: Vec<u8>,
+    /// What it may repeat, and operators must not see.
+    pub(crate) secrets: SentSecrets,
 }
 
 impl Response {
@@ -81,7 +84,8 @@ impl Response {
     }
 
     fn shown(&self) -> String {
-        let start = String::from_utf8_lossy(&self.body[..self.body.len().min(SHOWN_BYTES_MAX)]);
+        let text = self.secrets.mask(&String::from_utf8_lossy(&self.body));
+        let start = &text[..text.floor_char_boundary(SHOWN_BYTES_MAX)];
         if start.trim().is_empty() { "no text".to_owned() } else { visible(start.trim()).to_string() }
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use thalweg_catalog::Secret;
 use thalweg_client::UserRecord;
-use thalweg_egress::{Outgoing, Refused};
+use thalweg_egress::{Outgoing, Refused, SentSecrets};
 use thalweg_input::duration;
 use thalweg_lambda::{Dispatcher, emulator};
 use thalweg_lanes::Answer;
@@ -73,6 +73,7 @@ pub(crate) struct Address {
     timeout: Duration,
     /// `None` for a function.
     signer: Option<Signer>,
+    secrets: SentSecrets,
     origin: Origin,
     clock: Arc<dyn Clock>,
 }
@@ -91,7 +92,18 @@ impl Address {
             return Err(ReceiverError::NoSecret);
         }
         let timeout = Duration::from_millis(definition.timeout_ms);
-        Ok(Address { client: outgoing.http_client(&url, timeout)?, protocol, url, timeout, signer, origin, clock })
+        let secrets =
+            SentSecrets::new(&definition.url, None, secret.map(|secret| secret.reveal().trim_start_matches("whsec_")));
+        Ok(Address {
+            client: outgoing.http_client(&url, timeout)?,
+            protocol,
+            url,
+            timeout,
+            signer,
+            secrets,
+            origin,
+            clock,
+        })
     }
 
     async fn call(&self, records: &[&UserRecord]) -> Answer {
@@ -127,6 +139,7 @@ impl Address {
             retry_after_secs: answer.headers().get("retry-after").and_then(|value| value.to_str().ok()?.parse().ok()),
             has_function_error: answer.headers().contains_key("x-amz-function-error"),
             body: Vec::new(),
+            secrets: self.secrets.clone(),
         };
         while response.body.len() <= BODY_BYTES_MAX
             && let Some(chunk) = answer.chunk().await?

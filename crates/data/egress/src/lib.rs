@@ -8,10 +8,12 @@
 //! Holds: credentials come only from the caller, so no metadata service of a cloud is asked.
 
 pub mod bucket;
+mod echoes;
 mod error;
 pub mod folder;
 mod outgoing;
 
 pub use bucket::S3Access;
+pub use echoes::SentSecrets;
 pub use error::{NoAnswer, PlaceError};
 pub use outgoing::{HostRule, HostRuleError, Outgoing, Refused};

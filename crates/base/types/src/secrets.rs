@@ -1,0 +1,110 @@
+//! Keeps the passwords and tokens in addresses out of descriptions and errors.
+//!
+//! Holds: an address is taken apart by its text, so a malformed one is masked too, and one without secrets stays byte for
+//! byte as its user gave it.
+
+use std::ops::Range;
+
+/// What stands in place of a secret.
+pub const MASK: &str = "***";
+
+/// A parameter of a query is a secret if its name contains one of these, or if its value is as long as a token.
+const SECRET_WORDS: [&str; 9] = ["auth", "code", "credential", "key", "pass", "pwd", "secret", "sig", "token"];
+const TOKEN_BYTES_MIN: usize = 16;
+
+/// Where an address has its password, or a user without one, and the secret values of its query. In order.
+fn secret_ranges(address: &str) -> Vec<Range<usize>> {
+    let (scheme, rest) = address.split_once("://").unwrap_or(("", address));
+    let start = address.len() - rest.len();
+    let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
+    let mut ranges = Vec::new();
+    if let Some((login, _)) = authority.rsplit_once('@') {
+        let user = login.find(':').filter(|colon| colon + 1 < login.len()).map_or(0, |colon| colon + 1);
+        ranges.push(start + user..start + login.len());
+    }
+    // In the prefix of objects, a question mark is an ordinary character.
+    let has_query = !["s3", "file"].iter().any(|storage| scheme.trim().eq_ignore_ascii_case(storage));
+    if let Some((_, query)) = rest.split_once('?').filter(|_| has_query) {
+        let mut end = address.len() - query.len();
+        for parameter in query.split('&') {
+            end += parameter.len();
+            let (name, value) = parameter.split_once('=').unwrap_or(("", parameter));
+            let name = name.to_ascii_lowercase();
+            let is_named = SECRET_WORDS.iter().any(|word| name.contains(word));
+            if is_named || value.len() >= TOKEN_BYTES_MIN || value == MASK {
+                ranges.push(end - value.len()..end);
+            }
+            end += 1;
+        }
+    }
+    ranges.retain(|range| !range.is_empty());
+    ranges
+}
+
+/// The secrets in an address, as they are written there.
+pub fn secrets_of(address: &str) -> impl Iterator<Item = &str> {
+    secret_ranges(address).into_iter().map(|range| &address[range])
+}
+
+/// The address with [`MASK`] in place of its password and of the tokens in its query.
+pub fn masked_address(address: &str) -> String {
+    let mut masked = address.to_owned();
+    secret_ranges(address).into_iter().rev().for_each(|range| masked.replace_range(range, MASK));
+    masked
+}
+
+/// Whether an address has [`MASK`] in place of a secret.
+pub fn is_masked(address: &str) -> bool {
+    secrets_of(address).any(|secret| secret == MASK)
+}
+
+/// An address was copied from a description, and its secret is unknown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the address has `{MASK}` in place of its password or token: give the whole address")]
+pub struct MaskedAddress;
+
+/// The address that a change means. A caller that sends back what was described keeps the `stored` one. The secret never
+/// moves to another address, because the caller could read it there.
+pub fn unmasked_address(given: String, stored: &str) -> Result<String, MaskedAddress> {
+    match is_masked(&given) {
+        false => Ok(given),
+        true if given == masked_address(stored) => Ok(stored.to_owned()),
+        true => Err(MaskedAddress),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn passwords_and_tokens_are_masked_and_the_rest_stays() {
+        for (given, shown) in [
+            ("opensearch+https://admin:p@ss@search:9200/orders", "opensearch+https://admin:***@search:9200/orders"),
+            ("https://t0ken@logs/in", "https://***@logs/in"),
+            ("https://t0ken:@logs/in", "https://***@logs/in"),
+            ("https://logs/in?region=eu&API-Key=k&t=0123456789abcdef", "https://logs/in?region=eu&API-Key=***&t=***"),
+            ("https://logs/a@b?to=c@d", "https://logs/a@b?to=c@d"),
+            ("s3://lake/why?key=!{timestamp:yyyy}", "s3://lake/why?key=!{timestamp:yyyy}"),
+            ("resize", "resize"),
+        ] {
+            assert_eq!(masked_address(given), shown);
+        }
+    }
+
+    #[test]
+    fn a_secret_does_not_follow_a_changed_address() {
+        let stored = "https://a:b@one/in";
+        assert_eq!(unmasked_address("https://a:***@other/in".to_owned(), stored), Err(MaskedAddress));
+        assert_eq!(unmasked_address("https://a:c@other/in".to_owned(), stored).unwrap(), "https://a:c@other/in");
+    }
+
+    proptest! {
+        #[test]
+        fn an_address_that_is_described_and_sent_back_is_unchanged(stored in "https://(key=|[aé:@/?&=#]){0,30}") {
+            prop_assert_eq!(unmasked_address(masked_address(&stored), &stored), Ok(stored));
+        }
+    }
+}
