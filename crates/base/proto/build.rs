@@ -6,7 +6,7 @@ use prost::Message;
 
 /// A link to that folder. A package has a copy in its place.
 const ROOT: &str = "proto";
-const FILES: [&str; 16] = [
+const FILES: [&str; 17] = [
     "thalweg/v1/stream.proto",
     "thalweg/v1/record.proto",
     "thalweg/v1/cluster.proto",
@@ -17,6 +17,7 @@ const FILES: [&str; 16] = [
     "thalweg/v1/groups.proto",
     "thalweg/v1/queue_shard.proto",
     "thalweg/v1/kcl.proto",
+    "thalweg/v1/health.proto",
     "thalweg/v1/traffic.proto",
     "thalweg/v1/delivery.proto",
     "thalweg/v1/trigger.proto",

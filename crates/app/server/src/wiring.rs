@@ -53,6 +53,7 @@ pub(crate) async fn follow_image(
         if is_news && is_member {
             clock.set_members(members(&now, node));
             host.set_feature_level(now.feature_level());
+            host.set_catalog(now.clone());
             match &followed {
                 Some(before) => host.apply_changes(desired_changes(before, &now, node)),
                 None => {

@@ -72,6 +72,11 @@ impl ConsumerGroup {
         stream.retention_ms() + self.job.as_ref().map_or(0, |job| job.hold_ms)
     }
 
+    /// A group that no catalog has. No shard has a position for it, so all records wait.
+    pub fn unregistered(name: &str) -> ConsumerGroup {
+        ConsumerGroup::created(name, (GroupStart::TrimHorizon, &HandledRecords::new()), 0, UnixMillis(0))
+    }
+
     /// A new group.
     pub(crate) fn created(
         name: &str,

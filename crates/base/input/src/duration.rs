@@ -128,6 +128,12 @@ pub fn format(duration: Duration) -> String {
     if parts.is_empty() { "0s".to_owned() } else { parts.join(" ") }
 }
 
+/// Formats a measured time: in whole seconds, and from ten minutes on in whole minutes.
+pub fn about(duration: Duration) -> String {
+    let seconds = duration.as_secs();
+    format(Duration::from_secs(if seconds < 600 { seconds } else { seconds - seconds % 60 }))
+}
+
 /// For serde's `with`: a duration as text.
 pub mod setting {
     use std::fmt;

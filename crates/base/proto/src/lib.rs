@@ -13,6 +13,7 @@ pub mod errors;
 pub mod failure_log;
 pub mod origin;
 pub mod permit;
+pub mod readers;
 pub mod receipt;
 pub mod wire;
 

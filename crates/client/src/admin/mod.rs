@@ -15,6 +15,7 @@ pub mod functions;
 pub mod groups;
 mod kcl;
 pub mod queues;
+pub mod readers;
 pub mod streams;
 pub mod traffic;
 pub mod triggers;

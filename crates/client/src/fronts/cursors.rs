@@ -84,6 +84,11 @@ impl Cursors {
         at_leader!(self, shard_of(&request.shard), cursors.describe_cursor, request)
     }
 
+    /// Adds to the counts of a group.
+    pub async fn add_counts(&self, request: v1::AddCountsRequest) -> Result<(), CallError> {
+        at_leader!(self, shard_of(&request.shard), cursors.add_counts, request).map(drop)
+    }
+
     /// Reports a member to the adviser of its group.
     pub async fn advise(&self, request: v1::AdviseRequest) -> Result<v1::AdviseResponse, CallError> {
         at_leader!(self, shard_of(&request.adviser_shard), advisers.advise, request)

@@ -11,6 +11,7 @@ use thalweg_proto::v1::load_service_client::LoadServiceClient;
 use thalweg_proto::v1::plain_record_service_client::PlainRecordServiceClient;
 use thalweg_proto::v1::queue_service_client::QueueServiceClient;
 use thalweg_proto::v1::queue_shard_service_client::QueueShardServiceClient;
+use thalweg_proto::v1::reader_service_client::ReaderServiceClient;
 use thalweg_proto::v1::record_service_client::RecordServiceClient;
 use thalweg_proto::v1::stream_service_client::StreamServiceClient;
 use thalweg_proto::v1::table_service_client::TableServiceClient;
@@ -81,6 +82,10 @@ pub(crate) fn triggers(channel: CallChannel) -> TriggerServiceClient<CallChannel
 
 pub(crate) fn functions(channel: CallChannel) -> FunctionServiceClient<CallChannel> {
     FunctionServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
+}
+
+pub(crate) fn readers(channel: CallChannel) -> ReaderServiceClient<CallChannel> {
+    ReaderServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 pub(crate) fn traffic(channel: CallChannel) -> TrafficServiceClient<CallChannel> {

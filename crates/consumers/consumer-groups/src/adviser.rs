@@ -104,6 +104,11 @@ impl AdviserApi {
         Some(group.map(|group| group.state.lock().members.describe(Instant::now())).unwrap_or_default())
     }
 
+    /// The members of a group by its name, if this node advises it.
+    pub fn members(&self, stream: &thalweg_types::StreamName, group: &str) -> Option<Vec<GroupMember>> {
+        self.members_of(&self.context.find(stream, group).ok()?)
+    }
+
     /// The group that a request means, if this node advises it.
     fn advised(
         &self,

@@ -18,8 +18,9 @@ use parking_lot::Mutex;
 use thalweg_catalog::{Job, Stream};
 use thalweg_client::{CallError, Position};
 use thalweg_proto::errors::{Reason, WireError};
+use thalweg_proto::readers::reader_counts;
 use thalweg_proto::v1::{AdvanceCursorRequest, AdviseRequest, Cursor, CursorNote, DescribeCursorRequest, MemberState};
-use thalweg_types::{SequenceNumber, ShardId, StreamName, UnixMillis};
+use thalweg_types::{ReaderCounts, ReaderError, SequenceNumber, ShardId, StreamName, UnixMillis};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::claim::claim;
@@ -40,6 +41,8 @@ pub struct HeldShard {
     note_number: u64,
     /// Whether another node should have it.
     is_unwanted: bool,
+    /// The totals of the job in this shard, with those that are not saved yet.
+    counts: ReaderCounts,
 }
 
 /// The records of a shard that are not done.
@@ -81,6 +84,8 @@ struct State {
     held: BTreeMap<ShardId, HeldShard>,
     finished: BTreeSet<ShardId>,
     problem: String,
+    /// The newest problem, until the next save of any shard takes it along.
+    unsaved_error: Option<ReaderError>,
 }
 
 /// A node that works on a job. It has to [report](NodeMember::report) each second.
@@ -102,7 +107,7 @@ impl NodeMember {
         let open = context.parts.worker_calls.begin().ok_or_else(stops)?;
         let call = (context.parts.node.clock.now().0, context.next_call());
         let (held, finished, problem) = Default::default();
-        let state = Mutex::new(State { image, held, finished, problem });
+        let state = Mutex::new(State { image, held, finished, problem, unsaved_error: None });
         Ok(NodeMember { context, name: name.to_owned(), call, state, _open: open })
     }
 
@@ -130,7 +135,19 @@ impl NodeMember {
 
     /// What keeps the node from its work, for operators; empty if nothing does.
     pub fn set_problem(&self, problem: String) {
-        self.state.lock().problem = problem;
+        let mut state = self.state.lock();
+        if !problem.is_empty() {
+            state.unsaved_error = Some(ReaderError::new(&problem, self.context.parts.node.clock.now()));
+        }
+        state.problem = problem;
+    }
+
+    /// Adds to the counts of the job, which are saved with the next position of this shard. `more` gets the present time.
+    pub fn count(&self, shard: ShardId, held: &HeldShard, more: impl FnOnce(UnixMillis) -> ReaderCounts) {
+        let more = more(self.context.parts.node.clock.now());
+        if let Some(known) = self.state.lock().held.get_mut(&shard).filter(|known| known.is_same_claim(held)) {
+            known.counts.add(&more);
+        }
     }
 
     /// The shards that this node has.
@@ -239,10 +256,12 @@ impl NodeMember {
         let Progress { done, note, is_finished } = progress;
         let (request, stream) = {
             let mut state = self.state.lock();
+            let state = &mut *state;
             let present = state.held.get_mut(&shard).filter(|present| present.token == held.token);
             let present = present.ok_or(MemberError::Lost(shard))?;
             present.note_number += 1;
             let number = present.note_number;
+            present.counts.error = present.counts.error.take().max(state.unsaved_error.take());
             let request = AdvanceCursorRequest {
                 shard: Some(state.image.shard_ref(shard)),
                 group: Some(state.image.group_ref_in(shard)),
@@ -252,6 +271,7 @@ impl NodeMember {
                 finish: is_finished,
                 // The note of a shard that is given back is for its next owner.
                 note: (!release).then(|| CursorNote { number, text: note.clone() }),
+                counts: Some((&present.counts).into()),
             };
             (request, state.image.stream.name.clone())
         };
@@ -348,6 +368,7 @@ impl HeldShard {
 
     fn of(cursor: &Cursor) -> HeldShard {
         let CursorNote { number: note_number, text: note } = cursor.note.clone().unwrap_or_default();
-        HeldShard { done: cursor.done.parse().ok(), note, token: cursor.token, note_number, is_unwanted: false }
+        let counts = reader_counts(cursor.counts.as_ref());
+        HeldShard { done: cursor.done.parse().ok(), note, token: cursor.token, note_number, is_unwanted: false, counts }
     }
 }

@@ -10,13 +10,13 @@ use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_proto::permit::CallerPermit;
 use thalweg_proto::v1::group_service_server::{GroupService, GroupServiceServer};
 use thalweg_proto::v1::{
-    CreateGroupRequest, CreateGroupResponse, DeleteGroupRequest, DeleteGroupResponse, DescribeGroupRequest,
-    DescribeGroupResponse, Group, ListGroupsRequest, ListGroupsResponse, SeekGroupRequest, SeekGroupResponse,
-    WorkRequest, WorkResponse,
+    AddCountsRequest, CreateGroupRequest, CreateGroupResponse, DeleteGroupRequest, DeleteGroupResponse,
+    DescribeGroupRequest, DescribeGroupResponse, Group, ListGroupsRequest, ListGroupsResponse, SeekGroupRequest,
+    SeekGroupResponse, WorkRequest, WorkResponse,
 };
 use thalweg_proto::wire;
 use thalweg_sql_filter::Filter;
-use thalweg_types::{StreamName, visible};
+use thalweg_types::{ReaderCounts, StreamName, visible};
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::context::{Context, Parts, find_stream};
@@ -50,6 +50,20 @@ impl ConsumerGroupApi {
         let shards = describe::shards(&self.0, &image);
         let (members, shards) = futures::future::join(describe::members(&self.0, &image), shards).await;
         Ok(DescribeGroupResponse { group: Some(wire::to_group(stream, &image.group)), members, shards })
+    }
+
+    /// Adds to the counts of a group what no owner of a shard has done.
+    pub async fn add_counts(&self, stream: &StreamName, group: &str, more: &ReaderCounts) {
+        let Ok(image) = self.0.find(stream, group) else { return };
+        let Some(shard) = image.adviser_shard() else { return };
+        let request = AddCountsRequest {
+            shard: Some(image.shard_ref(shard)),
+            group: Some(image.group_ref_in(shard)),
+            counts: Some(more.into()),
+        };
+        if let Err(error) = self.0.cursors(stream).add_counts(request).await {
+            tracing::warn!(%stream, group, %error, "records are missing in the counts of a reader");
+        }
     }
 
     /// The newest record of each shard, if a group is to start after them.

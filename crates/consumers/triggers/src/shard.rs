@@ -11,7 +11,7 @@ use futures::stream::FuturesUnordered;
 use thalweg_client::{DeadLetter, UserRecord};
 use thalweg_consumer_groups::{HeldShard, Progress};
 use thalweg_lanes::{Answer, GivenUp, Task, Work};
-use thalweg_types::{HashRange, SequenceNumber, ShardId};
+use thalweg_types::{HashRange, ReaderCounts, ReaderError, SequenceNumber, ShardId, Tally};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::time::Instant;
 
@@ -177,6 +177,11 @@ impl ShardWork {
             counts.failed_calls += u64::from(answer != Answer::Done);
             counts.records += taken as u64;
         });
+        setup.member.count(self.shard, &self.held, |now| ReaderCounts {
+            done: Tally::new(taken as u64, now),
+            error: problem_of(&answer).map(|problem| ReaderError::new(&problem, now)),
+            ..ReaderCounts::default()
+        });
         answer
     }
 
@@ -192,6 +197,9 @@ impl ShardWork {
         let count = letters.len() as u64;
         setup.node.client.dead_letters(stream).write(letters).await.map_err(|error| error.message)?;
         setup.node.counts.count(&setup.name, |counts| counts.dead_letters += count);
+        setup
+            .member
+            .count(self.shard, &self.held, |now| ReaderCounts { dead: Tally::new(count, now), ..Default::default() });
         Ok(Answer::Done)
     }
 }

@@ -276,6 +276,9 @@ fn cursor_needs(change: &CursorChange) -> (FeatureLevel, &'static str) {
             if *note == Note::default() { CURSORS } else { (FeatureLevel::JOBS, "notes of cursors") }
         }
         CursorChange::Remove { group: _, generation: _ } => CURSORS,
+        CursorChange::Count { reader: _, counts: _ } | CursorChange::DropCounts { reader: _ } => {
+            (FeatureLevel::MANAGED_JOBS, "counts of readers")
+        }
     }
 }
 
@@ -372,6 +375,7 @@ mod tests {
             (cursors(vec![]), 2),
             (cursors(vec![set(Note::default())]), 2),
             (cursors(vec![CursorChange::Remove { group: "g".to_owned(), generation: 1 }]), 2),
+            (cursors(vec![CursorChange::DropCounts { reader: crate::cursor::ReaderKey::of_queue(1) }]), 4),
             (cursors(vec![set(Note::default()), set(cleared), set(Note::default())]), 3),
             (ShardCommand::Queues { change: QueueChange::Forget(Default::default()), at }, 3),
         ] {

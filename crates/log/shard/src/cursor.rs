@@ -7,12 +7,15 @@
 //!            └─ done ── all records up to this place are done; never moves back
 //! ```
 //! Cursors are part of the shard's replicated state, and change by entries of its own log. So one log orders new
-//! owners, acknowledgements, the seal and the trims.
+//! owners, acknowledgements, the seal and the trims. Beside the cursors, the shard keeps the [`counts`] of all its readers.
 //!
 //! Holds: applying a change twice has the effect of applying it once, and an older change has no effect after a newer
 //! one. A snapshot contains the newest cursors, and the entries that follow it are applied again.
 
 pub(crate) mod codec;
+mod counts;
+mod expired;
+mod facts;
 pub(crate) mod keeper;
 pub(crate) mod lag;
 mod log_bytes;
@@ -20,7 +23,7 @@ mod log_bytes;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use thalweg_types::SequenceNumber;
+use thalweg_types::{ReaderCounts, SequenceNumber};
 
 /// Most bytes of the name of a consumer group or of a member.
 pub const NAME_BYTES_MAX: usize = 128;
@@ -104,7 +107,14 @@ impl Cursor {
     }
 }
 
-/// A change of one group's cursor, as the log contains it.
+/// One generation of a consumer group.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ReaderKey {
+    pub(crate) group: String,
+    pub(crate) generation: u64,
+}
+
+/// A change of one group's cursor or counts, as the log contains it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CursorChange {
     /// The group's cursor is this one, or newer.
@@ -121,45 +131,72 @@ pub enum CursorChange {
         /// Its generation. A cursor of a later one belongs to a new group of the same name, and stays.
         generation: u64,
     },
+    /// The counts of a reader are these, or higher.
+    Count {
+        /// The reader.
+        reader: ReaderKey,
+        /// Its totals in this shard.
+        counts: ReaderCounts,
+    },
+    /// A reader was deleted or moved.
+    DropCounts {
+        /// The reader.
+        reader: ReaderKey,
+    },
 }
 
 /// The cursors of all groups that read a shard, by group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CursorTable(BTreeMap<String, Cursor>);
+pub struct CursorTable {
+    cursors: BTreeMap<String, Cursor>,
+    counts: BTreeMap<ReaderKey, ReaderCounts>,
+}
 
 impl CursorTable {
     /// Applies a change. A refused one changes nothing.
     pub fn apply(&mut self, change: &CursorChange) {
         match change {
-            CursorChange::Set { group, cursor } => match self.0.get_mut(group) {
+            CursorChange::Set { group, cursor } => match self.cursors.get_mut(group) {
                 Some(current) => {
                     current.accept(cursor);
                 }
                 None => {
-                    self.0.insert(group.clone(), cursor.clone());
+                    self.cursors.insert(group.clone(), cursor.clone());
                 }
             },
             CursorChange::Remove { group, generation } => {
-                if self.0.get(group).is_some_and(|cursor| cursor.generation <= *generation) {
-                    self.0.remove(group);
+                if self.cursors.get(group).is_some_and(|cursor| cursor.generation <= *generation) {
+                    self.cursors.remove(group);
                 }
             }
+            CursorChange::Count { reader, counts } => self.counts.entry(reader.clone()).or_default().merge(counts),
+            CursorChange::DropCounts { reader } => drop(self.counts.remove(reader)),
         }
     }
 
     /// The cursor of a group.
     pub fn get(&self, group: &str) -> Option<&Cursor> {
-        self.0.get(group)
+        self.cursors.get(group)
     }
 
     /// All cursors by group.
     pub fn iter(&self) -> impl Iterator<Item = (&String, &Cursor)> {
-        self.0.iter()
+        self.cursors.iter()
+    }
+
+    /// The counts of a reader.
+    pub(crate) fn counts(&self, reader: &ReaderKey) -> Option<&ReaderCounts> {
+        self.counts.get(reader)
+    }
+
+    /// The counts of all readers.
+    pub(crate) fn all_counts(&self) -> impl Iterator<Item = (&ReaderKey, &ReaderCounts)> {
+        self.counts.iter()
     }
 
     /// Whether no group reads the shard.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.cursors.is_empty() && self.counts.is_empty()
     }
 }
 

@@ -123,6 +123,11 @@ impl ShardHost {
         self.0.node.set_feature_level(level);
     }
 
+    /// Sets the catalog in which leaders find the readers of their shards, to count what expires unhandled.
+    pub fn set_catalog(&self, catalog: Arc<thalweg_catalog::Catalog>) {
+        self.0.node.set_catalog(catalog);
+    }
+
     /// Sets everything that this node has to run. Running replicas learn of changes at once. Missing ones
     /// are opened. Those that are not listed are closed and their data is deleted; for replicas that have
     /// not run since the start, see [`Self::remove_unlisted`]. When this is called, the clock must know

@@ -190,9 +190,12 @@ impl Replica {
 
     /// Trims everything up to and including `last`.
     pub(crate) async fn trim(&self, last: EntryFacts) -> Result<(), thalweg_raft::ProposeError> {
+        let unhandled = self.unhandled_until(last).await;
         let trim = ShardCommand::Trim { last, at: self.node.clock.now() };
         let proposal = self.group.propose(trim.to_payload(Bytes::new(), self.node.feature_level())?).await?;
-        proposal.outcome().await.map(|_| ())
+        proposal.outcome().await?;
+        self.count_expired(unhandled).await;
+        Ok(())
     }
 
     /// An index such that everything acknowledged before this call is at or below it, and applied here.

@@ -33,11 +33,17 @@ pub struct KclApi {
 
 /// The public service for applications of the KCL.
 pub fn kcl_service(parts: Parts, reports: Arc<KclReports>) -> KclServiceServer<KclApi> {
-    KclServiceServer::new(KclApi { parts, reports })
+    KclServiceServer::new(KclApi::new(parts, reports))
 }
 
 impl KclApi {
-    async fn list(&self, request: ListKclApplicationsRequest) -> Result<Vec<KclApplication>, WireError> {
+    /// Answers from these reports.
+    pub fn new(parts: Parts, reports: Arc<KclReports>) -> KclApi {
+        KclApi { parts, reports }
+    }
+
+    /// The applications that read a stream.
+    pub async fn list(&self, request: ListKclApplicationsRequest) -> Result<Vec<KclApplication>, WireError> {
         let name = stream_name(&request.stream_name)?;
         let stream = find_stream(&self.parts.node.catalog.borrow(), &name)?.clone();
         let rows = self.reports.progress();

@@ -117,7 +117,7 @@ impl Lease {
                 }
                 continue;
             }
-            let advance = self.advance_request(claimed.token, &done, &due);
+            let advance = self.advance_request(claimed, &done, &due);
             let advanced = tokio::select! {
                 advanced = self.advance(advance, &due) => advanced,
                 // What is done is told again with the end.
@@ -150,15 +150,18 @@ impl Lease {
         }
     }
 
-    fn advance_request(&self, token: u64, done: &str, due: &Due) -> AdvanceCursorRequest {
+    fn advance_request(&self, claimed: &v1::Cursor, done: &str, due: &Due) -> AdvanceCursorRequest {
+        let before = claimed.counts.as_ref().and_then(|counts| counts.done).unwrap_or_default().records;
+        let total = v1::Tally { records: before + due.acknowledged, last_ms: self.context.parts.node.clock.now().0 };
         AdvanceCursorRequest {
             shard: Some(self.image.shard_ref(self.shard)),
             group: Some(self.image.group_ref_in(self.shard)),
-            token,
+            token: claimed.token,
             done: done.to_owned(),
             release: due.release,
             finish: due.finish,
             note: None,
+            counts: Some(v1::ReaderCounts { done: Some(total), ..Default::default() }),
         }
     }
 

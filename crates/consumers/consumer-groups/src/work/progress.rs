@@ -27,6 +27,8 @@ pub(super) enum Stop {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Due {
     pub(super) done: Option<SequenceNumber>,
+    /// How many records the client has acknowledged with this lease.
+    pub(super) acknowledged: u64,
     pub(super) finish: bool,
     pub(super) release: bool,
     /// The lease ends although neither is the case.
@@ -96,6 +98,7 @@ pub(super) struct Progress {
     borrowed_bytes: usize,
     newest: Option<Place>,
     done: Option<SequenceNumber>,
+    acknowledged: u64,
     /// Whether all records of a closed shard were delivered.
     ended: bool,
     stop: Option<Stop>,
@@ -143,15 +146,27 @@ impl Progress {
         }
         let free = self.pass(|delivery| delivery.place <= up_to || delivery.is_unsent());
         if self.unacked.front().is_some_and(|next| next.delivery.contains(up_to.0)) {
+            self.acknowledged += self.undone_in_batch(up_to.0);
             self.done = self.done.max(Some(up_to.0));
         }
         Ok(free)
+    }
+
+    /// How many records of an unopened batch are not done, up to this one.
+    fn undone_in_batch(&self, last: SequenceNumber) -> u64 {
+        let done = self.done.filter(|done| done.raft_index() == last.raft_index()).map_or(0, |done| done.record() + 1);
+        (last.record() + 1).saturating_sub(done).into()
     }
 
     /// Takes the oldest records for done while `is_done` holds. Returns the borrowed bytes that are free now.
     fn pass(&mut self, is_done: impl Fn(&Delivery) -> bool) -> usize {
         let mut bytes = 0;
         while let Some(Delivered { delivery, .. }) = self.unacked.pop_front_if(|next| is_done(&next.delivery)) {
+            self.acknowledged += match delivery.form {
+                Form::Record | Form::Part => 1,
+                Form::Batch => self.undone_in_batch(delivery.place.0),
+                Form::Unsent => 0,
+            };
             if delivery.form != Form::Part {
                 self.done = Some(delivery.place.0);
             }
@@ -194,7 +209,13 @@ impl Progress {
             Some(Stop::Released) => (true, false),
             Some(Stop::Disconnected | Stop::Void) => (false, true),
         };
-        Due { done: self.done, finish, release: release && !finish, is_over: is_over && !finish }
+        Due {
+            done: self.done,
+            acknowledged: self.acknowledged,
+            finish,
+            release: release && !finish,
+            is_over: is_over && !finish,
+        }
     }
 
     /// When the next thing is due without any event.
@@ -338,5 +359,6 @@ mod tests {
         assert_eq!(acknowledge(within(5, 0)), (Ok(0), within(5, 0)));
         assert_eq!(acknowledge(within(5, 10)), (Err(NotDelivered), within(5, 0)));
         assert_eq!(acknowledge(within(5, 9)), (Ok(100), within(5, 9)));
+        assert_eq!(progress.due(now).acknowledged, 20);
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use thalweg_catalog::{FeatureLevel, ReplicaSpec};
+use thalweg_catalog::{Catalog, FeatureLevel, ReplicaSpec};
 use thalweg_raft::{Group, GroupStatus};
 use thalweg_types::{Clock, NodeId, RecordBatch, UnixMillis};
 use tokio::sync::{MutexGuard, OwnedSemaphorePermit, Semaphore, watch};
@@ -42,6 +42,7 @@ pub(crate) struct NodeLimits {
     /// Bytes of the batches that queues keep decoded.
     pub(crate) queue_windows: Arc<Semaphore>,
     feature_level: AtomicU32,
+    catalog: parking_lot::Mutex<Option<Arc<Catalog>>>,
 }
 
 impl NodeLimits {
@@ -50,12 +51,30 @@ impl NodeLimits {
         let waiting_refusals = Arc::new(Semaphore::new(WAITING_REFUSALS_MAX));
         let feature_level = AtomicU32::new(FeatureLevel::FIRST.0);
         let (queue_windows, metrics) = (Arc::new(Semaphore::new(options.node_in_flight_bytes_max / 4)), Arc::default());
-        Arc::new(NodeLimits { options, clock, metrics, in_flight, waiting_refusals, queue_windows, feature_level })
+        Arc::new(NodeLimits {
+            options,
+            clock,
+            metrics,
+            in_flight,
+            waiting_refusals,
+            queue_windows,
+            feature_level,
+            catalog: Default::default(),
+        })
     }
 
     /// The level that all nodes of the cluster understand, as far as this node knows.
     pub(crate) fn feature_level(&self) -> FeatureLevel {
         FeatureLevel(self.feature_level.load(Ordering::Acquire))
+    }
+
+    /// The newest catalog of this node.
+    pub(crate) fn catalog(&self) -> Option<Arc<Catalog>> {
+        self.catalog.lock().clone()
+    }
+
+    pub(crate) fn set_catalog(&self, catalog: Arc<Catalog>) {
+        *self.catalog.lock() = Some(catalog);
     }
 
     pub(crate) fn set_feature_level(&self, level: FeatureLevel) {

@@ -3,25 +3,31 @@
 //! ```text
 //! set:     flags u8 │ group │ generation u64 │ token u64 │ owner │ done? │ note?
 //! remove:  128   u8 │ group │ generation u64
+//! count:   129   u8 │ group │ generation u64 │ 5 × [records u64 │ last, ms u64] │ error?      (feature level 4)
+//! drop:    130   u8 │ group │ generation u64                                                  (feature level 4)
+//! error? = 0 u8, or 1 u8 │ at, ms u64 │ length u16 │ bytes
 //! group, owner = length u8, bytes;  done = index u64 │ record u32 │ arrived, s u64
 //! note = number u64 │ length u16 │ bytes
 //! flags: 1 released, 2 finished, 4 done follows, 8 note follows (feature level 3)
 //! ```
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use thalweg_types::{ERROR_BYTES_MAX, ReaderCounts, ReaderError, Tally, UnixMillis};
 
-use super::{Cursor, CursorChange, CursorTable, DonePosition, NAME_BYTES_MAX, NOTE_BYTES_MAX, Note};
+use super::{Cursor, CursorChange, CursorTable, DonePosition, NAME_BYTES_MAX, NOTE_BYTES_MAX, Note, ReaderKey};
 
 const RELEASED: u8 = 1;
 const FINISHED: u8 = 2;
 const HAS_DONE: u8 = 4;
 const HAS_NOTE: u8 = 8;
 const REMOVED: u8 = 128;
+const COUNTED: u8 = 129;
+const COUNTS_DROPPED: u8 = 130;
 const DONE_BYTES: usize = 20;
 
 /// The fewest bytes of a change.
 pub(crate) const CHANGE_BYTES_MIN: usize = 10;
-/// The most bytes of a change without its note.
+/// The most bytes of a change without its note or its error.
 const CHANGE_BYTES_MAX: usize = 1 + 2 * (1 + NAME_BYTES_MAX) + 16 + DONE_BYTES + NOTE_HEAD_BYTES;
 const NOTE_HEAD_BYTES: usize = 10;
 /// The most bytes of the changes in one entry, whose head has at most 64 KiB.
@@ -31,8 +37,12 @@ const ENTRY_BYTES_MAX: usize = 48 * 1024;
 pub(crate) fn entries(changes: Vec<CursorChange>) -> Vec<Vec<CursorChange>> {
     let (mut entries, mut bytes) = (Vec::new(), usize::MAX);
     for change in changes {
-        let note = if let CursorChange::Set { cursor, .. } = &change { cursor.note.text.len() } else { 0 };
-        let added = CHANGE_BYTES_MAX + note;
+        let text = match &change {
+            CursorChange::Set { cursor, .. } => cursor.note.text.len(),
+            CursorChange::Count { .. } => ERROR_BYTES_MAX,
+            CursorChange::Remove { .. } | CursorChange::DropCounts { .. } => 0,
+        };
+        let added = CHANGE_BYTES_MAX + text;
         match entries.last_mut() {
             Some(entry) if bytes + added <= ENTRY_BYTES_MAX => {
                 let entry: &mut Vec<CursorChange> = entry;
@@ -52,6 +62,28 @@ pub(crate) fn put(to: &mut BytesMut, change: &CursorChange) {
             to.put_u64_le(*generation);
         }
         CursorChange::Set { group, cursor } => put_cursor(to, group, cursor),
+        CursorChange::Count { reader, counts } => put_counts(to, reader, counts),
+        CursorChange::DropCounts { reader } => put_reader(to, COUNTS_DROPPED, reader),
+    }
+}
+
+fn put_reader(to: &mut BytesMut, kind: u8, reader: &ReaderKey) {
+    to.put_u8(kind);
+    put_name(to, &reader.group);
+    to.put_u64_le(reader.generation);
+}
+
+fn put_counts(to: &mut BytesMut, reader: &ReaderKey, counts: &ReaderCounts) {
+    put_reader(to, COUNTED, reader);
+    for tally in counts.tallies() {
+        to.put_u64_le(tally.records);
+        to.put_u64_le(tally.last.0);
+    }
+    to.put_u8(counts.error.is_some().into());
+    if let Some(error) = &counts.error {
+        to.put_u64_le(error.at().0);
+        to.put_u16_le(error.text().len() as u16);
+        to.put_slice(error.text().as_bytes());
     }
 }
 
@@ -93,8 +125,13 @@ pub(crate) fn get(from: &mut &[u8]) -> Option<CursorChange> {
     let flags = from.try_get_u8().ok()?;
     let group = get_name(from)?;
     let generation = from.try_get_u64_le().ok()?;
-    if flags == REMOVED {
-        return Some(CursorChange::Remove { group, generation });
+    match flags {
+        REMOVED => return Some(CursorChange::Remove { group, generation }),
+        COUNTED => {
+            return Some(CursorChange::Count { reader: ReaderKey { group, generation }, counts: get_counts(from)? });
+        }
+        COUNTS_DROPPED => return Some(CursorChange::DropCounts { reader: ReaderKey { group, generation } }),
+        _ => {}
     }
     if flags & !(RELEASED | FINISHED | HAS_DONE | HAS_NOTE) != 0 {
         return None;
@@ -104,6 +141,23 @@ pub(crate) fn get(from: &mut &[u8]) -> Option<CursorChange> {
     let note = if flags & HAS_NOTE != 0 { get_note(from)? } else { Note::default() };
     let (released, finished) = (flags & RELEASED != 0, flags & FINISHED != 0);
     Some(CursorChange::Set { group, cursor: Cursor { generation, token, owner, released, done, finished, note } })
+}
+
+fn get_counts(from: &mut &[u8]) -> Option<ReaderCounts> {
+    let mut tallies = ReaderCounts::default().tallies();
+    for tally in &mut tallies {
+        *tally = Tally { records: from.try_get_u64_le().ok()?, last: UnixMillis(from.try_get_u64_le().ok()?) };
+    }
+    let error = match from.try_get_u8().ok()? {
+        0 => None,
+        1 => {
+            // An error has the layout of a note.
+            let Note { number: at, text } = get_note(from)?;
+            Some(ReaderError::new(str::from_utf8(&text).ok()?, UnixMillis(at)))
+        }
+        _ => return None,
+    };
+    Some(ReaderCounts::from_parts(tallies, error))
 }
 
 fn get_done(from: &mut &[u8]) -> Option<DonePosition> {
@@ -125,10 +179,11 @@ fn get_name(from: &mut &[u8]) -> Option<String> {
     String::from_utf8(name.to_vec()).ok()
 }
 
-/// All cursors: a count and a change for each.
+/// All cursors and counts: their number, and a change for each.
 pub(crate) fn put_all(to: &mut BytesMut, cursors: &CursorTable) {
-    to.put_u32_le(cursors.0.len() as u32);
+    to.put_u32_le((cursors.cursors.len() + cursors.counts.len()) as u32);
     cursors.iter().for_each(|(group, cursor)| put_cursor(to, group, cursor));
+    cursors.all_counts().for_each(|(reader, counts)| put_counts(to, reader, counts));
 }
 
 /// As many cursors as were counted before.

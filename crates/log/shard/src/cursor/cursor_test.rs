@@ -2,6 +2,7 @@
 
 use proptest::collection::vec;
 use proptest::prelude::*;
+use thalweg_types::{ReaderError, Tally, UnixMillis};
 
 use super::*;
 
@@ -20,7 +21,14 @@ pub(crate) fn any_change() -> impl Strategy<Value = CursorChange> {
             Cursor { generation, token, owner, released, done, finished, note }
         },
     );
+    let reader = || (group(), 0u64..2).prop_map(|(group, generation)| ReaderKey { group, generation });
+    let counts = (any::<[u8; 5]>(), proptest::option::of("[aé]{0,3}")).prop_map(|(records, error)| {
+        let tallies = records.map(|records| Tally::new(records.into(), UnixMillis(7)));
+        ReaderCounts::from_parts(tallies, error.map(|text| ReaderError::new(&text, UnixMillis(8))))
+    });
     prop_oneof![
+        3 => (reader(), counts).prop_map(|(reader, counts)| CursorChange::Count { reader, counts }),
+        1 => reader().prop_map(|reader| CursorChange::DropCounts { reader }),
         9 => (group(), cursor).prop_map(|(group, cursor)| CursorChange::Set { group, cursor }),
         1 => (group(), 0u64..3).prop_map(|(group, generation)| CursorChange::Remove { group, generation }),
     ]

@@ -14,10 +14,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use thalweg_types::ReaderCounts;
 
 use super::codec;
 use super::log_bytes::LogBytes;
-use super::{Cursor, CursorChange, DonePosition, Note};
+use super::{Cursor, CursorChange, DonePosition, Note, ReaderKey};
 use crate::append::AppendError;
 use crate::command::ShardCommand;
 use crate::replica::Replica;
@@ -30,6 +31,8 @@ const COLLECT: Duration = Duration::from_secs(5);
 pub(crate) struct CursorKeeper {
     /// The newest acknowledgements that are not in the log yet, by group.
     newest: Mutex<BTreeMap<String, Cursor>>,
+    /// The same for the counts of readers.
+    pub(super) counts: Mutex<BTreeMap<ReaderKey, ReaderCounts>>,
     /// One claim at a time gets a token.
     claims: tokio::sync::Mutex<()>,
     is_collecting: AtomicBool,
@@ -37,17 +40,10 @@ pub(crate) struct CursorKeeper {
     pub(super) log_bytes: Mutex<Option<Box<LogBytes>>>,
 }
 
-/// One generation of a consumer group.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ConsumerGroupKey {
-    pub(crate) group: String,
-    pub(crate) generation: u64,
-}
-
 /// A member that wants to read a shard.
 #[derive(Clone, Debug)]
 pub(crate) struct Claim {
-    pub(crate) key: ConsumerGroupKey,
+    pub(crate) key: ReaderKey,
     pub(crate) member: String,
     /// Takes the shard from no other member.
     pub(crate) only_free: bool,
@@ -56,20 +52,22 @@ pub(crate) struct Claim {
     /// Up to where all records count as done if the group has done none in this generation.
     pub(crate) start: Option<DonePosition>,
     /// All groups of the stream at `revision` of the catalog.
-    pub(crate) known: Vec<ConsumerGroupKey>,
+    pub(crate) known: Vec<ReaderKey>,
     pub(crate) revision: u64,
 }
 
 /// What a member has done with its shard.
 #[derive(Clone, Debug)]
 pub(crate) struct Advance {
-    pub(crate) key: ConsumerGroupKey,
+    pub(crate) key: ReaderKey,
     pub(crate) token: u64,
     pub(crate) done: Option<DonePosition>,
     pub(crate) release: bool,
     pub(crate) finish: bool,
     /// The new note, which is replicated together with `done`.
     pub(crate) note: Option<Note>,
+    /// The totals of the group in this shard.
+    pub(crate) counts: ReaderCounts,
 }
 
 /// Why a cursor did not change.
@@ -117,8 +115,9 @@ impl Replica {
     /// Notes that records are done. Returns the replicated cursor, which may lack the newest ones.
     pub(crate) async fn advance_cursor(self: &Arc<Self>, advance: Advance) -> Result<Cursor, CursorError> {
         self.must_lead()?;
-        let Advance { key, token, done, release, finish, note } = advance;
+        let Advance { key, token, done, release, finish, note, counts } = advance;
         let replicated = self.cursor_of_owner(&key, token)?;
+        self.change_counts(&key, |known| known.merge(&counts));
         let has_note = note.is_some();
         let newest = {
             let mut newest = self.cursor_keeper().newest.lock();
@@ -170,7 +169,7 @@ impl Replica {
     }
 
     /// The replicated cursor, if this token is its newest.
-    fn cursor_of_owner(&self, key: &ConsumerGroupKey, token: u64) -> Result<Cursor, CursorError> {
+    fn cursor_of_owner(&self, key: &ReaderKey, token: u64) -> Result<Cursor, CursorError> {
         let group = key.group.clone();
         match self.state().with(|state| state.cursors().get(&key.group).cloned()) {
             Some(cursor) if cursor.is_held_by(key.generation, token) => Ok(cursor),
@@ -182,7 +181,7 @@ impl Replica {
     }
 
     /// Writes the collected acknowledgements into the log after a while. An idle shard has no such task.
-    fn collect(self: &Arc<Self>) {
+    pub(super) fn collect(self: &Arc<Self>) {
         if self.cursor_keeper().is_collecting.swap(true, Ordering::AcqRel) {
             return;
         }
@@ -213,7 +212,9 @@ impl Replica {
         });
     }
 
-    async fn replicate(&self, changes: Vec<CursorChange>) -> Result<(), AppendError> {
+    /// Writes changes into the log, and with them the counts that were collected.
+    pub(super) async fn replicate(&self, mut changes: Vec<CursorChange>) -> Result<(), AppendError> {
+        changes.extend(self.unsaved_counts());
         for changes in codec::entries(changes) {
             self.commit(ShardCommand::Cursors { changes, at: self.node().clock.now() }, Bytes::new()).await?;
         }
@@ -231,7 +232,7 @@ fn next_token(current: u64, floor: u64, now_ms: u64) -> u64 {
 /// unknown at a revision and not younger was deleted.
 fn forgotten<'c>(
     cursors: impl Iterator<Item = (&'c String, &'c Cursor)>,
-    known: &[ConsumerGroupKey],
+    known: &[ReaderKey],
     revision: u64,
 ) -> Vec<CursorChange> {
     let is_gone = |group: &String, cursor: &Cursor| {
@@ -257,7 +258,7 @@ mod tests {
         let cursor = |generation| Cursor { generation, ..Cursor::default() };
         let names = ["kept", "deleted", "newer"].map(str::to_owned);
         let cursors = [cursor(3), cursor(4), cursor(9)];
-        let known = [ConsumerGroupKey { group: "kept".to_owned(), generation: 3 }];
+        let known = [ReaderKey { group: "kept".to_owned(), generation: 3 }];
         let gone = forgotten(names.iter().zip(&cursors), &known, 8);
         assert_eq!(gone, [CursorChange::Remove { group: "deleted".to_owned(), generation: 4 }]);
     }

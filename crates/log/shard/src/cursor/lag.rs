@@ -1,6 +1,7 @@
 //! How far a consumer group is behind in a shard.
 
 use thalweg_catalog::GroupBacklog;
+use thalweg_proto::v1::CursorLag;
 use thalweg_types::compression::uncompressed_len;
 use thalweg_types::{SequenceNumber, UnixMillis};
 
@@ -10,7 +11,7 @@ use crate::read::{ReadError, data_from, first_since};
 use crate::replica::Replica;
 
 /// Bytes of batches that are counted.
-const COUNTED_BYTES: usize = 1024 * 1024;
+pub(crate) const COUNTED_BYTES: usize = 1024 * 1024;
 
 /// The records that are not done.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -23,6 +24,12 @@ pub(crate) struct Lag {
     pub(crate) has_more: bool,
     /// When the oldest of them arrived.
     pub(crate) oldest: Option<UnixMillis>,
+}
+
+impl From<Lag> for CursorLag {
+    fn from(Lag { records, bytes, has_more, oldest }: Lag) -> CursorLag {
+        CursorLag { records, has_more, oldest_arrived_ms: oldest.map_or(0, |time| time.0), bytes }
+    }
 }
 
 /// Where a consumer group begins in a shard of which it has done nothing.
@@ -80,13 +87,13 @@ impl Replica {
         Ok(GroupBacklog { oldest, bytes, done, member, has_lost: queue_has_lost.unwrap_or(has_lost) })
     }
 
-    /// Counts the records after `cursor`, or those since `start` if it has none done. With `only_bytes`, it reads one batch,
-    /// and the number of records does not count.
+    /// Counts the records after `cursor`, or those since `start` if it has none done. It reads at most `counted_bytes`, but one
+    /// batch at least.
     pub(crate) async fn lag(
         &self,
         cursor: Option<&Cursor>,
         start: Option<UnixMillis>,
-        only_bytes: bool,
+        counted_bytes: usize,
     ) -> Result<Lag, ReadError> {
         let last = self.state().with(|state| state.last());
         let done = cursor.and_then(|cursor| cursor.done);
@@ -96,7 +103,7 @@ impl Replica {
         if last.is_none_or(is_done) {
             return Ok(Lag::default());
         }
-        self.count_after(cursor, start, if only_bytes { 1 } else { COUNTED_BYTES }).await
+        self.count_after(cursor, start, counted_bytes.clamp(1, COUNTED_BYTES)).await
     }
 
     /// Counts the records of at most `max_bytes` of batches, but of one batch at least.

@@ -12,7 +12,7 @@ use super::state::QueueState;
 use super::turns::{QueueError, Take};
 use super::{Place, QueueSpec, rules};
 use crate::cursor::{Cursor, DonePosition};
-use crate::read::{data_from, first_from};
+use crate::read::{ReadError, data_from, first_from};
 use crate::replica::Replica;
 use crate::state::ReplicatedState;
 
@@ -115,7 +115,7 @@ impl Replica {
     }
 
     /// When the first record from `place` on arrived.
-    async fn arrival_from(&self, place: Place) -> Result<Option<UnixMillis>, QueueError> {
+    pub(crate) async fn arrival_from(&self, place: Place) -> Result<Option<UnixMillis>, ReadError> {
         let batch = match first_from(self, place.index()).await? {
             Some(batch) if Place::after_batch(batch) <= place => first_from(self, batch.index + 1).await?,
             batch => batch,

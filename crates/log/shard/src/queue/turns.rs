@@ -28,6 +28,7 @@ use super::state::OpenRecord;
 use super::{KnownQueues, Place, QueueSpec};
 use crate::append::AppendError;
 use crate::command::{EntryFacts, ShardCommand};
+use crate::cursor::ReaderKey;
 use crate::read::{ReadError, first_since};
 use crate::replica::Replica;
 use crate::state::ApplyOutcome;
@@ -178,14 +179,14 @@ async fn run(replica: Arc<Replica>, generation: u64, mut calls: mpsc::Receiver<C
 }
 
 /// Decides the calls that fit into one entry. The others go on waiting.
-async fn turn(replica: &Replica, generation: u64, waiting: &mut VecDeque<Call>, windows: &mut Windows) {
+async fn turn(replica: &Arc<Replica>, generation: u64, waiting: &mut VecDeque<Call>, windows: &mut Windows) {
     let version_now = || replica.state().with(|state| state.queues().get(generation).map(|queue| queue.version));
     let Some(version) = version_now() else {
         return waiting.drain(..).for_each(|call| call.fail(QueueError::Gone));
     };
     let mut plan = Plan::new(replica, generation, version);
     plan.add_all(waiting, windows).await;
-    let Plan { turn, at, decided, .. } = plan;
+    let Plan { turn, at, decided, counts, .. } = plan;
     let holds = if !turn.runs.is_empty() {
         replica.change_queues(QueueChange::Turn(turn), at).await.map_err(QueueError::from)
     } else if decided.iter().any(plan::Decided::is_settle) {
@@ -195,7 +196,10 @@ async fn turn(replica: &Replica, generation: u64, waiting: &mut VecDeque<Call>, 
         Ok(true)
     };
     match holds {
-        Ok(true) => decided.into_iter().for_each(plan::Decided::answer),
+        Ok(true) => {
+            replica.count_soon(&ReaderKey::of_queue(generation), &counts);
+            decided.into_iter().for_each(plan::Decided::answer);
+        }
         Ok(false) => decided.into_iter().rev().for_each(|decided| waiting.push_front(decided.into_call())),
         Err(error) => decided.into_iter().for_each(|decided| decided.into_call().fail(error.clone())),
     }

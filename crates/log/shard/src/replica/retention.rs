@@ -56,8 +56,12 @@ fn held_for(replica: &Replica, spec: &ReplicaSpec, index: u64) -> Option<u64> {
     spec.holds.iter().filter(waits).map(|hold| hold.hold_ms).max()
 }
 
-/// Whether the shard is closed and every record it ever had is past retention.
+/// Whether the shard is closed and every record it ever had is past retention. If a reader has just lost records in it,
+/// the shard stays for a while, because it has the count that operators have to see.
 pub(crate) fn is_expired(replica: &Replica, now: UnixMillis) -> bool {
     let cutoff = replica.spec().expired_until(now);
-    replica.state().with(|state| state.is_empty() && state.sealed().is_some_and(|sealed| sealed.at < cutoff))
+    replica.state().with(|state| {
+        let shows_loss = || state.cursors().all_counts().any(|(_, counts)| counts.expired.is_recent(now));
+        state.is_empty() && state.sealed().is_some_and(|sealed| sealed.at < cutoff) && !shows_loss()
+    })
 }

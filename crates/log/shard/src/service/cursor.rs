@@ -5,6 +5,7 @@ use std::sync::Arc;
 use thalweg_catalog::ReplicaSpec;
 use thalweg_proto::convert;
 use thalweg_proto::errors::{Reason, WireError};
+use thalweg_proto::readers::reader_counts;
 use thalweg_proto::v1::cursor_service_server::{CursorService, CursorServiceServer};
 use thalweg_proto::v1::{
     self, AdvanceCursorRequest, AdvanceCursorResponse, AdvanceCursorsRequest, AdvanceCursorsResponse,
@@ -14,9 +15,9 @@ use thalweg_types::{SequenceNumber, UnixMillis};
 use tonic::{Request, Response, Status};
 
 use super::{Directory, LeaderCheck};
-use crate::cursor::keeper::{Advance, Claim, ConsumerGroupKey, CursorError};
-use crate::cursor::lag::CursorStart;
-use crate::cursor::{Cursor, DonePosition, NAME_BYTES_MAX, NOTE_BYTES_MAX, Note};
+use crate::cursor::keeper::{Advance, Claim, CursorError};
+use crate::cursor::lag::{COUNTED_BYTES, CursorStart};
+use crate::cursor::{Cursor, DonePosition, NAME_BYTES_MAX, NOTE_BYTES_MAX, Note, ReaderKey};
 use crate::host::ShardHost;
 use crate::replica::Replica;
 use crate::replica::spec::ReplicaRules;
@@ -42,22 +43,25 @@ impl CursorApi {
     async fn claim(&self, request: ClaimCursorRequest) -> Result<ClaimCursorResponse, WireError> {
         let replica = self.0.replica(request.shard.as_ref())?;
         let start = number(&request.start_after, &replica.spec())?.map(DonePosition::from);
+        let key = consumer_group_key(request.group)?;
         let claim = Claim {
-            key: consumer_group_key(request.group)?,
+            key: key.clone(),
             member: name("member", request.member)?,
             only_free: request.only_free,
             token_floor: request.token_floor,
             start,
+            // These are only compared. With its prefix, the name of a queue may be longer than that of a cursor.
             known: request
                 .known_groups
                 .into_iter()
-                .map(|group| consumer_group_key(Some(group)))
-                .collect::<Result<_, _>>()?,
+                .map(|GroupRef { group, generation }| ReaderKey { group, generation })
+                .collect(),
             revision: request.revision,
         };
         let claimed = replica.claim_cursor(claim).await;
         let cursor = claimed.map_err(|error| self.cursor_error(&replica, error))?;
-        Ok(ClaimCursorResponse { cursor: Some(to_message(&cursor, &replica.spec())) })
+        let counts = Some((&replica.reader_counts(&key)).into());
+        Ok(ClaimCursorResponse { cursor: Some(v1::Cursor { counts, ..to_message(&cursor, &replica.spec()) }) })
     }
 
     async fn advance(&self, request: AdvanceCursorRequest) -> Result<AdvanceCursorResponse, WireError> {
@@ -69,8 +73,16 @@ impl CursorApi {
             let text = format!("`note` has {bytes} bytes; it may have {NOTE_BYTES_MAX}");
             return Err(WireError::new(Reason::InvalidArgument, text));
         }
-        let advance =
-            Advance { key: consumer_group_key(request.group)?, token: request.token, done, release, finish, note };
+        let counts = reader_counts(request.counts.as_ref());
+        let advance = Advance {
+            key: consumer_group_key(request.group)?,
+            token: request.token,
+            done,
+            release,
+            finish,
+            note,
+            counts,
+        };
         let advanced = replica.advance_cursor(advance).await;
         let cursor = advanced.map_err(|error| self.cursor_error(&replica, error))?;
         Ok(AdvanceCursorResponse { cursor: Some(to_message(&cursor, &replica.spec())) })
@@ -95,26 +107,22 @@ impl CursorApi {
             true => {
                 let start = CursorStart { after: number(&request.start_after, &spec)?, since };
                 let begun = cursor.clone().or_else(|| start.cursor());
-                let lag = replica.lag(begun.as_ref(), since, request.without_count).await;
+                let lag =
+                    replica.lag(begun.as_ref(), since, if request.without_count { 1 } else { COUNTED_BYTES }).await;
                 Some(lag.map_err(|error| self.0.read_error(&replica, error))?)
             }
             false => None,
         };
         Ok(DescribeCursorResponse {
             cursor: Some(cursor.map(|cursor| to_message(&cursor, &spec)).unwrap_or_default()),
-            lag: lag.map(|lag| CursorLag {
-                records: lag.records,
-                has_more: lag.has_more,
-                oldest_arrived_ms: lag.oldest.map_or(0, |time| time.0),
-                bytes: lag.bytes,
-            }),
+            lag: lag.map(CursorLag::from),
         })
     }
 }
 
-pub(super) fn consumer_group_key(group: Option<GroupRef>) -> Result<ConsumerGroupKey, WireError> {
+pub(super) fn consumer_group_key(group: Option<GroupRef>) -> Result<ReaderKey, WireError> {
     let GroupRef { group, generation } = group.unwrap_or_default();
-    Ok(ConsumerGroupKey { group: name("group", group)?, generation })
+    Ok(ReaderKey { group: name("group", group)?, generation })
 }
 
 fn name(field: &str, name: String) -> Result<String, WireError> {
@@ -153,6 +161,7 @@ pub(super) fn to_message(cursor: &Cursor, spec: &ReplicaSpec) -> v1::Cursor {
         finished: cursor.finished,
         note: (cursor.note.number > 0)
             .then(|| v1::CursorNote { number: cursor.note.number, text: cursor.note.text.clone() }),
+        counts: None,
     }
 }
 
@@ -177,6 +186,15 @@ impl CursorService for CursorApi {
         request: Request<AdvanceCursorsRequest>,
     ) -> Result<Response<AdvanceCursorsResponse>, Status> {
         Ok(Response::new(self.advance_all(request.into_inner()).await))
+    }
+
+    async fn add_counts(
+        &self,
+        request: Request<v1::AddCountsRequest>,
+    ) -> Result<Response<v1::AddCountsResponse>, Status> {
+        let v1::AddCountsRequest { shard, group, counts } = request.into_inner();
+        self.0.replica(shard.as_ref())?.count_soon(&consumer_group_key(group)?, &reader_counts(counts.as_ref()));
+        Ok(Response::new(v1::AddCountsResponse {}))
     }
 
     async fn describe_cursor(

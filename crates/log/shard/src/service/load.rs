@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status};
 use super::cursor::{consumer_group_key, to_message};
 use super::wire::ErrorMapper;
 use super::{Directory, MESSAGE_BYTES_MAX, wire};
-use crate::cursor::keeper::ConsumerGroupKey;
+use crate::cursor::ReaderKey;
 use crate::cursor::{Cursor, CursorChange, DonePosition};
 use crate::host::ShardHost;
 use crate::load::{LoadError, LoadedBatch, LoadedPage};
@@ -109,7 +109,7 @@ fn loaded(stored: StoredBatch) -> LoadedBatch {
 
 /// The cursor of a consumer group that has no owner yet.
 fn cursor(position: GroupPosition) -> Result<CursorChange, WireError> {
-    let ConsumerGroupKey { group, generation } = consumer_group_key(position.group)?;
+    let ReaderKey { group, generation } = consumer_group_key(position.group)?;
     let done = match position.done.as_str() {
         "" => None,
         number => {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use thalweg_proto::receipt::{RECEIPTS_MAX, Receipt};
-use thalweg_types::{Record, UnixMillis};
+use thalweg_types::{ReaderCounts, ReaderError, Record, Tally, UnixMillis};
 
 use super::{Answer, Call, Delivery, QueueError, Settled, Take};
 use crate::command::EntryFacts;
@@ -79,6 +79,8 @@ pub(super) struct Plan<'r> {
     pub(super) turn: Turn,
     pub(super) at: UnixMillis,
     pub(super) decided: Vec<Decided>,
+    /// What it adds to the counts of the queue.
+    pub(super) counts: ReaderCounts,
     touched: BTreeSet<Place>,
     /// After the last fresh record that it hands out, and how many those are.
     next: Place,
@@ -101,6 +103,7 @@ impl<'r> Plan<'r> {
             turn: Turn { generation, version, runs: Vec::new() },
             at: replica.node().clock.now(),
             decided: Vec::new(),
+            counts: ReaderCounts::default(),
             touched: BTreeSet::new(),
             next: Place::default(),
             fresh: 0,
@@ -166,6 +169,9 @@ impl<'r> Plan<'r> {
         let places = receipts.iter().map(|receipt| Place(receipt.place));
         let actions: BTreeMap<Place, Action> =
             places.zip(decided).filter_map(|(place, action)| Some((place, action.ok()??))).collect();
+        if !actions.is_empty() && !receipts.iter().any(|receipt| receipt.is_dead_letter) {
+            self.count(verdict, actions.len() as u64);
+        }
         for (place, mut action) in actions {
             if let Action::SetAside { reason } = &mut action {
                 self.reasons += 1;
@@ -175,6 +181,16 @@ impl<'r> Plan<'r> {
         }
         self.reasons = self.reasons.min(REASONS_MAX);
         Some(settled)
+    }
+
+    fn count(&mut self, verdict: &Verdict, records: u64) {
+        match verdict {
+            Verdict::Ack => self.counts.done = Tally::new(self.counts.done.records + records, self.at),
+            Verdict::Failed { reason, .. } | Verdict::GiveUp { reason } => {
+                self.counts.error = Some(ReaderError::new(reason, self.at));
+            }
+            _ => {}
+        }
     }
 
     /// Hands out records that come again, and fresh ones.

@@ -1,0 +1,67 @@
+//! The counts of readers as messages, and the words for their kinds and states.
+
+use thalweg_types::{ReaderCounts, ReaderError, Tally, UnixMillis};
+
+use crate::v1::{self, ReaderHealth, ReaderKind, ReaderState};
+
+impl From<&ReaderCounts> for v1::ReaderCounts {
+    fn from(counts: &ReaderCounts) -> v1::ReaderCounts {
+        let [done, refused, retried, dead, expired] = counts
+            .tallies()
+            .map(|Tally { records, last }| (records > 0).then_some(v1::Tally { records, last_ms: last.0 }));
+        let error_ms = counts.error.as_ref().map_or(0, |error| error.at().0);
+        let error = counts.error.as_ref().map(|error| error.text().to_owned());
+        v1::ReaderCounts { done, refused, retried, dead, expired, error, error_ms }
+    }
+}
+
+/// The counts in a message. Nodes of earlier versions send none.
+pub fn reader_counts(message: Option<&v1::ReaderCounts>) -> ReaderCounts {
+    let Some(counts) = message else { return ReaderCounts::default() };
+    let tallies = [counts.done, counts.refused, counts.retried, counts.dead, counts.expired]
+        .map(|tally| tally.map_or_else(Tally::default, |tally| Tally::new(tally.records, UnixMillis(tally.last_ms))));
+    let error = counts.error.as_ref().map(|text| ReaderError::new(text, UnixMillis(counts.error_ms)));
+    ReaderCounts::from_parts(tallies, error)
+}
+
+impl ReaderKind {
+    /// Its name in tables, JSON and metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            ReaderKind::Unspecified => "reader",
+            ReaderKind::Group => "group",
+            ReaderKind::Kcl => "kcl",
+            ReaderKind::Delivery => "delivery",
+            ReaderKind::Trigger => "trigger",
+            ReaderKind::Queue => "queue",
+            ReaderKind::Schedule => "schedule",
+        }
+    }
+}
+
+impl ReaderState {
+    /// Its name in tables, JSON and metrics. It is one word, so that scripts can cut tables at spaces.
+    pub fn name(self) -> &'static str {
+        match self {
+            ReaderState::Unknown => "unknown",
+            ReaderState::Active => "active",
+            ReaderState::Late => "late",
+            ReaderState::DeadLetters => "dead-letters",
+            ReaderState::Refusing => "refusing",
+            ReaderState::NoWorkers => "no-workers",
+            ReaderState::Full => "full",
+            ReaderState::Failing => "failing",
+            ReaderState::Paused => "paused",
+            ReaderState::Held => "held",
+            ReaderState::Expiring => "expiring",
+            ReaderState::LostRecords => "lost-records",
+        }
+    }
+}
+
+impl ReaderHealth {
+    /// Why the reader is in its state; empty if it is active.
+    pub fn reason(&self) -> &str {
+        self.conditions.first().map_or("", |condition| &condition.reason)
+    }
+}

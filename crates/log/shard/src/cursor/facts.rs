@@ -1,0 +1,64 @@
+//! What the leader of a shard knows of a reader, for its health. Changes nothing, and asks no other replica.
+
+use thalweg_catalog::ConsumerGroup;
+use thalweg_proto::v1::{CursorLag, ReaderFacts};
+
+use super::ReaderKey;
+use super::lag::CursorStart;
+use crate::queue::Place;
+use crate::read::ReadError;
+use crate::replica::Replica;
+
+impl Replica {
+    /// Measures a reader of a stream with so many open shards. It counts the waiting records in `counted_bytes` of the log,
+    /// and in one batch at least.
+    pub async fn reader_facts(
+        &self,
+        group: &ConsumerGroup,
+        open_shards: u32,
+        counted_bytes: usize,
+    ) -> Result<ReaderFacts, ReadError> {
+        let shard = self.spec().shard;
+        let reader = ReaderKey::of(group, shard);
+        let counts = Some((&self.reader_counts(&reader)).into());
+        if group.is_queue()
+            && let Some(facts) = self.queue_facts(group.generation, open_shards).await?
+        {
+            return Ok(ReaderFacts { counts, ..facts });
+        }
+        let start = CursorStart { after: group.starts_after(shard), since: group.since };
+        let cursor = self.newest_cursor(&group.name).filter(|cursor| cursor.generation == reader.generation);
+        let waiting =
+            CursorLag::from(self.lag(cursor.or_else(|| start.cursor()).as_ref(), start.since, counted_bytes).await?);
+        let oldest_undone_ms = waiting.oldest_arrived_ms;
+        Ok(ReaderFacts { waiting: Some(waiting), oldest_undone_ms, counts, ..ReaderFacts::default() })
+    }
+
+    /// `None` if no call has opened the queue in this shard.
+    async fn queue_facts(&self, generation: u64, open_shards: u32) -> Result<Option<ReaderFacts>, ReadError> {
+        let now = self.node().clock.now();
+        let places = self.state().with(|state| {
+            let queue = state.queues().get(generation)?;
+            let fresh = queue.has_fresh(state.last()).then_some(queue.next);
+            let open = queue.open_records(false);
+            Some((open.visible(now).min().or(fresh), open.all().min().or(fresh), queue.uncounted.is_some()))
+        });
+        let Some(((visible, undone, has_more), tally)) = places.zip(self.queue_tally(generation, open_shards)) else {
+            return Ok(None);
+        };
+        let oldest_arrived_ms = self.arrived_ms(visible).await?;
+        Ok(Some(ReaderFacts {
+            waiting: Some(CursorLag { records: tally.visible, has_more, oldest_arrived_ms, bytes: 0 }),
+            oldest_undone_ms: if undone == visible { oldest_arrived_ms } else { self.arrived_ms(undone).await? },
+            in_flight: tally.in_flight,
+            dead_letters: tally.visible_dead_letters + tally.in_flight_dead_letters,
+            full_shards: tally.is_full.into(),
+            ..ReaderFacts::default()
+        }))
+    }
+
+    async fn arrived_ms(&self, place: Option<Place>) -> Result<u64, ReadError> {
+        let Some(place) = place else { return Ok(0) };
+        Ok(self.arrival_from(place).await?.map_or(0, |arrived| arrived.0))
+    }
+}
