@@ -2,7 +2,7 @@
 //!
 //! Owns the generated messages and services, the checked conversions of ids and names ([`convert`])
 //! and of the catalog's settings ([`wire`]), the credential of a call ([`credentials`]) and what its caller may
-//! do ([`permit`]), the request that caused it ([`origin`]), the lines about failed calls ([`failure_log`]), and the one
+//! do ([`permit`], [`grant`]), the request that caused it ([`origin`]), the lines about failed calls ([`failure_log`]), and the one
 //! shape in which errors travel ([`errors`]).
 
 pub mod aggregated;
@@ -11,6 +11,7 @@ pub mod convert;
 pub mod credentials;
 pub mod errors;
 pub mod failure_log;
+pub mod grant;
 pub mod origin;
 pub mod permit;
 pub mod readers;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use thalweg_catalog::Refusal;
 use thalweg_proto::credentials::{PEER_HEADER, TOKEN_HEADER};
 use thalweg_proto::errors::{META_LEADER_ADDRESS, META_REFUSAL, Reason, WireError};
+use thalweg_proto::grant::Grant;
 use thalweg_proto::origin::Origin;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -100,6 +101,9 @@ impl Interceptor for CallHeaders {
             request.metadata_mut().insert(PEER_HEADER, shown);
         }
         Origin::current().write(request.metadata_mut());
+        if let Some(grant) = Grant::current() {
+            grant.write(request.metadata_mut());
+        }
         Ok(request)
     }
 }
