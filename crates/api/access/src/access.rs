@@ -68,6 +68,11 @@ impl Access {
         Arc::new(Access { config, catalog, clock, policies, audit, failed_signatures, used_tokens })
     }
 
+    /// The catalog by which this node decides now.
+    pub fn catalog(&self) -> Arc<Catalog> {
+        self.catalog.borrow().clone()
+    }
+
     /// The setting `auth` of this node.
     pub fn configured_auth(&self) -> Auth {
         self.config.auth

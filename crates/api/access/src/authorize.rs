@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use thalweg_aws_protocol::arn::StreamArn;
-use thalweg_catalog::{ConsumerRef, FanOutConsumer, Stream};
+use thalweg_catalog::{AccessKey, ConsumerRef, FanOutConsumer, Stream};
 use thalweg_types::StreamName;
 
 use crate::policy::PolicyContext;
@@ -131,7 +131,7 @@ impl fmt::Display for NotAuthorized {
         let on = stream.as_ref().map_or_else(String::new, |stream| format!(" on stream `{stream}`"));
         match denial {
             Denial::ByPolicy { .. } => write!(f, "a resource policy denies {action}{on} to access key `{key}`"),
-            Denial::NotAllowed if action == rule::USE_PLACE || action == rule::INVOKE_FUNCTION => {
+            Denial::NotAllowed if AccessKey::NAMED_ACTIONS.iter().any(|named| action.starts_with(named)) => {
                 write!(f, "access key `{key}` does not allow {action}{on}: use a key that has it in `--allow`")
             }
             Denial::NotAllowed => write!(
@@ -179,6 +179,14 @@ mod tests {
         assert!(!may(json!(null), "PutRecords", Some("audit")));
         assert!(!may(json!(null), "ListStreams", None) && may(json!(["List*"]), "ListStreams", None));
         assert!(!may(json!(["List*"]), "PutRecords", Some("orders")));
+    }
+
+    #[test]
+    fn no_pattern_reaches_the_stream_of_the_lease_tables() {
+        for pattern in ["*", "l*", "*@*", "lease-tables@_thalwe?"] {
+            let read = authorize((&[pattern], json!(["*"])), "limited", "GetRecords", Some("lease-tables@_thalweg"));
+            assert!(read.is_err(), "{pattern}");
+        }
     }
 
     #[test]

@@ -6,7 +6,8 @@
 //!            replay, failed_signatures
 //! ```
 //! A front reads the credentials of its protocol, and says which actions a call needs on which [`Resources`].
-//! [`Access::authorize`] decides. Read in this order: [`Access`], [`authorize`], [`rule`], [`policy`].
+//! [`Access::authorize`] decides. Read in this order: [`Access`], [`authorize`], [`rule`], [`policy`]. [`named`] decides
+//! about single functions and places, [`lists`] about the entries of lists, and [`open_calls`] when a call has to end.
 //!
 //! Holds: the Kinesis API, the Firehose API and gRPC reach the rule only through [`Access::authorize`], so they decide
 //! alike. A decision uses only this node's catalog, and calls no other node.
@@ -19,6 +20,9 @@ mod call_token;
 mod caller;
 mod failed_signatures;
 mod keys;
+mod lists;
+mod named;
+mod open_calls;
 mod policies;
 mod policy;
 mod replay;
@@ -33,7 +37,9 @@ pub use call_counts::{CallCounts, ErrorCount};
 pub use call_token::key_of_token;
 pub use caller::{Caller, Peer, caller_name, is_from_page};
 pub use keys::secrets_of;
+pub use named::{FIREHOSE_PREFIX, NamedUse};
+pub use open_calls::Revoked;
 pub use policy::{BadPolicy, Policy};
-pub use rule::{ADMINISTER, INVOKE_FUNCTION, READ_RECORDS, USE_PLACE};
+pub use rule::{ADMINISTER, INVOKE_FUNCTION, LIST_FUNCTIONS, READ_RECORDS, RUN_FUNCTION, USE_PLACE};
 pub use tables::{TablePolicy, TableResource};
 pub use voucher::{vouch_for, vouched_peer};

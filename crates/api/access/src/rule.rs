@@ -28,6 +28,12 @@ pub const USE_PLACE: &str = "UsePlace";
 /// The action of sending events to a function, at once or by a trigger or a delivery.
 pub const INVOKE_FUNCTION: &str = "InvokeFunction";
 
+/// The action of taking the invocations of a function, with their records.
+pub const RUN_FUNCTION: &str = "RunFunction";
+
+/// The action of listing and describing functions.
+pub const LIST_FUNCTIONS: &str = "ListFunctions";
+
 /// Whether an action uses something of the whole cluster, also when a call is about one stream.
 fn reaches_beyond_its_stream(action: &str) -> bool {
     [USE_PLACE, INVOKE_FUNCTION].contains(&action)
@@ -88,19 +94,37 @@ pub(crate) fn decide<'a>(
 /// Whether the key itself allows the action, without a policy.
 fn key_allows(key: &AccessKey, action: &str, stream: Option<&StreamName>) -> bool {
     if action == ADMINISTER {
-        return key.allowed.iter().flatten().any(|allowed| allowed == ADMINISTER);
+        return administers(key);
     }
     let reaches_beyond_its_stream = reaches_beyond_its_stream(action);
+    // The names are checked apart from this.
+    let is_for_some_names = key.named_rights().any(|(named, _)| named == action);
     let action = action.to_ascii_lowercase();
     let fits = |pattern: &String| matches(&pattern.to_ascii_lowercase(), &action);
-    let names_action = key.allowed.as_ref().map(|patterns| patterns.iter().any(fits));
+    let names_action = key.allowed.as_ref().map(|patterns| is_for_some_names || patterns.iter().any(fits));
     match (&key.streams, stream) {
         (None, _) => names_action.unwrap_or(true),
         // Such an action may be about all streams, as ListStreams is.
         (Some(_), None) => names_action.unwrap_or(false),
-        (Some(patterns), Some(stream)) => {
-            names_action.unwrap_or(!reaches_beyond_its_stream)
-                && patterns.iter().any(|pattern| matches(pattern, &stream.to_string()))
-        }
+        (Some(_), Some(stream)) => names_action.unwrap_or(!reaches_beyond_its_stream) && has_stream(key, stream),
     }
+}
+
+pub(crate) fn administers(key: &AccessKey) -> bool {
+    key.allowed.as_ref().is_some_and(|allowed| allowed.contains(ADMINISTER))
+}
+
+/// Whether a stream is among those of a key. The stream of the lease tables has the items of all applications, so only
+/// its exact name stands for it. Administrators reach those items anyway.
+pub(crate) fn has_stream(key: &AccessKey, stream: &StreamName) -> bool {
+    let name = stream.to_string();
+    match &key.streams {
+        Some(names) if stream.is_internal() && !administers(key) => names.contains(&name),
+        _ => has_name(key, &name),
+    }
+}
+
+/// Whether a name matches the patterns to which a key is limited, if it is.
+pub(crate) fn has_name(key: &AccessKey, name: &str) -> bool {
+    key.streams.as_ref().is_none_or(|patterns| patterns.iter().any(|pattern| matches(pattern, name)))
 }

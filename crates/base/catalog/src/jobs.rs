@@ -78,6 +78,9 @@ pub struct Job {
     pub definition: String,
     /// When the definition was changed last.
     pub changed_at: UnixMillis,
+    /// The caller that created it, as the event log names callers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub created_by: Option<String>,
     /// Whether the job is paused: it does nothing until it is resumed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_paused: bool,
@@ -121,6 +124,9 @@ pub enum JobChange {
         start: GroupStart,
         /// Shards in which it starts after a certain record.
         handled: HandledRecords,
+        /// The caller, as the event log names callers.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        created_by: Option<String>,
         /// Whether it does nothing until it is resumed.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         is_paused: bool,
@@ -193,6 +199,10 @@ pub(crate) fn check_definition(definition: &str) -> Result<(), Refusal> {
 }
 
 impl JobChange {
+    pub(crate) fn names_creator(&self) -> bool {
+        matches!(self, JobChange::Create { created_by: Some(_), .. })
+    }
+
     pub(crate) fn needs_room(&self) -> bool {
         matches!(self, JobChange::Create { .. } | JobChange::Define { .. } | JobChange::Secret(_))
     }

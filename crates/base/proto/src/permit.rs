@@ -1,8 +1,8 @@
-//! What the caller of a record service call may do with a stream.
+//! What the caller of a service may do with the resources that only the service knows.
 //!
 //! The front of a node knows the caller, and the service knows the stream of each message. So the front adds a
 //! [`CallerPermit`] to the extensions of a request, and the service asks it before it serves a message. Without a
-//! permit nothing is allowed.
+//! permit no record and no function may be used. A list asks it for each of its entries.
 
 use std::fmt;
 use std::sync::Arc;
@@ -22,10 +22,29 @@ pub enum RecordUse<'a> {
     Subscribe(&'a str),
 }
 
+/// Something that an answer may show.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shown<'a> {
+    /// A stream, or one of its jobs.
+    Stream(StreamId),
+    /// A function.
+    Function(&'a str),
+    /// An application of the KCL, which has the name of its lease table.
+    Application(&'a str),
+    /// Records whose stream is unknown.
+    AnyRecords,
+}
+
 /// Decides about one caller.
 pub trait Permit: Send + Sync + 'static {
     /// Returns the reason if the caller may not do this with the stream, as of now.
     fn check(&self, stream: StreamId, record_use: RecordUse<'_>) -> Result<(), WireError>;
+
+    /// Returns the reason if the caller may not perform the action of its call with this function.
+    fn check_function(&self, name: &str) -> Result<(), WireError>;
+
+    /// Whether the answer to the call may show this.
+    fn covers(&self, shown: Shown<'_>) -> bool;
 }
 
 /// The permit of a request's caller.
@@ -58,9 +77,26 @@ impl CallerPermit {
 
     /// Returns the reason if the caller may not do this with the stream, as of now.
     pub fn check(&self, stream: StreamId, record_use: RecordUse<'_>) -> Result<(), WireError> {
+        self.ask(|permit| permit.check(stream, record_use))
+    }
+
+    /// Returns the reason if the caller may not perform the action of its call with this function.
+    pub fn check_function(&self, name: &str) -> Result<(), WireError> {
+        self.ask(|permit| permit.check_function(name))
+    }
+
+    /// Whether the answer may show this. The port has authorized the call as a whole, and rules only narrow that.
+    pub fn covers(&self, shown: Shown<'_>) -> bool {
+        match &self.0 {
+            Allowed::ByRules(permit) => permit.covers(shown),
+            Allowed::Everything | Allowed::Nothing => true,
+        }
+    }
+
+    fn ask(&self, check: impl FnOnce(&dyn Permit) -> Result<(), WireError>) -> Result<(), WireError> {
         match &self.0 {
             Allowed::Everything => Ok(()),
-            Allowed::ByRules(permit) => permit.check(stream, record_use),
+            Allowed::ByRules(permit) => check(&**permit),
             Allowed::Nothing => {
                 Err(WireError::new(Reason::PermissionDenied, "the node has not decided what this call may do"))
             }

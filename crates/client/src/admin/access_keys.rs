@@ -8,6 +8,7 @@ use std::time::Duration;
 use thalweg_catalog::{AccessKey, FeatureLevel, Secret};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1;
+pub use thalweg_proto::v1::JobOfKey;
 use thalweg_proto::wire;
 use thalweg_types::UnixMillis;
 
@@ -128,11 +129,16 @@ impl Cluster {
 
     /// Deletes an access key. Requests that are signed with it are refused from now on.
     pub async fn delete_access_key(&self, id: &str) -> Result<(), CallError> {
+        self.revoke_access_key(id).await.map(drop)
+    }
+
+    /// As [`Cluster::delete_access_key`]. Returns the jobs that the key has created, which go on.
+    pub async fn revoke_access_key(&self, id: &str) -> Result<Vec<JobOfKey>, CallError> {
         let call = |line| {
             let request = v1::DeleteAccessKeyRequest { id: id.to_owned() };
             async move { stub::cluster(line).delete_access_key(request).await }
         };
-        self.client().call(Idempotency::NotIdempotent, call).await.map(drop)
+        Ok(self.client().call(Idempotency::NotIdempotent, call).await?.jobs)
     }
 
     /// Replaces the secret of the cluster, and with it the operator's key. Returns how long the former ones are still

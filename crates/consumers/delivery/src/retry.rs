@@ -4,6 +4,8 @@
 //! written, under names that follow from its own name and content. So a call that is repeated, here or at another node,
 //! writes nothing twice. Objects of other deliveries and programs in the same folder are left alone.
 
+mod source;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -21,6 +23,7 @@ use crate::function::{Transformer, Verdicts};
 use crate::naming::{Naming, is_error_of};
 use crate::storage::{Existing, Object, Storage};
 use crate::target::{Target, TargetError};
+pub(crate) use source::Source;
 
 /// Objects of the error output that one call reads, and the bytes after which it reads no further one.
 const OBJECTS_MAX: usize = 50;
@@ -32,16 +35,20 @@ pub(crate) struct Retried {
     pub(crate) records: u64,
     /// Those that are in the error output again.
     pub(crate) refused: u64,
+    /// Objects that may be those of a former delivery of this name.
+    pub(crate) skipped_objects: u64,
     /// The object after which the next call goes on; `None` if there are no more.
     pub(crate) next: Option<String>,
 }
 
-/// Delivers some objects of the error output again: those whose names follow `after`.
+/// Delivers some objects of the error output again: those whose names follow `after`. With `only`, objects
+/// that may have the records of another stream are left alone.
 pub(crate) async fn retry(
     (delivery, version): (&str, u64),
     (definition, function): (&Definition, Option<&Transformer>),
     target: &Target,
     after: &str,
+    only: Option<&Source<'_>>,
 ) -> Result<Retried, TargetError> {
     let (Some(errors), Some((_, prefix))) = (&target.errors, definition.errors(delivery)?) else {
         return Ok(Retried::default());
@@ -50,10 +57,17 @@ pub(crate) async fn retry(
     let (mut retried, mut bytes) = (Retried::default(), 0);
     for _ in 0..OBJECTS_MAX {
         let Some(name) = names.pop_first() else { break };
+        retried.next = Some(name.clone()).filter(|_| !names.is_empty());
         if let Some(lines) = errors.get(&name).await? {
             bytes += lines.len();
             let (source, read_lines, mut contents) = (name.clone(), lines.clone(), Contents::new(definition));
             let (records, number, time) = compute(move || read(&source, &read_lines)).await?;
+            if let Some(source) = only
+                && !source.has_produced(&records).await?
+            {
+                retried.skipped_objects += 1;
+                break;
+            }
             let kept = KeptVerdicts::of(target, delivery, number);
             let contents = match function {
                 Some(function) => {
@@ -84,7 +98,6 @@ pub(crate) async fn retry(
                 kept.delete().await;
             }
         }
-        retried.next = Some(name).filter(|_| !names.is_empty());
         // A function may take as long as the caller waits.
         if bytes >= BYTES_MAX || function.is_some() {
             break;

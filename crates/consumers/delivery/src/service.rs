@@ -15,6 +15,7 @@ use thalweg_lambda::Dispatcher;
 use thalweg_node_handles::ChangeCatalog;
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError};
+use thalweg_proto::permit::{CallerPermit, Shown};
 use thalweg_proto::v1::delivery_service_server::{DeliveryService, DeliveryServiceServer};
 use thalweg_proto::v1::*;
 use thalweg_proto::wire;
@@ -27,7 +28,7 @@ use crate::definition::{Definition, Destination};
 use crate::function::Transformer;
 use crate::naming::Naming;
 use crate::read::{Reader, Until};
-use crate::retry::{self, Retried};
+use crate::retry::{self, Retried, Source};
 use crate::target::{Outside, Target, TargetError};
 use messages::{from_message, to_json, to_message};
 
@@ -137,7 +138,7 @@ impl DeliveryApi {
         Ok(flushed.job.flush_until.map_or(0, |until| until.0))
     }
 
-    async fn retry(&self, name: &str, after: &str) -> Result<RetryDeliveryResponse, WireError> {
+    async fn retry(&self, name: &str, after: &str, permit: &CallerPermit) -> Result<RetryDeliveryResponse, WireError> {
         self.jobs.must_not_be_held()?;
         let _turn = self.retries.lock().await;
         let found = self.jobs.find(name).await?;
@@ -146,9 +147,12 @@ impl DeliveryApi {
         let failed = |error: TargetError| WireError::new(Reason::Unavailable, error.to_string());
         let target = Target::of(&definition, &self.catalog.borrow().clone(), &self.outside, None).map_err(failed)?;
         let function = Transformer::of(&definition, (name, &found.stream.name), &self.functions);
-        let retried = retry::retry((name, found.job.version), (&definition, function.as_ref()), &target, after).await;
-        let Retried { records, refused, next } = retried.map_err(failed)?;
-        Ok(RetryDeliveryResponse { records, refused, next: next.unwrap_or_default() })
+        let source = Source { client: &self.client, stream: &found.stream, created_at: found.group.created_at };
+        let only = (!permit.covers(Shown::AnyRecords)).then_some(&source);
+        let retried =
+            retry::retry((name, found.job.version), (&definition, function.as_ref()), &target, after, only).await;
+        let Retried { records, refused, skipped_objects, next } = retried.map_err(failed)?;
+        Ok(RetryDeliveryResponse { records, refused, skipped_objects, next: next.unwrap_or_default() })
     }
 
     async fn preview(&self, request: PreviewDeliveryRequest) -> Result<PreviewDeliveryResponse, WireError> {
@@ -215,7 +219,8 @@ impl DeliveryService for DeliveryApi {
     }
 
     async fn list_deliveries(&self, request: Request<ListDeliveriesRequest>) -> Answer<ListDeliveriesResponse> {
-        let deliveries = self.jobs.list(&request.into_inner().stream_name).await?.iter().map(to_message).collect();
+        let found = self.jobs.list(&request.get_ref().stream_name, &CallerPermit::of(&request)).await?;
+        let deliveries = found.iter().map(to_message).collect();
         Ok(Response::new(ListDeliveriesResponse { deliveries }))
     }
 
@@ -236,8 +241,9 @@ impl DeliveryService for DeliveryApi {
     }
 
     async fn retry_delivery(&self, request: Request<RetryDeliveryRequest>) -> Answer<RetryDeliveryResponse> {
+        let permit = CallerPermit::of(&request);
         let RetryDeliveryRequest { name, after } = request.into_inner();
-        Ok(Response::new(self.retry(&name, &after).await?))
+        Ok(Response::new(self.retry(&name, &after, &permit).await?))
     }
 
     async fn preview_delivery(&self, request: Request<PreviewDeliveryRequest>) -> Answer<PreviewDeliveryResponse> {

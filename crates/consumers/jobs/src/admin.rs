@@ -12,6 +12,8 @@ use thalweg_consumer_groups::{ConsumerGroupApi, Parts};
 use thalweg_node_handles::{ChangeCatalog, NodeHandles, catalog_with};
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
+use thalweg_proto::origin::Origin;
+use thalweg_proto::permit::{CallerPermit, Shown};
 use thalweg_proto::v1::DescribeGroupResponse;
 use thalweg_types::{StreamName, visible};
 use tokio::sync::watch;
@@ -75,13 +77,14 @@ impl JobAdmin {
         catalog.stream(name).cloned().ok_or_else(unknown)
     }
 
-    /// The jobs of a stream by name, or those of all streams if its name is empty.
-    pub async fn list(&self, stream: &str) -> Result<Vec<FoundJob>, WireError> {
+    /// The jobs of a stream by name, or those of all streams that the permit covers if its name is empty.
+    pub async fn list(&self, stream: &str, permit: &CallerPermit) -> Result<Vec<FoundJob>, WireError> {
         let only = if stream.is_empty() { None } else { Some(self.stream(&stream_name(stream)?).await?.id) };
         let catalog = self.catalog.borrow().clone();
         let mut found: Vec<FoundJob> = catalog
             .jobs()
             .filter(|(stream, _, job)| job.kind == self.kind && only.is_none_or(|only| only == stream.id))
+            .filter(|(stream, _, _)| permit.covers(Shown::Stream(stream.id)))
             .map(|(stream, group, job)| FoundJob { stream: stream.clone(), group: group.clone(), job: job.clone() })
             .collect();
         found.sort_by(|one, other| one.name().cmp(other.name()));
@@ -124,7 +127,9 @@ impl JobAdmin {
         self.must_be_upgraded().await?;
         let is_new = self.catalog.borrow().find_job(self.kind, name).is_none();
         let handled = if is_new { self.groups.newest(stream, start).await } else { HandledRecords::new() };
-        let create = JobChange::Create { kind: self.kind, definition, hold_ms, start, handled, is_paused };
+        let keeps_creators = self.catalog.borrow().feature_level() >= FeatureLevel::MANAGED_JOBS;
+        let created_by = Origin::current().caller.filter(|_| keeps_creators).as_deref().map(str::to_owned);
+        let create = JobChange::Create { kind: self.kind, definition, hold_ms, start, handled, created_by, is_paused };
         self.propose(stream, name, create).await
     }
 

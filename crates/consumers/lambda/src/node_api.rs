@@ -17,7 +17,7 @@ use http::request::Parts;
 use http::{HeaderMap, StatusCode, Version, header};
 use sha2::{Digest, Sha256};
 use thalweg_access::{Access, AuditedCall, Auth, Peer, is_from_page};
-use thalweg_catalog::Function;
+use thalweg_catalog::{Catalog, Function};
 use thalweg_client::functions::Taken;
 use thalweg_proto::errors::Reason;
 use tokio::sync::watch;
@@ -131,7 +131,18 @@ impl NodeApi {
             if let Err(refused) = self.admit(head, name, secret).await {
                 return refused;
             }
-            match self.dispatcher.take(name, false).await {
+            let mut catalog = self.dispatcher.parts().catalog.clone();
+            let is_shut_out = |catalog: &Arc<Catalog>| {
+                let auth = self.access.configured_auth().within(catalog);
+                !catalog.function(name).is_some_and(|function| is_admitted(function, secret, auth))
+            };
+            let shut_out = async { catalog.wait_for(is_shut_out).await.is_ok() };
+            let taken = tokio::select! {
+                biased;
+                true = shut_out => continue,
+                taken = self.dispatcher.take(name, false) => taken,
+            };
+            match taken {
                 Ok(Some(taken)) => return self.hand_out(head, taken),
                 Ok(None) => {}
                 Err(error) if *self.dispatcher.parts().stopping.borrow() => {

@@ -13,6 +13,7 @@ use thalweg_client::functions::Taken;
 use thalweg_jobs::JobAdmin;
 use thalweg_node_handles::{ChangeCatalog, NodeHandles};
 use thalweg_proto::errors::{Reason, WireError};
+use thalweg_proto::permit::{CallerPermit, Shown};
 use thalweg_proto::v1::function_service_server::{FunctionService, FunctionServiceServer};
 use thalweg_proto::v1::*;
 use thalweg_types::UnixMillis;
@@ -74,12 +75,14 @@ fn define(given: Function, secret: String) -> Result<thalweg_catalog::Function, 
     Ok(thalweg_catalog::Function { name: given.name, url, concurrency, timeout_ms, secret, changed_at: UnixMillis(0) })
 }
 
-/// The function and the group of each job that names one. Triggers and deliveries have it in the same member.
-fn uses(catalog: &Catalog) -> Vec<(String, String)> {
+/// The function and the group of each job that names one and that the permit covers. Triggers and deliveries have it in
+/// the same member.
+fn uses(catalog: &Catalog, permit: &CallerPermit) -> Vec<(String, String)> {
     let function = |definition: &str| {
         Some(serde_json::from_str::<serde_json::Value>(definition).ok()?["function"].as_str()?.to_owned())
     };
-    catalog.jobs().filter_map(|(_, group, job)| Some((function(&job.definition)?, group.name.clone()))).collect()
+    let covered = catalog.jobs().filter(|(stream, _, _)| permit.covers(Shown::Stream(stream.id)));
+    covered.filter_map(|(_, group, job)| Some((function(&job.definition)?, group.name.clone()))).collect()
 }
 
 fn used_by(name: &str, uses: &[(String, String)]) -> Vec<String> {
@@ -103,9 +106,9 @@ impl FunctionApi {
         self.dispatcher.parts().catalog.borrow().clone()
     }
 
-    async fn message_of(&self, name: &str) -> Result<Option<Function>, WireError> {
+    async fn message_of(&self, name: &str, permit: &CallerPermit) -> Result<Option<Function>, WireError> {
         let function = self.dispatcher.find(name).await?;
-        Ok(Some(to_message(&function, &uses(&self.catalog()))))
+        Ok(Some(to_message(&function, &uses(&self.catalog(), permit))))
     }
 }
 
@@ -116,6 +119,7 @@ impl FunctionService for FunctionApi {
     type TakeInvocationStream = BoxStream<'static, Result<Invocation, Status>>;
 
     async fn put_function(&self, request: Request<PutFunctionRequest>) -> Answer<PutFunctionResponse> {
+        let permit = CallerPermit::of(&request);
         let PutFunctionRequest { function, secret } = request.into_inner();
         let function = define(function.unwrap_or_default(), secret)?;
         if let Some(url) = &function.url {
@@ -124,28 +128,32 @@ impl FunctionService for FunctionApi {
         self.jobs.must_be_upgraded().await?;
         let name = function.name.clone();
         (self.change)(CatalogOperation::PutFunction { function: Box::new(function) }).await?;
-        Ok(Response::new(PutFunctionResponse { function: self.message_of(&name).await? }))
+        Ok(Response::new(PutFunctionResponse { function: self.message_of(&name, &permit).await? }))
     }
 
-    async fn list_functions(&self, _: Request<ListFunctionsRequest>) -> Answer<ListFunctionsResponse> {
+    async fn list_functions(&self, request: Request<ListFunctionsRequest>) -> Answer<ListFunctionsResponse> {
         let catalog = self.catalog();
-        let uses = uses(&catalog);
-        let functions = catalog.functions().map(|function| to_message(function, &uses)).collect();
+        let permit = CallerPermit::of(&request);
+        let uses = uses(&catalog, &permit);
+        let covered = catalog.functions().filter(|function| permit.covers(Shown::Function(&function.name)));
+        let functions = covered.map(|function| to_message(function, &uses)).collect();
         Ok(Response::new(ListFunctionsResponse { functions }))
     }
 
     async fn describe_function(&self, request: Request<DescribeFunctionRequest>) -> Answer<DescribeFunctionResponse> {
+        let permit = CallerPermit::of(&request);
         let DescribeFunctionRequest { name, forwarded } = request.into_inner();
         let inbox = self.dispatcher.describe(&name, forwarded).await?;
-        Ok(Response::new(DescribeFunctionResponse { function: self.message_of(&name).await?, ..inbox }))
+        Ok(Response::new(DescribeFunctionResponse { function: self.message_of(&name, &permit).await?, ..inbox }))
     }
 
     async fn delete_function(&self, request: Request<DeleteFunctionRequest>) -> Answer<DeleteFunctionResponse> {
         let name = request.into_inner().name;
         self.jobs.must_be_upgraded().await?;
+        let all = CallerPermit::everything();
         // A job may have been deleted at another node a moment ago.
-        let catalog = self.jobs.catalog_soon(|catalog| used_by(&name, &uses(catalog)).is_empty()).await;
-        if let Some(job) = used_by(&name, &uses(&catalog)).first() {
+        let catalog = self.jobs.catalog_soon(|catalog| used_by(&name, &uses(catalog, &all)).is_empty()).await;
+        if let Some(job) = used_by(&name, &uses(&catalog, &all)).first() {
             let text = format!("`{job}` calls the function `{name}`: change or delete that first");
             return Err(WireError::new(Reason::InUse, text).into());
         }
@@ -154,6 +162,7 @@ impl FunctionService for FunctionApi {
     }
 
     async fn invoke_function(&self, request: Request<InvokeFunctionRequest>) -> Answer<InvokeFunctionResponse> {
+        CallerPermit::of(&request).check_function(&request.get_ref().name)?;
         let InvokeFunctionRequest { name, payload, timeout_ms, forwarded } = request.into_inner();
         let timeout = (timeout_ms > 0).then(|| Duration::from_millis(timeout_ms));
         let outcome = self.dispatcher.invoke_for(&name, payload, timeout, forwarded).await?;
@@ -176,6 +185,10 @@ impl FunctionService for FunctionApi {
     }
 
     async fn finish_invocation(&self, request: Request<FinishInvocationRequest>) -> Answer<FinishInvocationResponse> {
+        // Otherwise the id of the invocation, which cannot be guessed, is the right to answer it.
+        if !request.get_ref().not_started.is_empty() {
+            CallerPermit::of(&request).check_function(&request.get_ref().not_started)?;
+        }
         self.dispatcher.finish(request.into_inner()).await?;
         Ok(Response::new(FinishInvocationResponse {}))
     }

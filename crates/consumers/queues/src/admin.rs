@@ -167,8 +167,12 @@ impl QueueApi {
         Ok(letters.take(limit as usize).collect().await)
     }
 
-    pub(crate) async fn list(&self, request: v1::ListQueuesRequest) -> Result<v1::ListQueuesResponse, WireError> {
-        let found = self.jobs.list(&request.stream_name).await?;
+    pub(crate) async fn list(
+        &self,
+        request: v1::ListQueuesRequest,
+        permit: &CallerPermit,
+    ) -> Result<v1::ListQueuesResponse, WireError> {
+        let found = self.jobs.list(&request.stream_name, permit).await?;
         Ok(v1::ListQueuesResponse { queues: found.iter().filter_map(message).collect() })
     }
 

@@ -77,6 +77,7 @@ pub(crate) fn to_message(stream: &Stream, group: &ConsumerGroup) -> Option<v1::Q
         settings: Some(v1::QueueSettings { visibility_ms: Some(visibility_ms), max_receives: Some(max_receives) }),
         id,
         created_ms: group.created_at.0,
+        created_by: group.job.as_ref()?.created_by.clone().unwrap_or_default(),
         start: Some(wire::to_group_start(group.start)),
         tags: tags.into_iter().collect(),
     })

@@ -127,7 +127,8 @@ impl QueueService for QueueApi {
     }
 
     async fn list_queues(&self, request: Request<ListQueuesRequest>) -> Answer<ListQueuesResponse> {
-        Ok(Response::new(self.list(request.into_inner()).await?))
+        let permit = CallerPermit::of(&request);
+        Ok(Response::new(self.list(request.into_inner(), &permit).await?))
     }
 
     async fn seek_queue(&self, request: Request<SeekQueueRequest>) -> Answer<SeekQueueResponse> {

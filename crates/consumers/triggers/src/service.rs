@@ -123,6 +123,7 @@ fn to_message(found: &FoundJob) -> Trigger {
         version: found.job.version,
         paused: found.job.is_paused,
         created_ms: found.group.created_at.0,
+        created_by: found.job.created_by.clone().unwrap_or_default(),
         changed_ms: found.job.changed_at.0,
         start: Some(wire::to_group_start(found.group.start)),
     }
@@ -151,7 +152,7 @@ impl TriggerService for TriggerApi {
     }
 
     async fn list_triggers(&self, request: Request<ListTriggersRequest>) -> Answer<ListTriggersResponse> {
-        let found = self.jobs.list(&request.into_inner().stream_name).await?;
+        let found = self.jobs.list(&request.get_ref().stream_name, &CallerPermit::of(&request)).await?;
         Ok(Response::new(ListTriggersResponse { triggers: found.iter().map(to_message).collect() }))
     }
 

@@ -379,16 +379,25 @@ async fn retry(args: NameArgs) -> anyhow::Result<()> {
     let cluster = args.connect.open()?;
     let deliveries = cluster.client().deliveries();
     let (mut records, mut refused, mut after) = (0, 0, String::new());
+    let mut skipped = 0;
     loop {
         let retrying = deliveries.retry(&args.name, &after);
         let retried = cluster.change(format!("delivering records of `{}` again", args.name), LOOK, retrying).await?;
         (records, refused) = (records + retried.records, refused + retried.refused);
+        skipped += retried.skipped_objects;
         after = retried.next;
         if after.is_empty() {
             break;
         }
     }
-    let object = serde_json::json!({"delivery": args.name, "records": records, "refused": refused});
+    if skipped > 0 {
+        tell(&format!(
+            "objects left alone: {skipped}. They may be those of a former delivery of this name; a key that may read \
+             all streams delivers them too"
+        ));
+    }
+    let object =
+        serde_json::json!({"delivery": args.name, "records": records, "refused": refused, "skipped_objects": skipped});
     let facts = [("delivered again", (records - refused).to_string()), ("refused again", refused.to_string())];
     Ok(print_facts(args.output.format(), &facts, &object)?)
 }

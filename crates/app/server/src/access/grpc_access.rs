@@ -10,13 +10,18 @@
 //!
 //! The Kinesis fronts of the nodes call with a key that is derived from the cluster's secret. The credential itself
 //! is described in [`thalweg_proto::credentials`]. The permission that a method needs is in [`methods`], and
-//! [`Access::authorize`] decides what a key allows, as for all fronts.
+//! [`Access::authorize`] decides what a key allows, as for all fronts. [`granted`] confines what a front does for a
+//! request, and [`open_call`] ends a call whose caller has lost the right to it.
 
+mod authorize;
 mod by_address;
+mod granted;
 mod jobs;
 mod message;
 mod methods;
+mod open_call;
 mod records;
+mod required;
 
 use std::sync::Arc;
 
@@ -29,15 +34,15 @@ use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use thalweg_access::{
-    Access, AuditedCall, Auth, CallCounts, Caller, NotAuthorized, Peer, caller_name, is_from_page, key_of_token,
-    request_id, vouched_peer,
+    Access, AuditedCall, Auth, CallCounts, NotAuthorized, Peer, caller_name, is_from_page, key_of_token, request_id,
+    vouched_peer,
 };
 use thalweg_catalog::{Catalog, FeatureLevel};
 use thalweg_controller::ClusterImage;
-use thalweg_proto::convert::stream_name;
 use thalweg_proto::credentials::{CallToken, NODE_KEY, PEER_HEADER, TOKEN_HEADER, is_derived};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::failure_log::FailureLog;
+use thalweg_proto::grant::{GRANT_HEADER, Grant};
 use thalweg_proto::origin::{self, Origin, REQUEST_ID_HEADER, RequestId};
 use thalweg_proto::permit::CallerPermit;
 use thalweg_proto::public_methods;
@@ -81,6 +86,8 @@ struct Authorized {
     key: Option<String>,
     /// The stream that the call names, if the call was judged by it.
     stream: Option<String>,
+    /// Ends the call early.
+    end: Option<open_call::CallEnd>,
 }
 
 impl GrpcAccess {
@@ -144,8 +151,15 @@ impl GrpcAccess {
         let origin = Origin { request_id: Some(id), caller };
         let named = named_key(request.headers());
         match self.check_caller(request).await {
-            Ok(Authorized { request, key, stream }) => {
-                let Ok(response) = origin.run(services.oneshot(request)).await;
+            Ok(Authorized { request, key, stream, end }) => {
+                let answer = async {
+                    let Ok(response) = origin.run(services.oneshot(request)).await;
+                    response
+                };
+                let response = match end {
+                    Some(end) => end.limit(answer).await,
+                    None => answer.await,
+                };
                 if is_change && !is_of_front {
                     let failure = failure_of(&response);
                     let call = AuditedCall { key: key.as_deref(), peer, action, stream: stream.as_deref() };
@@ -189,6 +203,9 @@ impl GrpcAccess {
         if key.is_none() && is_from_page(request.headers()) {
             return Err(WireError::new(Reason::PermissionDenied, "web pages may not call the gRPC API"));
         }
+        if let Some(shown) = request.headers().get(GRANT_HEADER).filter(|_| key.as_deref() == Some(NODE_KEY)) {
+            return self.confine(Grant::read(shown.to_str().unwrap_or_default()), request).await;
+        }
         match &key {
             Some(known) if self.auth() == Auth::Required && !is_derived(known) => {
                 self.authorize(known.clone(), request).await
@@ -196,45 +213,9 @@ impl GrpcAccess {
             _ => {
                 let (mut request, stream) = changed_stream(request, &self.image).await?;
                 request.extensions_mut().insert(CallerPermit::everything());
-                Ok(Authorized { request, key, stream })
+                Ok(Authorized { request, key, stream, end: None })
             }
         }
-    }
-
-    async fn authorize(&self, key: String, mut request: Request) -> Result<Authorized, WireError> {
-        let authorized = |request, stream| Authorized { request, key: Some(key.clone()), stream };
-        let method = request.uri().path().to_owned();
-        let caller = Caller { key: key.clone(), peer: request.extensions().get::<Peer>().copied() };
-        if methods::needs_no_action(&method) {
-            return Ok(authorized(request, None));
-        }
-        if methods::is_about_records(&method) {
-            let permit = records::RecordPermit::new(caller, self.access.clone(), self.image.clone());
-            request.extensions_mut().insert(CallerPermit::new(permit));
-            return Ok(authorized(request, None));
-        }
-        let (message, mut request) = match methods::has_fixed_permission(&method) {
-            true => (Default::default(), request),
-            false => message::peek(request).await?,
-        };
-        let Some(required) = methods::required_permission(&method, &message)? else {
-            return Err(WireError::new(Reason::InvalidArgument, format!("there is no method {method}")));
-        };
-        let (named, unknown_job) = match &required.job {
-            None => (required.stream, None),
-            Some((kind, name)) => match jobs::wait_for_stream_of(self.image.clone(), (*kind, name)).await {
-                Ok(stream) => (Some(stream), None),
-                Err(unknown) => (None, Some(unknown)),
-            },
-        };
-        // A stream without a valid name does not exist, and the service says what is wrong with the name.
-        let stream = named.as_deref().and_then(|name| stream_name(name).ok());
-        let resources = self.access.resources(stream.as_ref(), required.consumer.as_deref());
-        self.access.authorize(&caller, &required.actions, &resources).map_err(refused)?;
-        // A service asks the permit about further streams, such as that for the dead letters of a trigger.
-        let permit = records::RecordPermit::new(caller, self.access.clone(), self.image.clone());
-        request.extensions_mut().insert(CallerPermit::new(permit));
-        unknown_job.map_or_else(|| Ok(authorized(request, named)), Err)
     }
 
     /// Returns the access key of a call, if it shows one and keys are checked, or the reason to refuse the call.
@@ -480,6 +461,27 @@ mod tests {
             let written = headers[http::header::AUTHORIZATION].to_str().unwrap().replacen("THALWEG", "Thalweg", 1);
             let headers = HeaderMap::from_iter([(http::header::AUTHORIZATION, written.parse().unwrap())]);
             assert_eq!(access.identify(method, &headers, None).await.is_ok(), again, "{method}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_front_reaches_only_what_the_grant_of_its_request_has() {
+        use thalweg_proto::encode;
+        use thalweg_proto::v1::{DeletePlaceRequest, DeleteStreamRequest};
+        let stream = |name: &str| encode(&DeleteStreamRequest { name: name.to_owned(), ..Default::default() });
+        for (method, message, is_served) in [
+            ("StreamService/DeleteStream", stream("a"), true),
+            ("StreamService/DeleteStream", stream("b"), false),
+            ("DeliveryService/DeletePlace", encode(&DeletePlaceRequest { name: "a".to_owned() }), false),
+            ("ClusterService/CreateAccessKey", Vec::new(), false),
+            ("TableService/ReadTables", Vec::new(), false),
+        ] {
+            let method = format!("/thalweg.v1.{method}");
+            let body = [&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat();
+            let request = Request::post(&method).header(TOKEN_HEADER, node_token(&method, 1_000_000_000));
+            let request = request.header(GRANT_HEADER, "for stream/a").body(body.into()).unwrap();
+            let refused = access(Auth::Required, image_with("a:1")).check_caller(request).await.err();
+            assert_eq!(refused.map(|error| error.reason), (!is_served).then_some(Reason::PermissionDenied), "{method}");
         }
     }
 

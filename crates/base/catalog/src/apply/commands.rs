@@ -73,6 +73,9 @@ impl Command {
                 (FeatureLevel::INCIDENTS, CatalogGrowth::Content)
             }
             Command::DeleteGroup { .. } => (NAMED_PEERS, CatalogGrowth::Nothing),
+            Command::ChangeJob { change, .. } if change.names_creator() => {
+                (FeatureLevel::MANAGED_JOBS, CatalogGrowth::Content)
+            }
             Command::ChangeJob { change, .. } if !change.needs_room() => (FeatureLevel::JOBS, CatalogGrowth::Nothing),
             Command::ChangeJob { .. } | Command::PutPlace { .. } => (FeatureLevel::JOBS, CatalogGrowth::Content),
             Command::PutSchema { .. } => (FeatureLevel::JOBS, CatalogGrowth::Content),
@@ -80,6 +83,9 @@ impl Command {
             Command::PutFunction { .. } => (FeatureLevel::JOBS, CatalogGrowth::Content),
             Command::DeleteFunction { .. } => (FeatureLevel::JOBS, CatalogGrowth::Nothing),
             Command::DeletePlace { .. } => (FeatureLevel::JOBS, CatalogGrowth::Nothing),
+            Command::CreateAccessKey { key } if key.named_rights().next().is_some() => {
+                (FeatureLevel::MANAGED_JOBS, CatalogGrowth::Content)
+            }
             Command::CreateAccessKey { key } if key.streams.is_some() => (NAMED_PEERS, CatalogGrowth::Content),
             Command::CreateAccessKey { .. } => (FIRST, CatalogGrowth::Content),
             Command::DeleteAccessKey { .. } => (FIRST, CatalogGrowth::Nothing),

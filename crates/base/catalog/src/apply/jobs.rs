@@ -49,7 +49,7 @@ impl Catalog {
     }
 
     fn create_job(&mut self, stream: &StreamName, group: &str, change: &JobChange, now: UnixMillis) -> Outcome {
-        let JobChange::Create { kind, definition, hold_ms, start, handled, is_paused } = change else {
+        let JobChange::Create { kind, definition, hold_ms, start, handled, created_by, is_paused } = change else {
             return Ok(Applied::Unchanged);
         };
         jobs::check_group_name(*kind, group)?;
@@ -74,6 +74,7 @@ impl Catalog {
             definition,
             hold_ms,
             changed_at: now,
+            created_by: created_by.clone(),
             is_paused: *is_paused,
             flush_until: None,
             secret: None,

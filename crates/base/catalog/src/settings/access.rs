@@ -72,7 +72,7 @@ pub struct AccessKey {
     /// `None`: the key may do whatever no resource policy denies. Otherwise it is restricted to what
     /// resource policies allow, and to the actions that match these patterns, on any resource. A pattern
     /// is an action without its service, such as `Describe*`. `*` stands for any text and `?` for one
-    /// character.
+    /// character. One of [`AccessKey::NAMED_ACTIONS`] may be limited to names, as in `RunFunction:mail-*`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub allowed: Option<BTreeSet<String>>,
     /// `None`: what the key itself allows holds for streams of every name. Otherwise it holds for streams whose
@@ -82,6 +82,14 @@ pub struct AccessKey {
 }
 
 impl AccessKey {
+    /// The actions that may be limited to functions or places with certain names.
+    pub const NAMED_ACTIONS: [&str; 4] = ["InvokeFunction", "ListFunctions", "RunFunction", "UsePlace"];
+
+    /// The actions that are limited to names, each with a pattern of such names.
+    pub fn named_rights(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.allowed.iter().flatten().filter_map(|allowed| allowed.split_once(':'))
+    }
+
     pub(crate) fn check(&self) -> Result<(), Refusal> {
         let allowed = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'.' | b'-');
         if !(1..=ACCESS_KEY_ID_CHARS_MAX).contains(&self.id.len()) || !self.id.bytes().all(allowed) {
@@ -101,10 +109,13 @@ impl AccessKey {
     }
 }
 
-fn check_streams(patterns: &BTreeSet<String>) -> Result<(), Refusal> {
+fn is_pattern_of_names(text: &str) -> bool {
     let allowed = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'.' | b'-' | b'@' | b'*' | b'?');
-    let good = |text: &&String| (1..=STREAM_PATTERN_CHARS_MAX).contains(&text.len()) && text.bytes().all(allowed);
-    if let Some(bad) = patterns.iter().find(|text| !good(text)) {
+    (1..=STREAM_PATTERN_CHARS_MAX).contains(&text.len()) && text.bytes().all(allowed)
+}
+
+fn check_streams(patterns: &BTreeSet<String>) -> Result<(), Refusal> {
+    if let Some(bad) = patterns.iter().find(|text| !is_pattern_of_names(text)) {
         return Err(Refusal::AllowedStream { pattern: tags::shown(bad) });
     }
     let count = patterns.len();
@@ -113,7 +124,10 @@ fn check_streams(patterns: &BTreeSet<String>) -> Result<(), Refusal> {
 
 fn check_actions(patterns: &BTreeSet<String>) -> Result<(), Refusal> {
     let allowed = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'*' | b'?');
-    let good = |text: &&String| (1..=ACTION_CHARS_MAX).contains(&text.len()) && text.bytes().all(allowed);
+    let good = |text: &&String| match text.split_once(':') {
+        Some((action, names)) => AccessKey::NAMED_ACTIONS.contains(&action) && is_pattern_of_names(names),
+        None => (1..=ACTION_CHARS_MAX).contains(&text.len()) && text.bytes().all(allowed),
+    };
     if let Some(bad) = patterns.iter().find(|text| !good(text)) {
         return Err(Refusal::AllowedAction { action: tags::shown(bad) });
     }

@@ -287,7 +287,7 @@ impl ClusterService for Node {
         request: Request<v1::DeleteAccessKeyRequest>,
     ) -> Result<Response<v1::DeleteAccessKeyResponse>, Status> {
         self.fake.look().access_keys.remove(&request.into_inner().id);
-        Ok(Response::new(v1::DeleteAccessKeyResponse {}))
+        Ok(Response::new(v1::DeleteAccessKeyResponse::default()))
     }
 
     async fn confirm_move(

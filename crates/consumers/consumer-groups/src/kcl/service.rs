@@ -8,6 +8,7 @@ use thalweg_catalog::Stream;
 use thalweg_client::tables::{Operation, Tables};
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::WireError;
+use thalweg_proto::permit::{CallerPermit, Shown};
 use thalweg_proto::v1::kcl_service_server::{KclService, KclServiceServer};
 use thalweg_proto::v1::{
     KclApplication, ListKclApplicationsRequest, ListKclApplicationsResponse, ShareKclReportsRequest,
@@ -43,7 +44,11 @@ impl KclApi {
     }
 
     /// The applications that read a stream.
-    pub async fn list(&self, request: ListKclApplicationsRequest) -> Result<Vec<KclApplication>, WireError> {
+    pub async fn list(
+        &self,
+        request: ListKclApplicationsRequest,
+        permit: &CallerPermit,
+    ) -> Result<Vec<KclApplication>, WireError> {
         let name = stream_name(&request.stream_name)?;
         let stream = find_stream(&self.parts.node.catalog.borrow(), &name)?.clone();
         let rows = self.reports.progress();
@@ -54,8 +59,10 @@ impl KclApi {
             let reads = if rows.iter().any(|(subject, _)| !subject.stream.is_empty()) {
                 rows.iter().any(|(subject, _)| subject.stream == name.local())
             } else {
-                // The KCL names its fan-out consumer and its table after the application.
+                // The KCL names its fan-out consumer and its table after the application. Any owner of a stream can
+                // register a consumer of that name.
                 stream.consumers.contains_key(&rows[0].0.application)
+                    && permit.covers(Shown::Application(&rows[0].0.application))
                     || Instant::now() < deadline
                         && timeout_at(deadline, has_checkpoint_in(&tables, rows, &stream)).await == Ok(Some(true))
             };
@@ -95,7 +102,8 @@ impl KclService for KclApi {
         &self,
         request: Request<ListKclApplicationsRequest>,
     ) -> Result<Response<ListKclApplicationsResponse>, Status> {
-        Ok(Response::new(ListKclApplicationsResponse { applications: self.list(request.into_inner()).await? }))
+        let permit = CallerPermit::of(&request);
+        Ok(Response::new(ListKclApplicationsResponse { applications: self.list(request.into_inner(), &permit).await? }))
     }
 
     async fn share_kcl_reports(

@@ -40,7 +40,7 @@ impl Lake {
     async fn retry(&self, path: &str) -> (u64, u64) {
         let (mut counts, mut next) = ((0, 0), Some(String::new()));
         while let Some(after) = next {
-            let retried = retry(("archive", 1), (&by(path), None), &self.target, &after).await.unwrap();
+            let retried = retry(("archive", 1), (&by(path), None), &self.target, &after, None).await.unwrap();
             (counts, next) = ((counts.0 + retried.records, counts.1 + retried.refused), retried.next);
         }
         counts

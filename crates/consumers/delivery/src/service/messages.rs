@@ -85,6 +85,7 @@ pub(super) fn to_message(FoundJob { stream, group, job }: &FoundJob) -> Delivery
         version: job.version,
         paused: job.is_paused,
         created_ms: group.created_at.0,
+        created_by: job.created_by.clone().unwrap_or_default(),
         changed_ms: job.changed_at.0,
         start: Some(wire::to_group_start(group.start)),
     }

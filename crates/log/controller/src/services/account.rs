@@ -40,6 +40,19 @@ impl ClusterApi {
         Ok(CreateAccessKeyResponse { key: Some(described(&key)), secret })
     }
 
+    /// The jobs that an access key has created.
+    pub(super) fn jobs_of_key(&self, id: &str) -> Vec<v1::JobOfKey> {
+        let catalog = self.node().image.borrow().catalog.clone();
+        let created = catalog.jobs().filter(|(_, _, job)| job.created_by.as_deref() == Some(id));
+        created
+            .map(|(stream, group, job)| v1::JobOfKey {
+                kind: job.kind.noun().to_owned(),
+                name: group.job_name().unwrap_or_default().to_owned(),
+                stream_name: stream.name.to_string(),
+            })
+            .collect()
+    }
+
     pub(super) fn list_keys(&self) -> Result<ListAccessKeysResponse, WireError> {
         must_be_member(&self.mutator.forwarder.membership)?;
         let catalog = self.node().image.borrow().catalog.clone();

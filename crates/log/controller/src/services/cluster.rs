@@ -192,9 +192,10 @@ impl ClusterService for ClusterApi {
         request: Request<DeleteAccessKeyRequest>,
     ) -> Result<Response<DeleteAccessKeyResponse>, Status> {
         let this = self.with_timeout_of(&request);
-        let operation = CatalogOperation::DeleteAccessKey { id: request.into_inner().id };
+        let id = request.into_inner().id;
+        let operation = CatalogOperation::DeleteAccessKey { id: id.clone() };
         this.mutator.mutate(operation, this.mutator.deadline()).await?;
-        Ok(Response::new(DeleteAccessKeyResponse {}))
+        Ok(Response::new(DeleteAccessKeyResponse { jobs: this.jobs_of_key(&id) }))
     }
 
     async fn replace_secret(

@@ -8,6 +8,7 @@ use std::time::Duration;
 use thalweg_catalog::{Applied, CatalogOperation, Durability, NewStream, Refusal, ReshardId, Rules, Stream};
 use thalweg_proto::convert::{encoded_len, optional_hash_key, optional_stream_id, shard_id, stream_name};
 use thalweg_proto::errors::{Reason, WireError};
+use thalweg_proto::permit::{CallerPermit, Shown};
 use thalweg_proto::v1::stream_service_server::{StreamService, StreamServiceServer};
 use thalweg_proto::v1::{
     self, CreateStreamRequest, CreateStreamResponse, DeleteStreamRequest, DeleteStreamResponse,
@@ -230,9 +231,10 @@ impl StreamService for StreamApi {
         &self,
         request: Request<ListStreamsRequest>,
     ) -> Result<Response<ListStreamsResponse>, Status> {
+        let permit = CallerPermit::of(&request);
         let (request, image) = (request.into_inner(), self.image()?);
         let size = page_size(request.page_size, STREAMS_PER_PAGE);
-        let is_listed = |stream: &&Arc<Stream>| !stream.name.is_internal();
+        let is_listed = |stream: &&Arc<Stream>| !stream.name.is_internal() && permit.covers(Shown::Stream(stream.id));
         let mut page: Vec<&Arc<Stream>> = match request.page_token.is_empty() {
             true => image.catalog.streams().filter(is_listed).take(size + 1).collect(),
             false => {

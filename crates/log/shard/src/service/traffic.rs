@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use thalweg_catalog::Traffic;
 use thalweg_proto::convert::stream_name;
+use thalweg_proto::permit::{CallerPermit, Shown};
 use thalweg_proto::v1::traffic_service_server::{TrafficService, TrafficServiceServer};
 use thalweg_proto::{v1, wire};
 use thalweg_types::StreamId;
@@ -69,7 +70,7 @@ impl TrafficService for TrafficApi {
 
     async fn list_stream_traffic(
         &self,
-        _: Request<v1::ListStreamTrafficRequest>,
+        request: Request<v1::ListStreamTrafficRequest>,
     ) -> Result<Response<v1::ListStreamTrafficResponse>, Status> {
         let mut streams = BTreeMap::<StreamId, v1::StreamTraffic>::new();
         for (replica, traffic) in self.led(|_| true).into_iter().filter(|(_, traffic)| traffic.weight() > 0.0) {
@@ -82,6 +83,8 @@ impl TrafficService for TrafficApi {
             });
             stream.traffic = wire::to_traffic(wire::traffic(stream.traffic) + traffic);
         }
+        let permit = CallerPermit::of(&request);
+        streams.retain(|stream, _| permit.covers(Shown::Stream(*stream)));
         Ok(Response::new(v1::ListStreamTrafficResponse { streams: streams.into_values().collect() }))
     }
 }

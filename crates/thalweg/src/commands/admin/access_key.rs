@@ -8,7 +8,7 @@ use std::io::{BufRead, IsTerminal, Write};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use thalweg_aws_protocol::Operation;
-use thalweg_client::{NewAccessKey, Secret};
+use thalweg_client::{AccessKey, NewAccessKey, Secret};
 use thalweg_input::lines::{Lines, SavedAs};
 use thalweg_server::ADMINISTER;
 use thalweg_types::trim_invisible;
@@ -32,7 +32,7 @@ pub(crate) enum AccessKeyCommand {
     /// List the access keys, without their secrets
     #[command(visible_alias = "list")]
     Ls(LsArgs),
-    /// Delete an access key; requests signed with it are refused from then on
+    /// Delete an access key; its calls are refused from then on, and the jobs that it has created are listed
     Rm(RmArgs),
 }
 
@@ -49,7 +49,8 @@ pub(crate) struct CreateArgs {
     #[arg(long)]
     restricted: bool,
     /// Actions that the key may use, or patterns such as Get*, or `read`, `write`, `consume`, `queue` and `leases`
-    /// for all that programs need for it; implies --restricted
+    /// for all that programs need for it; `functions:NAMES`, `RunFunction:NAMES` or `UsePlace:NAMES` for single
+    /// functions and places; implies --restricted
     #[arg(long, value_name = "ACTION,...", value_delimiter = ',', value_parser = actions)]
     allow: Vec<Actions>,
     /// Limit the key to streams and lease tables with these names, or patterns such as orders*
@@ -100,6 +101,8 @@ const CONSUME: [&str; 5] = [
 const QUEUE: [&str; 4] =
     ["AcknowledgeQueueRecords", "DescribeQueue", "ReceiveQueueRecords", "UpdateQueueRecordsVisibility"];
 
+const FUNCTIONS: [&str; 3] = ["InvokeFunction", "ListFunctions", "RunFunction"];
+
 /// What the KCL does with its lease tables.
 const LEASES: [&str; 11] = [
     "ConditionCheckItem",
@@ -142,6 +145,11 @@ const OWN: [&str; 20] = [
 /// Parses an item of `--allow`: a word for several actions, an action or a pattern.
 fn actions(text: &str) -> Result<Actions, String> {
     let all = |groups: &[&[&str]]| Ok(Actions(groups.concat().into_iter().map(str::to_owned).collect()));
+    match trim_invisible(text).split_once(':') {
+        Some(("functions", names)) => return Ok(Actions(FUNCTIONS.map(|action| format!("{action}:{names}")).into())),
+        Some((action, _)) if AccessKey::NAMED_ACTIONS.contains(&action) => return all(&[&[trim_invisible(text)]]),
+        _ => {}
+    }
     match trim_invisible(text) {
         "read" => all(&[&READ]),
         "write" => all(&[&WRITE]),
@@ -197,8 +205,14 @@ pub(super) async fn run(command: AccessKeyCommand) -> anyhow::Result<()> {
         AccessKeyCommand::Rm(args) => {
             let connection = args.connect.open()?;
             let doing = format!("deleting access key {}", args.id);
-            connection.change(doing, KEYS_COMMAND, connection.cluster().delete_access_key(&args.id)).await?;
+            let jobs = connection.change(doing, KEYS_COMMAND, connection.cluster().revoke_access_key(&args.id)).await?;
             tell(&format!("access key {} is deleted", args.id));
+            if !jobs.is_empty() {
+                tell("the jobs that it has created go on; delete those that are no longer wanted:");
+            }
+            for job in jobs {
+                tell(&format!("  {} {} of stream {}", job.kind, job.name, job.stream_name));
+            }
             Ok(())
         }
     }
@@ -352,6 +366,8 @@ mod tests {
         assert_eq!(allowed("--restricted --admin").as_deref(), Some("AdministerCluster"));
         assert_eq!(allowed("--allow write").as_deref(), Some("DescribeStreamSummary ListShards PutRecord PutRecords"));
         assert_eq!(allowed("--allow read,Get*").unwrap().split(' ').count(), READ.len() + 1);
+        let named = "InvokeFunction:a-* ListFunctions:a-* RunFunction:a-* UsePlace:lake";
+        assert_eq!(allowed("--allow functions:a-*,UsePlace:lake").as_deref(), Some(named));
     }
 
     #[test]

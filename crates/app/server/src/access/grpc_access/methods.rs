@@ -6,58 +6,12 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use thalweg_access::{ADMINISTER, INVOKE_FUNCTION, OneOf, READ_RECORDS};
-use thalweg_catalog::JobKind;
+use thalweg_access::{ADMINISTER, INVOKE_FUNCTION, LIST_FUNCTIONS, OneOf, READ_RECORDS, RUN_FUNCTION};
 use thalweg_proto::decode;
 use thalweg_proto::errors::WireError;
 use thalweg_proto::v1::*;
 
-/// The permission that a call needs.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct RequiredPermission {
-    /// The caller needs an action of each group. Without groups, any access key will do.
-    pub(super) actions: Vec<OneOf>,
-    /// The stream that the call is about, as the message names it.
-    pub(super) stream: Option<String>,
-    /// The consumer of the stream, likewise.
-    pub(super) consumer: Option<String>,
-    /// The job that the call is about, which stands for its stream.
-    pub(super) job: Option<(JobKind, String)>,
-}
-
-impl RequiredPermission {
-    fn of_stream(actions: Vec<OneOf>, stream: String) -> RequiredPermission {
-        RequiredPermission { actions, stream: Some(stream), ..RequiredPermission::default() }
-    }
-
-    fn of_consumer(actions: Vec<OneOf>, stream: String, consumer: String) -> RequiredPermission {
-        RequiredPermission { actions, stream: Some(stream), consumer: Some(consumer), job: None }
-    }
-
-    fn of_delivery(actions: Vec<OneOf>, delivery: String) -> RequiredPermission {
-        RequiredPermission { actions, job: Some((JobKind::Deliver, delivery)), ..RequiredPermission::default() }
-    }
-
-    fn of_trigger(action: OneOf, trigger: String) -> RequiredPermission {
-        RequiredPermission { job: Some((JobKind::Trigger, trigger)), ..RequiredPermission::of_cluster(action) }
-    }
-
-    fn of_queue(action: OneOf, queue: String) -> RequiredPermission {
-        RequiredPermission { job: Some((JobKind::Queue, queue)), ..RequiredPermission::of_cluster(action) }
-    }
-
-    /// With the action for settings that name a function. An address is no name.
-    fn calling(mut self, function: &str) -> RequiredPermission {
-        if thalweg_catalog::Function::is_name(function) {
-            self.actions.push(&[INVOKE_FUNCTION]);
-        }
-        self
-    }
-
-    fn of_cluster(action: OneOf) -> RequiredPermission {
-        RequiredPermission { actions: vec![action], ..RequiredPermission::default() }
-    }
-}
+use super::required::RequiredPermission;
 
 /// What a method does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -148,6 +102,13 @@ macro_rules! of_list {
             let stream = Some(decode::<$request>(message)?.stream_name).filter(|name| !name.is_empty());
             Ok(RequiredPermission { stream, ..RequiredPermission::of_cluster(&[$action]) })
         })
+    };
+}
+
+/// A rule for requests that name a function or a place.
+macro_rules! of_named {
+    ($request:ty, $action:expr) => {
+        Rule::Message(|message| Ok(RequiredPermission::of_named(&[$action], &decode::<$request>(message)?.name)))
     };
 }
 
@@ -290,8 +251,8 @@ const METHODS: &[Method] = &[
         "thalweg.v1.DeliveryService/CreateDelivery",
         Rule::Message(|message| {
             let actions: Vec<OneOf> = vec![&["CreateDelivery"], USE_PLACE];
-            let CreateDeliveryRequest { stream_name, settings, .. } = decode(message)?;
-            Ok(RequiredPermission::of_stream(actions, stream_name).calling(&settings.unwrap_or_default().function))
+            let CreateDeliveryRequest { name, stream_name, settings, .. } = decode(message)?;
+            Ok(RequiredPermission::of_stream(actions, stream_name).delivering(&name, settings))
         }),
     ),
     change(
@@ -300,8 +261,8 @@ const METHODS: &[Method] = &[
             let request: UpdateDeliveryRequest = decode(message)?;
             let update: OneOf = &["UpdateDelivery"];
             let actions = [update].into_iter().chain(request.settings.is_some().then_some(USE_PLACE)).collect();
-            Ok(RequiredPermission::of_delivery(actions, request.name)
-                .calling(&request.settings.unwrap_or_default().function))
+            Ok(RequiredPermission::of_delivery(actions, request.name.clone())
+                .delivering(&request.name, request.settings))
         }),
     ),
     question("thalweg.v1.DeliveryService/DescribeDelivery", of_delivery!(DescribeDeliveryRequest, "DescribeDelivery")),
@@ -318,9 +279,9 @@ const METHODS: &[Method] = &[
         }),
     ),
     change("thalweg.v1.DeliveryService/DeleteDelivery", of_delivery!(DeleteDeliveryRequest, "DeleteDelivery")),
-    change("thalweg.v1.DeliveryService/PutPlace", ADMINISTERS),
+    change("thalweg.v1.DeliveryService/PutPlace", Rule::Message(place_change)),
     question("thalweg.v1.DeliveryService/ListPlaces", ADMINISTERS),
-    change("thalweg.v1.DeliveryService/DeletePlace", ADMINISTERS),
+    change("thalweg.v1.DeliveryService/DeletePlace", of_named!(DeletePlaceRequest, ADMINISTER)),
     change("thalweg.v1.DeliveryService/PutSchema", ADMINISTERS),
     question("thalweg.v1.DeliveryService/ListSchemas", ADMINISTERS),
     change("thalweg.v1.DeliveryService/DeleteSchema", ADMINISTERS),
@@ -377,11 +338,12 @@ const METHODS: &[Method] = &[
     question("thalweg.v1.QueueShardService/Watch", Rule::Administrators),
     change("thalweg.v1.FunctionService/PutFunction", ADMINISTERS),
     change("thalweg.v1.FunctionService/DeleteFunction", ADMINISTERS),
-    question("thalweg.v1.FunctionService/ListFunctions", Rule::Action(&["ListFunctions"])),
-    question("thalweg.v1.FunctionService/DescribeFunction", Rule::Action(&["ListFunctions"])),
+    question("thalweg.v1.FunctionService/ListFunctions", Rule::Action(&[LIST_FUNCTIONS])),
+    question("thalweg.v1.FunctionService/DescribeFunction", of_named!(DescribeFunctionRequest, LIST_FUNCTIONS)),
+    records("thalweg.v1.FunctionService/TakeInvocation", of_named!(TakeInvocationRequest, RUN_FUNCTION)),
+    // The service asks the permit about the function.
     records("thalweg.v1.FunctionService/InvokeFunction", Rule::Action(&[INVOKE_FUNCTION])),
-    records("thalweg.v1.FunctionService/TakeInvocation", Rule::Action(&["RunFunction"])),
-    records("thalweg.v1.FunctionService/FinishInvocation", Rule::Action(&["RunFunction"])),
+    records("thalweg.v1.FunctionService/FinishInvocation", Rule::Action(&[RUN_FUNCTION])),
     // A worker of a consumer group names its stream in its first message.
     records("thalweg.v1.GroupService/Work", Rule::Permit),
     // These describe the services and not the cluster.
@@ -448,6 +410,11 @@ fn creation(message: &[u8]) -> Result<RequiredPermission, WireError> {
     let create: OneOf = &["CreateStream"];
     let actions = [create].into_iter().chain(has_policy.then_some(PUT_POLICY)).collect();
     Ok(RequiredPermission::of_stream(actions, request.name))
+}
+
+fn place_change(message: &[u8]) -> Result<RequiredPermission, WireError> {
+    let place = decode::<PutPlaceRequest>(message)?.place.unwrap_or_default();
+    Ok(RequiredPermission::of_named(ADMINISTRATION, &place.name))
 }
 
 fn consumer_change(message: &[u8]) -> Result<RequiredPermission, WireError> {

@@ -1,25 +1,32 @@
-//! The permit of a call to the record service. It is asked for each message, so a key that is deleted or a policy that
+//! The permit of a call with an access key. It is asked for each message, so a key that is deleted or a policy that
 //! changes also ends what a long call does.
 
 use std::sync::Arc;
 
-use thalweg_access::{Access, AuditedCall, Caller, OneOf, READ_RECORDS};
+use thalweg_access::{Access, AuditedCall, Caller, NamedUse, OneOf, READ_RECORDS};
 use thalweg_controller::ClusterImage;
 use thalweg_proto::errors::{Reason, WireError};
-use thalweg_proto::permit::{Permit, RecordUse};
+use thalweg_proto::permit::{Permit, RecordUse, Shown};
 use thalweg_types::StreamId;
 use tokio::sync::watch;
 
 /// Decides by the access key of one call.
 pub(super) struct RecordPermit {
     caller: Caller,
+    /// The action of the call, which lists and functions are judged by.
+    action: &'static str,
     access: Arc<Access>,
     image: watch::Receiver<Arc<ClusterImage>>,
 }
 
 impl RecordPermit {
     pub(super) fn new(caller: Caller, access: Arc<Access>, image: watch::Receiver<Arc<ClusterImage>>) -> RecordPermit {
-        RecordPermit { caller, access, image }
+        RecordPermit { caller, action: "", access, image }
+    }
+
+    /// The permit of a call that needs these actions.
+    pub(super) fn doing(self, actions: &[OneOf]) -> RecordPermit {
+        RecordPermit { action: actions.first().map_or("", |group| group[0]), ..self }
     }
 }
 
@@ -51,6 +58,28 @@ impl Permit for RecordPermit {
             self.access.audit(&call, Err(&refusal.to_string()));
             super::refused(refusal)
         })
+    }
+
+    fn check_function(&self, name: &str) -> Result<(), WireError> {
+        self.access.authorize_named(&self.caller, &NamedUse::new(self.action, name)).map_err(|refusal| {
+            let call =
+                AuditedCall { key: Some(&self.caller.key), peer: self.caller.peer, action: self.action, stream: None };
+            self.access.audit(&call, Err(&refusal.to_string()));
+            super::refused(refusal)
+        })
+    }
+
+    fn covers(&self, shown: Shown<'_>) -> bool {
+        let RecordPermit { caller, action, access, image } = self;
+        match shown {
+            Shown::Stream(id) => {
+                let stream = image.borrow().catalog.stream_by_id(id).cloned();
+                stream.is_some_and(|stream| access.lists_stream(caller, action, &stream.name))
+            }
+            Shown::Function(name) => access.authorize_named(caller, &NamedUse::new(action, name)).is_ok(),
+            Shown::Application(name) => access.lists_name(caller, name),
+            Shown::AnyRecords => access.reads_all_streams(caller),
+        }
     }
 }
 

@@ -1,0 +1,67 @@
+//! The permission that a gRPC call needs: actions, and the resources that its message names.
+
+use thalweg_access::{INVOKE_FUNCTION, NamedUse, OneOf};
+use thalweg_catalog::JobKind;
+use thalweg_proto::v1::DeliverySettings;
+
+/// The permission that a call needs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct RequiredPermission {
+    /// The caller needs an action of each group. Without groups, any access key will do.
+    pub(super) actions: Vec<OneOf>,
+    /// The stream that the call is about, as the message names it.
+    pub(super) stream: Option<String>,
+    /// The consumer of the stream, likewise.
+    pub(super) consumer: Option<String>,
+    /// The job that the call is about, which stands for its stream.
+    pub(super) job: Option<(JobKind, String)>,
+    /// The functions and places that the call names.
+    pub(super) named: Vec<NamedUse>,
+}
+
+impl RequiredPermission {
+    pub(super) fn of_stream(actions: Vec<OneOf>, stream: String) -> RequiredPermission {
+        RequiredPermission { actions, stream: Some(stream), ..RequiredPermission::default() }
+    }
+
+    pub(super) fn of_consumer(actions: Vec<OneOf>, stream: String, consumer: String) -> RequiredPermission {
+        RequiredPermission { actions, stream: Some(stream), consumer: Some(consumer), ..Default::default() }
+    }
+
+    pub(super) fn of_delivery(actions: Vec<OneOf>, delivery: String) -> RequiredPermission {
+        RequiredPermission { actions, job: Some((JobKind::Deliver, delivery)), ..RequiredPermission::default() }
+    }
+
+    pub(super) fn of_trigger(action: OneOf, trigger: String) -> RequiredPermission {
+        RequiredPermission { job: Some((JobKind::Trigger, trigger)), ..RequiredPermission::of_cluster(action) }
+    }
+
+    pub(super) fn of_queue(action: OneOf, queue: String) -> RequiredPermission {
+        RequiredPermission { job: Some((JobKind::Queue, queue)), ..RequiredPermission::of_cluster(action) }
+    }
+
+    /// With the action for settings that name a function. An address is no name.
+    pub(super) fn calling(self, function: &str) -> RequiredPermission {
+        self.using(Vec::from_iter(NamedUse::of_function(function)))
+    }
+
+    /// With the places and the function in the settings of a delivery.
+    pub(super) fn delivering(self, delivery: &str, settings: Option<DeliverySettings>) -> RequiredPermission {
+        self.using(settings.map(|settings| NamedUse::of_delivery(delivery, &settings)).unwrap_or_default())
+    }
+
+    fn using(mut self, named: Vec<NamedUse>) -> RequiredPermission {
+        if named.iter().any(|used| used.action == INVOKE_FUNCTION) {
+            self.actions.push(&[INVOKE_FUNCTION]);
+        }
+        RequiredPermission { named, ..self }
+    }
+
+    pub(super) fn of_named(action: OneOf, name: &str) -> RequiredPermission {
+        RequiredPermission { named: vec![NamedUse::new(action[0], name)], ..RequiredPermission::of_cluster(action) }
+    }
+
+    pub(super) fn of_cluster(action: OneOf) -> RequiredPermission {
+        RequiredPermission { actions: vec![action], ..RequiredPermission::default() }
+    }
+}
