@@ -4,8 +4,10 @@
 //!
 //! Holds: each call can be repeated. Repeated attempts of a restore write nothing twice.
 
+mod jobs;
 pub(crate) mod survivors;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,7 +28,9 @@ use crate::transport::connect::MESSAGE_BYTES_MAX;
 use crate::transport::retry::{CallError, Idempotency, RetryDecision, may_be_outdated, retry_decision};
 use crate::transport::stub;
 
+pub use jobs::{JobPosition, OpenRecord, QueuePosition};
 pub use survivors::{ShardSurvivors, Survivors};
+pub use thalweg_catalog::{JobKind, JobResource, SavedJob};
 
 /// The time within which every node that works knows a new stream.
 const CATALOG_DELAY_MAX: Duration = Duration::from_secs(10);
@@ -83,6 +87,17 @@ pub struct GroupPosition {
     /// Whether the shard is closed and all its records are done.
     #[serde(default)]
     pub finished: bool,
+}
+
+impl GroupPosition {
+    fn into_message(self, generation: u64) -> v1::GroupPosition {
+        v1::GroupPosition {
+            group: Some(v1::GroupRef { group: self.group, generation }),
+            token: self.token,
+            done: self.done.map(|done| done.to_string()).unwrap_or_default(),
+            finished: self.finished,
+        }
+    }
 }
 
 /// A stream that is being restored.
@@ -207,6 +222,16 @@ impl Backups {
         definition: &StreamDefinition,
         source: &str,
     ) -> Result<RestoringStream, CallError> {
+        Ok(self.begin_restore_with_jobs(definition, source).await?.0)
+    }
+
+    /// As [`Backups::begin_restore`], for a definition with the groups of [jobs](SavedJob). Also returns the generations of
+    /// those that the stream gets, by group.
+    pub async fn begin_restore_with_jobs(
+        &self,
+        definition: &StreamDefinition,
+        source: &str,
+    ) -> Result<(RestoringStream, BTreeMap<String, u64>), CallError> {
         let request = v1::BeginRestoreRequest { definition: definition.encode().into(), source: source.to_owned() };
         let call = |line| {
             let request = request.clone();
@@ -214,29 +239,35 @@ impl Backups {
         };
         let answer = self.client.call(Idempotency::IdempotentAndSlow, call).await?;
         let shard = |shard: v1::LoadingShard| LoadingShard { shard: ShardId(shard.shard), address: shard.address };
-        Ok(RestoringStream {
+        let stream = RestoringStream {
             id: StreamId(answer.stream_id),
             shards: answer.shards.into_iter().map(shard).collect(),
             group_generation: answer.group_generation,
-        })
+        };
+        Ok((stream, answer.jobs.into_iter().map(|job| (job.group, job.generation)).collect()))
     }
 
     /// Writes batches into a shard that is being restored, and returns the index of the next one. Tries again until
     /// the request timeout has passed.
     pub async fn load(&self, stream: &RestoringStream, to: &LoadingShard, load: LoadBatches) -> Result<u64, CallError> {
+        self.load_with_jobs(stream, to, load, Vec::new()).await
+    }
+
+    /// As [`Backups::load`], for the last call for a shard: with the generation and the position of each job.
+    pub async fn load_with_jobs(
+        &self,
+        stream: &RestoringStream,
+        to: &LoadingShard,
+        load: LoadBatches,
+        jobs: Vec<(u64, JobPosition)>,
+    ) -> Result<u64, CallError> {
         let stored = |batch: StoredBatch| v1::StoredBatch {
             index: batch.index,
             arrived_ms: batch.arrived.0,
             skip_records: 0,
             batch: batch.batch,
         };
-        let generation = stream.group_generation;
-        let position = |GroupPosition { group, token, done, finished }| v1::GroupPosition {
-            group: Some(v1::GroupRef { group, generation }),
-            token,
-            done: done.map(|done| done.to_string()).unwrap_or_default(),
-            finished,
-        };
+        let position = |position: GroupPosition| position.into_message(stream.group_generation);
         let request = v1::LoadBatchesRequest {
             shard: Some(to_shard_ref(stream.id, to.shard)),
             first_index: load.first_index,
@@ -244,6 +275,7 @@ impl Backups {
             closed_ms: load.closed.map(|closed| closed.0),
             positions: load.positions.into_iter().map(position).collect(),
             continue_at: load.continue_at,
+            jobs: jobs.into_iter().map(|(generation, position)| position.into_message(generation)).collect(),
         };
         let (started, timeout) = (Instant::now(), self.client.request_timeout());
         let mut backoff = Backoff::seeded(self.client.random().seed());

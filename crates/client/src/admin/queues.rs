@@ -74,6 +74,12 @@ impl Queues {
         known(call_queues!(self.0, Idempotency::Idempotent, update_queue, request)?.queue)
     }
 
+    /// Pauses a queue, or resumes it. A paused queue hands out no records but its dead letters, and takes all receipts.
+    pub async fn pause(&self, name: &str, paused: bool) -> Result<QueueSummary, CallError> {
+        let request = v1::PauseQueueRequest { queue: name.to_owned(), paused };
+        known(call_queues!(self.0, Idempotency::IdempotentAndSlow, pause_queue, request)?.queue)
+    }
+
     /// The settings of a queue. No shard is asked.
     pub async fn find(&self, name: &str) -> Result<QueueSummary, CallError> {
         let request = v1::DescribeQueueRequest { queue: name.to_owned(), without_counts: true };

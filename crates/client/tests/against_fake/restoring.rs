@@ -40,6 +40,13 @@ impl LoadService for Loader {
         Err(Status::unimplemented("not needed"))
     }
 
+    async fn get_job_positions(
+        &self,
+        _: Request<v1::GetJobPositionsRequest>,
+    ) -> Result<Response<v1::GetJobPositionsResponse>, Status> {
+        Err(Status::unimplemented("not needed"))
+    }
+
     async fn read_unconfirmed(
         &self,
         _: Request<v1::ReadUnconfirmedRequest>,

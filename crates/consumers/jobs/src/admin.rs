@@ -135,7 +135,20 @@ impl JobAdmin {
 
     /// Changes a job, and returns it as it is then.
     pub async fn change(&self, found: &FoundJob, change: JobChange) -> Result<FoundJob, WireError> {
+        if found.job.is_paused && change == JobChange::Pause(false) {
+            self.must_be_resumable(found).await?;
+        }
         self.propose(&found.stream.name, found.name(), change).await
+    }
+
+    async fn must_be_resumable(&self, found: &FoundJob) -> Result<(), WireError> {
+        let obstacle = |catalog: &Catalog| {
+            catalog.obstacle_to_resuming(catalog.find_job(self.kind, found.name())?.1.job.as_ref()?)
+        };
+        // The address may have been set at another node a moment ago.
+        let catalog = self.catalog_soon(|catalog| obstacle(catalog).is_none()).await;
+        let refusal = |why| WireError::new(Reason::InvalidArgument, format!("`{}` stays paused: {why}", found.name()));
+        obstacle(&catalog).map(refusal).map_or(Ok(()), Err)
     }
 
     async fn propose(&self, stream: &StreamName, name: &str, change: JobChange) -> Result<FoundJob, WireError> {

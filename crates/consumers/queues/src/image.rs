@@ -37,6 +37,10 @@ impl QueueImage {
         self.group.job_name().unwrap_or_default()
     }
 
+    pub(crate) fn is_paused(&self) -> bool {
+        self.group.job.as_ref().is_some_and(|job| job.is_paused)
+    }
+
     pub(crate) fn revision(&self) -> u64 {
         self.reference.known.as_ref().map_or(0, |known| known.revision)
     }
@@ -80,5 +84,6 @@ pub(crate) fn to_message(stream: &Stream, group: &ConsumerGroup) -> Option<v1::Q
         created_by: group.job.as_ref()?.created_by.clone().unwrap_or_default(),
         start: Some(wire::to_group_start(group.start)),
         tags: tags.into_iter().collect(),
+        paused: group.job.as_ref()?.is_paused,
     })
 }

@@ -68,7 +68,9 @@ impl QueueApi {
             if is_late || Instant::now() >= deadline {
                 return Ok(respond(Vec::new()));
             }
-            if let Some(shard) = watch.with(|supply| supply.ask(request.limit)) {
+            // Operators pause a queue to look into its dead letters.
+            let hands_out = request.dead_letters || !image.is_paused();
+            if hands_out && let Some(shard) = watch.with(|supply| supply.ask(request.limit)) {
                 let (answer, taken) = oneshot::channel();
                 let taking = Taking { image, watch: watch.clone(), shard, request: request.clone(), visibility_ms };
                 tokio::spawn(taking.run(self.clone(), answer));
@@ -78,7 +80,7 @@ impl QueueApi {
                 }
             }
             tokio::select! {
-                () = watch.stocked.notified() => {}
+                () = watch.stocked.notified(), if hands_out => {}
                 Ok(()) = catalog.changed() => {}
                 () = tokio::time::sleep_until(deadline) => {}
                 () = async { drop(calls_end.wait_for(Option::is_some).await) } => is_late = true,

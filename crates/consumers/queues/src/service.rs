@@ -122,6 +122,10 @@ impl QueueService for QueueApi {
         Ok(Response::new(self.update(request.into_inner()).await?))
     }
 
+    async fn pause_queue(&self, request: Request<PauseQueueRequest>) -> Answer<PauseQueueResponse> {
+        Ok(Response::new(self.pause(request.into_inner()).await?))
+    }
+
     async fn describe_queue(&self, request: Request<DescribeQueueRequest>) -> Answer<DescribeQueueResponse> {
         Ok(Response::new(self.describe(request.into_inner()).await?))
     }

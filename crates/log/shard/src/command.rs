@@ -179,6 +179,9 @@ impl ShardCommand {
             ShardCommand::Trim { last: _, at: _ } => (FeatureLevel::FIRST, "trims"),
             ShardCommand::Place { placement: _, at: _ } => (FeatureLevel::FIRST, "placements"),
             ShardCommand::Cursors { changes, at: _ } => changes.iter().map(cursor_needs).max().unwrap_or(CURSORS),
+            ShardCommand::Queues { change: QueueChange::Reopen(_), at: _ } => {
+                (FeatureLevel::MANAGED_JOBS, "restores of queues")
+            }
             ShardCommand::Queues { change: _, at: _ } => (FeatureLevel::JOBS, "queues"),
         }
     }

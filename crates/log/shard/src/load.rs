@@ -2,7 +2,7 @@
 //!
 //! The catalog marks such a shard as loading, and its group is not opened until all records are there. Each
 //! batch gets the log index that it had, so that its records keep their sequence numbers. Indexes that had
-//! no batch get blank entries. The positions of consumer groups follow the last batch.
+//! no batch get blank entries. The positions of consumer groups and jobs follow the last batch.
 //!
 //! Holds: a batch is checked before it enters the log, as at an append, because applying must not fail. A
 //! repeated request writes nothing twice.
@@ -20,6 +20,7 @@ use crate::command::{EntryFacts, NotUpgraded, ShardCommand};
 use crate::cursor::CursorChange;
 use crate::cursor::codec;
 use crate::host::{Host, ShardHost};
+use crate::queue::QueueChange;
 use crate::replica::machine::{ShardMachine, SharedState};
 use crate::state::ReplicatedState;
 
@@ -49,6 +50,8 @@ pub struct LoadedPage {
     pub closed: Option<UnixMillis>,
     /// Set with the last page: where the consumer groups continue.
     pub cursors: Vec<CursorChange>,
+    /// Set with the last page: the changes that bring the queues back.
+    pub queues: Vec<QueueChange>,
     /// The index of the next batch, if the backup lacks the batches before it.
     pub continue_at: Option<u64>,
 }
@@ -172,7 +175,8 @@ impl Load {
         }
         if let Some(at) = page.closed {
             let cursors = codec::entries(page.cursors).into_iter().map(|changes| ShardCommand::Cursors { changes, at });
-            let commands = cursors.chain([ShardCommand::Seal { reshard: 0, at }]);
+            let queues = page.queues.into_iter().map(|change| ShardCommand::Queues { change, at });
+            let commands = cursors.chain(queues).chain([ShardCommand::Seal { reshard: 0, at }]);
             let payloads = commands.map(|command| command.to_payload(Bytes::new(), level));
             let payloads: Vec<Payload> = payloads.collect::<Result<_, _>>()?;
             self.loader.append((next..).zip(payloads).collect()).await?;

@@ -8,7 +8,7 @@
 //! (`†`). All others before `next` are done, so neither a backlog nor a long history costs memory.
 //!
 //! [`state`] is replicated, and [`change`] is what an entry does to it. The leader decides with [`rules`], in
-//! [`turns`], and counts with [`count`].
+//! [`turns`], and counts with [`count`]. [`saved`] is a queue in a backup.
 //!
 //! Holds: a call is answered after its change is applied, and a change is applied only to the version of the queue for
 //! which it was decided. So a new leader knows all that any receiver was told.
@@ -17,6 +17,7 @@ pub(crate) mod change;
 pub(crate) mod codec;
 pub(crate) mod count;
 pub(crate) mod rules;
+pub(crate) mod saved;
 pub(crate) mod state;
 pub(crate) mod turns;
 mod window;

@@ -1,4 +1,4 @@
-//! `thalweg queue`: creating, describing, changing, moving and deleting queues.
+//! `thalweg queue`: creating, describing, changing, pausing, moving and deleting queues.
 //!
 //! [`dead_letters`] has the commands for those, and [`show`] prints results.
 
@@ -35,6 +35,10 @@ pub(crate) enum QueueCommand {
     Describe(NameArgs),
     /// Change the settings of a queue; they count for later receives
     Change(ChangeArgs),
+    /// Hand out no more records; workers wait, and may finish those that they have
+    Pause(NameArgs),
+    /// Let a paused queue go on
+    Resume(NameArgs),
     /// List the dead letters of a queue, with their reasons
     DeadLetters(dead_letters::ListArgs),
     /// Make all dead letters visible in the queue again
@@ -174,6 +178,8 @@ pub(crate) async fn run(command: QueueCommand) -> anyhow::Result<()> {
             show::description(&cluster.wait(doing, cluster.client().queues().describe(&name)).await?, output.format())
         }
         QueueCommand::Change(args) => change(args).await,
+        QueueCommand::Pause(args) => pause(args, true).await,
+        QueueCommand::Resume(args) => pause(args, false).await,
         QueueCommand::DeadLetters(args) => dead_letters::list(args).await,
         QueueCommand::Restore(args) => dead_letters::restore(args).await,
         QueueCommand::DropDeadLetters(args) => dead_letters::drop_all(args).await,
@@ -207,6 +213,13 @@ async fn create(CreateArgs { queue: args, stream, from, settings }: CreateArgs) 
     };
     let (created, _) = cluster.change(doing, LOOK, cluster.client().queues().create_with(request)).await?;
     show::queues(&[created], args.output.format())
+}
+
+async fn pause(NameArgs { name, connect, output }: NameArgs, paused: bool) -> anyhow::Result<()> {
+    let cluster = connect.open()?;
+    let doing = format!("{} `{name}`", if paused { "pausing" } else { "resuming" });
+    let changed = cluster.change(doing, LOOK, cluster.client().queues().pause(&name, paused)).await?;
+    show::queues(&[changed], output.format())
 }
 
 async fn change(ChangeArgs { queue: args, settings }: ChangeArgs) -> anyhow::Result<()> {

@@ -53,6 +53,8 @@ impl Command {
                 let is_plain =
                     definition.groups.iter().all(|group| group.shard_starts.is_empty() && group.filter.is_none());
                 let level = if is_plain { NAMED_PEERS } else { FeatureLevel::INCIDENTS };
+                let has_jobs = definition.groups.iter().any(|group| group.job.is_some());
+                let level = if has_jobs { FeatureLevel::MANAGED_JOBS } else { level };
                 (level, CatalogGrowth::Shards(shards as u32))
             }
             Command::EndLoading { .. } => (NAMED_PEERS, CatalogGrowth::Nothing),

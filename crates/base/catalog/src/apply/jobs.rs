@@ -58,8 +58,7 @@ impl Catalog {
         if found.groups.values().filter(|group| group.job.is_some()).count() >= JOBS_MAX {
             return Err(Refusal::JobLimit { stream: stream.clone(), limit: JOBS_MAX });
         }
-        let other = self.streams().find_map(|stream| Some((stream.name.clone(), stream.groups.get(group)?.clone())));
-        if let Some((other, known)) = other {
+        if let Some((other, known)) = self.job_with_name(group) {
             // The caller repeats the request, because the first answer was lost.
             let is_same = known.job.as_ref().is_some_and(|job| job.version == 1 && job.definition == *definition);
             let is_same = is_same && other == *stream && known.is_created_by(*start);

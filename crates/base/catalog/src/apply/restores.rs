@@ -19,6 +19,7 @@ use super::reshards::successors;
 use super::streams::check_settings;
 use super::wrong_status;
 use crate::groups::{GROUPS_MAX, check_name};
+use crate::jobs::{self, JOBS_MAX, Job};
 use crate::streams::stream::Loading;
 use crate::{
     Applied, Catalog, ConsumerGroup, Outcome, Refusal, Shard, ShardClosing, ShardDefinition, ShardState, Stream,
@@ -51,6 +52,8 @@ impl Catalog {
         let id = if is_free { definition.id } else { self.next_stream };
         check_definition(definition)?;
         let stream = self.restored(id, definition, source, placement);
+        // The generations of the jobs are revisions that no other change has.
+        self.revision += definition.groups.iter().filter(|group| group.job.is_some()).count() as u64;
         self.next_stream = StreamId(id.0 + 1);
         self.next_group = GroupId(self.next_group.0 + definition.shards.len() as u64);
         self.streams.insert(stream);
@@ -72,11 +75,28 @@ impl Catalog {
         Stream { id, status: StreamStatus::Creating, consumers: BTreeMap::new(), loading: Some(loading), ..stream }
     }
 
-    /// The groups in a new generation, because generations are revisions of this catalog.
+    /// The groups in a new generation, because generations are revisions of this catalog. Each job has one of its own,
+    /// because nodes and shards tell queues apart by them. A job whose name is taken is left out.
     fn restored_groups(&self, definition: &StreamDefinition) -> BTreeMap<String, ConsumerGroup> {
         let generation = self.revision + 1;
         let group = |group: &ConsumerGroup| (group.name.clone(), group.in_generation(generation));
-        definition.groups.iter().map(group).collect()
+        let of_applications = definition.groups.iter().filter(|group| group.job.is_none()).map(group);
+        let jobs =
+            definition.groups.iter().filter(|group| group.job.is_some() && self.job_with_name(&group.name).is_none());
+        let jobs = jobs.zip(generation + 1..).map(|(group, generation)| {
+            // A copy of the stream must not work in place of the original before an operator says so.
+            let job = group.job.as_deref().map(|job| Arc::new(Job { is_paused: true, ..job.clone() }));
+            (group.name.clone(), ConsumerGroup { job, ..group.in_generation(generation) })
+        });
+        of_applications.chain(jobs).collect()
+    }
+
+    /// The job whose group has this name, with its stream. That stream may still wait for its records.
+    pub(super) fn job_with_name(&self, group: &str) -> Option<(StreamName, ConsumerGroup)> {
+        self.streams().find_map(|stream| {
+            let groups = stream.loading.as_ref().map_or(&stream.groups, |loading| &loading.groups);
+            groups.get(group).map(|found| (stream.name.clone(), found.clone()))
+        })
     }
 
     /// All records of a restored stream are in its shards: creates the successors that take new records.
@@ -130,10 +150,14 @@ fn check_definition(definition: &StreamDefinition) -> Result<(), Refusal> {
     if definition.shards.iter().any(|shard| shard.closed.is_none() != leaves.contains(&shard.id)) {
         return refuse("a shard is open and has children, or is closed and has none");
     }
-    if definition.groups.len() > GROUPS_MAX {
+    let job_count = definition.groups.iter().filter(|group| group.job.is_some()).count();
+    if definition.groups.len() - job_count > GROUPS_MAX || job_count > JOBS_MAX {
         return refuse("it has too many consumer groups");
     }
-    definition.groups.iter().try_for_each(|group| check_name(&group.name))?;
+    definition.groups.iter().try_for_each(|group| match &group.job {
+        Some(job) => jobs::check_group_name(job.kind, &group.name),
+        None => check_name(&group.name),
+    })?;
     let as_it_was = definition.as_stream();
     invariants::check_stream(&as_it_was).map_err(|broken| Refusal::Definition { problem: broken.to_string() })
 }

@@ -93,7 +93,7 @@ impl StreamDefinition {
             trimmed_until: stream.trimmed_until,
             settings: stream.settings.clone(),
             consumers: stream.consumers.values().cloned().collect(),
-            // A copy of the stream must not deliver to the places of the original.
+            // Jobs have secrets, and are restored only on request: see `Stream::saved_jobs`.
             groups: stream.groups.values().filter(|group| group.job.is_none()).cloned().collect(),
             shards: with_children(stream.shards.iter().filter(|shard| shard.is_visible()).map(ShardDefinition::of)),
         }

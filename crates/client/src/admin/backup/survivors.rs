@@ -8,13 +8,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
-use thalweg_catalog::ConsumerGroup;
+use thalweg_catalog::{ConsumerGroup, SavedJob};
 use thalweg_proto::convert::{sequence_number, to_shard_ref};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1;
 use thalweg_types::{ShardId, StreamId, StreamName};
 use tokio::time::Instant;
 
+use super::jobs::{JobPosition, positions_request};
 use super::{BackupSource, Backups, BatchPage, GroupPosition};
 use crate::client::Client;
 use crate::routing::RoutingError;
@@ -140,6 +141,23 @@ impl ShardSurvivors {
         });
         let answers = join_all(answers).await.into_iter().flatten();
         answers.max_by_key(|answer| (answer.last_term, answer.last_index))
+    }
+
+    /// How far these jobs are in the shard: the furthest position that any replica knows. `None` if no replica tells it.
+    pub async fn job_positions(&self, jobs: &[SavedJob]) -> Option<Vec<JobPosition>> {
+        let request =
+            &v1::GetJobPositionsRequest { without_majority: true, ..positions_request(self.stream, self.shard, jobs) };
+        let answers = self.addresses.iter().map(async |address| {
+            let deadline = Instant::now() + self.client.request_timeout();
+            let get = |line| async move { stub::loads(line).get_job_positions(request.clone()).await };
+            ask_line_at(&self.client, address, "answer", deadline, get).await
+        });
+        let mut answers = join_all(answers).await.into_iter().flatten().peekable();
+        answers.peek()?;
+        let mut all: Vec<_> = answers.flat_map(|answer| answer.positions).flat_map(JobPosition::from_message).collect();
+        all.sort_by_key(|job| (job.cursor.finished, job.cursor.done, job.queue.as_ref().map(|queue| queue.next)));
+        let furthest: BTreeMap<_, _> = all.into_iter().map(|job| (job.cursor.group.clone(), job)).collect();
+        Some(furthest.into_values().collect())
     }
 
     /// Up to where these consumer groups have handled the shard: the furthest position that any replica knows.

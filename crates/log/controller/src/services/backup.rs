@@ -1,16 +1,21 @@
-//! BackupService: definitions of streams, and the frame of a restore. The batches go to the nodes directly.
+//! BackupService: definitions of streams and jobs, and the frame of a restore. The batches go to the nodes directly.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use thalweg_catalog::{CatalogOperation, Refusal, Stream, StreamDefinition};
+use thalweg_catalog::{
+    Catalog, CatalogOperation, FeatureLevel, JobResource, Refusal, SavedJob, Stream, StreamDefinition,
+};
 use thalweg_proto::convert::stream_name;
-use thalweg_proto::errors::{Reason, WireError};
+use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_proto::v1::backup_service_server::{BackupService, BackupServiceServer};
 use thalweg_proto::v1::{
-    BeginRestoreRequest, BeginRestoreResponse, EndRestoreRequest, EndRestoreResponse, GetStreamDefinitionRequest,
-    GetStreamDefinitionResponse, LoadingShard, StreamSummary,
+    BeginRestoreRequest, BeginRestoreResponse, EndRestoreRequest, EndRestoreResponse, GetJobDefinitionsRequest,
+    GetJobDefinitionsResponse, GetStreamDefinitionRequest, GetStreamDefinitionResponse, GroupRef, LoadingShard,
+    RestoreJobResourcesRequest, RestoreJobResourcesResponse, StreamSummary,
 };
 use thalweg_types::StreamId;
+use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use super::forward::Forwarder;
@@ -22,6 +27,8 @@ use crate::ClusterImage;
 const SOURCE_CHARS_MAX: usize = 256;
 /// Largest message either way: a catalog has at most some 24 MiB.
 const MESSAGE_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// How long a new cluster may take to find out that all its nodes can restore jobs.
+const UPGRADE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The public backup API of one node, over that for streams.
 pub struct BackupApi {
@@ -37,11 +44,7 @@ pub(crate) fn service(forwarder: Arc<Forwarder>) -> BackupServiceServer<BackupAp
 impl BackupApi {
     async fn definition(&self, request: GetStreamDefinitionRequest) -> Result<GetStreamDefinitionResponse, WireError> {
         let name = stream_name(&request.name)?;
-        let catalog = match request.without_majority {
-            true => self.streams.image()?.catalog.clone(),
-            // A backup must not miss a shard that was opened before it began.
-            false => wait::confirmed_by(&self.streams.0.forwarder, self.streams.0.deadline()).await?,
-        };
+        let catalog = self.catalog(request.without_majority).await?;
         let stream = catalog
             .stream(&name)
             .ok_or_else(|| refusals::wire_error(&Refusal::StreamUnknown { stream: name.clone() }))?;
@@ -56,22 +59,70 @@ impl BackupApi {
         })
     }
 
+    async fn catalog(&self, without_majority: bool) -> Result<Arc<Catalog>, WireError> {
+        match without_majority {
+            true => Ok(self.streams.image()?.catalog.clone()),
+            // A backup must not miss a shard that was opened before it began.
+            false => wait::confirmed_by(&self.streams.0.forwarder, self.streams.0.deadline()).await,
+        }
+    }
+
+    async fn job_definitions(&self, request: GetJobDefinitionsRequest) -> Result<Vec<u8>, WireError> {
+        let catalog = self.catalog(request.without_majority).await?;
+        if request.stream_name.is_empty() {
+            return Ok(JobResource::encode_all(&catalog.job_resources()));
+        }
+        let name = stream_name(&request.stream_name)?;
+        let unknown = || refusals::wire_error(&Refusal::StreamUnknown { stream: name.clone() });
+        Ok(SavedJob::encode_all(&catalog.stream(&name).ok_or_else(unknown)?.saved_jobs()))
+    }
+
+    /// A controller of an earlier version would take the groups of jobs for malformed ones.
+    async fn must_restore_jobs(&self) -> Result<(), WireError> {
+        let upgraded =
+            |image: &ClusterImage| (image.catalog.feature_level() >= FeatureLevel::MANAGED_JOBS).then_some(());
+        let waited =
+            wait::until(&self.streams.0.node.image, Instant::now() + UPGRADE_TIMEOUT, upgraded, |_| String::new());
+        waited.await.map_err(|_| not_upgraded(Reason::InUse, "restores of jobs"))
+    }
+
+    /// Addresses are not compared with `outgoing_hosts` here: a node does that before each use.
+    async fn restore_resources(&self, streams: StreamApi, resources: &[u8]) -> Result<(), WireError> {
+        let resources = JobResource::decode_all(resources);
+        let resources = resources.map_err(|error| WireError::new(Reason::InvalidArgument, error.to_string()))?;
+        self.must_restore_jobs().await?;
+        let catalog = self.catalog(false).await?;
+        let deadline = streams.0.deadline();
+        for resource in resources {
+            if let Some(operation) = resource.restored_in(&catalog) {
+                streams.0.mutate(operation, deadline).await?;
+            }
+        }
+        Ok(())
+    }
+
     async fn begin(&self, streams: StreamApi, request: BeginRestoreRequest) -> Result<BeginRestoreResponse, WireError> {
         let invalid = |message: String| WireError::new(Reason::InvalidArgument, message);
         let definition = StreamDefinition::decode(&request.definition).map_err(|error| invalid(error.to_string()))?;
         if !(1..=SOURCE_CHARS_MAX).contains(&request.source.chars().count()) {
             return Err(invalid(format!("`source` has to name the backup in 1 to {SOURCE_CHARS_MAX} characters")));
         }
+        if definition.groups.iter().any(|group| group.job.is_some()) {
+            self.must_restore_jobs().await?;
+        }
         let name = definition.name.clone();
         let operation = CatalogOperation::RestoreStream { definition: Box::new(definition), source: request.source };
         streams.0.mutate(operation, streams.0.deadline()).await?;
         let image = streams.image()?;
         let stream = known(&image, &name)?;
-        let group = stream.loading.as_ref().and_then(|loading| loading.groups.values().next());
+        let groups = || stream.loading.iter().flat_map(|loading| loading.groups.values());
+        let group = groups().find(|group| group.job.is_none());
+        let jobs = groups().filter(|group| group.job.is_some());
         Ok(BeginRestoreResponse {
             stream_id: stream.id.0,
             shards: loading_shards(&image, stream),
             group_generation: group.map_or(0, |group| group.generation),
+            jobs: jobs.map(|group| GroupRef { group: group.name.clone(), generation: group.generation }).collect(),
         })
     }
 
@@ -100,6 +151,22 @@ impl BackupService for BackupApi {
         request: Request<GetStreamDefinitionRequest>,
     ) -> Result<Response<GetStreamDefinitionResponse>, Status> {
         Ok(Response::new(self.definition(request.into_inner()).await?))
+    }
+
+    async fn get_job_definitions(
+        &self,
+        request: Request<GetJobDefinitionsRequest>,
+    ) -> Result<Response<GetJobDefinitionsResponse>, Status> {
+        let definitions = self.job_definitions(request.into_inner()).await?.into();
+        Ok(Response::new(GetJobDefinitionsResponse { definitions }))
+    }
+
+    async fn restore_job_resources(
+        &self,
+        request: Request<RestoreJobResourcesRequest>,
+    ) -> Result<Response<RestoreJobResourcesResponse>, Status> {
+        self.restore_resources(self.streams.with_timeout_of(&request), &request.get_ref().resources).await?;
+        Ok(Response::new(RestoreJobResourcesResponse {}))
     }
 
     async fn begin_restore(

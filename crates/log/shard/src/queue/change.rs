@@ -16,6 +16,25 @@ pub enum QueueChange {
     Turn(Turn),
     /// Adds the records that were there before the queue began to count.
     Counted(Counted),
+    /// Adds open records from a backup.
+    Reopen(Reopening),
+}
+
+/// Records of a restored queue that were handed out and are not done.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reopening {
+    pub(crate) generation: u64,
+    pub(crate) records: Vec<ReopenedRecord>,
+}
+
+/// What a backup keeps of an open record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ReopenedRecord {
+    pub(crate) place: Place,
+    pub(crate) receives: u32,
+    pub(crate) first_received: u64,
+    pub(crate) is_dead: bool,
+    pub(crate) reason: String,
 }
 
 /// A queue that begins in this shard.

@@ -7,6 +7,7 @@
 //!          2 open     generation │ revision │ start
 //!          3 turn     generation │ version │ count │ [place step │ records │ action] …
 //!          4 counted  generation │ since │ missing
+//!          5 reopen   generation │ count │ [place step │ receives │ first received step │ is dead │ text] …
 //! action:  1 deliver, 3 extend, 4 retry, 5 release: hidden ms;  2 ack;  6 set aside: text;  7 restore
 //! table:   applied │ revision │ count │ queue …
 //! queue:   generation │ version │ next │ fresh step │ uncounted or 0 │ has lost │ count │ record … │ count │ [place │ text] …
@@ -16,12 +17,14 @@
 
 use bytes::{Buf, BufMut, BytesMut};
 
-use super::change::{Action, Counted, Opening, QueueChange, Run, Turn};
+use super::change::{Action, Counted, Opening, QueueChange, ReopenedRecord, Reopening, Run, Turn};
 use super::state::{OpenRecord, QueueState, QueueTable};
 use super::{KnownQueues, Place};
 
 /// The most bytes of a run, without a reason.
 pub(crate) const RUN_BYTES_MAX: usize = 10 + 3 + 1 + 10;
+/// The most bytes of a reopened record, without the text of its reason.
+pub(crate) const REOPENED_BYTES_MAX: usize = 10 + 5 + 10 + 1 + 2;
 
 pub(crate) fn put_change(to: &mut BytesMut, change: &QueueChange) {
     match change {
@@ -39,6 +42,15 @@ pub(crate) fn put_change(to: &mut BytesMut, change: &QueueChange) {
             }
         }
         QueueChange::Counted(Counted { generation, since, missing }) => put_all(to, [4, *generation, *since, *missing]),
+        QueueChange::Reopen(Reopening { generation, records }) => {
+            put_all(to, [5, *generation, records.len() as u64]);
+            let mut before = [0; 2];
+            for ReopenedRecord { place, receives, first_received, is_dead, reason } in records {
+                put_all(to, [step(&mut before[0], place.0), u64::from(*receives)]);
+                put_all(to, [step(&mut before[1], *first_received), u64::from(*is_dead)]);
+                put_text(to, reason);
+            }
+        }
     }
 }
 
@@ -57,9 +69,23 @@ pub(crate) fn get_change(mut from: &[u8]) -> Option<QueueChange> {
             QueueChange::Turn(Turn { generation, version, runs })
         }
         4 => QueueChange::Counted(Counted { generation: get(from)?, since: get(from)?, missing: get(from)? }),
+        5 => QueueChange::Reopen(Reopening { generation: get(from)?, records: get_reopened(from)? }),
         _ => return None,
     };
     from.is_empty().then_some(change)
+}
+
+fn get_reopened(from: &mut &[u8]) -> Option<Vec<ReopenedRecord>> {
+    let mut before = [0; 2];
+    get_list(from, |from| {
+        Some(ReopenedRecord {
+            place: Place(get_step(from, &mut before[0])?),
+            receives: u32::try_from(get(from)?).ok()?,
+            first_received: get_step(from, &mut before[1])?,
+            is_dead: get(from)? != 0,
+            reason: get_text(from)?,
+        })
+    })
 }
 
 fn put_action(to: &mut BytesMut, action: &Action) {

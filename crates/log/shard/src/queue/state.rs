@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_catalog::VISIBILITY_MS_MAX;
 use thalweg_types::UnixMillis;
 
-use super::change::{Action, Counted, Opening, QueueChange, Turn};
+use super::change::{Action, Counted, Opening, QueueChange, ReopenedRecord, Reopening, Turn};
 use super::{KnownQueues, Place};
 use crate::command::EntryFacts;
 
@@ -262,6 +262,7 @@ impl QueueTable {
             QueueChange::Open(opening) => self.open(index, opening, log),
             QueueChange::Turn(turn) => self.turn(turn, at, log),
             QueueChange::Counted(counted) => self.counted(counted),
+            QueueChange::Reopen(reopening) => self.reopen(reopening),
         }
     }
 
@@ -273,6 +274,22 @@ impl QueueTable {
         let mut queue = QueueState { next, uncounted: Some(index), ..QueueState::default() };
         queue.note_end(log.last);
         self.queues.insert(opening.generation, queue);
+        true
+    }
+
+    /// Only before the first turn, so that no acknowledged record comes back.
+    fn reopen(&mut self, reopening: &Reopening) -> bool {
+        let Some(queue) = self.queues.get_mut(&reopening.generation).filter(|queue| queue.version == 0) else {
+            return false;
+        };
+        let next = queue.next;
+        for record in reopening.records.iter().filter(|record| record.place < next) {
+            let ReopenedRecord { place, receives, first_received, is_dead, ref reason } = *record;
+            queue.set(place, Some(OpenRecord { receives, first_received, is_dead, ..OpenRecord::default() }));
+            if is_dead && !reason.is_empty() && queue.reasons.len() < REASONS_MAX {
+                queue.reasons.insert(place, reason.clone());
+            }
+        }
         true
     }
 

@@ -1,14 +1,16 @@
 //! The public LoadService: batches of a backup for the shards that this node restores, and what its replicas know of
-//! consumer groups, for backups of a cluster that has lost its majority.
+//! jobs. They also list the positions of consumer groups, for backups of a cluster that has lost its majority.
 
 use std::sync::Arc;
 
+use thalweg_catalog::with_masked_addresses;
 use thalweg_proto::convert;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::load_service_server::{LoadService, LoadServiceServer};
 use thalweg_proto::v1::{
-    GroupPosition, GroupRef, ListPositionsRequest, ListPositionsResponse, LoadBatchesRequest, LoadBatchesResponse,
-    ReadUnconfirmedRequest, ReadUnconfirmedResponse, StoredBatch,
+    GetJobPositionsRequest, GetJobPositionsResponse, GroupPosition, GroupRef, JobPosition, ListPositionsRequest,
+    ListPositionsResponse, LoadBatchesRequest, LoadBatchesResponse, ReadUnconfirmedRequest, ReadUnconfirmedResponse,
+    StoredBatch,
 };
 use thalweg_raft::LoadError as LogError;
 use thalweg_types::{ShardId, StreamId, UnixMillis};
@@ -16,12 +18,14 @@ use tonic::{Request, Response, Status};
 
 use super::cursor::{consumer_group_key, to_message};
 use super::wire::ErrorMapper;
-use super::{Directory, MESSAGE_BYTES_MAX, wire};
+use super::{Directory, LeaderCheck, MESSAGE_BYTES_MAX, wire};
 use crate::cursor::ReaderKey;
-use crate::cursor::{Cursor, CursorChange, DonePosition};
+use crate::cursor::{Cursor, CursorChange, DonePosition, NOTE_BYTES_MAX, Note};
 use crate::host::ShardHost;
 use crate::load::{LoadError, LoadedBatch, LoadedPage};
+use crate::queue::saved;
 use crate::read::DataEntry;
+use crate::replica::Replica;
 
 /// Answers clients that restore a backup.
 pub struct LoadApi {
@@ -39,12 +43,22 @@ pub fn load_service(host: ShardHost, directory: Arc<dyn Directory>) -> LoadServi
 impl LoadApi {
     async fn load(&self, request: LoadBatchesRequest) -> Result<LoadBatchesResponse, WireError> {
         let (stream, shard) = convert::shard_ref(request.shard.as_ref())?;
-        let cursors = request.positions.into_iter().map(cursor).collect::<Result<_, _>>()?;
+        let cursors = request.positions.into_iter().map(|position| cursor(position, String::new()));
+        let mut cursors = cursors.collect::<Result<Vec<_>, _>>()?;
+        let mut queues = Vec::new();
+        for job in request.jobs {
+            let position = job.cursor.unwrap_or_default();
+            match job.queue {
+                Some(queue) => queues.extend(saved::changes(position.group.unwrap_or_default().generation, &queue)),
+                None => cursors.push(cursor(position, job.note)?),
+            }
+        }
         let page = LoadedPage {
             first_index: request.first_index,
             batches: request.batches.into_iter().map(loaded).collect(),
             closed: request.closed_ms.map(UnixMillis),
             cursors,
+            queues,
             continue_at: request.continue_at,
         };
         let loaded = self.host.load(stream, shard, page).await;
@@ -81,6 +95,19 @@ impl LoadApi {
         Ok(ListPositionsResponse { positions: cursors.into_iter().filter_map(position).collect() })
     }
 
+    async fn job_positions(&self, request: GetJobPositionsRequest) -> Result<GetJobPositionsResponse, WireError> {
+        let (stream, shard) = convert::shard_ref(request.shard.as_ref())?;
+        let replica = wire::find(&self.host, &*self.directory, stream, shard)?;
+        if !request.without_majority {
+            let leaders = LeaderCheck::new(self.host.clone(), self.directory.clone());
+            leaders.check(stream, shard)?;
+            replica.read_barrier().await.map_err(|error| leaders.read_error(&replica, error))?;
+        }
+        let cursors = request.cursors.into_iter().filter_map(|group| cursor_position(&replica, group));
+        let queues = request.queues.into_iter().filter_map(|group| queue_position(&replica, group));
+        Ok(GetJobPositionsResponse { positions: cursors.chain(queues).collect() })
+    }
+
     async fn unconfirmed(&self, request: ReadUnconfirmedRequest) -> Result<ReadUnconfirmedResponse, WireError> {
         let (stream, shard) = convert::shard_ref(request.shard.as_ref())?;
         let replica = wire::find(&self.host, &*self.directory, stream, shard)?;
@@ -103,12 +130,32 @@ impl LoadApi {
     }
 }
 
+fn cursor_position(replica: &Replica, group: GroupRef) -> Option<JobPosition> {
+    let found = replica.newest_cursor(&group.group).filter(|cursor| cursor.generation == group.generation)?;
+    let done = to_message(&found, &replica.spec()).done;
+    let cursor = Some(GroupPosition { group: Some(group), token: found.token, done, finished: found.finished });
+    let note = String::from_utf8_lossy(&found.note.text).into_owned();
+    let masked = with_masked_addresses(&note);
+    Some(JobPosition { cursor, note_masked: masked.is_some(), note: masked.unwrap_or(note), queue: None })
+}
+
+fn queue_position(replica: &Replica, group: GroupRef) -> Option<JobPosition> {
+    let queue = replica.state().with(|state| state.queues().get(group.generation).map(saved::position))?;
+    let cursor = Some(GroupPosition { group: Some(group), ..GroupPosition::default() });
+    Some(JobPosition { cursor, queue: Some(queue), ..JobPosition::default() })
+}
+
 fn loaded(stored: StoredBatch) -> LoadedBatch {
     LoadedBatch { index: stored.index, arrived: UnixMillis(stored.arrived_ms), batch: stored.batch }
 }
 
 /// The cursor of a consumer group that has no owner yet.
-fn cursor(position: GroupPosition) -> Result<CursorChange, WireError> {
+fn cursor(position: GroupPosition, note: String) -> Result<CursorChange, WireError> {
+    if note.len() > NOTE_BYTES_MAX {
+        let text = format!("`note` has {} bytes; it may have {NOTE_BYTES_MAX}", note.len());
+        return Err(WireError::new(Reason::InvalidArgument, text));
+    }
+    let note = Note { number: u64::from(!note.is_empty()), text: note.into() };
     let ReaderKey { group, generation } = consumer_group_key(position.group)?;
     let done = match position.done.as_str() {
         "" => None,
@@ -122,8 +169,7 @@ fn cursor(position: GroupPosition) -> Result<CursorChange, WireError> {
         }
     };
     let GroupPosition { token, finished, .. } = position;
-    let cursor =
-        Cursor { generation, token, owner: String::new(), released: true, done, finished, note: Default::default() };
+    let cursor = Cursor { generation, token, owner: String::new(), released: true, done, finished, note };
     Ok(CursorChange::Set { group, cursor })
 }
 
@@ -141,6 +187,13 @@ impl LoadService for LoadApi {
         request: Request<ListPositionsRequest>,
     ) -> Result<Response<ListPositionsResponse>, Status> {
         Ok(Response::new(self.positions(request.get_ref())?))
+    }
+
+    async fn get_job_positions(
+        &self,
+        request: Request<GetJobPositionsRequest>,
+    ) -> Result<Response<GetJobPositionsResponse>, Status> {
+        Ok(Response::new(self.job_positions(request.into_inner()).await?))
     }
 
     async fn read_unconfirmed(

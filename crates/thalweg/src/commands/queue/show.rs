@@ -29,6 +29,7 @@ fn object(queue: &QueueSummary) -> Value {
         "queue": queue.name,
         "stream": queue.stream_name,
         "id": queue.id,
+        "paused": queue.paused,
         "visibility_ms": settings.visibility_ms,
         "max_receives": settings.max_receives,
         "created": human::instant(UnixMillis(queue.created_ms)),

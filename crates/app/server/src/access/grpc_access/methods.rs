@@ -210,6 +210,9 @@ const METHODS: &[Method] = &[
     question("thalweg.v1.BackupService/GetStreamDefinition", Rule::Administrators),
     change("thalweg.v1.BackupService/BeginRestore", Rule::Administrators),
     change("thalweg.v1.BackupService/EndRestore", Rule::Administrators),
+    question("thalweg.v1.BackupService/GetJobDefinitions", Rule::Administrators),
+    change("thalweg.v1.BackupService/RestoreJobResources", Rule::Administrators),
+    question("thalweg.v1.LoadService/GetJobPositions", Rule::Administrators),
     records("thalweg.v1.LoadService/LoadBatches", Rule::Administrators),
     question("thalweg.v1.LoadService/ListPositions", Rule::Administrators),
     records("thalweg.v1.LoadService/ReadUnconfirmed", Rule::Administrators),
@@ -310,6 +313,7 @@ const METHODS: &[Method] = &[
     change("thalweg.v1.QueueService/UpdateQueue", of_queue!(UpdateQueueRequest, "UpdateQueue")),
     question("thalweg.v1.QueueService/DescribeQueue", of_queue!(DescribeQueueRequest, "DescribeQueue")),
     question("thalweg.v1.QueueService/ListQueues", of_list!(ListQueuesRequest, "ListQueues")),
+    change("thalweg.v1.QueueService/PauseQueue", of_queue!(PauseQueueRequest, "UpdateQueue")),
     change("thalweg.v1.QueueService/SeekQueue", of_queue!(SeekQueueRequest, "UpdateQueue")),
     change("thalweg.v1.QueueService/DeleteQueue", of_queue!(DeleteQueueRequest, "DeleteQueue")),
     records(

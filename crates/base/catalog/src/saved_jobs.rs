@@ -1,0 +1,255 @@
+//! Jobs as a backup keeps them, with the places, functions and schemas that they use. Pure.
+//!
+//! Holds: no value that is made here has a secret, or an address with a password or a token. An address that
+//! has lost those is *masked*, and a job that uses one is not resumed.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
+use thalweg_types::secrets::{is_masked, masked_address};
+
+use crate::revisions::encoding::{DecodeError, from_bytes, to_bytes};
+use crate::{Catalog, CatalogOperation, ConsumerGroup, Function, Job, JobKind, Place, Stream, TableSchema};
+
+/// The members with addresses in the definitions of jobs, and in what they keep of a request to Firehose.
+const ADDRESS_MEMBERS: [&str; 4] = ["to", "url", "Url", "ClusterEndpoint"];
+/// The place of buckets for which a delivery names none.
+const DEFAULT_PLACE: &str = "default";
+
+/// A delivery, a trigger or a queue without its secrets.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedJob {
+    /// Its consumer group, which contains the job.
+    pub group: ConsumerGroup,
+    /// Whether it has signed its calls.
+    pub had_secret: bool,
+}
+
+/// What jobs name in their definitions, without its secrets.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum JobResource {
+    /// Storage or a service.
+    Place {
+        /// Its settings.
+        place: Place,
+        /// Whether it had a key or a password.
+        had_secret: bool,
+    },
+    /// A Lambda function.
+    Function {
+        /// Its settings.
+        function: Function,
+        /// Whether its runtimes had to show a secret.
+        had_secret: bool,
+    },
+    /// The columns of a table.
+    Schema(TableSchema),
+}
+
+fn mask(json: &mut Json) {
+    let Json::Object(members) = json else { return };
+    for (name, value) in members {
+        match value {
+            Json::String(text) if ADDRESS_MEMBERS.contains(&name.as_str()) => {
+                *text = masked_address(text);
+            }
+            other => mask(other),
+        }
+    }
+}
+
+/// The definition or the note of a job with masked addresses; `None` if they have no secret.
+pub fn with_masked_addresses(json: &str) -> Option<String> {
+    let given: Json = serde_json::from_str(json).ok()?;
+    let mut masked = given.clone();
+    mask(&mut masked);
+    (masked != given).then(|| masked.to_string())
+}
+
+impl Job {
+    /// The definition as a value. Its rules are those of the crate that does the work.
+    pub fn settings(&self) -> Json {
+        serde_json::from_str(&self.definition).unwrap_or_default()
+    }
+
+    /// Its own address, if that is masked.
+    pub fn masked_address(&self) -> Option<String> {
+        let settings = self.settings();
+        let mut addresses = ADDRESS_MEMBERS.iter().filter_map(|member| settings[member].as_str());
+        addresses.find(|address| is_masked(address)).map(str::to_owned)
+    }
+
+    /// Those of the resources that it uses.
+    pub fn uses<'r>(&self, resources: &'r [JobResource]) -> impl Iterator<Item = &'r JobResource> + use<'r> {
+        let settings = self.settings();
+        resources.iter().filter(move |resource| resource.is_named_in(&settings))
+    }
+}
+
+impl SavedJob {
+    /// Encodes a list as JSON.
+    pub fn encode_all(jobs: &[SavedJob]) -> Vec<u8> {
+        to_bytes(&jobs)
+    }
+
+    /// Decodes the result of [`SavedJob::encode_all`].
+    pub fn decode_all(bytes: &[u8]) -> Result<Vec<SavedJob>, DecodeError> {
+        from_bytes("list of jobs", bytes)
+    }
+
+    fn of(group: &ConsumerGroup) -> Option<SavedJob> {
+        let job = group.job.as_deref()?;
+        // The tags of a queue may have any names.
+        let masked = with_masked_addresses(&job.definition).filter(|_| job.kind != JobKind::Queue);
+        let definition = masked.unwrap_or_else(|| job.definition.clone());
+        let saved = Job { definition, secret: None, flush_until: None, ..job.clone() };
+        let group = ConsumerGroup { job: Some(Arc::new(saved)), ..group.clone() };
+        Some(SavedJob { group, had_secret: job.secret.is_some() })
+    }
+}
+
+impl JobResource {
+    /// Encodes a list as JSON.
+    pub fn encode_all(resources: &[JobResource]) -> Vec<u8> {
+        to_bytes(&resources)
+    }
+
+    /// Decodes the result of [`JobResource::encode_all`].
+    pub fn decode_all(bytes: &[u8]) -> Result<Vec<JobResource>, DecodeError> {
+        from_bytes("list of places, functions and schemas", bytes)
+    }
+
+    /// What messages call it.
+    pub fn noun(&self) -> &'static str {
+        match self {
+            JobResource::Place { .. } => "place",
+            JobResource::Function { .. } => "function",
+            JobResource::Schema(_) => "schema",
+        }
+    }
+
+    /// Its name.
+    pub fn name(&self) -> &str {
+        match self {
+            JobResource::Place { place, .. } => &place.name,
+            JobResource::Function { function, .. } => &function.name,
+            JobResource::Schema(schema) => &schema.name,
+        }
+    }
+
+    /// Whether a secret was left out.
+    pub fn had_secret(&self) -> bool {
+        matches!(self, JobResource::Place { had_secret: true, .. } | JobResource::Function { had_secret: true, .. })
+    }
+
+    /// Its address, if that is masked.
+    pub fn masked_address(&self) -> Option<&str> {
+        let address = match self {
+            JobResource::Place { place, .. } => place.endpoint.as_deref(),
+            JobResource::Function { function, .. } => function.url.as_deref(),
+            JobResource::Schema(_) => None,
+        };
+        address.filter(|address| is_masked(address))
+    }
+
+    /// The operation that restores it; `None` if the catalog has one of its name.
+    pub fn restored_in(self, catalog: &Catalog) -> Option<CatalogOperation> {
+        match self {
+            JobResource::Place { place, .. } if catalog.place(&place.name).is_none() => {
+                Some(CatalogOperation::PutPlace { place: Box::new(place) })
+            }
+            JobResource::Function { function, .. } if catalog.function(&function.name).is_none() => {
+                Some(CatalogOperation::PutFunction { function: Box::new(function) })
+            }
+            JobResource::Schema(schema) if catalog.schema(&schema.name).is_none() => {
+                Some(CatalogOperation::PutSchema { schema: Box::new(schema) })
+            }
+            _ => None,
+        }
+    }
+
+    fn is_named_in(&self, settings: &Json) -> bool {
+        let text = |member: &str| settings[member].as_str().unwrap_or_default();
+        let JobResource::Place { place, .. } = self else { return text(self.noun()) == self.name() };
+        let is_bucket = |member| text(member).to_ascii_lowercase().contains("s3://");
+        let is_default_for_errors = text("to").split("://").next().is_some_and(|scheme| scheme.contains("http"))
+            && is_bucket("errors")
+            && text("errors_place").is_empty();
+        let uses_default =
+            is_default_for_errors || text("place").is_empty() && (is_bucket("to") || is_bucket("errors"));
+        [text("place"), text("errors_place")].contains(&self.name()) || uses_default && place.name == DEFAULT_PLACE
+    }
+}
+
+impl Stream {
+    /// Its jobs, for a backup.
+    pub fn saved_jobs(&self) -> Vec<SavedJob> {
+        self.groups.values().filter_map(SavedJob::of).collect()
+    }
+}
+
+impl Catalog {
+    /// All places, functions and schemas, for a backup.
+    pub fn job_resources(&self) -> Vec<JobResource> {
+        self.resources_with(masked_address)
+    }
+
+    fn resources_with(&self, address: fn(&str) -> String) -> Vec<JobResource> {
+        let places = self.places().map(|place| JobResource::Place {
+            place: Place { endpoint: place.endpoint.as_deref().map(address), secret: None, ..Place::clone(place) },
+            had_secret: place.secret.is_some(),
+        });
+        let functions = self.functions().map(|function| JobResource::Function {
+            function: Function { url: function.url.as_deref().map(address), secret: None, ..Function::clone(function) },
+            had_secret: function.secret.is_some(),
+        });
+        let schemas = self.schemas().map(|schema| JobResource::Schema(TableSchema::clone(schema)));
+        places.chain(functions).chain(schemas).collect()
+    }
+
+    /// Why a job cannot be resumed. With a masked address its calls would fail, and it would give records up.
+    pub fn obstacle_to_resuming(&self, job: &Job) -> Option<String> {
+        let resources = self.resources_with(str::to_owned);
+        let of_resource = |used: &JobResource| {
+            Some(format!("the address {} of its {} `{}`", used.masked_address()?, used.noun(), used.name()))
+        };
+        let own = job.masked_address().map(|address| format!("its address {address}"));
+        let masked = own.or_else(|| job.uses(&resources).find_map(of_resource))?;
+        Some(format!("{masked} is from a backup, which has no secrets: set the whole address again, and then resume"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn no_address_in_a_definition_keeps_its_secret(
+            scheme in "https?|opensearch\\+https",
+            secret in "Z[A-Za-z0-9]{8,20}",
+            is_password: bool,
+        ) {
+            let address = match is_password {
+                true => format!("{scheme}://user:{secret}@host/path"),
+                false => format!("{scheme}://host/path?token={secret}"),
+            };
+            let definition = json!({"to": address, "aws": {"request": {"EndpointConfiguration": {"Url": address}}}});
+            let masked = with_masked_addresses(&definition.to_string()).unwrap();
+            prop_assert!(!masked.contains(&secret) && !is_masked(&address), "{masked}");
+            prop_assert!(is_masked(serde_json::from_str::<Json>(&masked).unwrap()["to"].as_str().unwrap()));
+        }
+    }
+
+    #[test]
+    fn prefixes_and_filters_stay_as_they_are() {
+        let definition =
+            json!({"to": "s3://lake/why?key=b/", "sql_filter": "http://a?key=c", "url": "http://host/***"});
+        assert_eq!(with_masked_addresses(&definition.to_string()), None);
+    }
+}
