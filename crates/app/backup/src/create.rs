@@ -6,36 +6,39 @@
 //! written again.
 //!
 //! Without a majority, no position can be confirmed. [`create_without_majority`] saves what the nodes have that answer, and
-//! says so in the backup.
+//! says so in the backup. If only some shards have no majority, [`create`] saves the others in a partial backup.
 //!
 //! Nodes say how busy they are with new records. The busier they are, the longer the backup pauses between pages.
 //!
-//! The positions of consumer groups are read after the records, so that a restored group repeats as few records as
+//! The positions of consumer groups and jobs are read after the records, so that a restored group repeats as few records as
 //! possible. A position that is ahead of the records skips no new one, because restored shards take no more records.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::mem::take;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use object_store::path::Path;
 use thalweg_client::backup::{BatchPage, StoredBatch};
 use thalweg_client::{Client, Position, ReadError, Reason, RoutingError, ShardId, StreamName, UnixMillis};
+use tokio::time::Instant;
 
 use crate::deletion::DELAY;
 use crate::layout::{self, RecordObject};
 use crate::location::Store;
-use crate::manifest::{self, Backup, FIRST_INDEX, Made, ShardContent, StreamContent, StreamInBackup};
+use crate::manifest::{self, Backup, FIRST_INDEX, Horizon, Made, ShardContent, StreamContent, StreamInBackup};
+use crate::outage::Outage;
 use crate::records::{OBJECT_BYTES, OBJECT_BYTES_MAX, ObjectWriter};
 use crate::source::{ShardSource, StreamSource};
 use crate::used::Used;
 use crate::written::{self, LARGE_GAP, Part, WrittenObjects};
-use crate::{BackupError, Progress, set_aside, tables};
+use crate::{BackupError, Progress, TableInBackup, jobs, set_aside, tables};
 
 /// Shards that are copied at the same time. Each takes the memory of one record object and one page.
 const SHARDS_MAX: usize = 3;
 /// Shards whose leaders are asked for positions at the same time.
-const POSITIONS_MAX: usize = 32;
+pub(crate) const POSITIONS_MAX: usize = 32;
 /// Bytes of one page of batches.
 const PAGE_BYTES: u32 = 8 * 1024 * 1024;
 /// The longest pause after a page, in units of the time that the page took.
@@ -52,6 +55,8 @@ pub struct Created {
     pub new_bytes: u64,
     /// Streams that were not open, or were deleted while the backup was made. They are no part of it.
     pub left_out: Vec<StreamName>,
+    /// Why the backup [is partial](Backup::is_partial).
+    pub outage: Option<String>,
 }
 
 /// Backs up these streams, or all streams and lease tables if none is named. `now` is the time of the backup.
@@ -85,50 +90,107 @@ async fn create_from(
     without_majority: bool,
     progress: &Progress,
 ) -> Result<Created, BackupError> {
+    let begun = Instant::now();
     let names = match streams.is_empty() {
         true => client.streams().list().await?.into_iter().map(|stream| stream.name).collect(),
         false => streams.to_vec(),
     };
-    let copy = async |name: &StreamName| {
-        let source = StreamSource::open(client, name, without_majority).await?;
-        stream(&source, store, progress).await
-    };
-    let (mut saved, mut left_out, mut used, mut looked) = (Vec::new(), Vec::new(), Used::default(), Instant::now());
-    let has_tables = streams.is_empty() && !without_majority;
-    let mut tables = if has_tables { tables::save_all(client, store).await? } else { Vec::new() };
-    used.add_tables(&tables);
+    let mut run = Run { client, store, without_majority, progress, outage: Outage::default(), saved: Saved::default() };
+    if streams.is_empty() && !without_majority {
+        let tables = run.outage.tolerate(tables::save_all(client, store).await)?;
+        run.saved.missing_tables = tables.is_none();
+        run.saved.tables = tables.unwrap_or_default();
+        run.saved.used.add_tables(&run.saved.tables);
+    }
+    let mut left_out = Vec::new();
     for name in names {
-        match copy(&name).await {
-            Ok((stream, content)) => {
-                used.add(&stream, &content);
-                saved.push((stream, content));
-            }
+        match run.add_stream(&name).await {
             Err(error) if streams.is_empty() && is_not_open(&error) => left_out.push(name),
-            Err(error) => return Err(error),
+            added => added?,
         }
     }
-    // See `deletion`: one may have set aside objects since they were found here. If that is long ago, a later one may have
-    // deleted them.
-    set_aside::bring_back(store, &used).await?;
-    while looked.elapsed() >= DELAY / 2 {
-        looked = Instant::now();
-        tables = tables::save_missing(client, store, tables).await?;
-        used.add_tables(&tables);
-        for (stream, content) in &mut saved {
-            if !is_whole(store, stream, content).await? {
-                (*stream, *content) = copy(&stream.name).await?;
-                used.add(stream, content);
-            }
-        }
-        set_aside::bring_back(store, &used).await?;
-    }
+    // They are read after the jobs, so that no job names one that the backup lacks.
+    let resources = client.backups().job_resources(without_majority).await?;
+    run.secure_objects(begun).await?;
+
+    let Saved { streams: saved, tables, used, missing_streams, missing_tables } = run.saved;
+    let outage = match run.outage.into_cause() {
+        Some(cause) if saved.is_empty() && tables.is_empty() => return Err(cause),
+        cause => cause.map(|cause| cause.to_string()),
+    };
+    let jobs = || saved.iter().flat_map(|(_, content)| content.jobs.iter().flatten());
+    let has_all_jobs = resources.is_some() && saved.iter().all(|(_, content)| content.jobs.is_some());
+    let resources = resources.unwrap_or_default();
+    let made = Made {
+        without_majority,
+        all_streams: streams.is_empty() && outage.is_none(),
+        jobs: jobs().map(|job| job.group.name.clone()).collect(),
+        resources: if streams.is_empty() { resources } else { jobs::used_by(&resources, jobs()) },
+        has_all_jobs,
+        missing_streams,
+        missing_tables,
+    };
     let cluster = saved.last().map(|(_, content)| content.cluster.clone()).unwrap_or_default();
-    let made = Made { without_majority, all_streams: streams.is_empty() };
     let saved = saved.into_iter().map(|(stream, _)| stream).collect();
     let backup = manifest::write_backup(store, now, cluster, made, saved, tables).await?;
     // The backup exists. If this fails, its readers look among what is set aside, and the next deletion brings it back.
     let _ = set_aside::bring_back(store, &used).await;
-    Ok(Created { backup, new_bytes: progress.bytes(), left_out })
+    Ok(Created { backup, new_bytes: progress.bytes(), left_out, outage })
+}
+
+/// A backup that is being made.
+struct Run<'a> {
+    client: &'a Client,
+    store: &'a Store,
+    without_majority: bool,
+    progress: &'a Progress,
+    outage: Outage,
+    saved: Saved,
+}
+
+/// What it has so far, and what it lacks.
+#[derive(Default)]
+struct Saved {
+    streams: Vec<(StreamInBackup, StreamContent)>,
+    tables: Vec<TableInBackup>,
+    used: Used,
+    missing_streams: Vec<StreamName>,
+    missing_tables: bool,
+}
+
+impl Run<'_> {
+    async fn add_stream(&mut self, name: &StreamName) -> Result<(), BackupError> {
+        // Without the controller, no other stream can be saved either.
+        let source = StreamSource::open(self.client, name, self.without_majority).await?;
+        let copied = stream(&source, self.store, &self.outage, self.progress).await;
+        match self.outage.tolerate(copied)?.flatten() {
+            Some((stream, content)) => {
+                self.saved.used.add(&stream, &content);
+                self.saved.streams.push((stream, content));
+            }
+            None => self.saved.missing_streams.push(name.clone()),
+        }
+        Ok(())
+    }
+
+    /// See `deletion`: one may have set aside objects since they were found here. If that is long ago, a later one may have
+    /// deleted them.
+    async fn secure_objects(&mut self, mut looked: Instant) -> Result<(), BackupError> {
+        set_aside::bring_back(self.store, &self.saved.used).await?;
+        while looked.elapsed() >= DELAY / 2 {
+            looked = Instant::now();
+            self.saved.tables = tables::save_missing(self.client, self.store, take(&mut self.saved.tables)).await?;
+            self.saved.used.add_tables(&self.saved.tables);
+            for (stream, content) in take(&mut self.saved.streams) {
+                match is_whole(self.store, &stream, &content).await? {
+                    true => self.saved.streams.push((stream, content)),
+                    false => self.add_stream(&stream.name).await?,
+                }
+            }
+            set_aside::bring_back(self.store, &self.saved.used).await?;
+        }
+        Ok(())
+    }
 }
 
 /// Whether the objects of a stream still exist.
@@ -148,12 +210,13 @@ fn is_not_open(error: &BackupError) -> bool {
     }
 }
 
-/// Copies one stream, and returns its entry in the backup.
+/// Copies one stream, and returns its entry in the backup; `None` if none of its shards answers.
 async fn stream(
     source: &StreamSource<'_>,
     store: &Store,
+    outage: &Outage,
     progress: &Progress,
-) -> Result<(StreamInBackup, StreamContent), BackupError> {
+) -> Result<Option<(StreamInBackup, StreamContent)>, BackupError> {
     let (shards, stream_id) = (&source.definition().shards, source.stream_id());
     let copies = futures::stream::iter(shards).map(async |shard| ShardCopy {
         store,
@@ -163,12 +226,16 @@ async fn stream(
         folder: layout::shard_folder(source.cluster(), stream_id, shard.id),
         progress,
     });
-    let copies: Vec<ShardCopy<'_>> = copies.buffered(POSITIONS_MAX).collect().await;
+    let mut copies: Vec<ShardCopy<'_>> = copies.buffered(POSITIONS_MAX).collect().await;
     // All ends are found first. Otherwise the last shards would grow for as long as the others are copied.
-    let ends = futures::stream::iter(copies.iter().map(ShardCopy::end)).buffered(POSITIONS_MAX);
-    let ends: Vec<Option<u64>> = ends.try_collect().await?;
+    let ends = futures::stream::iter(copies.iter().map(|copy| outage.probe(copy.end()))).buffered(POSITIONS_MAX);
+    let ends: Vec<_> = ends.try_collect().await?;
+    copies.iter_mut().zip(&ends).for_each(|(copy, answer)| copy.source.is_silent = answer.is_none());
+    if copies.iter().all(|copy| copy.source.is_silent) {
+        return Ok(None);
+    }
     let missing = copies.iter().filter(|copy| copy.source.is_lost()).map(|copy| copy.shard).collect();
-    let copied = copies.iter().zip(ends).map(|(copy, end)| copy.run(end));
+    let copied = copies.iter().zip(ends).map(|(copy, end)| copy.run(end.flatten()));
     let mut shards: Vec<ShardContent> = futures::stream::iter(copied).buffered(SHARDS_MAX).try_collect().await?;
     let mut definition = source.definition().clone();
     definition.groups = source.groups().await?;
@@ -177,8 +244,15 @@ async fn stream(
         Ok::<_, BackupError>(())
     });
     futures::stream::iter(positions).buffer_unordered(POSITIONS_MAX).try_collect::<()>().await?;
-    let content = StreamContent::new(source.cluster().to_owned(), stream_id, definition, shards);
-    Ok((manifest::write_stream(store, &content, missing).await?, content))
+    let mut content = StreamContent::new(source.cluster().to_owned(), stream_id, definition, shards);
+    let sources: Vec<_> = copies.iter().map(|copy| &copy.source).collect();
+    if let Some(saved) = source.jobs().await?
+        && let Some(positions) = jobs::positions(&sources, &saved).await?
+    {
+        content.shards.iter_mut().zip(positions).for_each(|(shard, positions)| shard.jobs = positions);
+        content.jobs = Some(saved);
+    }
+    Ok(Some((manifest::write_stream(store, &content, missing).await?, content)))
 }
 
 /// Copies one shard.
@@ -226,27 +300,31 @@ impl ShardCopy<'_> {
     }
 
     async fn copy_up_to(&self, end: u64) -> Result<ShardContent, BackupError> {
-        let (horizon, mut objects) = loop {
-            let horizon = self.horizon().await?.clamp(FIRST_INDEX, end.max(FIRST_INDEX));
+        let (horizon, arrived, mut objects) = loop {
+            let Horizon { index, arrived } = self.horizon().await?;
+            let horizon = index.clamp(FIRST_INDEX, end.max(FIRST_INDEX));
             if let Some(objects) = self.complete(horizon, end).await? {
-                break (horizon, objects);
+                break (horizon, arrived, objects);
             }
         };
         self.copy_unconfirmed(&mut objects, horizon, end).await?;
         self.progress.add_shard();
         Ok(ShardContent {
-            shard: self.shard,
             first_index: objects.first().map_or(horizon, |first| first.first),
             next_index: objects.last().map_or(horizon, |last| last.next),
             objects: objects.iter().map(ToString::to_string).collect(),
-            positions: Vec::new(),
+            horizon: Some(Horizon { index: horizon, arrived }),
+            ..ShardContent::empty(self.shard)
         })
     }
 
-    /// The index of the oldest record, or of the next one if there is none.
-    async fn horizon(&self) -> Result<u64, BackupError> {
+    async fn horizon(&self) -> Result<Horizon, BackupError> {
         let oldest = self.source.read(Position::TrimHorizon, 1).await?;
-        Ok(oldest.batches.first().map_or(oldest.next_index, |batch| batch.index))
+        let first = oldest.batches.first();
+        Ok(Horizon {
+            index: first.map_or(oldest.next_index, |batch| batch.index),
+            arrived: first.map(|batch| batch.arrived),
+        })
     }
 
     /// Writes what earlier backups have not written. `None` if records have expired that were copied before.
@@ -321,7 +399,7 @@ impl ShardCopy<'_> {
                 return Ok(PartEnd::OfReplicas);
             }
             let gap = page.batches.first().map_or(0, |first| first.index.saturating_sub(next));
-            if gap > LARGE_GAP && self.horizon().await? > next {
+            if gap > LARGE_GAP && self.horizon().await?.index > next {
                 return Ok(PartEnd::Expired);
             }
             self.add(writer, page, to)?;

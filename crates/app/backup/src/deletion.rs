@@ -84,9 +84,10 @@ pub async fn delete(store: &Store, ids: &[String], free: Free, now: UnixMillis) 
 /// The backups that `--keep-last` deletes, oldest first: those with at least `keep` newer ones of the same cluster and the
 /// same streams. `of` limits them to those that are like this one.
 ///
-/// Backups that were made without a majority may lack records: they do not count, and stay.
+/// Backups that were made without a majority or are partial lack records: they do not count, and stay.
 pub fn superseded<'b>(backups: &'b [Backup], keep: usize, of: Option<&Backup>) -> Vec<&'b Backup> {
-    let counts = |backup: &&Backup| !backup.without_majority && of.is_none_or(|of| is_alike(of, backup));
+    let counts =
+        |backup: &&Backup| !backup.without_majority && !backup.is_partial() && of.is_none_or(|of| is_alike(of, backup));
     let by_age: Vec<&Backup> = backups.iter().filter(counts).collect();
     let newer = |at: usize| by_age[at + 1..].iter().filter(|newer| is_alike(newer, by_age[at])).count();
     (0..by_age.len()).filter(|at| newer(*at) >= keep).map(|at| by_age[at]).collect()

@@ -47,8 +47,13 @@ impl Cluster {
             }
             objects.push(object.to_string());
         }
-        let positions = Vec::new();
-        let shard = ShardContent { shard, first_index: indexes.start, next_index: indexes.end, objects, positions };
+        let shard = ShardContent {
+            shard,
+            first_index: indexes.start,
+            next_index: indexes.end,
+            objects,
+            ..ShardContent::empty(shard)
+        };
         let definition = format!(
             r#"{{"id":{},"name":"{stream}","retention_hours":24,"replication":1,"durability":"fsync",
             "record_bytes_max":1000,"created_at":0,"trimmed_until":0,"shards":[]}}"#,
@@ -260,7 +265,7 @@ fn only_backups_of_the_same_streams_take_the_place_of_older_ones() {
         without_majority: false,
         all_streams,
         streams: names.iter().map(stream).collect(),
-        tables: Vec::new(),
+        ..Backup::default()
     };
     let mut backups = vec![
         backup("earlier version", false, &["a", "b"]),

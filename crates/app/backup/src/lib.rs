@@ -15,14 +15,18 @@
 //! Read in this order: [`location`] (where backups are), `store` (the objects there), `layout` (their names), `records`
 //! (the format of record objects), [`manifest`], `written` (what earlier backups have), then [`create`](mod@create) with
 //! `source`, [`verify`](mod@verify) and [`restore`](mod@restore). [`deletion`] says how objects that backups share are
-//! deleted, with `used` (what backups need) and `set_aside`. [`tables`] copies the lease tables.
+//! deleted, with `used` (what backups need) and `set_aside`. [`tables`] copies the lease tables, and [`jobs`] the
+//! positions of jobs. `outage` leaves out what does not answer, and `choice` finds the backup to restore.
 
+mod choice;
 pub mod create;
 pub mod deletion;
+pub mod jobs;
 mod layout;
 pub mod location;
 pub mod manifest;
 mod missing;
+mod outage;
 pub mod progress;
 mod records;
 pub mod restore;
@@ -39,7 +43,7 @@ pub use deletion::{Deleted, Free, delete, superseded};
 pub use location::{Location, LocationError, S3Access, StoreError};
 pub use manifest::{Backup, Listed, ManifestError, StreamInBackup, list};
 pub use progress::Progress;
-pub use restore::{LeftOut, Restore, Restored, begun, restore};
+pub use restore::{LeftOut, Restore, Restored, begun, restore, restore_with_jobs};
 pub use tables::TableInBackup;
 pub use verify::{Damage, Verified, verify};
 

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use thalweg_client::StreamDefinition;
-use thalweg_client::backup::GroupPosition;
+use thalweg_client::backup::{GroupPosition, JobPosition, JobResource, SavedJob};
 use thalweg_types::{ShardId, StreamId, StreamName, UnixMillis, trim_invisible, visible};
 
 use crate::layout::{self, RecordObject};
@@ -21,7 +21,7 @@ use crate::{BackupError, TableInBackup, set_aside};
 pub(crate) const FORMAT: u32 = 1;
 
 /// A backup.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backup {
     /// The version of the format.
     pub format: u32,
@@ -35,7 +35,8 @@ pub struct Backup {
     /// records that were acknowledged.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub without_majority: bool,
-    /// Whether it was made of all streams, and not of those that the caller has named. Earlier versions do not say so.
+    /// Whether it was made of all streams, and not of those that the caller has named. Earlier versions do not say so,
+    /// and neither does a partial backup.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub all_streams: bool,
     /// Its streams by name.
@@ -43,6 +44,21 @@ pub struct Backup {
     /// Its lease tables by name. Only a backup of all streams has them, and only if a majority answered.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tables: Vec<TableInBackup>,
+    /// The groups of its deliveries, triggers and queues, such as `queue:crm`. The objects of the streams describe them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub jobs: Vec<String>,
+    /// All places, functions and schemas; in a backup of named streams, those that their jobs use.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub resources: Vec<JobResource>,
+    /// Whether it has all jobs of its streams. Earlier versions of the program and of the nodes save none.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_all_jobs: bool,
+    /// Streams that it should have, and that did not answer.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_streams: Vec<StreamName>,
+    /// Whether it should have the lease tables, and they did not answer.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub missing_tables: bool,
 }
 
 /// One stream of a backup.
@@ -60,18 +76,28 @@ pub struct StreamInBackup {
     pub records: u64,
     /// Bytes of their record objects.
     pub bytes: u64,
-    /// Shards of which no node that answered had a replica, in a backup without a majority.
+    /// Shards that did not answer. They are empty in the backup.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_shards: Vec<ShardId>,
 }
 
-/// How a backup was made.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// How a backup was made, and what it has beside streams and tables.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Made {
     /// See [`Backup::without_majority`].
     pub without_majority: bool,
     /// See [`Backup::all_streams`].
     pub all_streams: bool,
+    /// See [`Backup::jobs`].
+    pub jobs: Vec<String>,
+    /// See [`Backup::resources`].
+    pub resources: Vec<JobResource>,
+    /// See [`Backup::has_all_jobs`].
+    pub has_all_jobs: bool,
+    /// See [`Backup::missing_streams`].
+    pub missing_streams: Vec<StreamName>,
+    /// See [`Backup::missing_tables`].
+    pub missing_tables: bool,
 }
 
 /// Everything that a backup knows of one stream.
@@ -82,6 +108,9 @@ pub(crate) struct StreamContent {
     pub(crate) stream_id: StreamId,
     pub(crate) definition: StreamDefinition,
     pub(crate) shards: Vec<ShardContent>,
+    /// `None` if they were not saved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) jobs: Option<Vec<SavedJob>>,
 }
 
 /// The records of one shard: every batch with a log index from `first_index` on and below `next_index`.
@@ -95,6 +124,20 @@ pub(crate) struct ShardContent {
     /// Up to where the consumer groups of the stream have handled the shard. They may be ahead of the records.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) positions: Vec<GroupPosition>,
+    /// The same for its jobs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) jobs: Vec<JobPosition>,
+    /// Where the readable records began. The first object may have older ones, if an earlier backup has written it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) horizon: Option<Horizon>,
+}
+
+/// The oldest batch of a shard that has not been trimmed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Horizon {
+    /// Its index, or that of the next batch if there is none.
+    pub(crate) index: u64,
+    pub(crate) arrived: Option<UnixMillis>,
 }
 
 /// Why a backup cannot be used.
@@ -116,6 +159,18 @@ pub enum ManifestError {
         unreadable: Box<ManifestError>,
         /// The id of the newest one that can be read.
         older: Option<String>,
+    },
+    /// Backups of several clusters could be meant.
+    #[error("the backups here are of more than one cluster: give the id of one, such as {}", .candidates.join(" or "))]
+    Ambiguous {
+        /// The newest one of each cluster.
+        candidates: Vec<String>,
+    },
+    /// All backups that could be meant are partial.
+    #[error("there is no complete backup of that here; a partial one is restored only by its id, such as {id}")]
+    OnlyPartial {
+        /// The newest one.
+        id: String,
     },
     /// The backup has no such stream.
     #[error("backup {id} has no stream `{stream}`")]
@@ -163,6 +218,13 @@ pub struct Listed {
 }
 
 impl Backup {
+    /// Whether it lacks what did not answer. A backup without a majority is expected to lack shards.
+    pub fn is_partial(&self) -> bool {
+        let lacks_shards =
+            !self.without_majority && self.streams.iter().any(|stream| !stream.missing_shards.is_empty());
+        lacks_shards || self.missing_tables || !self.missing_streams.is_empty()
+    }
+
     /// What it has of a stream.
     pub fn stream(&self, name: &StreamName) -> Option<&StreamInBackup> {
         self.streams.iter().find(|stream| stream.name == *name)
@@ -304,6 +366,11 @@ pub(crate) async fn read_stream(store: &Store, stream: &StreamInBackup) -> Resul
     Ok(decode(object.as_ref(), &content, Some(&stream.sha256))?)
 }
 
+/// The deliveries, triggers and queues that a backup has of a stream.
+pub async fn read_jobs(store: &Store, stream: &StreamInBackup) -> Result<Vec<SavedJob>, BackupError> {
+    Ok(read_stream(store, stream).await?.jobs.unwrap_or_default())
+}
+
 /// Writes the object that makes the backup exist.
 pub async fn write_backup(
     store: &Store,
@@ -315,9 +382,22 @@ pub async fn write_backup(
 ) -> Result<Backup, BackupError> {
     let (_, sha256) = encode(&(created, &streams));
     let id = format!("{}-{}", layout::time(created), &sha256[..8]);
-    let Made { without_majority, all_streams } = made;
-    let backup =
-        Backup { format: FORMAT, id, created_ms: created.0, cluster, without_majority, all_streams, streams, tables };
+    let Made { without_majority, all_streams, jobs, resources, has_all_jobs, missing_streams, missing_tables } = made;
+    let backup = Backup {
+        format: FORMAT,
+        id,
+        created_ms: created.0,
+        cluster,
+        without_majority,
+        all_streams,
+        streams,
+        tables,
+        jobs,
+        resources,
+        has_all_jobs,
+        missing_streams,
+        missing_tables,
+    };
     store.put(&layout::backup_object(&backup.id), vec![encode(&backup).0]).await?;
     Ok(backup)
 }
@@ -329,7 +409,15 @@ impl ShardContent {
     /// A shard without records.
     pub(crate) fn empty(shard: ShardId) -> ShardContent {
         let (objects, positions) = (Vec::new(), Vec::new());
-        ShardContent { shard, first_index: FIRST_INDEX, next_index: FIRST_INDEX, objects, positions }
+        ShardContent {
+            shard,
+            first_index: FIRST_INDEX,
+            next_index: FIRST_INDEX,
+            objects,
+            positions,
+            jobs: Vec::new(),
+            horizon: None,
+        }
     }
 }
 
@@ -341,7 +429,7 @@ impl StreamContent {
         definition: StreamDefinition,
         shards: Vec<ShardContent>,
     ) -> StreamContent {
-        StreamContent { format: FORMAT, cluster, stream_id, definition, shards }
+        StreamContent { format: FORMAT, cluster, stream_id, definition, shards, jobs: None }
     }
 
     /// The names of its record objects.
@@ -359,16 +447,7 @@ mod tests {
 
     fn backup() -> Backup {
         let (id, cluster, streams) = ("b1".to_owned(), "c".to_owned(), Vec::new());
-        Backup {
-            format: FORMAT,
-            id,
-            created_ms: 7,
-            cluster,
-            without_majority: false,
-            all_streams: false,
-            streams,
-            tables: Vec::new(),
-        }
+        Backup { format: FORMAT, id, created_ms: 7, cluster, streams, ..Backup::default() }
     }
 
     /// `20270115T080000Z-…` for hour 8.

@@ -4,8 +4,12 @@
 //! the same call: the cluster knows which records it has. Damaged records are left out only if the caller says so, and the
 //! others keep their sequence numbers.
 
+use std::collections::BTreeMap;
+
 use futures::{StreamExt, TryStreamExt};
-use thalweg_client::backup::{LOAD_BYTES_MAX, LoadBatches, LoadingShard, RestoringStream, StoredBatch};
+use thalweg_client::backup::{
+    JobPosition, LOAD_BYTES_MAX, LoadBatches, LoadingShard, RestoringStream, SavedJob, StoredBatch,
+};
 use thalweg_client::{CallError, Client, StreamDefinition, StreamName, StreamStatus, UnixMillis};
 use thalweg_types::compression::uncompressed_len;
 
@@ -13,7 +17,7 @@ use crate::layout::{self, RecordObject};
 use crate::location::Store;
 use crate::manifest::{self, Backup, ShardContent, StreamContent, StreamInBackup};
 use crate::verify::objects;
-use crate::{BackupError, Progress, records, set_aside};
+use crate::{BackupError, Progress, jobs, records, set_aside};
 
 /// Shards that are written at the same time. Each takes the memory of one record object.
 const SHARDS_MAX: usize = 3;
@@ -112,28 +116,51 @@ fn source(backup: &Backup, stream: &StreamInBackup) -> String {
     format!("{}/{}", backup.id, stream.sha256)
 }
 
-/// Restores one stream. Returns when it takes records.
+/// Restores one stream without its jobs. Returns when it takes records.
 pub async fn restore(
     client: &Client,
     store: &Store,
     restore: Restore<'_>,
     progress: &Progress,
 ) -> Result<Restored, BackupError> {
+    restore_with_jobs(client, store, restore, &[], progress).await
+}
+
+/// As [`restore`], with these of [its jobs](manifest::read_jobs). They are paused. A job is left out if another stream has
+/// one of its name. A restore that is continued has the jobs with which it began.
+pub async fn restore_with_jobs(
+    client: &Client,
+    store: &Store,
+    restore: Restore<'_>,
+    jobs: &[SavedJob],
+    progress: &Progress,
+) -> Result<Restored, BackupError> {
     let content = manifest::read_stream(store, restore.stream).await?;
     let mut definition = StreamDefinition { name: restore.name.clone(), ..content.definition.clone() };
+    definition.groups.extend(jobs.iter().map(|job| job.group.clone()));
     if let Some(hours) = restore.retention_hours {
-        // What had expired when the backup was made stays deleted, also under a longer retention.
-        definition.trimmed_until = definition.expired_until(UnixMillis(restore.backup.created_ms));
+        definition.trimmed_until = readable_since(store, restore.backup, &content).await?;
         definition.retention_hours = hours;
     }
     let source = source(restore.backup, restore.stream);
-    let stream = client.backups().begin_restore(&definition, &source).await?;
+    let (stream, jobs) = client.backups().begin_restore_with_jobs(&definition, &source).await?;
     let horizon = definition.expired_until(restore.now);
     let (skip_damaged, now) = (restore.skip_damaged, restore.now);
     let loads = content.shards.iter().map(|shard| {
         let to = stream.shards.iter().find(|place| place.shard == shard.shard);
-        ShardLoad { client, store, content: &content, stream: &stream, shard, horizon, now, skip_damaged, progress }
-            .run(to)
+        ShardLoad {
+            client,
+            store,
+            content: &content,
+            stream: &stream,
+            jobs: &jobs,
+            shard,
+            horizon,
+            now,
+            skip_damaged,
+            progress,
+        }
+        .run(to)
     });
     let loaded: Vec<Loaded> = futures::stream::iter(loads).buffered(SHARDS_MAX).try_collect().await?;
     client.backups().end_restore(&restore.name, stream.id).await?;
@@ -146,12 +173,29 @@ pub async fn restore(
     })
 }
 
+/// A time that is not after any record that was readable when the backup was made. Retention may have waited for a job.
+async fn readable_since(store: &Store, backup: &Backup, content: &StreamContent) -> Result<UnixMillis, BackupError> {
+    let by_retention = content.definition.expired_until(UnixMillis(backup.created_ms));
+    let horizons = || content.shards.iter().filter_map(|shard| shard.horizon);
+    if horizons().next().is_some() {
+        return Ok(horizons().filter_map(|horizon| horizon.arrived).fold(by_retention, UnixMillis::min));
+    }
+    // Earlier versions note no horizon. Records that had expired are in their backups only by the objects of older ones.
+    let is_older = |other: &Backup| {
+        let has_stream = other.streams.iter().any(|stream| stream.stream_id == content.stream_id);
+        has_stream && other.cluster == backup.cluster && other.created_ms < backup.created_ms
+    };
+    Ok(if manifest::list(store).await?.backups.iter().any(is_older) { by_retention } else { UnixMillis(0) })
+}
+
 /// Writes the records of one shard.
 struct ShardLoad<'a> {
     client: &'a Client,
     store: &'a Store,
     content: &'a StreamContent,
     stream: &'a RestoringStream,
+    /// The generations of the jobs that the stream gets, by group.
+    jobs: &'a BTreeMap<String, u64>,
     shard: &'a ShardContent,
     horizon: UnixMillis,
     now: UnixMillis,
@@ -175,9 +219,13 @@ impl ShardLoad<'_> {
         let Some(to) = to else { return Ok(loaded) };
         let objects = objects(self.shard).ok_or_else(|| damaged("its record objects leave a gap"))?;
         let mut next = self.load(to, LoadBatches::default()).await?;
+        let mut lacking = jobs::open_batches(&self.shard.jobs);
         for object in objects {
             let batches = self.read(&object, &mut loaded.left_out).await?;
-            let records = batches.iter().filter(|(stored, _)| stored.arrived < self.horizon);
+            for (stored, _) in batches.iter().filter(|(stored, _)| stored.index >= self.first_index()) {
+                lacking.remove(&stored.index);
+            }
+            let records = batches.iter().filter(|(stored, _)| self.has_expired(stored));
             loaded.expired_records += records.map(|(_, records)| *records as u64).sum::<u64>();
             let new = batches.into_iter().map(|(stored, _)| stored).filter(|stored| stored.index >= next);
             for batches in pages(new.collect()) {
@@ -191,13 +239,35 @@ impl ShardLoad<'_> {
         let closed = self.content.definition.shards.iter().find(|shard| shard.id == self.shard.shard);
         let closed = Some(closed.and_then(|shard| shard.closed).map_or(self.now, |closing| closing.at));
         let positions = self.shard.positions.clone();
-        self.load(to, LoadBatches { closed, positions, ..LoadBatches::default() }).await?;
+        let last = LoadBatches { first_index: self.first_index(), closed, positions, ..LoadBatches::default() };
+        let restored = |job: &JobPosition| {
+            Some((*self.jobs.get(&job.cursor.group)?, jobs::without_batches(job.clone(), &lacking)))
+        };
+        let jobs = self.shard.jobs.iter().filter_map(restored).collect();
+        self.client.backups().load_with_jobs(self.stream, to, last, jobs).await?;
         self.progress.add_shard();
         Ok(loaded)
     }
 
+    /// What was trimmed when the backup was made stays deleted, also under a longer retention.
+    fn first_index(&self) -> u64 {
+        self.shard.horizon.map_or(0, |horizon| horizon.index).max(self.shard.first_index)
+    }
+
+    /// Whether a batch was trimmed, or is past retention and no restored job holds it.
+    fn has_expired(&self, batch: &StoredBatch) -> bool {
+        let holds = |saved: &SavedJob| {
+            let hold_ms = saved.group.job.as_ref().map_or(0, |job| job.hold_ms);
+            let position = self.shard.jobs.iter().find(|job| job.cursor.group == saved.group.name);
+            let done = position.and_then(|job| job.cursor.done).or(saved.group.starts_after(self.shard.shard));
+            batch.arrived >= self.horizon.minus_ms(hold_ms) && done.is_none_or(|done| done.raft_index() < batch.index)
+        };
+        let mut restored = self.content.jobs.iter().flatten().filter(|saved| self.jobs.contains_key(&saved.group.name));
+        batch.index < self.first_index() || batch.arrived < self.horizon && !restored.any(holds)
+    }
+
     async fn load(&self, to: &LoadingShard, load: LoadBatches) -> Result<u64, BackupError> {
-        let load = LoadBatches { first_index: self.shard.first_index, ..load };
+        let load = LoadBatches { first_index: self.first_index(), ..load };
         Ok(self.client.backups().load(self.stream, to, load).await?)
     }
 

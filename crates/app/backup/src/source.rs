@@ -3,7 +3,9 @@
 
 use std::fmt;
 
-use thalweg_client::backup::{BackupSource, BatchPage, GroupPosition, ShardSurvivors, Survivors};
+use thalweg_client::backup::{
+    BackupSource, BatchPage, GroupPosition, JobPosition, SavedJob, ShardSurvivors, Survivors,
+};
 use thalweg_client::{
     Client, ConsumerGroup, Position, ReadOptions, Reason, ShardId, StreamDefinition, StreamId, StreamName,
 };
@@ -24,6 +26,8 @@ pub(crate) struct ShardSource<'a> {
     stream: &'a StreamSource<'a>,
     shard: ShardId,
     survivors: Option<ShardSurvivors>,
+    /// Whether its majority did not answer, so that the backup goes on without it.
+    pub(crate) is_silent: bool,
 }
 
 impl<'a> StreamSource<'a> {
@@ -63,12 +67,17 @@ impl<'a> StreamSource<'a> {
         }
     }
 
+    /// The jobs that the stream has now; `None` from a node of an earlier version.
+    pub(crate) async fn jobs(&self) -> Result<Option<Vec<SavedJob>>, BackupError> {
+        Ok(self.client.backups().jobs(self.name, self.survivors.is_some()).await?)
+    }
+
     pub(crate) async fn shard(&'a self, shard: ShardId) -> ShardSource<'a> {
         let survivors = match &self.survivors {
             Some(survivors) => Some(survivors.of_shard(shard).await),
             None => None,
         };
-        ShardSource { stream: self, shard, survivors }
+        ShardSource { stream: self, shard, survivors, is_silent: false }
     }
 }
 
@@ -78,9 +87,9 @@ impl ShardSource<'_> {
         self.survivors.is_none()
     }
 
-    /// Whether no node that answers has a replica.
+    /// Whether the backup gets nothing of the shard.
     pub(crate) fn is_lost(&self) -> bool {
-        self.survivors.as_ref().is_some_and(ShardSurvivors::is_empty)
+        self.is_silent || self.survivors.as_ref().is_some_and(ShardSurvivors::is_empty)
     }
 
     /// The index after the last record that was acknowledged before the call. Without a majority, it is where the most
@@ -123,6 +132,9 @@ impl ShardSource<'_> {
 
     /// Up to where these consumer groups have handled the shard.
     pub(crate) async fn positions(&self, groups: &[ConsumerGroup]) -> Result<Vec<GroupPosition>, BackupError> {
+        if self.is_lost() {
+            return Ok(Vec::new());
+        }
         if let Some(survivors) = &self.survivors {
             return Ok(survivors.positions(groups).await);
         }
@@ -131,6 +143,22 @@ impl ShardSource<'_> {
         match unless_outdated(ask, || self.exists()).await {
             // Retention has deleted the shard since it was copied.
             Err(BackupError::Call(error)) if error.reason() == Some(Reason::ShardNotFound) => Ok(Vec::new()),
+            read => read,
+        }
+    }
+
+    /// The same for jobs; `None` from a node of an earlier version.
+    pub(crate) async fn job_positions(&self, jobs: &[SavedJob]) -> Result<Option<Vec<JobPosition>>, BackupError> {
+        if self.is_lost() || jobs.is_empty() {
+            return Ok(Some(Vec::new()));
+        }
+        if let Some(survivors) = &self.survivors {
+            return Ok(survivors.job_positions(jobs).await);
+        }
+        let StreamSource { client, name, found, .. } = self.stream;
+        let ask = || async move { Ok(client.backups().job_positions(name, found.stream_id, self.shard, jobs).await?) };
+        match unless_outdated(ask, || self.exists()).await {
+            Err(BackupError::Call(error)) if error.reason() == Some(Reason::ShardNotFound) => Ok(Some(Vec::new())),
             read => read,
         }
     }

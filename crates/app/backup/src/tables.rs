@@ -16,6 +16,9 @@ use crate::{BackupError, ManifestError, layout, set_aside};
 /// Tables that are copied at the same time.
 const TABLES_MAX: usize = 3;
 
+/// The table whose items are the schedules of SQL.
+const SCHEDULES: &str = "thalweg-sql-schedules";
+
 /// One lease table of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableInBackup {
@@ -84,6 +87,16 @@ pub(crate) async fn read(store: &Store, table: &TableInBackup) -> Result<Json, B
     let missing = || ManifestError::Damaged { object: object.to_string(), what: "it is missing".to_owned() };
     let content = set_aside::get(store, &object).await?.ok_or_else(missing)?;
     Ok(manifest::decode::<TableContent>(object.as_ref(), &content, Some(&table.sha256))?.saved)
+}
+
+/// The names of the schedules of SQL in a table.
+pub async fn schedules(store: &Store, table: &TableInBackup) -> Result<Vec<String>, BackupError> {
+    if table.name != SCHEDULES {
+        return Ok(Vec::new());
+    }
+    let saved = read(store, table).await?;
+    let items = saved["Items"].as_array().into_iter().flatten();
+    Ok(items.filter_map(|item| item["name"]["S"].as_str()).map(str::to_owned).collect())
 }
 
 /// Restores a table in one step. Returns `false`, and changes nothing, if a table of that name exists.

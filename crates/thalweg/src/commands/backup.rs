@@ -2,6 +2,7 @@
 
 mod delete;
 mod restore;
+mod restore_jobs;
 mod restore_tables;
 
 use std::time::Duration;
@@ -11,7 +12,7 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 use thalweg_backup::{Backup, BackupError, Damage, Location, Progress, manifest};
 use thalweg_cli::s3::s3_access;
-use thalweg_client::{Client, ReadError, Reason, StreamName, UnixMillis};
+use thalweg_client::{Client, StreamName, UnixMillis};
 use thalweg_input::duration;
 use thalweg_types::{Clock, SystemClock};
 
@@ -30,7 +31,7 @@ const PLACE_HELP: &str = "A folder, or s3://BUCKET/PREFIX with the key in AWS_AC
 /// What to do with backups.
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupCommand {
-    /// Back up streams while they are written; a second backup to the same place copies only new records
+    /// Back up streams and their jobs while they are written; a second backup to the same place copies only new records
     Create(CreateArgs),
     /// List the backups at a place
     #[command(visible_alias = "list")]
@@ -136,8 +137,8 @@ async fn create(args: CreateArgs) -> anyhow::Result<()> {
         }
     };
     let created = watched(Some(&client), "backing up", &done, work).await;
-    let created = created.map_err(|error| match lacks_majority(&error) {
-        true => how_to_save_the_rest(&error, args.without_majority),
+    let created = created.map_err(|error| match error.lacks_majority() {
+        true => how_to_save_the_rest(&error.to_string(), args.without_majority),
         false => error.into(),
     })?;
     for stream in &created.left_out {
@@ -145,7 +146,7 @@ async fn create(args: CreateArgs) -> anyhow::Result<()> {
     }
     let backup = &created.backup;
     warn_of_limits(backup);
-    let deleted = match args.keep_last {
+    let deleted = match args.keep_last.filter(|_| !backup.is_partial()) {
         Some(keep) => Some(delete::keep_newest(&store, backup, keep).await),
         None => None,
     };
@@ -157,6 +158,7 @@ async fn create(args: CreateArgs) -> anyhow::Result<()> {
         ("Copied now", human::bytes(created.new_bytes)),
     ];
     facts.extend((!backup.tables.is_empty()).then(|| ("Lease tables", backup.tables.len().to_string())));
+    facts.extend((!backup.jobs.is_empty()).then(|| ("Jobs", backup.jobs.len().to_string())));
     let mut object = described(backup);
     object["new_bytes"] = created.new_bytes.into();
     if let Some(Ok(deleted)) = &deleted {
@@ -164,22 +166,19 @@ async fn create(args: CreateArgs) -> anyhow::Result<()> {
         object["deleted"] = deleted.backups.clone().into();
     }
     print_facts(args.output.format(), &facts, &object)?;
+    if let Some(cause) = created.outage.filter(|_| backup.is_partial()) {
+        let text = format!(
+            "backup {} is partial, so it is restored only by its id and does not count for --keep-last: {cause}",
+            backup.id
+        );
+        return Err(how_to_save_the_rest(&text, args.without_majority));
+    }
     let not_deleted = || format!("backup {} is complete, but older ones cannot be deleted", backup.id);
     deleted.transpose().with_context(not_deleted)?;
     Ok(())
 }
 
-/// Whether a call has failed because no majority answers.
-fn lacks_majority(error: &BackupError) -> bool {
-    let reason = match error {
-        BackupError::Call(error) => error.reason(),
-        BackupError::Read(ReadError::Refused { error, .. }) => Some(error.reason),
-        _ => None,
-    };
-    matches!(reason, Some(Reason::Unavailable | Reason::NotLeader | Reason::Timeout))
-}
-
-fn how_to_save_the_rest(error: &BackupError, without_majority: bool) -> anyhow::Error {
+fn how_to_save_the_rest(error: &str, without_majority: bool) -> anyhow::Error {
     let next = match without_majority {
         true => {
             "a node that was started again since the majority was lost serves no records: stop it, and copy its data \
@@ -193,19 +192,34 @@ fn how_to_save_the_rest(error: &BackupError, without_majority: bool) -> anyhow::
     Failure::new(Exit::Unavailable, format!("{error}\n next: {next}")).into()
 }
 
-/// Says what a backup may lack that was made without a majority.
+/// Says what a backup lacks or may lack.
 fn warn_of_limits(backup: &Backup) {
-    if !backup.without_majority {
-        return;
+    let id = &backup.id;
+    if backup.without_majority {
+        tell(&format!(
+            "backup {id} was made without a majority: it has what the nodes had that answered, and the newest records may \
+             be missing; it has no lease tables"
+        ));
     }
-    tell(&format!(
-        "backup {} was made without a majority: it has what the nodes had that answered, and the newest records may be \
-         missing; it has no lease tables",
-        backup.id
-    ));
     for stream in backup.streams.iter().filter(|stream| !stream.missing_shards.is_empty()) {
         let shards: Vec<String> = stream.missing_shards.iter().map(ToString::to_string).collect();
-        tell(&format!("stream {}: no node that answered had {}", stream.name, shards.join(", ")));
+        tell(&format!(
+            "backup {id} lacks shards of stream {}, which did not answer: {}",
+            stream.name,
+            shards.join(", ")
+        ));
+    }
+    for stream in &backup.missing_streams {
+        tell(&format!("backup {id} lacks stream {stream}, which did not answer"));
+    }
+    if backup.missing_tables {
+        tell(&format!("backup {id} lacks the lease tables, which did not answer"));
+    }
+    if !backup.has_all_jobs {
+        tell(&format!(
+            "backup {id} may lack deliveries, triggers, queues, functions, places and schemas: earlier versions of the \
+             nodes and of this program do not save them"
+        ));
     }
 }
 
@@ -219,6 +233,8 @@ fn bytes(backup: &Backup) -> u64 {
 
 fn described(backup: &Backup) -> serde_json::Value {
     let streams: Vec<&str> = backup.streams.iter().map(|stream| stream.name.as_str()).collect();
+    let holed = backup.streams.iter().filter(|stream| !stream.missing_shards.is_empty()).map(|stream| &stream.name);
+    let missing: Vec<&str> = backup.missing_streams.iter().chain(holed).map(StreamName::as_str).collect();
     json!({
         "id": backup.id,
         "created": human::instant(UnixMillis(backup.created_ms)),
@@ -228,6 +244,10 @@ fn described(backup: &Backup) -> serde_json::Value {
         "streams": streams,
         "tables": backup.tables.iter().map(|table| table.name.as_str()).collect::<Vec<_>>(),
         "without_majority": backup.without_majority,
+        "jobs": backup.jobs,
+        "partial": backup.is_partial(),
+        "missing_streams": missing,
+        "missing_tables": backup.missing_tables,
     })
 }
 
@@ -239,8 +259,15 @@ async fn ls(args: LsArgs) -> anyhow::Result<()> {
         let names: Vec<&str> = backup.streams.iter().map(|stream| stream.name.as_str()).collect();
         let created = human::instant(UnixMillis(backup.created_ms));
         let (records, bytes) = (records(backup).to_string(), human::bytes(bytes(backup)));
-        let made = if backup.without_majority { "without majority" } else { "complete" }.to_owned();
-        listing.push(vec![backup.id.clone(), created, records, bytes, made, names.join(", ")], described(backup));
+        let made = match (backup.is_partial(), backup.without_majority) {
+            (true, _) => "partial",
+            (false, true) => "without majority",
+            (false, false) => "complete",
+        };
+        listing.push(
+            vec![backup.id.clone(), created, records, bytes, made.to_owned(), names.join(", ")],
+            described(backup),
+        );
     }
     listing.print(args.output.format())?;
     listed.unreadable.iter().for_each(|(_, error)| tell(&format!("not listed: {error}")));
@@ -250,6 +277,7 @@ async fn ls(args: LsArgs) -> anyhow::Result<()> {
 async fn verify(args: VerifyArgs) -> anyhow::Result<()> {
     let store = args.place.open(&s3_access(args.storage.timeout)?).map_err(BackupError::from)?;
     let backup = manifest::find(&store, args.backup.as_deref()).await?;
+    warn_of_limits(&backup);
     let done = Progress::default();
     let verified = watched(None, "checking", &done, thalweg_backup::verify(&store, &backup, &done)).await?;
     let told = |damage: &Damage| json!({ "stream": damage.stream, "object": damage.object, "what": damage.what });

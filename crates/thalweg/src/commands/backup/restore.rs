@@ -9,6 +9,7 @@ use thalweg_backup::{
 use thalweg_client::{Client, Reason, StreamName, StreamStatus, UnixMillis};
 use thalweg_types::{Clock, SystemClock};
 
+use super::restore_jobs::Jobs;
 use super::{PLACE_HELP, client, restore_tables, s3_access, warn_of_limits, watched};
 use crate::cli::{ConnectArgs, OutputArgs};
 use crate::exit::{Exit, Failure};
@@ -21,14 +22,14 @@ use crate::output::{Listing, tell};
 pub(crate) struct RestoreArgs {
     #[arg(value_name = "PLACE", help = PLACE_HELP)]
     place: Location,
-    /// Id of the backup [default: the newest that has the stream]
+    /// Id of the backup [default: the newest of all streams; with --stream, the newest that has it]
     backup: Option<String>,
     /// Restore only this stream
     #[arg(long, value_name = "NAME")]
     stream: Option<StreamArg>,
     /// Restore only this lease table
     #[arg(long, value_name = "NAME", value_parser = crate::commands::table::name)]
-    #[arg(conflicts_with_all = ["stream", "name", "retention", "skip_damaged"])]
+    #[arg(conflicts_with_all = ["stream", "name", "retention", "skip_damaged", "with_jobs"])]
     table: Option<String>,
     /// Give the restored stream another name
     #[arg(long = "as", value_name = "NAME", requires = "stream", value_parser = new_name)]
@@ -39,6 +40,9 @@ pub(crate) struct RestoreArgs {
     /// Leave out records that are damaged or missing, and list them
     #[arg(long)]
     skip_damaged: bool,
+    /// Restore deliveries, triggers and queues too, paused and without secrets, with their functions, places and schemas
+    #[arg(long)]
+    with_jobs: bool,
     #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]
@@ -62,6 +66,12 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
     };
     let wanted = wanted(&backup, &begun, args.stream.as_deref())?;
     warn_of_limits(&backup);
+    let mut jobs = Jobs::read(&store, &backup, &wanted, args.name.as_ref().or(args.stream.as_deref())).await?;
+    match args.with_jobs {
+        true => jobs.restore_resources(&client).await?,
+        false => jobs.tell_left_out(),
+    }
+    let mut restored_now = Vec::new();
     let mut listing = Listing::new(&["STREAM", "RESULT", "RECORDS", "EXPIRED", "DAMAGED"]);
     let (mut existing, mut damaged) = (0, 0);
     for (backup, stream) in wanted {
@@ -69,11 +79,13 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
         let done = Progress::default();
         let (retention_hours, skip_damaged, now) = (args.retention, args.skip_damaged, SystemClock.now());
         let restore = Restore { backup, stream, name: name.clone(), retention_hours, skip_damaged, now };
-        let work = thalweg_backup::restore(&client, &store, restore, &done);
+        let its_jobs = if args.with_jobs { jobs.of(&name) } else { &[] };
+        let work = thalweg_backup::restore_with_jobs(&client, &store, restore, its_jobs, &done);
         let result = match watched(Some(&client), &format!("restoring {name}"), &done, work).await {
             Ok(restored) => {
                 tell_missing(&restored);
                 listing.push(cells(&restored), described_restore(&restored));
+                restored_now.push(name);
                 continue;
             }
             Err(BackupError::Call(error)) if error.reason() == Some(Reason::AlreadyExists) => {
@@ -108,6 +120,7 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
     listing.print(args.output.format())?;
     let tables = if args.stream.is_none() { &backup.tables[..] } else { &[] };
     let tables = restore_tables::all(&client, &store, tables, args.output.format()).await;
+    let jobs = if args.with_jobs { jobs.report(&client, &restored_now, args.output.format()).await } else { Ok(()) };
     if damaged > 0 {
         let remedy = match args.skip_damaged {
             true => "restore them from another backup; `thalweg backup ls` lists them",
@@ -121,7 +134,7 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
     }
     tables?;
     match existing {
-        0 => Ok(()),
+        0 => jobs,
         count => {
             Err(Failure::new(Exit::Conflict, format!("{count} streams exist already and were left as they are")).into())
         }
@@ -148,8 +161,16 @@ async fn newest(client: &Client, store: &Store, args: &RestoreArgs) -> Result<(B
         // The new cluster may have made backups since. They lack the streams that are still to be restored.
         listed.backups.retain(|backup| backup.cluster == first.cluster);
     }
-    let backup = listed.newest(stream)?;
-    let which = stream.map(|stream| format!(" that has {stream}")).unwrap_or_default();
+    let partial = listed.backups.iter().rfind(|backup| backup.is_partial()).cloned();
+    let backup = listed.to_restore(stream)?;
+    if let Some(newer) = partial.filter(|partial| partial.created_ms > backup.created_ms) {
+        tell(&format!("backup {} is newer, but partial: it is restored only by its id", newer.id));
+    }
+    let which = match stream {
+        Some(stream) => format!(" that has {stream}"),
+        None if backup.all_streams => " of all streams".to_owned(),
+        None => String::new(),
+    };
     tell(&format!("restoring the newest backup{which}, {}", told(&backup)));
     Ok((backup, begun))
 }

@@ -2,8 +2,9 @@
 
 use serde_json::json;
 use thalweg_backup::location::Store;
-use thalweg_backup::{BackupError, TableInBackup, manifest, tables};
+use thalweg_backup::{Backup, BackupError, ManifestError, TableInBackup, manifest, tables};
 use thalweg_client::Client;
+use thalweg_types::visible;
 
 use crate::cli::Format;
 use crate::exit::{Exit, Failure};
@@ -27,6 +28,10 @@ pub(super) async fn one(
             if listed.backups.is_empty() && listed.unreadable.is_empty() {
                 return Err(missing("no backup here has".to_owned()).into());
             }
+            if let Some(partial) = listed.backups.last().filter(|_| listed.backups.iter().all(Backup::is_partial)) {
+                return Err(BackupError::from(ManifestError::OnlyPartial { id: partial.id.clone() }).into());
+            }
+            listed.backups.retain(|backup| !backup.is_partial());
             listed.newest(None).map_err(BackupError::from)?
         }
     };
@@ -49,7 +54,15 @@ pub(super) async fn all(
     let (mut listing, mut existing, mut damaged) = (Listing::new(&["TABLE", "RESULT", "ITEMS"]), 0, 0);
     for table in wanted {
         let (result, items) = match tables::restore(client, store, table).await {
-            Ok(true) => ("restored", table.items),
+            Ok(true) => {
+                for schedule in tables::schedules(store, table).await? {
+                    let name = visible(&schedule);
+                    tell(&format!(
+                        "schedule `{name}` is restored, and goes on when `thalweg sql worker` runs for this cluster"
+                    ));
+                }
+                ("restored", table.items)
+            }
             Ok(false) => {
                 existing += 1;
                 ("exists", 0)

@@ -1,0 +1,211 @@
+//! The part of `thalweg backup restore` that restores jobs and what they use, or names them.
+//!
+//! Holds: each job of a restored stream is named, with what an operator has to do until it works. Without `--with-jobs`,
+//! standard output has only streams and tables.
+
+use serde_json::{Value, json};
+use thalweg_backup::location::Store;
+use thalweg_backup::{Backup, BackupError, StreamInBackup, jobs, manifest};
+use thalweg_client::backup::{JobKind, JobResource, SavedJob};
+use thalweg_client::{Client, Reason, StreamName};
+use thalweg_types::visible;
+
+use crate::cli::Format;
+use crate::exit::{Exit, Failure};
+use crate::output::{Listing, tell};
+
+/// The jobs of the streams that are restored, and the places, functions and schemas.
+#[derive(Default)]
+pub(super) struct Jobs {
+    /// By the name of the restored stream.
+    of_streams: Vec<(StreamName, Vec<SavedJob>)>,
+    resources: Vec<JobResource>,
+    /// Those that the cluster had before.
+    existing: Vec<JobResource>,
+}
+
+/// What has become of a job or a resource.
+struct Row {
+    kind: &'static str,
+    name: String,
+    result: &'static str,
+    to_do: Vec<String>,
+}
+
+impl Jobs {
+    /// Reads the jobs of these streams. With `only`, the name of the one restored stream, unused resources are left out.
+    pub(super) async fn read(
+        store: &Store,
+        backup: &Backup,
+        streams: &[(&Backup, &StreamInBackup)],
+        only: Option<&StreamName>,
+    ) -> Result<Jobs, BackupError> {
+        let mut all = Jobs::default();
+        for (_, stream) in streams.iter().filter(|(backup, _)| !backup.jobs.is_empty()) {
+            match manifest::read_jobs(store, stream).await {
+                // The restore of the stream reports the damage.
+                Err(BackupError::Manifest(_)) => {}
+                read => all.of_streams.push((only.unwrap_or(&stream.name).clone(), read?)),
+            }
+        }
+        all.of_streams.retain(|(_, jobs)| !jobs.is_empty());
+        all.resources = match only {
+            Some(_) => jobs::used_by(&backup.resources, all.of_streams.iter().flat_map(|(_, jobs)| jobs)),
+            None => backup.resources.clone(),
+        };
+        Ok(all)
+    }
+
+    pub(super) fn of(&self, stream: &StreamName) -> &[SavedJob] {
+        self.of_streams.iter().find(|(name, _)| name == stream).map_or(&[], |(_, jobs)| jobs)
+    }
+
+    fn is_empty(&self) -> bool {
+        self.of_streams.is_empty() && self.resources.is_empty()
+    }
+
+    /// Names what a restore without `--with-jobs` leaves out.
+    pub(super) fn tell_left_out(&self) {
+        for (stream, jobs) in &self.of_streams {
+            jobs.iter()
+                .for_each(|job| tell(&format!("not restored: {} `{}` of stream {stream}", noun(job), name(job))));
+        }
+        self.resources.iter().for_each(|used| tell(&format!("not restored: {} `{}`", used.noun(), used.name())));
+        if !self.is_empty() {
+            tell(
+                "create them again, or restore with --with-jobs, which brings them back paused and at their positions; \
+                 a stream that is restored already has to be deleted for that",
+            );
+        }
+    }
+
+    /// Comes before the streams, so that nothing is made in a cluster that cannot restore jobs.
+    pub(super) async fn restore_resources(&mut self, client: &Client) -> anyhow::Result<()> {
+        if !self.is_empty() {
+            self.existing = client.backups().job_resources(false).await?.unwrap_or_default();
+            client.backups().restore_job_resources(&self.resources).await?;
+        }
+        Ok(())
+    }
+
+    /// Prints what the cluster has of the jobs now, and what is left to do. Fails if it lacks one.
+    pub(super) async fn report(&self, client: &Client, restored: &[StreamName], format: Format) -> anyhow::Result<()> {
+        if self.is_empty() {
+            return Ok(());
+        }
+        let mut rows: Vec<Row> = self.resources.iter().map(|resource| self.resource_row(resource)).collect();
+        for (stream, jobs) in &self.of_streams {
+            let present = client.backups().jobs(stream, false).await?.unwrap_or_default();
+            for saved in jobs {
+                let present = present.iter().find(|present| present.group.name == saved.group.name);
+                rows.push(job_row(client, saved, present, (stream, restored.contains(stream))).await);
+            }
+        }
+        let mut listing = Listing::new(&["KIND", "NAME", "RESULT"]);
+        for Row { kind, name, result, to_do } in &rows {
+            let cells = vec![(*kind).to_owned(), name.clone(), (*result).to_owned()];
+            listing.push(cells, json!({ "kind": kind, "name": name, "result": result, "to_do": to_do }));
+        }
+        listing.print(format)?;
+        for Row { kind, name, to_do, .. } in &rows {
+            to_do.iter().for_each(|step| tell(&format!("left to do for {kind} `{name}`: {}", visible(step))));
+        }
+        match rows.iter().filter(|row| row.result == MISSING).count() {
+            0 => Ok(()),
+            count => Err(Failure::new(Exit::Conflict, format!("{count} jobs are not restored")).into()),
+        }
+    }
+
+    fn resource_row(&self, saved: &JobResource) -> Row {
+        let existing = self.existing.iter().find(|known| (known.noun(), known.name()) == (saved.noun(), saved.name()));
+        // An earlier attempt of this restore may have made it.
+        let lacks_secret = saved.had_secret() && existing.is_none_or(|known| !known.had_secret());
+        let lacks_address = existing.unwrap_or(saved).masked_address().is_some();
+        let lacks = [(lacks_secret, "its secret"), (lacks_address, "what is *** in its address")];
+        let lacks: Vec<&str> = lacks.into_iter().filter_map(|(is_lacking, what)| is_lacking.then_some(what)).collect();
+        let command = put_command(existing.unwrap_or(saved), lacks_secret).filter(|_| !lacks.is_empty());
+        Row {
+            kind: saved.noun(),
+            name: saved.name().to_owned(),
+            result: if existing.is_some() { "exists" } else { "restored" },
+            to_do: command.map(|command| format!("set {}: {command}", lacks.join(" and "))).into_iter().collect(),
+        }
+    }
+}
+
+const MISSING: &str = "missing";
+
+/// The command that replaces a place or a function, and keeps its other settings.
+fn put_command(resource: &JobResource, with_secret: bool) -> Option<String> {
+    let flag = |flag: &str, value: &Option<String>| {
+        value.as_ref().map(|value| format!(" --{flag} '{}'", value.replace('\'', r"'\''"))).unwrap_or_default()
+    };
+    match resource {
+        JobResource::Place { place, .. } => {
+            let flags = [flag("url", &place.endpoint), flag("region", &place.region), flag("key-id", &place.key_id)];
+            let input = if with_secret { " < SECRET_FILE" } else { "" };
+            Some(format!("thalweg admin place put {}{}{input}", place.name, flags.concat()))
+        }
+        JobResource::Function { function, .. } => {
+            let rest = match function.url {
+                Some(_) => format!("{} --concurrency {}", flag("url", &function.url), function.concurrency),
+                None => " --new-secret".to_owned(),
+            };
+            Some(format!("thalweg function put {} --call-timeout {}ms{rest}", function.name, function.timeout_ms))
+        }
+        JobResource::Schema(_) => None,
+    }
+}
+
+fn name(saved: &SavedJob) -> &str {
+    saved.group.job_name().unwrap_or_default()
+}
+
+fn noun(saved: &SavedJob) -> &'static str {
+    saved.group.job.as_ref().map_or("job", |job| job.kind.noun())
+}
+
+async fn job_row(
+    client: &Client,
+    saved: &SavedJob,
+    present: Option<&SavedJob>,
+    (stream, is_restored_now): (&StreamName, bool),
+) -> Row {
+    let name = name(saved);
+    let row = |result, to_do| Row { kind: noun(saved), name: name.to_owned(), result, to_do };
+    let Some(job) = present.and_then(|present| present.group.job.as_ref()) else {
+        let why = match is_restored_now {
+            true => "another stream has a job of this name, or the restore began without --with-jobs",
+            false => "a job comes back only together with its stream",
+        };
+        return row(MISSING, vec![format!("{why}: create it anew, or restore {stream} again after deleting it")]);
+    };
+    if !job.is_paused {
+        return row("exists", Vec::new());
+    }
+    let settings = job.settings();
+    let set_address = |masked| format!("set what is *** in {masked}: {}", address_command(job.kind, name, &settings));
+    let mut to_do: Vec<String> = job.masked_address().map(set_address).into_iter().collect();
+    if saved.had_secret && present.is_some_and(|present| !present.had_secret) {
+        to_do.push(format!("set its secret: thalweg trigger change {name} --secret-file FILE (or --new-secret)"));
+    }
+    if let Some(letters) = settings["dead_letters"].as_str().and_then(|letters| letters.parse().ok())
+        && client.streams().describe(&letters).await.is_err_and(|error| error.reason() == Some(Reason::StreamNotFound))
+    {
+        to_do.push(format!("restore the stream of its dead letters, or create it: thalweg stream create {letters}"));
+    }
+    to_do.push(match saved.group.job.as_ref().is_some_and(|job| job.is_paused) {
+        true => format!("it was paused at the backup too; to let it work: thalweg {} resume {name}", job.kind),
+        false => format!("when the original has stopped: thalweg {} resume {name}", job.kind),
+    });
+    row("paused", to_do)
+}
+
+fn address_command(kind: JobKind, name: &str, settings: &Value) -> String {
+    match kind {
+        JobKind::Deliver if settings["aws"].is_object() => "UpdateDestination of the Firehose API".to_owned(),
+        JobKind::Deliver => format!("thalweg deliver change {name} --to URL"),
+        _ if settings["protocol"] == "function" => format!("thalweg trigger change {name} --function URL"),
+        _ => format!("thalweg trigger change {name} --url URL"),
+    }
+}
