@@ -1,10 +1,10 @@
-//! Most nodes are lost for good. Before anything is changed, an operator saves what the last one has, and reads it.
+//! Nodes are down or lost for good. Before anything is changed, an operator saves what the others have, and reads it.
 
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use thalweg_client::backup::GroupPosition;
-use thalweg_client::{GroupStart, NodeId, Record, ShardId, StreamName};
+use thalweg_client::{CreateStream, GroupStart, ListShards, NodeId, Record, ShardId, StreamName};
 use thalweg_proto::convert::to_shard_ref;
 use thalweg_proto::v1;
 use thalweg_proto::v1::load_service_client::LoadServiceClient;
@@ -97,4 +97,35 @@ async fn what_the_only_survivor_has_is_saved_and_restored_elsewhere() {
     let mut numbers: Vec<usize> = handled.iter().map(|data| data.parse().unwrap()).collect();
     numbers.sort_unstable();
     assert!(numbers.into_iter().eq(0..RECORDS), "the group continues where it was");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_whose_only_node_is_down_leaves_a_partial_backup_of_the_rest() {
+    let [orders, cache]: [StreamName; 2] = ["orders", "cache"].map(|name| name.parse().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let place = dir.path().to_str().unwrap();
+    let mut cluster = TestCluster::start(options()).await.unwrap();
+    let client = cluster.client();
+    cluster.create_stream(&orders, 1).await.unwrap();
+    client.streams().create(&cache, CreateStream { replication: Some(1), ..CreateStream::default() }).await.unwrap();
+    let down = client.streams().list_shards(&cache, ListShards::default()).await.unwrap()[0].replicas[0];
+    let endpoint = cluster.node(NodeId(down.0 % 3 + 1)).public_address();
+    let object = |output: &Output| serde_json::from_slice::<serde_json::Value>(&output.stdout).expect(stderr(output));
+    assert!(typed(&endpoint, &["backup", "create", place]).status.success());
+    cluster.node(down).kill().unwrap();
+    client.append(&orders, vec![Record::new("k", "new")]).await.unwrap();
+    client.backups().source(&orders).await.unwrap();
+
+    let partial = typed(&endpoint, &["backup", "create", place, "--keep-last", "1", "--timeout", "3s"]);
+    assert!(partial.status.code() == Some(6) && stderr(&partial).contains("lacks stream cache"), "{partial:?}");
+    let partial = object(&partial);
+    assert!(partial["partial"] == true && partial["records"] == 1, "{partial}");
+    drop(cluster);
+
+    let cluster = TestCluster::start(options().nodes(1)).await.unwrap();
+    let restore = |more: &[&str]| {
+        object(&typed(&cluster.endpoints()[0], &[&["backup", "restore", place, "--stream", "orders"], more].concat()))
+    };
+    assert_eq!(restore(&["--as", "complete"])["records"], 0);
+    assert_eq!(restore(&[partial["id"].as_str().unwrap()])["records"], 1);
 }

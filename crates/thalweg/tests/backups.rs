@@ -154,3 +154,18 @@ fn nightly_backups_keep_the_last_ones_and_others_are_deleted_by_id() {
     assert_eq!(ids(), left[2..]);
     dev.ok(&["backup", "verify", place]);
 }
+
+#[test]
+fn a_restore_takes_neither_a_later_backup_of_one_stream_nor_that_of_the_new_cluster() {
+    let (old, new, dir) = (Dev::start(1, &[]), Dev::start(1, &[]), tempfile::tempdir().unwrap());
+    let place = dir.path().to_str().unwrap();
+    old.ok(&["stream", "create", "orders"]);
+    old.ok(&["put", "orders", "one"]);
+    let of_all = json(&old.ok(&["backup", "create", place]));
+    old.ok(&["stream", "create", "bills"]);
+    old.ok(&["backup", "create", place, "bills"]);
+    let empty = json(&new.ok(&["backup", "create", place]));
+    refused(&new.run(&["backup", "restore", place]), 2, of_all["id"].as_str().unwrap());
+    new.ok(&["backup", "delete", place, empty["id"].as_str().unwrap(), "--yes"]);
+    assert_eq!(json(&new.ok(&["backup", "restore", place]))["records"], 1);
+}

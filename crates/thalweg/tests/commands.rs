@@ -1,6 +1,7 @@
 //! The commands as processes, one module a subject.
 
 mod backups;
+mod backups_with_jobs;
 mod command_line;
 mod dead_letters;
 mod json_output;

@@ -1,8 +1,8 @@
 //! Restoring a stream from its definition: nothing is shown before all records are there, and shards keep their places.
 
 use thalweg_catalog::{
-    Applied, Catalog, CatalogOperation, ConsumerGroup, GroupStart, HandledRecords, Refusal, ShardDefinition,
-    ShardState, Step, StreamDefinition, StreamStatus, create, desired_replicas,
+    Applied, Catalog, CatalogOperation, ConsumerGroup, FeatureLevel, GroupStart, HandledRecords, JobChange, JobKind,
+    Refusal, ShardDefinition, ShardState, Step, StreamDefinition, StreamStatus, create, desired_replicas,
 };
 use thalweg_types::{NodeId, ShardId, StreamId};
 
@@ -148,4 +148,36 @@ fn a_damaged_definition_is_refused_with_the_reason() {
     assert!(refused(&|bad| bad.groups = vec![group.clone()]).contains("b/c"));
     assert!(refused(&|bad| bad.groups = vec![group.clone(); 101]).contains("too many consumer groups"));
     assert!(refused(&|bad| bad.retention_hours = 3).contains("retention of 3 hours is too short"));
+}
+
+#[test]
+fn jobs_return_paused_in_generations_of_their_own_and_keep_their_names_meanwhile() {
+    let create = |queue: &str| {
+        let change =
+            format!(r#"{{"Create":{{"kind":"queue","definition":"{queue}","start":"Latest","handled":{{}}}}}}"#);
+        let change: Box<JobChange> = serde_json::from_str(&change).unwrap();
+        CatalogOperation::ChangeJob { stream: name("s"), group: JobKind::Queue.group_name(queue), change }
+    };
+    let mut old = cluster_with_stream(1);
+    for queue in ["a", "b", "taken"] {
+        ask(&mut old, create(queue), at_hour(1)).unwrap();
+    }
+    let groups = stream(&old).saved_jobs().into_iter().map(|job| job.group).collect();
+    let definition = Box::new(StreamDefinition { name: name("copy"), groups, ..StreamDefinition::of(stream(&old)) });
+
+    let mut catalog = cluster_with_stream(1);
+    ask(&mut catalog, create("taken"), at_hour(2)).unwrap();
+    let before = catalog.revision();
+    let restore = CatalogOperation::RestoreStream { definition, source: "b1".to_owned() };
+    let restore = restore.command(&catalog, at_hour(3), 7).unwrap();
+    assert_eq!(restore.feature_level(), FeatureLevel::MANAGED_JOBS);
+    let Ok(Applied::StreamCreated { id }) = catalog.apply(&restore) else { panic!() };
+    let after = catalog.revision();
+    assert!(matches!(ask(&mut catalog, create("a"), at_hour(3)), Err(Refusal::JobExists { .. })));
+    ask(&mut catalog, CatalogOperation::EndLoading { stream: name("copy"), id }, at_hour(4)).unwrap();
+
+    let restored: Vec<_> = catalog.stream(&name("copy")).unwrap().queues().collect();
+    let [a, b] = restored[..] else { panic!("{restored:?}") };
+    assert!(before < a.generation && a.generation < b.generation && b.generation <= after);
+    assert!(restored.iter().all(|queue| queue.job.as_ref().unwrap().is_paused));
 }

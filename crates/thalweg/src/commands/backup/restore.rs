@@ -104,6 +104,7 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
             }
             Err(error @ (BackupError::Damaged { .. } | BackupError::Manifest(_))) => {
                 damaged += 1;
+                jobs.postpone(&name);
                 tell(&format!("stream {name}: {error}"));
                 ("damaged", "damaged")
             }

@@ -60,6 +60,11 @@ impl Jobs {
         self.of_streams.iter().find(|(name, _)| name == stream).map_or(&[], |(_, jobs)| jobs)
     }
 
+    /// Leaves the jobs of a stream to the command that completes its restore.
+    pub(super) fn postpone(&mut self, stream: &StreamName) {
+        self.of_streams.retain(|(name, _)| name != stream);
+    }
+
     fn is_empty(&self) -> bool {
         self.of_streams.is_empty() && self.resources.is_empty()
     }
@@ -120,7 +125,7 @@ impl Jobs {
         let existing = self.existing.iter().find(|known| (known.noun(), known.name()) == (saved.noun(), saved.name()));
         // An earlier attempt of this restore may have made it.
         let lacks_secret = saved.had_secret() && existing.is_none_or(|known| !known.had_secret());
-        let lacks_address = existing.unwrap_or(saved).masked_address().is_some();
+        let lacks_address = existing.is_none() && saved.masked_address().is_some();
         let lacks = [(lacks_secret, "its secret"), (lacks_address, "what is *** in its address")];
         let lacks: Vec<&str> = lacks.into_iter().filter_map(|(is_lacking, what)| is_lacking.then_some(what)).collect();
         let command = put_command(existing.unwrap_or(saved), lacks_secret).filter(|_| !lacks.is_empty());
