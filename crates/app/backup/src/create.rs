@@ -13,7 +13,7 @@
 //! The positions of consumer groups and jobs are read after the records, so that a restored group repeats as few records as
 //! possible. A position that is ahead of the records skips no new one, because restored shards take no more records.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::take;
 use std::time::Duration;
 
@@ -39,6 +39,8 @@ use crate::{BackupError, Progress, TableInBackup, jobs, set_aside, tables};
 const SHARDS_MAX: usize = 3;
 /// Shards whose leaders are asked for positions at the same time.
 pub(crate) const POSITIONS_MAX: usize = 32;
+/// How often a stream of dead letters is copied again. Triggers may pass their letters on, also in a circle.
+const REPEATS_MAX: u32 = 4;
 /// Bytes of one page of batches.
 const PAGE_BYTES: u32 = 8 * 1024 * 1024;
 /// The longest pause after a page, in units of the time that the page took.
@@ -91,7 +93,7 @@ async fn create_from(
     progress: &Progress,
 ) -> Result<Created, BackupError> {
     let begun = Instant::now();
-    let names = match streams.is_empty() {
+    let names: Vec<StreamName> = match streams.is_empty() {
         true => client.streams().list().await?.into_iter().map(|stream| stream.name).collect(),
         false => streams.to_vec(),
     };
@@ -103,17 +105,23 @@ async fn create_from(
         run.saved.used.add_tables(&run.saved.tables);
     }
     let mut left_out = Vec::new();
-    for name in names {
+    let mut waiting = VecDeque::from(names.clone());
+    while let Some(name) = waiting.pop_front() {
         match run.add_stream(&name).await {
             Err(error) if streams.is_empty() && is_not_open(&error) => left_out.push(name),
-            added => added?,
+            added => {
+                added?;
+                waiting.extend(run.saved.take_outdated_by(&name));
+            }
         }
     }
+    let order: BTreeMap<&StreamName, usize> = names.iter().zip(0..).collect();
+    run.saved.streams.sort_by_key(|(stream, _)| order.get(&stream.name).copied());
     // They are read after the jobs, so that no job names one that the backup lacks.
     let resources = client.backups().job_resources(without_majority).await?;
     run.secure_objects(begun).await?;
 
-    let Saved { streams: saved, tables, used, missing_streams, missing_tables } = run.saved;
+    let Saved { streams: saved, tables, used, missing_streams, missing_tables, .. } = run.saved;
     let outage = match run.outage.into_cause() {
         Some(cause) if saved.is_empty() && tables.is_empty() => return Err(cause),
         cause => cause.map(|cause| cause.to_string()),
@@ -156,6 +164,23 @@ struct Saved {
     used: Used,
     missing_streams: Vec<StreamName>,
     missing_tables: bool,
+    /// How often each stream was taken out to be copied again.
+    repeats: BTreeMap<StreamName, u32>,
+}
+
+impl Saved {
+    /// Takes out the streams with the dead letters of this one's triggers. They were copied before the positions of the
+    /// triggers were read, so they may lack letters for records that count as done.
+    fn take_outdated_by(&mut self, name: &StreamName) -> Vec<StreamName> {
+        let newest = self.streams.last().filter(|(stream, _)| stream.name == *name);
+        let jobs = newest.into_iter().flat_map(|(_, content)| content.jobs.iter().flatten());
+        let mut letters: BTreeSet<StreamName> = jobs.filter_map(jobs::dead_letters).collect();
+        letters.retain(|letters| self.repeats.get(letters).is_none_or(|repeats| *repeats < REPEATS_MAX));
+        let outdated = self.streams.extract_if(.., |(stream, _)| letters.contains(&stream.name));
+        let outdated: Vec<StreamName> = outdated.map(|(stream, _)| stream.name).collect();
+        outdated.iter().for_each(|name| *self.repeats.entry(name.clone()).or_default() += 1);
+        outdated
+    }
 }
 
 impl Run<'_> {

@@ -10,6 +10,7 @@
 use std::collections::BTreeSet;
 
 use futures::{StreamExt, TryStreamExt};
+use thalweg_client::StreamName;
 use thalweg_client::backup::{JobPosition, JobResource, SavedJob};
 
 use crate::BackupError;
@@ -61,6 +62,11 @@ pub(crate) fn without_batches(mut position: JobPosition, lacking: &BTreeSet<u64>
         queue.open.retain(|record| !lacking.contains(&record.at.0));
     }
     position
+}
+
+/// The stream for the dead letters of a trigger.
+pub fn dead_letters(saved: &SavedJob) -> Option<StreamName> {
+    saved.group.job.as_ref()?.settings()["dead_letters"].as_str()?.parse().ok()
 }
 
 /// Those of the places, functions and schemas that these jobs use.

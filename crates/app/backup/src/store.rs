@@ -92,7 +92,6 @@ enum Listing {
     /// The files of this folder.
     Folder(Arc<FilePath>),
     Bucket(Arc<dyn PaginatedListStore>),
-    #[cfg(test)]
     Memory,
 }
 
@@ -155,6 +154,11 @@ impl Store {
             #[cfg(test)]
             changes_left: None,
         }
+    }
+
+    /// A bucket in memory, for tests and the simulation.
+    pub fn in_memory() -> Store {
+        Store::new(Arc::new(object_store::memory::InMemory::new()), Listing::Memory, Prefix::default(), None)
     }
 
     async fn full(&self, name: &Path) -> Result<Path, StoreError> {
@@ -287,7 +291,6 @@ impl Store {
         match &self.listing {
             Listing::Folder(folder) => folder::files(folder.clone(), full).boxed(),
             Listing::Bucket(pages) => bucket::objects(pages.clone(), &full, self.patience).boxed(),
-            #[cfg(test)]
             Listing::Memory => self.objects.list(Some(&full)).map_ok(Found::from).err_into().boxed(),
         }
     }
@@ -300,11 +303,6 @@ impl Store {
 
 #[cfg(test)]
 impl Store {
-    /// A bucket in memory.
-    pub(crate) fn in_memory() -> Store {
-        Store::new(Arc::new(object_store::memory::InMemory::new()), Listing::Memory, Prefix::default(), None)
-    }
-
     /// The same objects for a process that dies after so many changes.
     pub(crate) fn dying_after(&self, changes: i64) -> Store {
         Store { changes_left: Some(Arc::new(changes.into())), ..self.clone() }

@@ -194,7 +194,7 @@ async fn job_row(
     if saved.had_secret && present.is_some_and(|present| !present.had_secret) {
         to_do.push(format!("set its secret: thalweg trigger change {name} --secret-file FILE (or --new-secret)"));
     }
-    if let Some(letters) = settings["dead_letters"].as_str().and_then(|letters| letters.parse().ok())
+    if let Some(letters) = jobs::dead_letters(saved)
         && client.streams().describe(&letters).await.is_err_and(|error| error.reason() == Some(Reason::StreamNotFound))
     {
         to_do.push(format!("restore the stream of its dead letters, or create it: thalweg stream create {letters}"));
