@@ -317,6 +317,7 @@ impl Director {
                 self.power.insert(machine.id.0, Power::Down(Some(now)));
             }
         }
+        self.start_standby();
         self.world.trace(format_args!("peace"));
         self.world.phase.send_replace(Phase::Healing);
     }

@@ -36,11 +36,14 @@ pub const DELIVERY_SEED: u64 = 6_000_000;
 pub const WORK_SEEDS: std::ops::Range<u64> = 7_000_000..8_000_000;
 /// Seeds from here on also have clients that contend for the items of a lease table. Lower seeds do not depend on them.
 pub const TABLES_SEED: u64 = 8_000_000;
+/// Seeds from here on have a trigger and a queue as well, and an operator who backs up, restores and copies the cluster.
+pub const BACKUP_SEED: u64 = 9_000_000;
 /// First event numbers of the additions, so that all other events keep their numbers.
 const FIRST_EVENT: u32 = 10_000;
 const LATER_EVENT: u32 = 20_000;
 const IDENTITY_EVENT: u32 = 30_000;
 const OPERATOR_EVENT: u32 = 40_000;
+const BACKUP_EVENT: u32 = 50_000;
 
 /// Additional clients of a seed.
 #[derive(Clone, Copy, Debug, Default)]
@@ -61,6 +64,8 @@ pub struct Extras {
     pub tables: Option<TablesPlan>,
     /// A delivery.
     pub delivery: Option<DeliveryPlan>,
+    /// An operator makes backups and restores one, and confirms the moves of copies.
+    pub backs_up: bool,
 }
 
 /// Adds the additional events and clients of a plan's seed. If `only` is not empty, only these kinds are added.
@@ -108,7 +113,11 @@ pub(crate) fn add(plan: &mut Plan, only: &[FaultKind]) {
         plan.extras.workers = random.random_range(1..=4);
         plan.extras.plain_producers = random.random_range(1..=2);
     }
-    if WORK_SEEDS.contains(&plan.seed) {
+    if plan.seed >= BACKUP_SEED {
+        plan.extras.backs_up = true;
+        drawing.events.extend(long_copy(plan));
+    }
+    if WORK_SEEDS.contains(&plan.seed) || plan.extras.backs_up {
         let mut random = StdRng::seed_from_u64(plan.seed ^ 0x6578_7472_6173_776b);
         plan.extras.trigger = Some(TriggerPlan::draw(plan, &mut random));
         plan.extras.queue = Some(QueuePlan::draw(&mut random));
@@ -197,6 +206,15 @@ fn operator(plan: &Plan) -> Vec<Event> {
     let mut drawing = Drawing { events: Vec::new(), nodes: plan.nodes, first: OPERATOR_EVENT };
     let kinds = [(FaultKind::CopiedCluster, 0.6), (FaultKind::LostFences, 0.5), (FaultKind::OldDiskAlone, 0.4)];
     drawing.at_most_once(&mut random, &kinds);
+    drawing.events
+}
+
+/// A copy of the cluster that runs long enough to form, to hold its jobs, and to work after the confirmation.
+fn long_copy(plan: &Plan) -> Vec<Event> {
+    let mut random = StdRng::seed_from_u64(plan.seed ^ 0x6578_7472_6173_6263);
+    let mut drawing = Drawing { events: Vec::new(), nodes: plan.nodes, first: BACKUP_EVENT };
+    let at_ms = random.random_range(5_000..20_000);
+    drawing.event(&mut random, FaultKind::CopiedCluster, at_ms, 40_000);
     drawing.events
 }
 

@@ -22,6 +22,7 @@
 pub mod bucket;
 pub mod clock;
 pub mod director;
+pub mod elsewhere;
 pub mod extras;
 pub mod faults;
 pub mod invariants;

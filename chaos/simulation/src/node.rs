@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use thalweg_client::{Client, Options};
 use thalweg_controller::Advertised;
-use thalweg_delivery::{Outside, PlacelessBuckets};
+use thalweg_delivery::{Outside, PlacelessBuckets, Storage};
 use thalweg_server::core::{Core, CoreOptions, CoreParts};
 use thalweg_server::{Calling, Data, serve, without_access_control};
 use thalweg_storage::{Driver, RecordStore};
 use thalweg_types::{Clock, Incarnation};
 
 use crate::bucket::BucketAccess;
+use crate::elsewhere::Elsewhere;
 use crate::invariants;
 use crate::machine::{Machine, View};
 use crate::network::{Dialler, PEER_PORT, PUBLIC_PORT, listen};
@@ -113,10 +114,13 @@ async fn start(world: &Arc<World>, machine: &Arc<Machine>) -> Result<Core, Strin
     Ok(core)
 }
 
-/// A copy of a node has no storage, as the documentation demands: it would deliver the same records again.
+/// A copy of a node may reach as much as its original, and must hold its jobs by itself.
 fn outside(world: &Arc<World>, machine: &Arc<Machine>) -> Outside {
-    let bucket = world.is_original(machine).then(|| PlacelessBuckets::Given(Arc::new(BucketAccess(world.clone()))));
-    Outside { placeless: bucket.unwrap_or_default(), outgoing: trigger::outgoing(), ..Outside::default() }
+    let bucket: Arc<dyn Storage> = match world.is_original(machine) {
+        true => Arc::new(BucketAccess(world.clone())),
+        false => Arc::new(Elsewhere::of(world, machine)),
+    };
+    Outside { placeless: PlacelessBuckets::Given(bucket), outgoing: trigger::outgoing(), ..Outside::default() }
 }
 
 /// Calls the other nodes for the clients of this one.

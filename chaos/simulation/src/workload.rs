@@ -5,6 +5,7 @@
 //!   every outcome awaited; each open shard takes a fresh record; everything is read ─► Done
 //! ```
 
+pub mod backup;
 pub mod delivery;
 pub mod finale;
 pub mod operations;
@@ -22,6 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_client::{CallError, Client, CreateStream, ListShards, Options, ShardDescription, StreamName};
+use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use crate::network::{Dialler, PUBLIC_PORT};
@@ -45,9 +47,14 @@ pub fn now_ns() -> u64 {
 
 /// A client of the cluster with connections of its own.
 pub fn client(world: &World, number: u64) -> Client {
-    let endpoints = (1..=world.plan.nodes).map(|id| format!("node-{id}:{PUBLIC_PORT}"));
+    client_of(world, APP, (1..=world.plan.nodes).map(|id| format!("node-{id}")), number)
+}
+
+/// A client on the machine `from`, of the cluster that runs on these machines.
+pub fn client_of(world: &World, from: &str, machines: impl IntoIterator<Item = String>, number: u64) -> Client {
+    let endpoints = machines.into_iter().map(|name| format!("{name}:{PUBLIC_PORT}"));
     let mut options = Options::new(endpoints);
-    options.connector = Arc::new(Dialler::new(APP, world.connections.clone()));
+    options.connector = Arc::new(Dialler::new(from, world.connections.clone()));
     options.seed = Some(world.plan.seed.wrapping_mul(31) ^ number);
     Client::connect(options).expect("the endpoints are well formed")
 }
@@ -99,6 +106,13 @@ pub async fn run(world: Arc<World>) -> turmoil::Result {
     }
     tokio::spawn(readers::observe(world.clone()));
     tokio::spawn(operations::operate(world.clone(), ops.clone()));
+    tokio::join!(finish(&world, &ops, producing), Box::pin(backup::drill(&world)));
+    world.phase.send_replace(Phase::Done);
+    Ok(())
+}
+
+/// Waits for the end of the faults and for the outcomes of the producers, and reads everything.
+async fn finish(world: &Arc<World>, ops: &Client, producing: Vec<JoinHandle<()>>) {
     let mut phase = world.phase.subscribe();
     let _ = phase.wait_for(|phase| *phase >= Phase::Healing).await.is_ok();
     let outcomes = async {
@@ -106,10 +120,8 @@ pub async fn run(world: Arc<World>) -> turmoil::Result {
             let _ = task.await;
         }
     };
-    tokio::join!(finale::serve(&world, &ops), outcomes);
-    finale::read(&world, &ops).await;
-    world.phase.send_replace(Phase::Done);
-    Ok(())
+    tokio::join!(finale::serve(world, ops), outcomes);
+    finale::read(world, ops).await;
 }
 
 async fn create(world: &World, ops: &Client) {

@@ -13,8 +13,9 @@ use tokio::sync::{mpsc, watch};
 
 use crate::bucket::Bucket;
 use crate::clock::{SimClock, SimTime};
+use crate::elsewhere::Output;
 use crate::machine::Machine;
-use crate::network::Connections;
+use crate::network::{Connections, PEER_PORT};
 use crate::plan::Plan;
 use crate::trace::Trace;
 use crate::workload::operations::Operation;
@@ -72,6 +73,10 @@ pub struct World {
     pub queue_is_left: watch::Sender<bool>,
     /// What the nodes have delivered.
     pub bucket: Bucket,
+    /// The only machine of the cluster into which a backup is restored.
+    pub standby: Arc<Machine>,
+    /// What the jobs of that cluster and of copies have done. A cluster is here once its jobs are released.
+    pub elsewhere: Mutex<BTreeMap<String, Output>>,
     /// Phase of the run.
     pub phase: watch::Sender<Phase>,
     /// Sends operations to the clients.
@@ -97,6 +102,9 @@ impl World {
             clock.jump_ms(plan.skew_ms[id as usize - 1]);
             Arc::new(Machine::new(NodeId(id), clock, plan.seed.wrapping_mul(1_000_003) ^ id))
         };
+        let mut standby = Machine::new(NodeId(1), SimClock::new(time.clone()), plan.seed);
+        standby.name = "standby".to_owned();
+        standby.seeds = Some(vec![format!("standby:{PEER_PORT}")]);
         let (operations, to_do) = mpsc::unbounded_channel();
         Arc::new(World {
             trace: Trace::new(time.clone(), file),
@@ -108,6 +116,8 @@ impl World {
             queue: Mutex::default(),
             queue_is_left: watch::Sender::new(false),
             bucket: Bucket::new(plan.seed),
+            standby: Arc::new(standby),
+            elsewhere: Mutex::default(),
             phase: watch::Sender::new(Phase::Forming),
             operations,
             to_do: Mutex::new(Some(to_do)),

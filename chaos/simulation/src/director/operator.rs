@@ -1,7 +1,7 @@
 //! What operators do by accident, beside all other faults.
 //!
 //! - They start a copy of the whole cluster, with addresses and seeds of its own, while any number of originals is down.
-//!   It may work by itself. It must not disturb the originals.
+//!   It may work by itself. It must not disturb the originals, and holds its jobs until they confirm a move.
 //! - They delete the file that proves the end of a log, on several nodes at once. No record is missing, so the nodes must
 //!   continue by themselves.
 //! - They put back an old disk while all other nodes are off. The first node that returns remembers a later run.
@@ -11,14 +11,17 @@ use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use thalweg_wal::Disk;
 
 use super::{Director, Power};
+use crate::elsewhere::Elsewhere;
 use crate::faults::Event;
 use crate::machine::{Machine, Snapshot};
 use crate::network::PEER_PORT;
 use crate::node::{self, DATA_DIR};
+use crate::workload::client_of;
 
 /// The file that proves the end of a log.
 const FENCE: &str = "fence";
@@ -66,6 +69,33 @@ impl Director {
             let boots = Rc::new((self.world.clone(), copy.clone()));
             self.sim.host(copy.name.as_str(), move || node::run(boots.0.clone(), boots.1.clone()));
             self.operator.copies.push((event.id, copy));
+        }
+        if self.world.plan.extras.backs_up {
+            self.confirm_move_later(event, ids.iter().map(name).collect());
+        }
+    }
+
+    /// In the middle of its time, an operator tells the newest copy that it is none.
+    fn confirm_move_later(&mut self, event: &Event, machines: Vec<String>) {
+        let Some((_, copy)) = self.operator.copies.last() else { return };
+        let elsewhere = Elsewhere::of(&self.world, copy);
+        let world = self.world.clone();
+        let name = format!("operator-{}", event.id);
+        let half = Duration::from_millis(event.for_ms / 2);
+        self.sim.client(name.clone(), async move {
+            tokio::time::sleep(half).await;
+            elsewhere.release();
+            let confirmed = client_of(&world, &name, machines, 770).cluster().confirm_move().await;
+            world.trace(format_args!("{name} has confirmed the move: {confirmed:?}"));
+            Ok(())
+        });
+    }
+
+    /// Starts the cluster into which a backup is restored.
+    pub(super) fn start_standby(&mut self) {
+        let world = self.world.clone();
+        if world.plan.extras.backs_up {
+            self.sim.host(self.world.standby.name.as_str(), move || node::run(world.clone(), world.standby.clone()));
         }
     }
 

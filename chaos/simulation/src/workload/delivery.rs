@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use super::{client, stream};
 use crate::world::{Phase, World};
 
-const NAME: &str = "archive";
+pub(super) const NAME: &str = "archive";
 /// Maximum time in which everything must be delivered after the readers have read it.
 const DELIVERED_WITHIN: Duration = Duration::from_secs(60);
 

@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 use super::{client, now_ns, stream};
 use crate::world::{Phase, World};
 
-const NAME: &str = "crm";
+pub(super) const NAME: &str = "crm";
 const WAIT: Duration = Duration::from_secs(1);
 /// Maximum time in which the queue must be quiet, counted and emptied after the readers have read everything.
 const EMPTY_WITHIN: Duration = Duration::from_secs(80);

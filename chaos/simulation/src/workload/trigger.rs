@@ -17,11 +17,12 @@ use thalweg_triggers::{StandIn, TriggerOptions};
 use tokio::time::{Instant, sleep};
 
 use super::{REPLICATION, client, stream};
+use crate::elsewhere::Elsewhere;
 use crate::machine::Machine;
 use crate::plan::Plan;
 use crate::world::{Phase, World};
 
-const NAME: &str = "mail";
+pub(super) const NAME: &str = "mail";
 const HOST: &str = "receiver";
 const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 /// Longer than all the time that passes in a run, so that no dead letter expires.
@@ -71,7 +72,7 @@ impl TriggerPlan {
     }
 }
 
-fn letters_stream() -> StreamName {
+pub(super) fn letters_stream() -> StreamName {
     "letters".parse().expect("a valid name")
 }
 
@@ -84,16 +85,17 @@ pub(crate) fn outgoing() -> Outgoing {
 pub(crate) fn node_options(world: &Arc<World>, machine: &Arc<Machine>) -> TriggerOptions {
     let Some(plan) = world.plan.extras.trigger else { return TriggerOptions { room_bytes: 0, stand_in: None } };
     let random = Mutex::new(StdRng::seed_from_u64(world.plan.seed ^ (machine.id.0 << 32) ^ world.time.now_ms()));
-    let receiver = Receiver { world: world.clone(), plan, is_reached: world.is_original(machine), random };
-    TriggerOptions { room_bytes: plan.room_bytes, stand_in: Some(Arc::new(receiver)) }
+    let receiver: Arc<dyn StandIn> = match world.is_original(machine) {
+        true => Arc::new(Receiver { world: world.clone(), plan, random }),
+        false => Arc::new(Elsewhere::of(world, machine)),
+    };
+    TriggerOptions { room_bytes: plan.room_bytes, stand_in: Some(receiver) }
 }
 
 /// The receiver, as one node sees it.
 struct Receiver {
     world: Arc<World>,
     plan: TriggerPlan,
-    /// False for a copy of a node, as the documentation demands.
-    is_reached: bool,
     random: Mutex<StdRng>,
 }
 
@@ -126,7 +128,6 @@ impl Receiver {
             (poison.unwrap_or(records.len()), random.random_range(0..poison.unwrap_or(records.len()).max(1)));
         let usual_ms = if is_loaded { random.random_range(0..60) } else { 0 };
         let (what, taken, answer, millis) = match (fails.then(|| random.random_range(0..5)), poison) {
-            _ if !self.is_reached => return (later("a copy reaches no receiver"), 0),
             (Some(0), _) => return (later("down"), 0),
             (Some(1), _) => ("lost its answer", all, later("cut off"), usual_ms),
             (Some(2), _) => ("hung", 0, Answer::Failed("no answer".to_owned()), random.random_range(0..HANG_MS_MAX)),
@@ -190,7 +191,7 @@ pub async fn finish(world: &World) {
     }
 }
 
-async fn letters(client: &Client) -> Option<Vec<CalledRecord>> {
+pub(super) async fn letters(client: &Client) -> Option<Vec<CalledRecord>> {
     let (mut waiting, mut letters) = (client.dead_letters(&letters_stream()).waiting().await.ok()?, Vec::new());
     while let Some((_, letter)) = waiting.next().await.transpose().ok()? {
         letters.push(called(&letter.record));
