@@ -3,9 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use futures::StreamExt;
-use thalweg_catalog::{
-    Catalog, FeatureLevel, GroupStart, JobChange, MAX_RECEIVES_MAX, QueueDefinition, VISIBILITY_MS_MAX,
-};
+use thalweg_catalog::{FeatureLevel, GroupStart, JobChange, MAX_RECEIVES_MAX, QueueDefinition, VISIBILITY_MS_MAX};
 use thalweg_jobs::FoundJob;
 use thalweg_proto::convert::{stream_name, to_shard_ref};
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
@@ -119,8 +117,7 @@ impl QueueApi {
     pub(crate) async fn pause(&self, request: v1::PauseQueueRequest) -> Result<v1::PauseQueueResponse, WireError> {
         let found = self.jobs.find(&request.queue).await?;
         // A node of an earlier version would go on handing out records.
-        let is_upgraded = |catalog: &Catalog| catalog.feature_level() >= FeatureLevel::MANAGED_JOBS;
-        if request.paused && !is_upgraded(&*self.jobs.catalog_soon(is_upgraded).await) {
+        if request.paused && !self.node.has_level(FeatureLevel::MANAGED_JOBS).await {
             return Err(not_upgraded(Reason::InUse, "pauses of queues"));
         }
         let changed = self.jobs.change(&found, JobChange::Pause(request.paused)).await?;
