@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::ObjectRecord;
-use crate::rows::{Cell, Leaf, Matching, Member, Node, Unfit};
+use crate::rows::{Cell, Leaf, Matching, Member, Node, Place, Unfit};
 use crate::schema::{RecordColumn, Schema, message};
 
 /// Records of this length together form a row group, which a reader can skip as a whole.
@@ -65,6 +65,7 @@ pub struct ParquetWriter {
     records: u64,
     /// Length of the records that are not in the file yet.
     group_bytes: usize,
+    group_rows: usize,
     group_bytes_max: usize,
 }
 
@@ -95,6 +96,7 @@ impl ParquetWriter {
             raw_bytes: 0,
             records: 0,
             group_bytes: 0,
+            group_rows: 0,
             group_bytes_max: options.row_group_bytes.unwrap_or(GROUP_BYTES),
         }
     }
@@ -102,8 +104,12 @@ impl ParquetWriter {
     /// Adds a record of JSON. Each object in it becomes a row. A record that does not fit leaves no trace.
     pub fn add(&mut self, record: &ObjectRecord<'_>) -> Result<(), Unfit> {
         let added = self.add_rows(record);
-        self.for_each_leaf(&mut |leaf| if added.is_ok() { leaf.keep() } else { leaf.drop_rest() });
-        added?;
+        self.columns.iter_mut().for_each(|(_, column)| column.end_record(added.is_ok()));
+        let rows = added?;
+        for (column, leaf) in &mut self.record_columns {
+            std::iter::repeat_n(cell(*column, record), rows).for_each(|cell| leaf.push(cell, Default::default()));
+        }
+        self.group_rows += rows;
         self.records += 1;
         self.raw_bytes += record.data.len();
         self.group_bytes += record.data.len();
@@ -111,6 +117,11 @@ impl ParquetWriter {
             self.write_group();
         }
         Ok(())
+    }
+
+    /// About the memory that the values of a record take in a writer, besides their text.
+    pub fn overhead_bytes(data: &[u8]) -> usize {
+        data.iter().filter(|byte| matches!(byte, b',' | b'{')).count() * size_of::<Cell>()
     }
 
     /// Length of the records.
@@ -131,35 +142,29 @@ impl ParquetWriter {
         vec![self.file.into_inner().expect(IN_MEMORY).into()]
     }
 
-    fn add_rows(&mut self, record: &ObjectRecord<'_>) -> Result<(), Unfit> {
+    /// Returns how many rows the record has.
+    fn add_rows(&mut self, record: &ObjectRecord<'_>) -> Result<usize, Unfit> {
         let mut rows = 0;
         for value in serde_json::Deserializer::from_slice(record.data).into_iter::<Value>() {
             let Ok(Value::Object(members)) = value else { return Err(Unfit::of_record(record.data)) };
             Node::add_row(&mut self.columns, &members)?;
-            for (column, leaf) in &mut self.record_columns {
-                leaf.push(cell(*column, record), Default::default());
-            }
             rows += 1;
         }
-        if rows == 0 { Err(Unfit::of_record(record.data)) } else { Ok(()) }
+        if rows == 0 { Err(Unfit::of_record(record.data)) } else { Ok(rows) }
     }
 
     fn write_group(&mut self) {
         let (columns, record_columns) = (&mut self.columns, &mut self.record_columns);
         let mut group = self.file.next_row_group().expect(IN_MEMORY);
-        let mut write = |leaf: &mut Leaf| {
+        let rows = vec![Place::First; std::mem::take(&mut self.group_rows)];
+        let mut write = |leaf: &mut Leaf, outer: &[Place]| {
             let column = group.next_column().expect(IN_MEMORY).expect(IN_MEMORY);
-            leaf.write(column).expect(IN_MEMORY);
+            leaf.write(outer, column).expect(IN_MEMORY);
         };
-        columns.iter_mut().for_each(|(_, column)| column.for_each_leaf(&mut write));
-        record_columns.iter_mut().for_each(|(_, leaf)| write(leaf));
+        columns.iter_mut().for_each(|(_, column)| column.write(&rows, &mut write));
+        record_columns.iter_mut().for_each(|(_, leaf)| write(leaf, &rows));
         group.close().expect(IN_MEMORY);
         self.group_bytes = 0;
-    }
-
-    fn for_each_leaf(&mut self, each: &mut dyn FnMut(&mut Leaf)) {
-        self.columns.iter_mut().for_each(|(_, column)| column.for_each_leaf(each));
-        self.record_columns.iter_mut().for_each(|(_, leaf)| each(leaf));
     }
 }
 

@@ -5,6 +5,7 @@ mod leaf;
 mod matching;
 mod node;
 mod picker;
+mod places;
 mod scalar;
 mod unfit;
 
@@ -17,3 +18,4 @@ pub(crate) use cell::Cell;
 pub(crate) use leaf::Leaf;
 pub(crate) use matching::Member;
 pub(crate) use node::Node;
+pub(crate) use places::Place;

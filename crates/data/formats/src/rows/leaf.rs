@@ -1,8 +1,4 @@
 //! A column with values of its own, until they are written.
-//!
-//! Parquet keeps nulls and lists apart from the values, as two numbers a place. The definition level says how many of the
-//! columns around the place, and of the value itself, are there. The repetition level says which list goes on; 0 begins a
-//! new row.
 
 use parquet::data_type::{
     BoolType, ByteArray, ByteArrayType, DataType, DoubleType, FixedLenByteArray, FixedLenByteArrayType, FloatType,
@@ -12,25 +8,18 @@ use parquet::errors::Result;
 use parquet::file::writer::SerializedColumnWriter;
 use serde_json::Value;
 
+use super::places::{Levels, Place, Places};
 use super::{Cell, Unfit};
 use crate::schema::ColumnType;
-
-/// A place in a column.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Levels {
-    pub(super) definition: i16,
-    pub(super) repetition: i16,
-}
 
 /// A column with values of its own.
 #[derive(Debug)]
 pub(crate) struct Leaf {
     kind: ColumnType,
     values: Values,
-    definitions: Vec<i16>,
-    repetitions: Vec<i16>,
-    /// The lengths of values and levels before the current record.
-    kept: (usize, usize),
+    pub(super) places: Places,
+    /// The number of values before the current record.
+    kept: usize,
 }
 
 #[derive(Debug)]
@@ -75,11 +64,15 @@ impl Leaf {
             ColumnType::Double => Values::Double(Vec::new()),
             _ => Values::Bytes(Vec::new()),
         };
-        Leaf { kind: kind.clone(), values, definitions: Vec::new(), repetitions: Vec::new(), kept: (0, 0) }
+        Leaf { kind: kind.clone(), values, places: Places::default(), kept: 0 }
     }
 
-    /// Adds a value of JSON that is not null.
+    /// Adds a value of JSON.
     pub(super) fn add(&mut self, value: &Value, levels: Levels) -> std::result::Result<(), Unfit> {
+        if value.is_null() {
+            self.places.push(Place::End(levels));
+            return Ok(());
+        }
         let cell = Cell::convert(value, &self.kind).ok_or_else(|| Unfit::of_value(value, &self.kind))?;
         self.push(cell, levels);
         Ok(())
@@ -97,30 +90,26 @@ impl Leaf {
             (Values::Fixed(values), Cell::Fixed(value)) => values.push(value),
             (values, cell) => unreachable!("a column of {values:?} got {cell:?}"),
         }
-        self.push_null(Levels { definition: levels.definition + 1, ..levels });
+        self.places.push(Place::End(Levels { definition: levels.definition + 1, ..levels }));
     }
 
-    pub(super) fn push_null(&mut self, levels: Levels) {
-        self.definitions.push(levels.definition);
-        self.repetitions.push(levels.repetition);
+    /// Keeps what the current record has added, or removes it.
+    pub(crate) fn end_record(&mut self, keeps: bool) {
+        self.places.end_record(keeps);
+        with_values!(&mut self.values, values => match keeps {
+            true => self.kept = values.len(),
+            false => values.truncate(self.kept),
+        });
     }
 
-    /// Keeps everything that was added.
-    pub(crate) fn keep(&mut self) {
-        self.kept = (with_values!(&self.values, values => values.len()), self.definitions.len());
-    }
-
-    /// Removes everything that was added since the last [`keep`](Self::keep).
-    pub(crate) fn drop_rest(&mut self) {
-        let (values_kept, levels_kept) = self.kept;
-        with_values!(&mut self.values, values => values.truncate(values_kept));
-        self.definitions.truncate(levels_kept);
-        self.repetitions.truncate(levels_kept);
-    }
-
-    /// Writes all values to a file, and forgets them.
-    pub(crate) fn write(&mut self, mut column: SerializedColumnWriter<'_>) -> Result<()> {
-        let levels = (self.definitions.as_slice(), self.repetitions.as_slice());
+    /// Writes all values to a file, and forgets them. `outer` has the places of the column around this one.
+    pub(crate) fn write(&mut self, outer: &[Place], mut column: SerializedColumnWriter<'_>) -> Result<()> {
+        let levels = self.places.take_within(outer).into_iter().map(|place| match place {
+            Place::End(levels) => (levels.definition, levels.repetition),
+            Place::First | Place::Further => unreachable!("no column is within a leaf"),
+        });
+        let (definitions, repetitions): (Vec<i16>, Vec<i16>) = levels.unzip();
+        let levels = (definitions.as_slice(), repetitions.as_slice());
         match &self.values {
             Values::Boolean(values) => write::<BoolType>(&mut column, values, levels)?,
             Values::Int32(values) => write::<Int32Type>(&mut column, values, levels)?,
@@ -130,8 +119,7 @@ impl Leaf {
             Values::Bytes(values) => write::<ByteArrayType>(&mut column, values, levels)?,
             Values::Fixed(values) => write::<FixedLenByteArrayType>(&mut column, values, levels)?,
         }
-        self.kept = (0, 0);
-        self.drop_rest();
+        *self = Leaf::new(&self.kind);
         column.close()
     }
 }
