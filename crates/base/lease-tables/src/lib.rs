@@ -18,6 +18,7 @@ pub mod limits;
 mod members;
 mod number;
 mod operation;
+mod packed;
 mod refusal;
 mod request;
 mod store;

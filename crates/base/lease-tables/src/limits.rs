@@ -16,6 +16,8 @@ pub const TABLE_BYTES_MAX: usize = 12 * MIB;
 pub const RESERVED_PART: usize = 6;
 /// Most bytes of an item.
 pub const ITEM_BYTES_MAX: usize = 64 * KIB;
+/// What an item counts for besides its JSON and its key: the memory that finds it.
+pub(crate) const ITEM_OVERHEAD_BYTES: usize = 64;
 /// Most bytes of a key, in a table or in its index.
 pub const KEY_BYTES_MAX: usize = 2 * KIB;
 /// Most bytes of the name of a key attribute or of an index.

@@ -18,15 +18,11 @@ pub(crate) struct Members(Map<String, Json>);
 impl Members {
     /// The members of a request.
     pub(crate) fn parse(body: &[u8]) -> Result<Members, Refusal> {
-        let refused = |error| Refusal::new(RefusalKind::Serialization, format!("the request is not JSON: {error}"));
-        Members::from_json(serde_json::from_slice(body).map_err(refused)?)
+        Members::from_json(serde_json::from_slice(body).map_err(malformed)?)
     }
 
     pub(crate) fn optional<T: FromJson>(&mut self, name: &str) -> Result<Option<T>, Refusal> {
-        let named = |refusal: Refusal| match refusal.kind {
-            RefusalKind::Serialization => Refusal { message: format!("{name}: {}", refusal.message), ..refusal },
-            _ => refusal,
-        };
+        let named = |refusal| in_member(name, refusal);
         self.0.remove(name).filter(|json| !json.is_null()).map(T::from_json).transpose().map_err(named)
     }
 
@@ -64,6 +60,18 @@ impl Members {
     pub(crate) fn finish(self) -> Result<(), Refusal> {
         let left = self.0.iter().find(|(_, json)| !json.is_null());
         left.map_or(Ok(()), |(name, _)| Err(Refusal::unsupported(format_args!("The parameter {}", excerpt(name)))))
+    }
+}
+
+pub(crate) fn malformed(error: serde_json::Error) -> Refusal {
+    Refusal::new(RefusalKind::Serialization, format!("the request is not JSON: {error}"))
+}
+
+/// Names the member whose type is wrong.
+pub(crate) fn in_member(name: &str, refusal: Refusal) -> Refusal {
+    match refusal.kind {
+        RefusalKind::Serialization => Refusal { message: format!("{name}: {}", refusal.message), ..refusal },
+        _ => refusal,
     }
 }
 

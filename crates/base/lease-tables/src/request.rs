@@ -16,6 +16,7 @@ use thalweg_types::StreamName;
 use crate::condition::Condition;
 use crate::limits::{REQUEST_BYTES_MAX, TABLE_BYTES_MAX};
 use crate::members::{Members, violation};
+use crate::packed::{self, PackedItem};
 use crate::update::Updates;
 use crate::{Definition, Index, Item, Malformed, Operation, Refusal};
 
@@ -67,7 +68,7 @@ pub(crate) enum Command {
     Create { table: String, definition: Definition },
     Alter { table: String, index: Option<Index>, protected: Option<bool> },
     Drop { table: String },
-    Load { table: String, definition: Definition, items: Vec<Item>, policy: Option<String>, replace: bool },
+    Load { table: String, definition: Definition, items: Vec<PackedItem>, policy: Option<String>, replace: bool },
     Policy { table: String, policy: Option<String> },
     Item(ItemWrite, Returned),
     Transaction { writes: Vec<ItemWrite>, token: Option<String> },
@@ -113,7 +114,10 @@ impl Request {
         if body.len() > bytes_max {
             return Err(Refusal::invalid(format!("The request has {} bytes; it may have {bytes_max}", body.len())));
         }
-        let mut members = Members::parse(body)?;
+        let (mut members, loaded) = match operation {
+            Operation::LoadTable => packed::parse(body)?,
+            _ => (Members::parse(body)?, Vec::new()),
+        };
         members.ignore(&["ReturnConsumedCapacity", "ReturnItemCollectionMetrics"]);
         let from = &mut members;
         let (read, write) = (|question| Request::Read(Read(question)), |command| Request::Write(Write(command)));
@@ -121,7 +125,7 @@ impl Request {
             Operation::CreateTable => write(tables::create(from)?),
             Operation::UpdateTable => write(tables::update(from)?),
             Operation::DeleteTable => write(Command::Drop { table: table_name(from)? }),
-            Operation::LoadTable => write(tables::load(from)?),
+            Operation::LoadTable => write(tables::load(from, loaded)?),
             Operation::PutResourcePolicy => write(tables::put_policy(from)?),
             Operation::DeleteResourcePolicy => write(Command::Policy { table: resource_name(from)?, policy: None }),
             Operation::GetResourcePolicy => read(Question::Policy { table: resource_name(from)? }),

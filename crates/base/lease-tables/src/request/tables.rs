@@ -3,8 +3,9 @@
 use super::{Command, Question, resource_name, table_name};
 use crate::limits::{NAME_BYTES_MAX, POLICY_BYTES_MAX};
 use crate::members::{Members, violation};
+use crate::packed::PackedItem;
 use crate::refusal::excerpt;
-use crate::{Definition, Index, Item, Refusal};
+use crate::{Definition, Index, Refusal};
 
 const NAMES_PER_PAGE_MAX: u32 = 100;
 /// Members about capacity and cost.
@@ -33,8 +34,7 @@ pub(super) fn update(from: &mut Members) -> Result<Command, Refusal> {
 }
 
 /// `Table` is a description, which has more members than a definition needs.
-pub(super) fn load(from: &mut Members) -> Result<Command, Refusal> {
-    let items: Vec<Item> = from.required("Items")?;
+pub(super) fn load(from: &mut Members, items: Vec<PackedItem>) -> Result<Command, Refusal> {
     let definition = match from.optional::<Members>("Table")? {
         Some(mut described) => definition(&mut described, |_| Ok(()))?,
         None => Definition { key: kcl_key(&items)?.to_owned(), index: None, protected: false },
@@ -64,11 +64,11 @@ fn policy(from: &mut Members) -> Result<Option<String>, Refusal> {
 }
 
 /// The key of a table of which only the items are known.
-fn kcl_key(items: &[Item]) -> Result<&'static str, Refusal> {
+fn kcl_key(items: &[PackedItem]) -> Result<&'static str, Refusal> {
     if items.is_empty() {
         return Err(Refusal::invalid("There are no items to load; the KCL creates an empty table by itself"));
     }
-    let key = KCL_KEYS.into_iter().find(|key| items.iter().all(|item| item.contains_key(*key)));
+    let key = KCL_KEYS.into_iter().find(|key| items.iter().all(|item| item.item().contains_key(*key)));
     key.ok_or_else(|| {
         Refusal::invalid("These are not the items of a table of the KCL: each needs the attribute leaseKey, wid or key")
     })

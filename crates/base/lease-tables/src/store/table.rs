@@ -10,14 +10,12 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use thalweg_types::UnixMillis;
 
-use crate::limits::ITEM_BYTES_MAX;
+use crate::limits::{ITEM_BYTES_MAX, ITEM_OVERHEAD_BYTES};
+use crate::packed::PackedItem;
 use crate::refusal::excerpt;
 use crate::update::too_large;
 use crate::value::to_json;
 use crate::{Definition, Item, Refusal};
-
-/// What an item counts for besides its JSON and its key: the memory that finds it.
-const ITEM_OVERHEAD_BYTES: usize = 64;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Table {
@@ -48,11 +46,15 @@ impl Stored {
 }
 
 impl Table {
-    pub(super) fn with_items(definition: Definition, created_at: UnixMillis, items: &[Item]) -> Result<Table, Refusal> {
+    pub(super) fn with_items(
+        definition: Definition,
+        created_at: UnixMillis,
+        items: &[PackedItem],
+    ) -> Result<Table, Refusal> {
         let definition = Arc::new(definition);
         let mut table =
             Table { definition, created_at, policy: None, items: OrdMap::new(), index: OrdSet::new(), bytes: 0 };
-        items.iter().try_for_each(|item| table.add(item)).map(|()| table)
+        items.iter().try_for_each(|item| table.add(&item.item())).map(|()| table)
     }
 
     /// Adds an item with a new key.

@@ -1,0 +1,73 @@
+//! The items of a table that is loaded. As a tree of JSON, an item takes some twenty times the memory of its text.
+//!
+//! Holds: only one item at a time is such a tree.
+
+use std::collections::BTreeMap;
+
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
+use serde_json::value::RawValue;
+
+use crate::limits::{ITEM_OVERHEAD_BYTES, REQUEST_BYTES_MAX, TABLE_BYTES_MAX};
+use crate::members::{FromJson, Members, in_member, malformed, violation};
+use crate::update::too_large;
+use crate::value::to_json;
+use crate::{Item, Refusal, RefusalKind};
+
+/// A checked item as text. It is serialised as an [`Item`] is.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "Item", into = "Item")]
+pub(crate) struct PackedItem(Box<str>);
+
+impl PackedItem {
+    pub(crate) fn item(&self) -> Item {
+        serde_json::from_str(&self.0).expect("it was written from an item")
+    }
+}
+
+impl From<Item> for PackedItem {
+    fn from(item: Item) -> PackedItem {
+        PackedItem(to_json(&item).into())
+    }
+}
+
+impl From<PackedItem> for Item {
+    fn from(packed: PackedItem) -> Item {
+        packed.item()
+    }
+}
+
+/// Reads a request with `Items`. Returns its other members, and the items.
+pub(crate) fn parse(body: &[u8]) -> Result<(Members, Vec<PackedItem>), Refusal> {
+    #[derive(Deserialize)]
+    struct Load<'a> {
+        #[serde(borrow, rename = "Items")]
+        items: Option<&'a RawValue>,
+    }
+    let Load { items } = serde_json::from_slice(body).map_err(malformed)?;
+    let items = items.ok_or_else(|| violation("Items", "Member must not be null"))?.get();
+    if body.len() - items.len() > REQUEST_BYTES_MAX {
+        return Err(Refusal::invalid(format!("Besides its items, the request may have {REQUEST_BYTES_MAX} bytes")));
+    }
+    let mut others: BTreeMap<String, &RawValue> = serde_json::from_slice(body).map_err(malformed)?;
+    others.remove("Items");
+    Ok((Members::parse(to_json(&others).as_bytes())?, pack(items)?))
+}
+
+fn pack(list: &str) -> Result<Vec<PackedItem>, Refusal> {
+    let no_list = |_| Refusal::new(RefusalKind::Serialization, "Items: expected a list");
+    let count = serde_json::from_str::<Vec<IgnoredAny>>(list).map_err(no_list)?.len();
+    if count * ITEM_OVERHEAD_BYTES > TABLE_BYTES_MAX {
+        let text = format!("{count} items have more than the {TABLE_BYTES_MAX} bytes of a table; delete items");
+        return Err(Refusal::new(RefusalKind::LimitExceeded, text));
+    }
+    let packed = |text: &RawValue| {
+        if text.get().len() > REQUEST_BYTES_MAX {
+            return Err(too_large());
+        }
+        let json: Json = serde_json::from_str(text.get()).map_err(malformed)?;
+        Item::from_json(json).map(PackedItem::from).map_err(|refusal| in_member("Items", refusal))
+    };
+    serde_json::from_str::<Vec<&RawValue>>(list).map_err(no_list)?.into_iter().map(packed).collect()
+}
