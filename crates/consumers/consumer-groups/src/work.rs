@@ -9,11 +9,11 @@
 //! Holds: the session never waits for its client. A handler that takes long delays only the records of its own member,
 //! and the member keeps its shards.
 
+mod credit;
 mod delivery;
 mod lease;
 mod outbox;
 mod progress;
-mod room;
 mod session;
 
 pub(crate) use session::serve;

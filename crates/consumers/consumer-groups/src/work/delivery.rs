@@ -1,6 +1,6 @@
 //! Sends the records of a lease to its client: one by one, or in their record batches if the client opens those.
 //!
-//! Holds: what is sent and not acknowledged fits into the client's [room](super::room), in either form.
+//! Holds: what is sent and not acknowledged fits into the client's [room](super::credit), in either form.
 
 use std::collections::VecDeque;
 

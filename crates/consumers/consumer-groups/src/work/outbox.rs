@@ -9,7 +9,7 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Notify, mpsc};
 use tonic::Status;
 
-use super::room::Room;
+use super::credit::Credit;
 
 /// Messages that may wait for the client. The bytes of records have a bound of their own.
 const MESSAGES_MAX: usize = 16 * 1024;
@@ -20,19 +20,19 @@ pub(crate) struct Outbox {
     sender: mpsc::Sender<Result<WorkResponse, Status>>,
     overflow: Arc<Notify>,
     /// For records that may be delivered before the client acknowledges others.
-    pub(super) room: Room,
+    pub(super) room: Credit,
 }
 
 impl Outbox {
     /// Without room for records, see [`Self::set_room`].
     pub(super) fn new() -> (Outbox, mpsc::Receiver<Result<WorkResponse, Status>>) {
         let (sender, receiver) = mpsc::channel(MESSAGES_MAX);
-        (Outbox { sender, overflow: Arc::default(), room: Room::new(0) }, receiver)
+        (Outbox { sender, overflow: Arc::default(), room: Credit::new(0) }, receiver)
     }
 
     /// Sets how many bytes of records may be unacknowledged. Earlier clones of the outbox are not affected.
     pub(super) fn set_room(&mut self, bytes: u64) {
-        self.room = Room::new(bytes);
+        self.room = Credit::new(bytes);
     }
 
     pub(super) fn send(&self, what: What) {

@@ -1,4 +1,4 @@
-//! The memory that a client offers for records that it has not acknowledged.
+//! Flow control: the memory that a client offers for records that it has not acknowledged. It is not the node's memory.
 //!
 //! Half of it is common to all shards of the call. The other half is divided among them, so that a shard whose records
 //! are handled slowly, or never, leaves room to the others.
@@ -14,7 +14,7 @@ use tokio::sync::{AcquireError, Semaphore, SemaphorePermit};
 const STALL: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Debug)]
-pub(super) struct Room {
+pub(super) struct Credit {
     bytes: u32,
     common: Arc<Semaphore>,
     shards: Arc<AtomicU32>,
@@ -22,11 +22,11 @@ pub(super) struct Room {
     returned: Arc<AtomicU64>,
 }
 
-impl Room {
-    pub(super) fn new(bytes: u64) -> Room {
+impl Credit {
+    pub(super) fn new(bytes: u64) -> Credit {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         let common = Arc::new(Semaphore::new(half(bytes) as usize));
-        Room { bytes, common, shards: Arc::default(), returned: Arc::default() }
+        Credit { bytes, common, shards: Arc::default(), returned: Arc::default() }
     }
 
     /// All of it.
@@ -91,7 +91,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_shard_that_has_taken_all_common_room_leaves_their_shares_to_the_others() {
-        let room = Room::new(1_000);
+        let room = Credit::new(1_000);
         room.divide(5);
         room.try_borrow(400).unwrap().forget();
         assert!(room.try_borrow(200).is_none());
@@ -105,7 +105,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_long_line_is_no_stall_but_a_trickle_is() {
         for (returned, is_stalled) in [(100, false), (10, true)] {
-            let room = Room::new(10_000);
+            let room = Credit::new(10_000);
             room.try_borrow(5_000).unwrap().forget();
             let client = async {
                 for _ in 0..50 {
@@ -120,7 +120,7 @@ mod tests {
 
     #[test]
     fn the_smallest_room_is_for_one_record() {
-        let room = Room::new(1);
+        let room = Credit::new(1);
         room.try_borrow(500).unwrap().forget();
         assert!(room.try_borrow(500).is_none());
     }
