@@ -84,8 +84,13 @@ impl Functions {
     /// Calls a function once. `timeout` counts if it is shorter than that of the function.
     pub async fn invoke(&self, name: &str, payload: Bytes, timeout: Option<Duration>) -> Result<Outcome, WireError> {
         let (timeout_ms, forwarded) = (timeout.map_or(0, |timeout| timeout.as_millis() as u64), self.node.is_some());
-        let request = &v1::InvokeFunctionRequest { name: name.to_owned(), payload, timeout_ms, forwarded };
-        let invoke = |mut stub: Stub| async move { stub.invoke_function(request.clone()).await };
+        let request = v1::InvokeFunctionRequest { name: name.to_owned(), payload, timeout_ms, forwarded };
+        let request = parking_lot::Mutex::new(request);
+        let invoke = |mut stub: Stub| {
+            // A node asks only one other node, so it does not keep the event while the function runs.
+            let request = if forwarded { std::mem::take(&mut *request.lock()) } else { request.lock().clone() };
+            async move { stub.invoke_function(request).await }
+        };
         let outcome = self.ask(Idempotency::NotIdempotent, INVOKE_TIMEOUT, invoke).await?.outcome;
         outcome.ok_or_else(|| WireError::new(Reason::Internal, "the answer of the node has no outcome"))
     }
