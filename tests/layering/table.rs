@@ -19,6 +19,7 @@ pub(crate) const TABLE: &[Row] = &[
     Row { name: "catalog", floor: 1, uses: &["types"] },
     Row { name: "proto", floor: 1, uses: &["types", "catalog"] },
     Row { name: "aws-protocol", floor: 1, uses: &["types"] },
+    Row { name: "memory", floor: 1, uses: &[] },
     Row { name: "lanes", floor: 1, uses: &[] },
     Row { name: "lease-tables", floor: 1, uses: &["types"] },
     Row { name: "wal", floor: 1, uses: &["types"] },
@@ -33,9 +34,13 @@ pub(crate) const TABLE: &[Row] = &[
     Row { name: "client", floor: 2, uses: &["types", "input", "proto", "catalog", "lanes", "lease-tables", "tls"] },
     Row { name: "node-handles", floor: 2, uses: &["types", "catalog", "proto", "client"] },
     Row { name: "backup", floor: 3, uses: &["types", "egress", "client"] },
-    Row { name: "shard", floor: 3, uses: &["types", "catalog", "proto", "lease-tables", "raft"] },
+    Row { name: "shard", floor: 3, uses: &["types", "memory", "catalog", "proto", "lease-tables", "raft"] },
     Row { name: "controller", floor: 3, uses: &["types", "proto", "catalog", "raft"] },
-    Row { name: "aws-api", floor: 3, uses: &["types", "catalog", "proto", "aws-protocol", "access", "client"] },
+    Row {
+        name: "aws-api",
+        floor: 3,
+        uses: &["types", "memory", "catalog", "proto", "aws-protocol", "access", "client"],
+    },
     Row {
         name: "consumer-groups",
         floor: 3,
@@ -45,13 +50,14 @@ pub(crate) const TABLE: &[Row] = &[
     Row {
         name: "lambda",
         floor: 3,
-        uses: &["types", "input", "catalog", "proto", "egress", "access", "client", "node-handles", "jobs"],
+        uses: &["types", "memory", "input", "catalog", "proto", "egress", "access", "client", "node-handles", "jobs"],
     },
     Row {
         name: "delivery",
         floor: 3,
         uses: &[
             "types",
+            "memory",
             "catalog",
             "proto",
             "egress",
@@ -68,6 +74,7 @@ pub(crate) const TABLE: &[Row] = &[
         floor: 3,
         uses: &[
             "types",
+            "memory",
             "input",
             "catalog",
             "proto",
@@ -81,7 +88,11 @@ pub(crate) const TABLE: &[Row] = &[
         ],
     },
     Row { name: "queues", floor: 3, uses: &["types", "catalog", "proto", "client", "node-handles", "jobs"] },
-    Row { name: "record-api", floor: 3, uses: &["types", "catalog", "proto", "sql-filter", "client", "node-handles"] },
+    Row {
+        name: "record-api",
+        floor: 3,
+        uses: &["types", "memory", "catalog", "proto", "sql-filter", "client", "node-handles"],
+    },
     Row { name: "console", floor: 3, uses: &["types", "input", "catalog", "proto", "access", "client"] },
     Row { name: "sql", floor: 3, uses: &["types", "input", "egress", "tls", "formats", "sql-filter", "client"] },
     Row { name: "cli", floor: 3, uses: &["types", "input", "aws-protocol", "sealing", "egress", "client"] },
@@ -113,6 +124,7 @@ const SERVER_BUILDS: &[&str] = &[
     "proto",
     "catalog",
     "wal",
+    "memory",
     "lease-tables",
     "sealing",
     "storage",
@@ -209,6 +221,7 @@ pub(crate) const FENCES: &[Fence] = &[
         only: &[
             // The id of a request belongs to the task that handles it.
             "proto",
+            "memory",
             "storage",
             "tls",
             "egress",

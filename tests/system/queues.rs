@@ -188,7 +188,7 @@ async fn a_record_that_no_worker_finishes_becomes_a_dead_letter_and_can_be_resto
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_queue_says_so_and_goes_on_when_records_are_done() {
-    let (_cluster, client, jobs) = cluster(1, 1).await;
+    let (mut cluster, client, jobs) = cluster(1, 1).await;
     let queue = create(&client, &jobs, HOUR, 6).await;
     for _ in 0..13 {
         client.append(&jobs, vec![Record::new("k", "0"); 10_000]).await.unwrap();
@@ -205,6 +205,9 @@ async fn a_full_queue_says_so_and_goes_on_when_records_are_done() {
     };
     tokio::time::timeout(PATIENCE, fill).await.unwrap();
     assert_eq!(counts(&client).await, [10_000, 120_000, 0]);
+    let node = &cluster.nodes()[0];
+    let is_counted = async || node.metrics().await.ok()?.find("thalweg_memory_replicated_bytes 19200000\n");
+    eventually("the open records count against the memory", PATIENCE, is_counted).await.unwrap();
     assert_eq!(client.queues().describe("crm").await.unwrap().full_shards, [0]);
 
     let taken = taken.into_inner().unwrap();

@@ -3,6 +3,8 @@
 //! Each node runs in a control group of its own with a hard limit: the kernel ends a node that needs more. The nodes are
 //! the real program with its allocator, not `test-node`. Those of a debug build have more code, which counts too.
 
+mod jobs;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -35,7 +37,9 @@ impl MemoryGroups {
             true => (Path::new("/sys/fs/cgroup/memory"), "memory.limit_in_bytes"),
             false => (Path::new("/sys/fs/cgroup"), "memory.max"),
         };
-        let groups = MemoryGroups { dir: root.join(format!("thalweg-test-{}", std::process::id())), nodes };
+        static CREATED: AtomicU64 = AtomicU64::new(0);
+        let name = format!("thalweg-test-{}-{}", std::process::id(), CREATED.fetch_add(1, Relaxed));
+        let groups = MemoryGroups { dir: root.join(name), nodes };
         let make = |dir: &Path| std::fs::create_dir(dir).map_err(|error| format!("{}: {error}", dir.display()));
         make(&groups.dir)?;
         // Version 2 needs this for the groups within; version 1 has no such file.

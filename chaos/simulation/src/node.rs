@@ -30,9 +30,6 @@ pub const DATA_DIR: &str = "/data";
 /// Interval of the scrub, short enough that stored entries are verified several times in a run.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(20);
 
-/// Memory for the objects of deliveries: the least that a server has.
-const DELIVERY_BYTES: u64 = 16 * 1024 * 1024;
-
 /// Runs a node until the machine's runtime is dropped. If the node ends by itself, this stores the reason
 /// and waits until the director cleans up.
 pub async fn run(world: Arc<World>, machine: Arc<Machine>) -> turmoil::Result {
@@ -96,9 +93,7 @@ async fn start(world: &Arc<World>, machine: &Arc<Machine>) -> Result<Core, Strin
         client: client(world, machine),
         address: format!("{}:{PUBLIC_PORT}", machine.name),
         seed: u64::from_le_bytes(entropy[8..16].try_into().expect("eight bytes")),
-        plain_bytes: thalweg_server::PLAIN_BYTES,
         outside: outside(world, machine),
-        delivery_bytes: DELIVERY_BYTES,
         triggers: trigger::node_options(world, machine),
     };
     let services = core.public_services(&calling);
@@ -166,6 +161,7 @@ fn core_options(world: &World, machine: &Machine) -> CoreOptions {
         raft: thalweg_raft::Options { scrub_interval: SCRUB_INTERVAL, ..thalweg_raft::Options::default() },
         shard: thalweg_shard::Options {
             retention_interval: tuning.retention_interval,
+            memory: thalweg_server::Budget::new(thalweg_server::MEMORY_BYTES_MIN, 0),
             ..thalweg_shard::Options::default()
         },
         controller,

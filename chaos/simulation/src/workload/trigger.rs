@@ -83,13 +83,13 @@ pub(crate) fn outgoing() -> Outgoing {
 
 /// What one run of a node gives to its triggers.
 pub(crate) fn node_options(world: &Arc<World>, machine: &Arc<Machine>) -> TriggerOptions {
-    let Some(plan) = world.plan.extras.trigger else { return TriggerOptions { room_bytes: 0, stand_in: None } };
+    let Some(plan) = world.plan.extras.trigger else { return TriggerOptions::default() };
     let random = Mutex::new(StdRng::seed_from_u64(world.plan.seed ^ (machine.id.0 << 32) ^ world.time.now_ms()));
     let receiver: Arc<dyn StandIn> = match world.is_original(machine) {
         true => Arc::new(Receiver { world: world.clone(), plan, random }),
         false => Arc::new(Elsewhere::of(world, machine)),
     };
-    TriggerOptions { room_bytes: plan.room_bytes, stand_in: Some(receiver) }
+    TriggerOptions { read_ahead_bytes: Some(plan.room_bytes as usize), stand_in: Some(receiver) }
 }
 
 /// The receiver, as one node sees it.

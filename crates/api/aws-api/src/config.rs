@@ -1,9 +1,10 @@
 //! Settings of the Kinesis front.
 
 use serde::{Deserialize, Serialize};
+use thalweg_memory::Budget;
 
 /// Settings of the front.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct GatewayConfig {
     /// The region of requests that name none.
     pub region: String,
@@ -17,26 +18,8 @@ pub struct GatewayConfig {
     pub has_console: bool,
     /// How often control operations may be called.
     pub account_limits: AccountLimits,
-    /// The memory that requests and answers may take.
-    pub memory: FrontMemory,
-}
-
-/// The memory that a front may take, in bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FrontMemory {
-    /// For the bodies of requests.
-    pub bodies: usize,
-    /// For pages of records.
-    pub answers: usize,
-    /// For events that subscribers have not taken yet. A quarter as many more may wait for room.
-    pub events: usize,
-}
-
-impl Default for FrontMemory {
-    fn default() -> Self {
-        let bytes = 512 * 1024 * 1024;
-        FrontMemory { bodies: bytes, answers: bytes, events: bytes }
-    }
+    /// The memory of the node, of which requests, answers and events have shares.
+    pub memory: Budget,
 }
 
 impl Default for GatewayConfig {
@@ -48,7 +31,7 @@ impl Default for GatewayConfig {
             web_origins: Vec::new(),
             has_console: false,
             account_limits: AccountLimits::Unlimited,
-            memory: FrontMemory::default(),
+            memory: Budget::default(),
         }
     }
 }

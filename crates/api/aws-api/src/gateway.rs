@@ -19,10 +19,11 @@ use thalweg_aws_protocol::{
 use thalweg_catalog::Catalog;
 use thalweg_client::tables::Tables;
 use thalweg_client::{Client, Producers};
+use thalweg_memory::{Purpose, Reservation, Share};
 use thalweg_proto::failure_log::FailureLog;
 use thalweg_proto::origin::{self, Origin};
 use thalweg_types::{Clock, UnixMillis};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{Semaphore, watch};
 use tracing::Instrument;
 
 use crate::actions::queues::receive::{self, LongPolls};
@@ -59,9 +60,6 @@ pub struct GatewayParts {
 /// How long a subscription lasts.
 const SUBSCRIPTION_LIFE: Duration = Duration::from_secs(300);
 
-/// One part in so many of the memory for events may wait for room there.
-const WAITING_EVENTS: usize = 4;
-
 /// The Kinesis front. Cheap to clone.
 #[derive(Clone)]
 pub struct Gateway {
@@ -86,8 +84,6 @@ struct Inner {
     failures: FailureLog,
     ends: ShardEnds,
     bodies: BodyMemory,
-    events: Arc<Semaphore>,
-    waiting_events: Semaphore,
     metrics: Metrics,
     calls: Arc<CallCounts>,
     account: Arc<str>,
@@ -100,7 +96,7 @@ impl Gateway {
         let GatewayParts { client, catalog, clock, access, seed, config } = parts;
         let account = config.account.as_str().into();
         let (ids, producers) = (RequestIds::seeded(seed), Producers::new(client.clone()));
-        let (limits, metrics, memory) = (Limits::new(config.account_limits), Metrics::default(), config.memory);
+        let (limits, metrics, memory) = (Limits::new(config.account_limits), Metrics::default(), config.memory.clone());
         let (freshness, ends) = (Freshness::new(), ShardEnds::default());
         let inner = Inner {
             tables: client.tables(),
@@ -115,15 +111,13 @@ impl Gateway {
             access,
             failures: FailureLog::default(),
             ends,
-            bodies: BodyMemory::new(memory.bodies),
-            events: Arc::new(Semaphore::new(memory.events)),
-            waiting_events: Semaphore::new(memory.events / WAITING_EVENTS),
+            bodies: BodyMemory::new(memory.share(Purpose::Requests).clone()),
             metrics,
             calls: Arc::new(CallCounts::new(counted_names().chain([cloudwatch::COUNTED_NAME.to_owned()]))),
             account,
             config,
         };
-        let answers = AnswerMemory::new(memory.answers, STALL_MAX);
+        let answers = AnswerMemory::new(memory.share(Purpose::Answers).clone(), STALL_MAX);
         Gateway {
             inner: Arc::new(inner),
             subscription_life: SUBSCRIPTION_LIFE,
@@ -150,7 +144,7 @@ impl Gateway {
     /// is cut, for tests of both limits.
     #[must_use]
     pub fn with_answer_room(self, bytes_max: usize, stall_max: Duration) -> Gateway {
-        Gateway { answers: AnswerMemory::new(bytes_max, stall_max), ..self }
+        Gateway { answers: AnswerMemory::new(Share::new(bytes_max), stall_max), ..self }
     }
 
     /// The same gateway with the signal that its node stops, at which long polls end.
@@ -380,20 +374,19 @@ impl Gateway {
 
     /// Waits for memory for an event, which it holds until its subscriber has taken it. Returns `None`
     /// if too many events wait.
-    pub(crate) async fn room_for_event(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        let events_max = self.config().memory.events;
-        let permits = bytes.min(events_max).try_into().ok()?;
-        if let Ok(room) = self.inner.events.clone().try_acquire_many_owned(permits) {
+    pub(crate) async fn room_for_event(&self, bytes: usize) -> Option<Reservation> {
+        let memory = &self.config().memory;
+        if let Some(room) = memory.share(Purpose::Events).try_reserve(bytes) {
             return Some(room);
         }
-        let waiting = bytes.min(events_max / WAITING_EVENTS).try_into().ok()?;
-        let _waiting = self.inner.waiting_events.try_acquire_many(waiting).ok()?;
-        self.inner.events.clone().acquire_many_owned(permits).await.ok()
+        let _waiting = memory.share(Purpose::WaitingEvents).try_reserve(bytes)?;
+        Some(memory.share(Purpose::Events).reserve(bytes).await)
     }
 
     /// Whether events that subscribers do not take may soon delay others.
     pub(crate) fn is_full_of_events(&self) -> bool {
-        self.inner.events.available_permits() < self.config().memory.events / 2
+        let events = self.config().memory.share(Purpose::Events);
+        events.free_bytes() < events.limit_bytes() / 2
     }
 
     pub(crate) fn config(&self) -> &GatewayConfig {

@@ -37,7 +37,7 @@ mod tables;
 mod testing;
 
 pub use cloudwatch::KclReportSink;
-pub use config::{AccountLimits, FrontMemory, GatewayConfig, Regions};
+pub use config::{AccountLimits, GatewayConfig, Regions};
 pub use gateway::{Gateway, GatewayParts};
 pub use http::{HtmlPage, refusal, unavailable};
 pub use monitoring::metrics::{FollowerState, Metrics, ShardCounts, ShardKey};

@@ -24,4 +24,4 @@ mod size;
 mod turns;
 mod writer;
 
-pub use service::{ROOM_BYTES, plain_record_service};
+pub use service::plain_record_service;

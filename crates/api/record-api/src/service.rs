@@ -7,12 +7,12 @@ use std::time::Duration;
 use futures::Stream;
 use futures::future::BoxFuture;
 use thalweg_client::{ProduceError, Producers};
+use thalweg_memory::{Reservation, Share};
 use thalweg_node_handles::NodeHandles;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::{CallerPermit, RecordUse};
 use thalweg_proto::v1::plain_record_service_server::{PlainRecordService, PlainRecordServiceServer};
 use thalweg_proto::v1::{FollowRequest, FollowResponse, PutRequest, PutResponse, PutResult, PutSize};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -24,8 +24,6 @@ use crate::{put_stream, reader, size};
 
 /// Largest message: 10 MiB of records and their frames.
 const MESSAGE_BYTES_MAX: usize = 12 * 1024 * 1024;
-/// The usual `room_bytes` of [`plain_record_service`].
-pub const ROOM_BYTES: usize = 256 * 1024 * 1024;
 
 /// Answers clients.
 #[derive(Clone)]
@@ -33,17 +31,15 @@ pub struct PlainRecordApi(pub(crate) Arc<Shared>);
 
 pub(crate) struct Shared {
     pub(crate) node: NodeHandles,
-    room_bytes: usize,
     producers: Producers,
-    room: Arc<Semaphore>,
+    memory: Share,
 }
 
 type Responses<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// The public service for plain records. It writes at most `room_bytes` of records at a time, and further requests wait.
-pub fn plain_record_service(node: NodeHandles, room_bytes: usize) -> PlainRecordServiceServer<PlainRecordApi> {
-    let room = Arc::new(Semaphore::new(room_bytes.max(MESSAGE_BYTES_MAX)));
-    let shared = Shared { producers: Producers::new(node.client.clone()), node, room_bytes, room };
+/// The public service for plain records. It writes as many records at a time as fit into `memory`, and further requests wait.
+pub fn plain_record_service(node: NodeHandles, memory: Share) -> PlainRecordServiceServer<PlainRecordApi> {
+    let shared = Shared { producers: Producers::new(node.client.clone()), node, memory };
     PlainRecordServiceServer::new(PlainRecordApi(Arc::new(shared)))
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
@@ -62,7 +58,7 @@ impl Shared {
         let stream = find_stream(&self.node, &put.stream).await?;
         permit.check(stream.id, RecordUse::Append)?;
         put.refuse_above(stream.record_bytes_max as usize);
-        let bytes = put.records.iter().map(|one| one.record.counted_bytes()).sum::<usize>() as u32;
+        let bytes = put.records.iter().map(|one| one.record.counted_bytes()).sum::<usize>();
         let advised = self.advice(&stream);
         let response = move |results| PutResponse { number, results, refused: None, advised };
         if let Some(tag) = put.tag.take() {
@@ -102,17 +98,19 @@ impl Shared {
 
     fn advice(&self, stream: &thalweg_catalog::Stream) -> Option<PutSize> {
         let level = self.node.catalog.borrow().feature_level();
-        size::advice(stream.shards.open_count(), stream.settings.limits.shard_limits(), level, self.room_bytes)
+        size::advice(
+            stream.shards.open_count(),
+            stream.settings.limits.shard_limits(),
+            level,
+            self.memory.limit_bytes(),
+        )
     }
 
     /// Reserves memory for the records of a request. Until it has some, its call reads no further request.
-    async fn reserve(&self, bytes: u32, timeout: Duration) -> Result<OwnedSemaphorePermit, WireError> {
-        match tokio::time::timeout(timeout, self.room.clone().acquire_many_owned(bytes)).await {
-            Ok(Ok(room)) => Ok(room),
-            _ => {
-                Err(WireError::new(Reason::Throttled, "this node has no memory for more records at present: try again"))
-            }
-        }
+    async fn reserve(&self, bytes: usize, timeout: Duration) -> Result<Reservation, WireError> {
+        let text = "this node has no memory for more records at present: try again";
+        let reserved = tokio::time::timeout(timeout, self.memory.reserve(bytes)).await;
+        reserved.map_err(|_| WireError::new(Reason::Throttled, text))
     }
 }
 

@@ -67,7 +67,8 @@ mod tests {
     use thalweg_types::{BatchBuilder, HashKey, Record};
 
     use super::*;
-    use crate::ROOM_BYTES;
+
+    const ROOM_BYTES: usize = 256 * 1024 * 1024;
 
     const MIB: u32 = 1024 * 1024;
 

@@ -15,7 +15,6 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::memory::MEMORY_BYTES_MIN;
 use crate::{NodeIdSetting, TlsSettings};
 use layers::Layers;
 pub use settings::{Config, Setting};
@@ -77,7 +76,7 @@ impl Config {
         if let Some(refusal) = self.below_minimum() {
             return refuse(&refusal);
         }
-        if self.memory_bytes.is_some_and(|bytes| bytes < MEMORY_BYTES_MIN) {
+        if self.memory_bytes.is_some_and(|bytes| bytes < thalweg_memory::MEMORY_BYTES_MIN) {
             return refuse("`memory_bytes` must be at least 256MiB: a node with less cannot take the largest requests");
         }
         if self.on_demand_merge_after < self.on_demand_split_after {

@@ -63,13 +63,9 @@ pub struct Calling {
     pub address: String,
     /// Distinguishes the calls of this node from those of others.
     pub seed: u64,
-    /// Most bytes of plain records that are being written.
-    pub plain_bytes: usize,
     /// What the node may use outside the cluster.
     pub outside: Outside,
-    /// Most bytes of the objects that it makes for deliveries at the same time.
-    pub delivery_bytes: u64,
-    /// The memory of its triggers.
+    /// What a simulation changes about its triggers.
     pub triggers: thalweg_triggers::TriggerOptions,
 }
 

@@ -57,6 +57,6 @@ pub use ports::grpc::{serve, without_access_control};
 pub use thalweg_access::{ADMINISTER, Auth};
 pub use thalweg_aws_api::{AccountLimits, Regions};
 pub use thalweg_console::ConsoleMode;
-pub use thalweg_record_api::ROOM_BYTES as PLAIN_BYTES;
+pub use thalweg_memory::{Budget, MEMORY_BYTES_MIN};
 pub use thalweg_sealing::OPERATOR_FILE;
 pub use tls::{ClientTls, NodeTls, TlsSettings};

@@ -1,97 +1,17 @@
-//! Limits the memory of a node by that of its container or machine.
-//!
-//! ```text
-//!   memory_bytes, or the limit of the container, or the memory of the machine
-//!     ├─ the process itself: its code, threads, indexes and connections
-//!     ├─ recent records: `cache_bytes`, but at most a quarter, and half of what the others can spare
-//!     ├─ records of triggers: a fortieth of what is left
-//!     └─ of the rest, a tenth each, but at most the default, and at least the largest request:
-//!          log's queue · record store's buffers · batches being committed · plain records ·
-//!          bodies of requests · pages of records · events of subscriptions · objects of deliveries
-//! ```
-//! Holds: these parts together leave a tenth of the memory free, for what is not counted, such as the copies of a
-//! request that exist while it is decoded. `tests/system/small_memory.rs` runs nodes with the least memory.
+//! Finds out how much memory a node has. [`thalweg_memory`] divides it.
 //!
 //! Replicas come on top, with up to [`REPLICA_BYTES`] each. No bound limits their number, so the node only warns.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use thalweg_aws_api::FrontMemory;
 use thalweg_catalog::ReplicaReports;
-use thalweg_storage::RocksStore;
+use thalweg_memory::MEMORY_BYTES_MIN;
 use tokio::sync::watch;
 
-use crate::Config;
-
 const MIB: u64 = 1024 * 1024;
-/// With less, a node could not take the largest requests.
-pub(crate) const MEMORY_BYTES_MIN: u64 = 256 * MIB;
-/// What a node needs before the first request: about 35 MiB of its own, its code, and buffers of connections.
-const PROCESS_BYTES: u64 = 96 * MIB;
 /// What a replica takes once it has had some thousand entries. Most of it are openraft's queues, see `raft/src/adapter.rs`.
 const REPLICA_BYTES: u64 = MIB;
-/// The largest request.
-const PART_BYTES_MIN: u64 = 16 * MIB;
-/// Enough to deliver from two busy shards at the same time.
-const DELIVERIES_BYTES_MAX: u64 = 256 * MIB;
-/// Enough for the largest calls of sixteen shards.
-const TRIGGERS_BYTES_MAX: u64 = 256 * MIB;
-/// What all parts but the recent records need.
-const PARTS_BYTES_MIN: u64 = 9 * PART_BYTES_MIN;
-
-/// The bounds of the parts of a node, in bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct MemoryBounds {
-    /// For recent records.
-    pub(crate) cache: u64,
-    /// For entries that wait for the log.
-    pub(crate) queue: u64,
-    /// For entries that the record store has yet to write out.
-    pub(crate) store: usize,
-    /// For batches on their way to commit.
-    pub(crate) in_flight: usize,
-    /// For plain records that are being written.
-    pub(crate) plain: usize,
-    /// For objects that are made for deliveries.
-    pub(crate) deliveries: u64,
-    /// For records that triggers have read ahead.
-    pub(crate) triggers: u64,
-    /// For requests and answers.
-    pub(crate) front: FrontMemory,
-}
-
-impl MemoryBounds {
-    /// The bounds of a node with these settings.
-    pub(crate) fn of(config: &Config) -> MemoryBounds {
-        let memory_bytes = config.memory_bytes.unwrap_or_else(available_memory_bytes).max(MEMORY_BYTES_MIN);
-        MemoryBounds::within(memory_bytes, config.cache_bytes)
-    }
-
-    fn within(memory_bytes: u64, cache_bytes: u64) -> MemoryBounds {
-        let for_parts = memory_bytes - PROCESS_BYTES;
-        let cache = cache_bytes.min(memory_bytes / 4).min((for_parts - PARTS_BYTES_MIN) / 2);
-        let triggers = ((for_parts - cache) / 40).min(TRIGGERS_BYTES_MAX);
-        let part = ((for_parts - cache - triggers) / 10).max(PART_BYTES_MIN);
-        let at_most = |default: usize| default.min(usize::try_from(part).unwrap_or(usize::MAX));
-        let front = FrontMemory::default();
-        MemoryBounds {
-            cache,
-            queue: thalweg_storage::Options::new("").queue_bytes_max.min(part),
-            store: at_most(RocksStore::BUFFER_BYTES),
-            in_flight: at_most(thalweg_shard::Options::default().node_in_flight_bytes_max),
-            plain: at_most(thalweg_record_api::ROOM_BYTES),
-            deliveries: part.min(DELIVERIES_BYTES_MAX),
-            triggers,
-            front: FrontMemory {
-                bodies: at_most(front.bodies),
-                answers: at_most(front.answers),
-                // A quarter as many bytes may wait.
-                events: at_most(front.events) / 5 * 4,
-            },
-        }
-    }
-}
 
 /// What to tell an operator whose container or machine has less memory than a node needs. The node starts all the same,
 /// because it may be the one that the cluster needs for a majority.
@@ -164,22 +84,7 @@ fn limit_files(groups: &str) -> Vec<PathBuf> {
 
 #[cfg(test)]
 mod tests {
-    use proptest::prelude::*;
-
     use super::*;
-
-    proptest! {
-        #[test]
-        fn the_parts_leave_room_for_what_is_not_counted(memory_bytes in MEMORY_BYTES_MIN.., cache_bytes: u64) {
-            let bounds = MemoryBounds::within(memory_bytes, cache_bytes);
-            let MemoryBounds { cache, queue, store, in_flight, plain, deliveries, triggers, front } = bounds;
-            let parts = [store, in_flight, plain, front.bodies, front.answers, front.events, front.events / 4];
-            let counted = u128::from(cache) + u128::from(queue) + u128::from(deliveries + triggers) + parts.iter().map(|part| *part as u128).sum::<u128>();
-            let used = counted + u128::from(PROCESS_BYTES);
-            prop_assert!(used <= u128::from(memory_bytes) / 10 * 9 + 16, "{bounds:?}");
-            prop_assert!(front.bodies as u64 >= 16 * MIB, "the largest request is accepted");
-        }
-    }
 
     #[test]
     fn a_container_that_is_too_small_is_named_with_the_remedy() {
@@ -194,19 +99,6 @@ mod tests {
         assert_eq!(replica_shortage(2048 * MIB, 1024), None);
         let told = replica_shortage(2048 * MIB, 3000).unwrap();
         assert!(told.contains("3000 replicas") && told.contains("limit to 6000 MiB"), "{told}");
-    }
-
-    #[test]
-    fn all_triggers_have_one_part_of_the_memory() {
-        let triggers = |memory_bytes| MemoryBounds::within(memory_bytes, 128 * MIB).triggers / MIB;
-        assert_eq!([256 * MIB, 1024 * MIB, u64::MAX].map(triggers), [3, 20, 256]);
-    }
-
-    #[test]
-    fn a_large_machine_has_the_defaults() {
-        let bounds = MemoryBounds::within(u64::MAX, 128 * MIB);
-        assert_eq!(bounds.cache, 128 * MIB);
-        assert_eq!((bounds.queue, bounds.front.answers), (512 * MIB, FrontMemory::default().answers));
     }
 
     #[test]

@@ -11,6 +11,7 @@ mod encode;
 pub(crate) mod kcl;
 pub(crate) mod kinesis;
 pub(crate) mod lease_tables;
+pub(crate) mod memory;
 mod process;
 pub(crate) mod queues;
 mod text;

@@ -88,6 +88,7 @@ impl Node {
         if let Some(shortage) = memory::shortage(memory_bytes) {
             tracing::warn!("{shortage}");
         }
+        let budget = thalweg_memory::Budget::new(memory_bytes, config.cache_bytes);
         data::check_writable(&config)?;
         let metrics_token = metrics_token(&config)?;
         let given_key = GivenKey::read(&config)?;
@@ -101,13 +102,15 @@ impl Node {
         private_files::protect(&config.data_dir).map_err(StartError::Identity)?;
         let kept = identity::kept(&RealDisk, &config.data_dir).map_err(StartError::Identity)?;
         let id = config.node_id.resolve(kept, drawn.node_id);
-        let data = open_data(&config, (id, Incarnation(drawn.incarnation)), drawn.data_key, clock.now()).await?;
+        let data =
+            open_data(&config, budget.storage(), (id, Incarnation(drawn.incarnation)), drawn.data_key, clock.now())
+                .await?;
         let sealing = data.sealing.clone();
         let rebuilds = Some(Rebuild::of(&config)).filter(|rebuild| rebuild.allowed);
         let rebuilds = rebuilds.map(|rebuild| (data.identity.clone(), rebuild));
         let connectors = Connectors::new(tls.as_ref());
         let parts = CoreParts { id, data, clock, seed: drawn.core_seed, connector: connectors.peer };
-        let mut options = core_options(&config, &listeners);
+        let mut options = core_options(&config, &listeners, budget);
         options.controller.fixed_nodes = fixed_nodes;
         let mut core = Core::start(options, parts).map_err(StartError::Identity)?;
         let (seed, advertised) = (drawn.front_seed, public_address(&config, &listeners));

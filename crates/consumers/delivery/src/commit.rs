@@ -25,6 +25,7 @@ use thalweg_catalog::Stream;
 use thalweg_client::{Client, ReadError};
 use thalweg_consumer_groups::{HeldShard, MemberError, NodeMember, Progress};
 use thalweg_lambda::Dispatcher;
+use thalweg_memory::{Borrower, Recalled};
 use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
 
 use crate::compute::compute;
@@ -36,7 +37,6 @@ use crate::function::kept::KeptVerdicts;
 use crate::naming::Naming;
 use crate::note::{Note, ObjectPlan, Part};
 use crate::read::{Reader, Until};
-use crate::room::Room;
 use crate::storage::Existing;
 use crate::target::{Target, TargetError};
 
@@ -59,6 +59,12 @@ pub(crate) enum CommitError {
     Definition(#[from] DefinitionError),
 }
 
+impl From<Recalled> for CommitError {
+    fn from(recalled: Recalled) -> CommitError {
+        CommitError::Target(recalled.into())
+    }
+}
+
 impl CommitError {
     /// Whether it concerns all shards, and not only those of one object.
     pub(crate) fn is_of_destination(&self) -> bool {
@@ -78,7 +84,7 @@ pub(crate) struct Committer<'a> {
     /// The present version of the settings.
     pub(crate) newest: (u64, &'a Definition),
     pub(crate) counts: &'a DeliveryCounts,
-    pub(crate) room: &'a Room,
+    pub(crate) memory: &'a Borrower,
     pub(crate) functions: &'a Dispatcher,
     /// Whether records that the destination has refused for a long time go to the error output.
     pub(crate) gives_up: bool,
@@ -99,7 +105,8 @@ impl Committer<'_> {
             move |_: &Part, held: &HeldShard| Progress { done: held.done, note: note.clone(), is_finished: false }
         };
         if !plan.definition.function.is_empty() {
-            KeptVerdicts::of(target, &plan.delivery, plan.id).put(contents.take_verdicts(), Existing::Replace).await?;
+            let kept = KeptVerdicts::of(target, &plan.delivery, plan.id);
+            target.lending(&contents.loan(), kept.put(contents.take_verdicts(), Existing::Replace)).await??;
         }
         if let Err(error) = self.save_each(held, others, noted(part.encode())).await {
             // The plan is never noted.
@@ -190,22 +197,23 @@ impl Committer<'_> {
     }
 
     async fn make_again(&self, held: &Held, plan: &ObjectPlan, target: &Target) -> Result<Contents, CommitError> {
-        let contents = Contents::new(&plan.definition).within(self.room.reserve_again(plan.memory_bytes).await);
+        let loan = self.memory.borrow(plan.memory_bytes as usize).await;
+        let contents = Contents::new(&plan.definition).within(loan.clone());
         let Some(function) = Transformer::of(&plan.definition, (&plan.delivery, &self.stream.name), self.functions)
         else {
             return self.read_again(held, plan, contents).await;
         };
         let records = self.read_again(held, plan, contents.for_function()).await?.take_records().unwrap_or_default();
         let kept = KeptVerdicts::of(target, &plan.delivery, plan.id);
-        let mut verdicts = kept.get().await?.unwrap_or_default();
+        let mut verdicts = loan.during(kept.get()).await??.unwrap_or_default();
         let known = verdicts.len();
-        function.judge(&records, &mut verdicts).await?;
+        loan.during(function.judge(&records, &mut verdicts)).await??;
         if verdicts.len() > known {
             // If another node has completed the plan and deleted its verdicts, this one has lost the home shard.
             let unchanged =
                 |_: &Part, held: &HeldShard| Progress { done: held.done, note: held.note.clone(), is_finished: false };
             self.save_each(held, &plan.parts[..1], unchanged).await?;
-            kept.put(verdicts.clone(), Existing::Replace).await?;
+            target.lending(&loan, kept.put(verdicts.clone(), Existing::Replace)).await??;
         }
         Ok(compute(move || contents.with_judged(records, &verdicts)).await)
     }

@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use thalweg_client::{ConsumedRecord, HashRange, SequenceNumber, UserRecord};
-use thalweg_formats::{Format, ObjectRecord, ObjectWriter, Selector};
+use thalweg_formats::{Format, ObjectRecord, ObjectWriter, ParquetWriter, Selector};
+use thalweg_memory::Loan;
 use thalweg_types::UnixMillis;
 
 use crate::definition::{Definition, Names};
@@ -18,7 +19,6 @@ use crate::failed::{Cause, Failed};
 use crate::function::{Verdict, Verdicts, record_id};
 use crate::layout;
 use crate::naming::{Naming, Values};
-use crate::room::Reserved;
 use crate::storage::Object;
 
 /// A plan ends when it has so many objects. The next plan takes the following records.
@@ -47,7 +47,7 @@ pub(crate) struct Contents {
     records: u64,
     oldest: Option<UnixMillis>,
     memory_bytes: u64,
-    room: Option<Reserved>,
+    loan: Loan,
 }
 
 /// The objects that are being filled.
@@ -92,7 +92,7 @@ impl Contents {
             records: 0,
             oldest: None,
             memory_bytes: 0,
-            room: None,
+            loan: Loan::default(),
         }
     }
 
@@ -102,13 +102,13 @@ impl Contents {
     }
 
     /// The contents are full when they outgrow this memory and no more is free.
-    pub(crate) fn within(self, room: Reserved) -> Contents {
-        Contents { room: Some(room), ..self }
+    pub(crate) fn within(self, loan: Loan) -> Contents {
+        Contents { loan, ..self }
     }
 
-    /// The memory, for a caller that keeps it until the objects are written.
-    pub(crate) fn take_room(&mut self) -> Option<Reserved> {
-        self.room.take()
+    /// The memory, for a caller that waits for a destination.
+    pub(crate) fn loan(&self) -> Loan {
+        self.loan.clone()
     }
 
     /// Bytes of records, before compression.
@@ -132,7 +132,7 @@ impl Contents {
 
     /// Whether the next record belongs to the next plan. The first one always fits.
     pub(crate) fn is_full(&mut self, bytes_max: u64) -> bool {
-        let has_room = self.room.as_mut().is_none_or(|room| room.grow_to(self.memory_bytes));
+        let has_room = self.loan.try_grow(self.memory_bytes as usize);
         let objects = self.folders.as_ref().map_or(0, |folders| folders.count);
         self.oldest.is_some() && (self.bytes >= bytes_max || objects >= OBJECTS_MAX || !has_room)
     }
@@ -242,7 +242,8 @@ impl Contents {
         match (&mut filling.writer, format) {
             (Some(writer), Some(format)) => self.memory_bytes += write(writer, format, &record),
             _ => {
-                self.memory_bytes += kept_bytes;
+                let of_table = if format.is_none() { ParquetWriter::overhead_bytes(&record.data) } else { 0 };
+                self.memory_bytes += kept_bytes + of_table as u64;
                 filling.kept.push(record);
             }
         }

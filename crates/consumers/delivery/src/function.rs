@@ -105,7 +105,7 @@ impl Transformer {
             let has_more = read.is_full(piece) && !part.is_end;
             let records = read.take_records().unwrap_or_default();
             let mut verdicts = Verdicts::new();
-            self.judge(&records, &mut verdicts).await?;
+            contents.loan().during(self.judge(&records, &mut verdicts)).await??;
             contents = compute(move || contents.with_judged(records, &verdicts)).await;
             last = part.last.or(last);
             match part.last.filter(|_| has_more && !contents.is_full(bytes_max)) {

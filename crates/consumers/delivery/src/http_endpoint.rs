@@ -134,7 +134,8 @@ impl HttpEndpoint {
             body = compute(move || thalweg_formats::gzip(&body)).await;
             request = request.header("Content-Encoding", "gzip");
         }
-        let answer = request.body(body).send().await.map_err(|error| Refusal::Later(told(&error)))?;
+        let answer =
+            thalweg_egress::upload(request, body.into()).await.map_err(|error| Refusal::Later(told(&error)))?;
         let status = answer.status();
         let (text, is_whole) = read_answer(answer, ANSWER_BYTES_MAX).await.map_err(Refusal::Later)?;
         let masked = || SentSecrets::new(&self.url, None, self.access_key.as_deref()).mask(&text);

@@ -25,7 +25,6 @@ mod note;
 mod plan;
 mod read;
 mod retry;
-mod room;
 mod search;
 mod service;
 mod storage;

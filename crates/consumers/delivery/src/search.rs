@@ -95,7 +95,7 @@ impl Search {
             None => request,
         };
         let body: String = documents.iter().map(|(_, lines)| lines.as_str()).collect();
-        let answer = request.body(body).send().await.map_err(|error| told(&error))?;
+        let answer = thalweg_egress::upload(request, body.into()).await.map_err(|error| told(&error))?;
         Ok((answer.status(), read_answer(answer, ANSWER_BYTES_MAX).await?.0))
     }
 }

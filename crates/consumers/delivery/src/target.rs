@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::{StreamExt, TryStreamExt};
 use thalweg_catalog::{Catalog, OutgoingSettings, Place};
 use thalweg_egress::{Outgoing, PlaceError, Refused, S3Access};
+use thalweg_memory::{Loan, Recalled};
 
 use crate::compute::compute;
 use crate::contents::Contents;
@@ -54,6 +55,8 @@ pub(crate) enum TargetError {
     Definition(#[from] DefinitionError),
     #[error(transparent)]
     Place(#[from] PlaceError),
+    #[error(transparent)]
+    Recalled(#[from] Recalled),
     #[error("the cluster has no place `{0}`: create it with `thalweg admin place put {0}`")]
     NoPlace(String),
     #[error(
@@ -243,19 +246,30 @@ impl Target {
         Ok(Target { meanings, storage, service, errors, has_taken: Arc::default() })
     }
 
+    /// Awaits a write to the storage. A write to a folder goes on after a recall, because its thread keeps the memory anyway.
+    pub(crate) async fn lending<T>(&self, loan: &Loan, write: impl Future<Output = T>) -> Result<T, Recalled> {
+        let mut write = std::pin::pin!(write);
+        let is_bucket = |meaning: &Meaning| matches!(meaning, Meaning::Bucket { .. });
+        match loan.during(&mut write).await {
+            Err(_) if !is_bucket(&self.meanings.0) && !self.meanings.1.iter().any(is_bucket) => Ok(write.await),
+            written => written,
+        }
+    }
+
     /// Delivers the records of a plan, and returns how many went to the error output.
     pub(crate) async fn put(
         &self,
         naming: Arc<Naming>,
-        mut contents: Contents,
+        contents: Contents,
         existing: Existing,
         give_up: bool,
     ) -> Result<u64, TargetError> {
-        let _room = contents.take_room();
+        let loan = contents.loan();
         let failed = self.send(naming.clone(), contents, existing, give_up).await?;
         let (Some(first), count) = (failed.first(), failed.len() as u64) else { return Ok(0) };
         let errors = self.errors.as_deref().ok_or_else(|| TargetError::NoErrors(first.message.clone()))?;
-        put_all(errors, compute(move || naming.errors(failed)).await, existing).await?;
+        let objects = compute(move || naming.errors(failed)).await;
+        self.lending(&loan, put_all(errors, objects, existing)).await??;
         Ok(count)
     }
 
@@ -286,16 +300,18 @@ impl Target {
         existing: Existing,
         give_up: bool,
     ) -> Result<Vec<Failed>, TargetError> {
+        let loan = contents.loan();
         let Some(service) = &self.service else {
             let (objects, failed) = compute(move || contents.into_objects(&naming)).await;
-            put_all(self.storage.as_deref().ok_or(TargetError::NoFolder)?, objects, existing).await?;
+            let storage = self.storage.as_deref().ok_or(TargetError::NoFolder)?;
+            self.lending(&loan, put_all(storage, objects, existing)).await??;
             return Ok(failed);
         };
         let records = contents.take_records().unwrap_or_default();
         let (count, give_up) = (records.len(), give_up || self.has_taken.load(Ordering::Relaxed));
         let failed = match service {
-            Service::Endpoint(endpoint) => endpoint.send(&naming, records, give_up).await,
-            Service::Search(search) => search.send(&naming, records).await,
+            Service::Endpoint(endpoint) => loan.during(endpoint.send(&naming, records, give_up)).await?,
+            Service::Search(search) => loan.during(search.send(&naming, records)).await?,
         };
         let mut failed = failed.map_err(TargetError::Service)?;
         self.has_taken.store(failed.len() < count, Ordering::Relaxed);

@@ -15,6 +15,7 @@ use thalweg_client::Client;
 use thalweg_consumer_groups::{HeldShard, NodeMember, Progress, WaitingRecords};
 use thalweg_jobs::Work;
 use thalweg_lambda::Dispatcher;
+use thalweg_memory::{Borrower, Lender, Share};
 use thalweg_types::{Clock, ShardId, UnixMillis};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -27,7 +28,6 @@ use crate::function::Transformer;
 use crate::note::{Note, ObjectPlan, Part};
 use crate::plan::{self, Due, Noticed, Rules};
 use crate::read::{Reader, Until};
-use crate::room::Room;
 use crate::target::{Outside, Target, TargetError};
 
 /// Objects of one delivery that are made at the same time.
@@ -55,20 +55,22 @@ struct Parts {
     functions: Dispatcher,
     random: Mutex<StdRng>,
     counts: Arc<DeliveryCounts>,
-    room: Room,
+    memory: Lender,
 }
 
 impl Deliver {
-    /// Delivers with at most `room_bytes` of memory. The seed varies the names of objects.
+    /// Delivers within `memory`. The seed varies the names of objects.
     pub fn new(
         client: Client,
         catalog: watch::Receiver<Arc<Catalog>>,
         clock: Arc<dyn Clock>,
         (outside, functions): (Outside, Dispatcher),
-        (room_bytes, seed): (u64, u64),
+        memory: Share,
+        seed: u64,
     ) -> Deliver {
-        let (random, room) = (Mutex::new(StdRng::seed_from_u64(seed)), Room::new(room_bytes));
-        Deliver(Arc::new(Parts { client, catalog, clock, outside, functions, random, counts: Arc::default(), room }))
+        let random = Mutex::new(StdRng::seed_from_u64(seed));
+        let memory = Lender::new(memory);
+        Deliver(Arc::new(Parts { client, catalog, clock, outside, functions, random, counts: Arc::default(), memory }))
     }
 
     /// What this node has delivered.
@@ -88,7 +90,8 @@ impl Work for Deliver {
 
     fn run(&self, member: Arc<NodeMember>) -> BoxFuture<'static, ()> {
         let parts = self.0.clone();
-        let delivering = Delivering { parts, member, target: Mutex::default(), fails_since: Mutex::default() };
+        let memory = parts.memory.borrower();
+        let delivering = Delivering { parts, member, memory, target: Mutex::default(), fails_since: Mutex::default() };
         Box::pin(async move { delivering.run().await })
     }
 }
@@ -96,6 +99,7 @@ impl Work for Deliver {
 struct Delivering {
     parts: Arc<Parts>,
     member: Arc<NodeMember>,
+    memory: Borrower,
     target: Mutex<Option<Target>>,
     /// When the destination began to refuse everything.
     fails_since: Mutex<Option<Instant>>,
@@ -269,7 +273,7 @@ impl Delivering {
             stream: &round.stream,
             newest,
             counts: &self.parts.counts,
-            room: &self.parts.room,
+            memory: &self.memory,
             functions: &self.parts.functions,
             gives_up,
         }
@@ -315,9 +319,9 @@ impl Delivering {
     /// Writes the records of these shards as one plan. Returns whether they had any.
     async fn write(&self, round: &Round, due: Due, size_bytes: u64) -> Result<bool, CommitError> {
         let target = self.target_of(&round.definition)?;
-        let room = self.parts.room.reserve(due.bytes.min(size_bytes) + COMPRESSOR_BYTES).await;
+        let loan = self.memory.borrow((due.bytes.min(size_bytes) + COMPRESSOR_BYTES) as usize).await;
         let (committer, held) = (self.committer(round), self.member.held());
-        let (mut contents, mut parts) = (Contents::new(&round.definition).within(room), Vec::new());
+        let (mut contents, mut parts) = (Contents::new(&round.definition).within(loan), Vec::new());
         let function = Transformer::of(&round.definition, (&round.name, &round.stream.name), &self.parts.functions);
         for shard in due.shards {
             // A shard with a note has come from another node a moment ago, and that comes first.
@@ -332,6 +336,7 @@ impl Delivering {
             parts.extend(part.last.map(|last| Part::new(shard, last, part.is_end)));
         }
         let Some(oldest) = contents.oldest() else { return Ok(false) };
+        contents.loan().resize(contents.memory_bytes() as usize);
         let (records, bytes) = (contents.records(), contents.bytes());
         let plan = ObjectPlan {
             id: self.parts.random.lock().random(),

@@ -15,6 +15,7 @@ use thalweg_catalog::{Catalog, Function, JOBS_HELD, JobTerms};
 use thalweg_client::Client;
 use thalweg_client::functions::{Finish, FunctionDescription, Functions, Invocation, Outcome, Taken};
 use thalweg_egress::Outgoing;
+use thalweg_memory::{Borrower, Lender, Share};
 use thalweg_node_handles::catalog_with;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_types::{Clock, HashKey, NodeId, visible};
@@ -24,9 +25,10 @@ use crate::emulator::Emulator;
 use crate::inbox::{Inbox, Running};
 use crate::payload::{self, ANSWER_BYTES_MAX, EVENT_BYTES_MAX, error_text};
 
-/// Most bytes of the events of one function in its inbox, and of those of all functions in a node.
+/// Most bytes of the events of one function that wait or run.
 const INBOX_BYTES_MAX: usize = 48 * 1024 * 1024;
-const NODE_BYTES_MAX: usize = 128 * 1024 * 1024;
+/// How long an event waits for memory in an inbox: a little longer than an event of a stuck function may keep it.
+pub const ADMISSION_WAIT: Duration = Duration::from_millis(700);
 /// What an invocation takes besides its event.
 const INVOCATION_BYTES: usize = 8 * 1024;
 
@@ -57,6 +59,8 @@ pub struct DispatcherParts {
     pub outgoing: Outgoing,
     /// For the ARNs of functions.
     pub account: Account,
+    /// For the events in its inboxes.
+    pub memory: Lender,
     /// For deadlines.
     pub clock: Arc<dyn Clock>,
     /// Distinguishes the ids of this run from those of others.
@@ -71,7 +75,6 @@ struct Inner {
     parts: DispatcherParts,
     served: Mutex<HashMap<String, Served>>,
     running: Running,
-    room: Semaphore,
     invocations: AtomicU64,
 }
 
@@ -79,7 +82,8 @@ struct Inner {
 #[derive(Clone)]
 struct Served {
     inbox: Arc<Inbox>,
-    room: Arc<Semaphore>,
+    events: Share,
+    memory: Borrower,
     /// The settings for which `address` was made.
     function: Arc<Function>,
     /// With a permit for each call that may be open.
@@ -95,7 +99,7 @@ impl Dispatcher {
     /// A dispatcher without inboxes. It makes them as they are needed.
     pub fn new(parts: DispatcherParts) -> Dispatcher {
         let (served, running, invocations) = Default::default();
-        Dispatcher(Arc::new(Inner { parts, served, running, room: Semaphore::new(NODE_BYTES_MAX), invocations }))
+        Dispatcher(Arc::new(Inner { parts, served, running, invocations }))
     }
 
     /// What the ARNs of the cluster name.
@@ -161,11 +165,11 @@ impl Dispatcher {
         event: Bytes,
         timeout: Option<Duration>,
     ) -> Result<Outcome, WireError> {
-        let (Served { inbox, room, address, .. }, name) = (self.served(function)?, &function.name);
-        let bytes = (event.len() + INVOCATION_BYTES) as u32;
-        let (Ok(_of_function), Ok(_of_node)) = (room.try_acquire_many(bytes), self.0.room.try_acquire_many(bytes))
-        else {
-            return Ok(Outcome::NotStarted(format!("the inbox of function `{name}` is full: start more runtimes")));
+        let (Served { inbox, events, memory, address, .. }, name) = (self.served(function)?, &function.name);
+        let bytes = event.len() + INVOCATION_BYTES;
+        let Some(_of_function) = events.try_reserve(bytes) else { return Ok(inbox.full()) };
+        let Ok(loan) = tokio::time::timeout(ADMISSION_WAIT, memory.borrow(bytes)).await else {
+            return Ok(inbox.full());
         };
         let Account { region, id: account } = self.account();
         let invocation = Invocation {
@@ -175,9 +179,9 @@ impl Dispatcher {
             payload: event,
         };
         Ok(match address {
-            None => inbox.invoke(invocation, &self.0.running).await,
+            None => inbox.invoke(invocation, loan, &self.0.running).await,
             Some(_) if self.0.parts.job_terms.borrow().is_held => Outcome::NotStarted(JOBS_HELD.to_owned()),
-            Some(Ok(address)) => inbox.call(&address, invocation).await,
+            Some(Ok(address)) => inbox.call(&address, invocation, loan).await,
             Some(Err(why)) => Outcome::NotStarted(why),
         })
     }
@@ -292,9 +296,10 @@ impl Dispatcher {
             let emulator = Emulator::new(url, Duration::from_millis(function.timeout_ms), &parts.outgoing)?;
             Ok(Arc::new((emulator, Semaphore::new(function.concurrency as usize))))
         };
-        let new = || (Inbox::new(&function.name), Arc::new(Semaphore::new(INBOX_BYTES_MAX)));
-        let (inbox, room) = known.map_or_else(new, |known| (known.inbox, known.room));
-        let served = Served { inbox, room, function: function.clone(), address: function.url.as_deref().map(open) };
+        let new = || (Inbox::new(&function.name), Share::new(INBOX_BYTES_MAX), parts.memory.borrower());
+        let (inbox, events, memory) = known.map_or_else(new, |known| (known.inbox, known.events, known.memory));
+        let address = function.url.as_deref().map(open);
+        let served = Served { inbox, events, memory, function: function.clone(), address };
         all.insert(function.name.clone(), served.clone());
         Ok(served)
     }

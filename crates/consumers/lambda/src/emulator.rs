@@ -9,7 +9,7 @@ use bytes::Bytes;
 use reqwest::Url;
 use serde_json::Value;
 use thalweg_client::functions::Outcome;
-use thalweg_egress::{Outgoing, SentSecrets};
+use thalweg_egress::{Outgoing, SentSecrets, upload};
 
 use crate::payload::{self, ANSWER_BYTES_MAX, error_text};
 
@@ -78,7 +78,7 @@ impl Emulator {
 
     async fn exchange(&self, event: Bytes, timeout: Duration) -> reqwest::Result<Outcome> {
         let request = self.client.post(&self.url).timeout(timeout).header("Content-Type", "application/json");
-        let mut answer = request.header("X-Amz-Invocation-Type", "RequestResponse").body(event).send().await?;
+        let mut answer = upload(request.header("X-Amz-Invocation-Type", "RequestResponse"), event).await?;
         let mut body = Vec::new();
         while body.len() <= ANSWER_BYTES_MAX
             && let Some(chunk) = answer.chunk().await?

@@ -8,8 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use thalweg_client::functions::{FunctionDescription, Invocation, Outcome, Taken};
+use thalweg_memory::Loan;
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::time::Instant;
 
@@ -117,8 +119,13 @@ impl Inbox {
         self.runtimes.lock().start_error = error;
     }
 
-    /// Hands an invocation to a runtime, and waits for its end.
-    pub(crate) async fn invoke(&self, invocation: Invocation, running: &Running) -> Outcome {
+    /// The outcome of an invocation for whose event there is no memory.
+    pub(crate) fn full(&self) -> Outcome {
+        Outcome::NotStarted(format!("the inbox of function `{}` is full: start more runtimes", self.name))
+    }
+
+    /// Hands an invocation to a runtime, and waits for its end. `loan` is the memory of its event until then.
+    pub(crate) async fn invoke(&self, invocation: Invocation, loan: Loan, running: &Running) -> Outcome {
         let timeout = Duration::from_millis(invocation.timeout_ms);
         let ((caller, answer), (mut is_open, over)) = (oneshot::channel(), oneshot::channel::<()>());
         running.0.lock().insert(invocation.id.clone(), caller);
@@ -127,9 +134,12 @@ impl Inbox {
         let waiting = Counted::among(&self.waiting);
         tokio::select! {
             biased;
-            () = self.hand_over(taken) => drop(waiting),
+            handed = loan.during(self.hand_over(taken)) => if handed.is_err() {
+                return self.full();
+            },
             why = self.lacks_runtime() => return Outcome::NotStarted(why),
         }
+        drop((waiting, loan));
         let _running = Counted::among(&self.running);
         let outcome = tokio::select! {
             biased;
@@ -174,8 +184,20 @@ impl Inbox {
         format!("all runtimes of function `{name}` are busy: start more of them")
     }
 
-    /// Calls the address of the function, as soon as one of its `calls` is free.
-    pub(crate) async fn call(&self, (emulator, calls): &(Emulator, Semaphore), invocation: Invocation) -> Outcome {
+    /// Calls the address of the function. `loan` is the memory of the event until that is sent.
+    pub(crate) async fn call(&self, address: &(Emulator, Semaphore), invocation: Invocation, loan: Loan) -> Outcome {
+        let timeout = Duration::from_millis(invocation.timeout_ms);
+        let called = loan.sending(invocation.payload, |event| self.call_in_turn(address, event, timeout)).await;
+        called.unwrap_or_else(|_| self.full())
+    }
+
+    /// Waits until one of `calls` is free.
+    async fn call_in_turn(
+        &self,
+        (emulator, calls): &(Emulator, Semaphore),
+        event: Bytes,
+        timeout: Duration,
+    ) -> Outcome {
         let waiting = Counted::among(&self.waiting);
         let Ok(_call) = tokio::time::timeout(BUSY_WAIT, calls.acquire()).await else {
             let remedy = "raise its `--concurrency` if its address takes more calls at a time";
@@ -183,7 +205,7 @@ impl Inbox {
         };
         drop(waiting);
         let _running = Counted::among(&self.running);
-        emulator.call(invocation.payload, Duration::from_millis(invocation.timeout_ms)).await
+        emulator.call(event, timeout).await
     }
 
     pub(crate) fn describe(&self) -> FunctionDescription {
@@ -228,18 +250,38 @@ mod tests {
                 taken.over.await;
             }
         };
-        let calls = futures::future::join_all(["a", "b", "c"].map(|id| inbox.invoke(invocation(id), &running)));
+        let calls = futures::future::join_all(
+            ["a", "b", "c"].map(|id| inbox.invoke(invocation(id), Loan::default(), &running)),
+        );
         let (outcomes, ()) = tokio::join!(calls, runtime);
         assert_eq!(outcomes.into_iter().map(text).collect::<Vec<_>>(), ["answer: a", "answer: b", "answer: c"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn events_that_no_runtime_takes_leave_memory_to_other_functions() {
+        let (inbox, running) = (Inbox::new("mail"), Running::default());
+        let lender = thalweg_memory::Lender::new(thalweg_memory::Share::new(300));
+        let stuck = lender.borrower();
+        let call = async |id| text(inbox.invoke(invocation(id), stuck.borrow(100).await, &running).await);
+        let other = async { tokio::time::timeout(crate::ADMISSION_WAIT, lender.borrower().borrow(100)).await.is_ok() };
+        let (texts, is_admitted) = tokio::join!(futures::future::join_all(["a", "b", "c"].map(&call)), other);
+        assert!(is_admitted);
+        assert_eq!(texts.iter().filter(|text| text.starts_with("not started: the inbox")).count(), 1, "{texts:?}");
     }
 
     #[tokio::test(start_paused = true)]
     async fn without_a_runtime_nothing_starts_and_nothing_stays() {
         let (inbox, running) = (Inbox::new("mail"), Running::default());
         assert!(inbox.take().await.is_none(), "a runtime that has gone");
-        assert!(text(inbox.invoke(invocation("a"), &running).await).starts_with("not started: function `mail` has no"));
+        assert!(
+            text(inbox.invoke(invocation("a"), Loan::default(), &running).await)
+                .starts_with("not started: function `mail` has no")
+        );
         inbox.note_start_error("no module".to_owned());
-        assert!(text(inbox.invoke(invocation("b"), &running).await).ends_with("could not start: no module"));
+        assert!(
+            text(inbox.invoke(invocation("b"), Loan::default(), &running).await)
+                .ends_with("could not start: no module")
+        );
         assert!(inbox.take().await.is_none() && running.0.lock().is_empty());
         assert_eq!(inbox.describe(), FunctionDescription::default());
     }
@@ -248,14 +290,15 @@ mod tests {
     async fn a_silent_runtime_times_out_and_a_vanished_one_leaves_the_outcome_unknown() {
         let (inbox, running) = (Inbox::new("mail"), Running::default());
         let (first, second, _taken) = tokio::join!(
-            inbox.invoke(invocation("a"), &running),
-            inbox.invoke(invocation("b"), &running),
+            inbox.invoke(invocation("a"), Loan::default(), &running),
+            inbox.invoke(invocation("b"), Loan::default(), &running),
             inbox.take()
         );
         let mut texts = [text(first), text(second)];
         texts.sort();
         assert!(texts[0].starts_with("error: Sandbox.Timedout") && texts[1].contains("are busy"), "{texts:?}");
-        let (outcome, ()) = tokio::join!(inbox.invoke(invocation("c"), &running), async { drop(inbox.take().await) });
+        let (outcome, ()) =
+            tokio::join!(inbox.invoke(invocation("c"), Loan::default(), &running), async { drop(inbox.take().await) });
         assert!(text(outcome).starts_with("lost"));
     }
 }

@@ -20,7 +20,7 @@ mod relay;
 mod runtime_api;
 mod service;
 
-pub use dispatcher::{Account, Dispatcher, DispatcherParts};
+pub use dispatcher::{ADMISSION_WAIT, Account, Dispatcher, DispatcherParts};
 pub use node_api::{ConnectionEnd, runtime_routes};
 pub use payload::{EVENT_BYTES_MAX, error_text};
 pub use relay::Relay;

@@ -1,4 +1,4 @@
-//! Reads one shard for a trigger, within the room of its node.
+//! Reads one shard for a trigger, within the memory of its node.
 //!
 //! ```text
 //!   behind: read one page ──► wait for room ──── at the end of the shard ──► follow: a tail pushes new records
@@ -6,7 +6,7 @@
 //!      └───────────────────────── no room: the tail is closed ─────────────────┘
 //! ```
 //! A tail makes the time from a put to its call short. But a tail that is not read holds up to 1 MiB, so a shard has one
-//! only while it takes its records at once.
+//! only while it takes its records at once. The other triggers of that shard read when this tail has seen records.
 //!
 //! Holds: each page that a feed yields has its room. Records that were dropped from memory can be read again.
 
@@ -14,9 +14,11 @@ use std::time::Duration;
 
 use futures::Stream;
 use thalweg_client::{Position, ReadOptions, ReadPage, Tail, TailOptions, UserRecord};
+use thalweg_memory::Reservation;
 use thalweg_types::{HashRange, SequenceNumber, ShardId};
+use tokio::sync::MutexGuard;
 
-use crate::room::Reservation;
+use crate::read_ahead::ShardEnd;
 use crate::work::{Setup, Subject};
 
 const PAGE_BYTES: u32 = 128 * 1024;
@@ -26,6 +28,13 @@ const RECORD_OVERHEAD_BYTES: usize = 512;
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pause after a shard could not be read.
 const READ_PAUSE: Duration = Duration::from_secs(1);
+/// The pause after a read from a replica that does not have the records yet which a tail has seen.
+const BEHIND_PAUSE: Duration = Duration::from_millis(20);
+/// A tail is closed after a larger page, because its buffers keep the size of their largest one.
+const TAIL_PAGE_BYTES_MAX: usize = 512 * 1024;
+
+/// A tail, with the right to have it.
+type OwnTail<'a> = (Tail, MutexGuard<'a, ()>);
 
 /// Names a user record: its sequence number, and its place among the user records with that number.
 pub(crate) type RecordId = (SequenceNumber, usize);
@@ -73,14 +82,18 @@ pub(crate) struct Feed<'a> {
     pub(crate) setup: &'a Setup,
     pub(crate) shard: ShardId,
     pub(crate) range: HashRange,
+    pub(crate) end: &'a ShardEnd,
 }
 
-impl Feed<'_> {
+impl<'a> Feed<'a> {
     /// The pages from `position` on. The caller has to poll it until it yields, or drop it, because it holds turns of
     /// other shards.
     pub(crate) fn pages(self, position: Position) -> impl Stream<Item = (Page, Reservation)> {
-        futures::stream::unfold((position, None, false), move |(position, mut tail, follows)| async move {
-            let followed = if follows { self.follow(position, &mut tail).await } else { None };
+        futures::stream::unfold((position, None, None), move |(position, mut tail, follows_at)| async move {
+            let followed = match follows_at {
+                Some(index) => self.follow(index, &mut tail).await,
+                None => None,
+            };
             let (page, room) = match followed {
                 Some(followed) => followed,
                 None => {
@@ -88,30 +101,57 @@ impl Feed<'_> {
                     self.read(position).await
                 }
             };
-            let follows = tail.is_some() || !page.has_more;
-            let next = (Position::Index(page.next_index), tail, follows);
+            if tail.is_none() && follows_at == Some(page.next_index) {
+                tokio::time::sleep(BEHIND_PAUSE).await;
+            }
+            let follows_at = (tail.is_some() || !page.has_more).then_some(page.next_index);
+            let next = (Position::Index(page.next_index), tail, follows_at);
             Some(((page, room), next))
         })
     }
 
-    /// The next page of the tail; `None` if it finds no room, or after an error. The next read shows whether that lasts.
-    async fn follow(&self, position: Position, tail: &mut Option<Tail>) -> Option<(Page, Reservation)> {
+    /// The next page of the tail. `None` tells the caller to read: the tail of another trigger has seen records, the page
+    /// finds no room, or there was an error. That read shows whether the error lasts.
+    async fn follow(&self, index: u64, tail: &mut Option<OwnTail<'a>>) -> Option<(Page, Reservation)> {
         let Setup { node, stream, stream_id, .. } = self.setup;
-        let options =
-            TailOptions { incarnation: Some(*stream_id), max_bytes: PAGE_BYTES, heartbeats: false, subscriber: None };
-        let tail = tail.get_or_insert_with(|| node.client.tail(stream, self.shard, position, options));
-        let page = Page::of(tail.next().await?.ok()?, &self.range);
-        node.room.try_reserve(page.bytes()).map(|room| (page, room))
+        if tail.is_none() {
+            let mut seen = self.end.next_index.subscribe();
+            let turn = tokio::select! {
+                biased;
+                _ = seen.wait_for(|seen| *seen > index) => return None,
+                turn = self.end.tail.lock() => turn,
+            };
+            // This trigger may have read records that those which wait have not.
+            self.announce(index);
+            let options = TailOptions {
+                incarnation: Some(*stream_id),
+                max_bytes: PAGE_BYTES,
+                heartbeats: false,
+                subscriber: None,
+            };
+            *tail = Some((node.client.tail(stream, self.shard, Position::Index(index), options), turn));
+        }
+        let page = Page::of(tail.as_mut()?.0.next().await?.ok()?, &self.range);
+        self.announce(page.next_index);
+        let bytes = page.bytes();
+        if bytes > TAIL_PAGE_BYTES_MAX {
+            *tail = None;
+        }
+        node.read_ahead.memory.try_reserve(bytes).map(|room| (page, room))
+    }
+
+    fn announce(&self, next_index: u64) {
+        self.end.next_index.send_if_modified(|seen| std::mem::replace(seen, next_index.max(*seen)) < next_index);
     }
 
     /// Reads until a page comes, and waits for its room.
     async fn read(&self, position: Position) -> (Page, Reservation) {
-        let (setup, room) = (self.setup, &self.setup.node.room);
+        let (setup, all) = (self.setup, &self.setup.node.read_ahead);
         loop {
-            let turns = (setup.reads.acquire().await, room.read_turn().await);
+            let turns = (setup.reads.acquire().await, all.reads.acquire().await);
             match self.page_at(position).await {
                 Ok(page) => {
-                    let reservation = room.reserve(page.bytes()).await;
+                    let reservation = all.memory.reserve(page.bytes()).await;
                     return (page, reservation);
                 }
                 Err(error) => setup.note(self.shard, Subject::Reading, Some(error)),
@@ -137,10 +177,13 @@ impl Feed<'_> {
                 continue;
             }
             if !page.as_ref().is_some_and(|page| page.reaches(*id)) {
+                let _turn = self.setup.node.read_ahead.rereads.acquire().await;
                 page = Some(self.page_at(Position::At(id.0)).await?);
             }
             let page = page.as_ref().filter(|page| page.reaches(*id));
             *record = page.ok_or("the replica that was read does not have the records yet")?.get(*id).cloned();
+            // Without a copy, the record would keep its whole batch in memory.
+            record.iter_mut().for_each(|record| record.data = record.data.to_vec().into());
         }
         Ok(())
     }

@@ -7,7 +7,7 @@
 //! Holds: the position of a shard passes a record only after a successful call, a durable dead letter, or a filter that
 //! drops it. The records of a key are first called in order.
 //!
-//! Read in this order: [`definition`], [`work`], [`shard`], [`unfinished`], [`feed`], [`room`],
+//! Read in this order: [`definition`], [`work`], [`shard`], [`unfinished`], [`feed`], [`read_ahead`],
 //! [`receiver`], [`answer`], [`service`].
 
 mod answer;
@@ -16,8 +16,8 @@ mod definition;
 mod event;
 mod feed;
 mod filter;
+mod read_ahead;
 mod receiver;
-mod room;
 mod service;
 mod shard;
 mod signature;

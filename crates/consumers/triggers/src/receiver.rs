@@ -5,12 +5,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use thalweg_catalog::Secret;
 use thalweg_client::UserRecord;
-use thalweg_egress::{Outgoing, Refused, SentSecrets};
+use thalweg_egress::{Outgoing, Refused, SentSecrets, upload};
 use thalweg_input::duration;
-use thalweg_lambda::{Dispatcher, emulator};
+use thalweg_lambda::{ADMISSION_WAIT, Dispatcher, emulator};
 use thalweg_lanes::Answer;
+use thalweg_memory::Loan;
 use thalweg_types::Clock;
 
 use crate::answer::{BODY_BYTES_MAX, Response, meaning_of_outcome};
@@ -54,13 +56,33 @@ impl Receiver {
         }
     }
 
-    pub(crate) async fn call(&self, records: &[&UserRecord]) -> Answer {
+    /// Takes the data out of the records, so that only the body of the call needs `loan`.
+    pub(crate) async fn call(&self, records: &mut [UserRecord], loan: Loan) -> Answer {
+        let mut body = self.body(&Vec::from_iter(&*records));
+        body.shrink_to_fit();
+        records.iter_mut().for_each(|record| record.data = Bytes::new());
+        loan.resize(body.len());
+        let records = Vec::from_iter(&*records);
         match self {
-            Receiver::Address(address) => address.call(records).await,
-            Receiver::Named { name, functions, timeout, origin } => {
-                let event = origin.lambda_event(records).into();
-                meaning_of_outcome(functions.invoke(name, event, Some(*timeout)).await, records)
+            Receiver::Address(address) => {
+                let answer = loan.sending(body.into(), |body| address.call(&records, body)).await;
+                answer.unwrap_or_else(|recalled| Answer::Later { reason: recalled.to_string(), pause: Duration::ZERO })
             }
+            Receiver::Named { name, functions, timeout, .. } => {
+                let mut invoked = std::pin::pin!(functions.invoke(name, body.into(), Some(*timeout)));
+                // After this time an inbox counts the event, so the call goes on without the loan.
+                let early = loan.during(tokio::time::timeout(ADMISSION_WAIT, &mut invoked)).await;
+                drop(loan);
+                let outcome = if let Ok(Ok(outcome)) = early { outcome } else { invoked.await };
+                meaning_of_outcome(outcome, &records)
+            }
+        }
+    }
+
+    fn body(&self, records: &[&UserRecord]) -> Vec<u8> {
+        match self {
+            Receiver::Address(Address { signer: Some(_), origin, .. }) => origin.webhook_body(records),
+            Receiver::Address(Address { origin, .. }) | Receiver::Named { origin, .. } => origin.lambda_event(records),
         }
     }
 }
@@ -106,8 +128,8 @@ impl Address {
         })
     }
 
-    async fn call(&self, records: &[&UserRecord]) -> Answer {
-        match self.exchange(records).await {
+    async fn call(&self, records: &[&UserRecord], body: Bytes) -> Answer {
+        match self.exchange(records, body).await {
             Ok(response) => response.meaning(self.protocol, records),
             Err(error) if error.is_timeout() && !error.is_connect() => {
                 Answer::Failed(format!("the receiver has not answered within {}", duration::format(self.timeout)))
@@ -119,21 +141,20 @@ impl Address {
         }
     }
 
-    fn request(&self, records: &[&UserRecord]) -> reqwest::RequestBuilder {
+    fn request(&self, records: &[&UserRecord], body: &[u8]) -> reqwest::RequestBuilder {
         let request = self.client.post(&self.url).header("Content-Type", "application/json");
         let request = request.header("User-Agent", concat!("thalweg/", env!("CARGO_PKG_VERSION")));
         let Some(signer) = &self.signer else {
-            let request = request.header("X-Amz-Invocation-Type", "RequestResponse").header("X-Amz-Log-Type", "None");
-            return request.body(self.origin.lambda_event(records));
+            return request.header("X-Amz-Invocation-Type", "RequestResponse").header("X-Amz-Log-Type", "None");
         };
-        let (id, body) = (self.origin.call_id(records), self.origin.webhook_body(records));
+        let id = self.origin.call_id(records);
         let seconds = self.clock.now().secs();
-        let request = request.header("webhook-signature", signer.sign(&id, seconds, &body));
-        request.header("webhook-id", id).header("webhook-timestamp", seconds).body(body)
+        let request = request.header("webhook-signature", signer.sign(&id, seconds, body));
+        request.header("webhook-id", id).header("webhook-timestamp", seconds)
     }
 
-    async fn exchange(&self, records: &[&UserRecord]) -> reqwest::Result<Response> {
-        let mut answer = self.request(records).send().await?;
+    async fn exchange(&self, records: &[&UserRecord], body: Bytes) -> reqwest::Result<Response> {
+        let mut answer = upload(self.request(records, &body), body).await?;
         let mut response = Response {
             status: answer.status().as_u16(),
             retry_after_secs: answer.headers().get("retry-after").and_then(|value| value.to_str().ok()?.parse().ok()),

@@ -11,12 +11,13 @@ use futures::stream::FuturesUnordered;
 use thalweg_client::{DeadLetter, UserRecord};
 use thalweg_consumer_groups::{HeldShard, Progress};
 use thalweg_lanes::{Answer, GivenUp, Task, Work};
+use thalweg_memory::Loan;
 use thalweg_types::{HashRange, ReaderCounts, ReaderError, SequenceNumber, ShardId, Tally};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::time::Instant;
 
 use crate::feed::Feed;
-use crate::unfinished::{Held, Unfinished};
+use crate::unfinished::{CALL_BYTES_PER_BYTE, Held, Unfinished};
 use crate::work::{Setup, Subject};
 
 /// The shortest time between two saves. If the node dies, the records of this time are called again.
@@ -34,7 +35,6 @@ pub(crate) struct ShardWork {
 impl ShardWork {
     /// Works until the shard is finished or lost, or the work is stopped.
     pub(crate) async fn run(self) {
-        let _share = self.setup.node.room.enter();
         let (progress, mut unsaved) = watch::channel(Progress { done: self.held.done, ..Progress::default() });
         let mut saved = unsaved.borrow().clone();
         tokio::select! {
@@ -69,7 +69,8 @@ impl ShardWork {
     async fn call_all(&self, progress: &watch::Sender<Progress>) {
         let (setup, shard) = (&*self.setup, self.shard);
         let range = setup.member.image().0.visible_shard(shard).map_or(HashRange::FULL, |shard| shard.range);
-        let (feed, mut pages) = (Feed { setup, shard, range }, None);
+        let reader = setup.node.read_ahead.enter(setup.stream_id, shard);
+        let (feed, mut pages) = (Feed { setup, shard, range, end: &reader.end }, None);
         let mut unfinished = Unfinished::new(setup, self.held.done, setup.member.position(&self.held));
         let (mut open, mut is_stopping) = (FuturesUnordered::new(), false);
         while !is_stopping || !open.is_empty() {
@@ -89,6 +90,7 @@ impl ShardWork {
                 }
                 Some((lane, answer)) = open.next() => {
                     setup.note(shard, Subject::Lane(lane), problem_of(&answer));
+                    unfinished.taken_at = (answer == Answer::Done).then(Instant::now);
                     done = unfinished.lanes.finish(&lane, answer, unfinished.now()).position.and_then(|((), done)| done);
                 }
                 Some(()) = self.room_wanted(gives_room_at) => unfinished.give_room(),
@@ -112,7 +114,7 @@ impl ShardWork {
 
     /// Ends when a page waits for room, but not before `from`.
     async fn room_wanted(&self, from: Option<Instant>) -> Option<()> {
-        let (from, room) = (from?, &self.setup.node.room);
+        let (from, room) = (from?, &self.setup.node.read_ahead.memory);
         room.wanted().await;
         tokio::time::sleep_until(from).await;
         room.wanted().await;
@@ -131,41 +133,46 @@ impl ShardWork {
         answer.unwrap_or_else(|reason| Answer::Later { reason, pause: Duration::ZERO })
     }
 
-    /// Waits for one of `turns`, and gets the records of a task. One that has expired meanwhile is `None`. They take no
-    /// room: the turns limit how many there are. After a stop the error is empty.
+    /// Waits for one of `turns` and for memory, and gets the records of a task. One that has expired meanwhile is `None`.
+    /// After a stop the error is empty.
     async fn begin<'a>(
         &self,
         (feed, turns): (Feed<'_>, &'a Semaphore),
         held: Vec<&Held>,
-    ) -> Result<(Vec<Option<UserRecord>>, SemaphorePermit<'a>), String> {
-        let turn = tokio::select! {
+    ) -> Result<(Vec<Option<UserRecord>>, SemaphorePermit<'a>, Loan), String> {
+        let bytes = held.iter().map(|held| held.bytes).sum::<usize>() * CALL_BYTES_PER_BYTE;
+        let admitted = async {
+            let turn = turns.acquire().await.expect("it is never closed");
+            (turn, self.setup.call_memory.borrow(bytes).await)
+        };
+        let (turn, loan) = tokio::select! {
             biased;
             () = self.stopped() => return Err(String::new()),
-            turn = turns.acquire() => turn.expect("it is never closed"),
+            admitted = admitted => admitted,
         };
         let mut records: Vec<_> = held.into_iter().map(Held::get).collect();
         feed.read_again(&mut records).await?;
-        Ok((records.into_iter().map(|(_, record)| record).collect(), turn))
+        Ok((records.into_iter().map(|(_, record)| record).collect(), turn, loan))
     }
 
     async fn handle(&self, feed: Feed<'_>, held: &[Held]) -> Result<Answer, String> {
-        let (records, _turn) = self.begin((feed, &self.setup.calls), held.iter().collect()).await?;
-        let (places, records): (Vec<usize>, Vec<&UserRecord>) =
-            records.iter().enumerate().filter_map(|(place, record)| Some((place, record.as_ref()?))).unzip();
+        let (records, _turn, loan) = self.begin((feed, &self.setup.calls), held.iter().collect()).await?;
+        let (places, records): (Vec<usize>, Vec<UserRecord>) =
+            records.into_iter().enumerate().filter_map(|(place, record)| Some((place, record?))).unzip();
         if records.is_empty() {
             return Ok(Answer::Done);
         }
-        Ok(match self.call(&records).await {
+        Ok(match self.call(records, loan).await {
             Answer::FailedAt(index, reason) => Answer::FailedAt(places[index.min(places.len() - 1)], reason),
             answer => answer,
         })
     }
 
-    async fn call(&self, records: &[&UserRecord]) -> Answer {
+    async fn call(&self, mut records: Vec<UserRecord>, loan: Loan) -> Answer {
         let setup = &*self.setup;
         let answer = match &setup.node.stand_in {
-            Some(stand_in) => stand_in.call(records).await,
-            None => setup.receiver.call(records).await,
+            Some(stand_in) => stand_in.call(&Vec::from_iter(&records)).await,
+            None => setup.receiver.call(&mut records, loan).await,
         };
         let taken = match answer {
             Answer::Done => records.len(),
@@ -189,13 +196,14 @@ impl ShardWork {
         let setup = &*self.setup;
         let stream = setup.definition.dead_letters.as_ref().ok_or("no stream takes dead letters")?;
         let held = given_up.iter().map(|given_up| &given_up.record).collect();
-        let (records, _turn) = self.begin((feed, &setup.letter_writes), held).await?;
+        let (records, _turn, loan) = self.begin((feed, &setup.letter_writes), held).await?;
         let letter = |(given_up, record): (GivenUp<Held>, Option<UserRecord>)| {
             record.map(|record| DeadLetter::new(&setup.stream, &setup.group, given_up.map(|_| record)))
         };
         let letters: Vec<DeadLetter> = given_up.into_iter().zip(records).filter_map(letter).collect();
         let count = letters.len() as u64;
-        setup.node.client.dead_letters(stream).write(letters).await.map_err(|error| error.message)?;
+        let written = loan.during(setup.node.client.dead_letters(stream).write(letters)).await;
+        written.map_err(|recalled| recalled.to_string())?.map_err(|error| error.message)?;
         setup.node.counts.count(&setup.name, |counts| counts.dead_letters += count);
         setup
             .member

@@ -14,17 +14,21 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use thalweg_client::{Position, UserRecord};
 use thalweg_lanes::{Incoming, Lanes};
+use thalweg_memory::Reservation;
 use thalweg_types::{HashKey, SequenceNumber};
 use tokio::time::Instant;
 
 use crate::feed::{Page, RecordId, record_bytes};
-use crate::room::Reservation;
 use crate::work::Setup;
 
 /// How many records the lanes take if their batches are small, so that they stay busy while the next page is read.
 const RECORDS_MIN: usize = 256;
 /// How long a shard that makes calls keeps a page while another page waits for room.
 const KEEP_TIME: Duration = Duration::from_millis(500);
+/// Likewise if its receiver has taken nothing for that long: enough to begin a call.
+const KEEP_TIME_MIN: Duration = Duration::from_millis(20);
+/// The memory of a call for each byte of its records, until the size of its body is known.
+pub(crate) const CALL_BYTES_PER_BYTE: usize = 2;
 
 /// A page with its room, until that is given to another page.
 type Kept = Mutex<Option<(Page, Reservation)>>;
@@ -33,6 +37,7 @@ type Kept = Mutex<Option<(Page, Reservation)>>;
 #[derive(Clone)]
 pub(crate) struct Held {
     id: RecordId,
+    pub(crate) bytes: usize,
     page: Arc<Kept>,
 }
 
@@ -55,13 +60,17 @@ pub(crate) struct Unfinished<'a> {
     pages: VecDeque<(Instant, Weak<Kept>)>,
     is_all_read: bool,
     began: Instant,
+    /// When the receiver has last taken a call.
+    pub(crate) taken_at: Option<Instant>,
 }
 
 impl<'a> Unfinished<'a> {
     /// Without records. The shard is done up to `done`, and continues at `next`.
     pub(crate) fn new(setup: &'a Setup, done: Option<SequenceNumber>, next: Position) -> Unfinished<'a> {
-        let (lanes, pages, began) = (Lanes::new(setup.definition.rules()), VecDeque::new(), Instant::now());
-        Unfinished { setup, lanes, read: done, next, rest: None, pages, is_all_read: false, began }
+        let mut rules = setup.definition.rules();
+        rules.batch_bytes = rules.batch_bytes.min(setup.node.call_memory.loan_bytes_max() / CALL_BYTES_PER_BYTE);
+        let (lanes, pages, began) = (Lanes::new(rules), VecDeque::new(), Instant::now());
+        Unfinished { setup, lanes, read: done, next, rest: None, pages, is_all_read: false, began, taken_at: None }
     }
 
     /// The time of the lanes.
@@ -74,7 +83,7 @@ impl<'a> Unfinished<'a> {
     }
 
     pub(crate) fn wants_page(&self) -> bool {
-        let has_share = self.lanes.bytes() < self.setup.node.room.share_bytes();
+        let has_share = self.lanes.bytes() < self.setup.node.read_ahead.shard_bytes();
         !self.is_all_read && self.rest.is_none() && has_share && !self.has_full_lanes()
     }
 
@@ -119,7 +128,7 @@ impl<'a> Unfinished<'a> {
             }
             let lane = (HashKey::of_partition_key(&record.partition_key).0 % u128::from(setup.definition.lanes)) as u32;
             let (bytes, age) = (record_bytes(record), Duration::from_millis(time.0.saturating_sub(record.arrived.0)));
-            let record = Held { id: (number, part), page: page.clone() };
+            let record = Held { id: (number, part), bytes, page: page.clone() };
             self.lanes.add(Incoming { lane, source: (), position: self.read, bytes, age, record }, now);
         }
     }
@@ -128,7 +137,8 @@ impl<'a> Unfinished<'a> {
     /// task waits for a retry or a window, and does so at once.
     pub(crate) fn gives_room_at(&self, has_open_task: bool) -> Option<Instant> {
         let (came, _) = self.pages.iter().find(|(_, page)| page.strong_count() > 0)?;
-        Some(if has_open_task { *came + KEEP_TIME } else { *came })
+        let in_use_until = self.taken_at.map_or(*came, |at| at + KEEP_TIME);
+        Some(if has_open_task { in_use_until.clamp(*came + KEEP_TIME_MIN, *came + KEEP_TIME) } else { *came })
     }
 
     /// Drops all pages.

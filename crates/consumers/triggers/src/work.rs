@@ -16,6 +16,7 @@ use thalweg_egress::Outgoing;
 use thalweg_jobs::Work;
 use thalweg_lambda::Dispatcher;
 use thalweg_lanes::Answer;
+use thalweg_memory::{Borrower, Budget, Lender, Purpose, Share};
 use thalweg_types::{Clock, ShardId, StreamId, StreamName};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
@@ -24,14 +25,12 @@ use crate::counts::TriggerCounts;
 use crate::definition::Definition;
 use crate::event::Origin;
 use crate::filter::Filters;
+use crate::read_ahead::ReadAhead;
 use crate::receiver::Receiver;
-use crate::room::Room;
 use crate::shard::ShardWork;
 
 /// How often a node looks whether its shards or the settings have changed. Records do not wait for this.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
-/// Most reads of one trigger at a time: fewer than those of a node, so that its shards cannot take all turns.
-const READS_MAX: usize = 4;
 /// Most writes of dead letters of one trigger at a time.
 const LETTER_WRITES_MAX: usize = 8;
 
@@ -42,10 +41,10 @@ pub trait StandIn: Send + Sync {
 }
 
 /// What a node gives to its triggers.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct TriggerOptions {
-    /// Most bytes of the records that all triggers have read ahead.
-    pub room_bytes: u64,
+    /// Most bytes of the records that all triggers have read ahead; `None` for their share of the budget.
+    pub read_ahead_bytes: Option<usize>,
     /// `None` calls the receivers.
     pub stand_in: Option<Arc<dyn StandIn>>,
 }
@@ -58,7 +57,8 @@ pub(crate) struct Node {
     pub(crate) client: Client,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) counts: Arc<TriggerCounts>,
-    pub(crate) room: Room,
+    pub(crate) read_ahead: ReadAhead,
+    pub(crate) call_memory: Lender,
     pub(crate) stand_in: Option<Arc<dyn StandIn>>,
     outgoing: Outgoing,
     functions: Dispatcher,
@@ -71,10 +71,20 @@ impl Trigger {
         clock: Arc<dyn Clock>,
         outgoing: Outgoing,
         functions: Dispatcher,
+        memory: &Budget,
         options: TriggerOptions,
     ) -> Trigger {
-        let (room, stand_in) = (Room::new(options.room_bytes), options.stand_in);
-        Trigger(Arc::new(Node { client, clock, counts: Arc::default(), room, stand_in, outgoing, functions }))
+        let pages = options.read_ahead_bytes.map_or_else(|| memory.share(Purpose::TriggerPages).clone(), Share::new);
+        Trigger(Arc::new(Node {
+            client,
+            clock,
+            counts: Arc::default(),
+            read_ahead: ReadAhead::new(pages),
+            call_memory: Lender::new(memory.share(Purpose::TriggerCalls).clone()),
+            stand_in: options.stand_in,
+            outgoing,
+            functions,
+        }))
     }
 
     /// What this node has done.
@@ -126,6 +136,7 @@ pub(crate) struct Setup {
     pub(crate) receiver: Receiver,
     /// A permit for each call that may be open.
     pub(crate) calls: Semaphore,
+    pub(crate) call_memory: Borrower,
     pub(crate) reads: Semaphore,
     pub(crate) letter_writes: Semaphore,
     problems: Mutex<BTreeMap<(ShardId, Subject), String>>,
@@ -163,7 +174,8 @@ impl Setup {
             receiver: receiver.map_err(|error| error.to_string())?,
             calls: Semaphore::new(definition.concurrency as usize),
             definition,
-            reads: Semaphore::new(READS_MAX),
+            call_memory: node.call_memory.borrower(),
+            reads: Semaphore::new(node.read_ahead.trigger_reads_max),
             letter_writes: Semaphore::new(LETTER_WRITES_MAX),
             problems: Mutex::default(),
         })

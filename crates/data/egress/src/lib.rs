@@ -12,8 +12,10 @@ mod echoes;
 mod error;
 pub mod folder;
 mod outgoing;
+mod upload;
 
 pub use bucket::S3Access;
 pub use echoes::SentSecrets;
 pub use error::{NoAnswer, PlaceError};
 pub use outgoing::{HostRule, HostRuleError, Outgoing, Refused};
+pub use upload::upload;

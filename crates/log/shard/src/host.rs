@@ -210,6 +210,11 @@ impl ShardHost {
         &self.0.node.options
     }
 
+    /// The memory budget of the node.
+    pub fn memory(&self) -> &thalweg_memory::Budget {
+        &self.options().memory
+    }
+
     /// Stops all tasks and closes all replicas; their data stays.
     pub async fn shutdown(&self) {
         self.0.tasks.lock().drain(..).for_each(|task| task.abort());

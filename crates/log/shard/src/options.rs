@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use thalweg_memory::Budget;
+
 /// How this node runs its shard replicas.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Bytes of batches on their way to commit in all shards together. Default 256 MiB. Queues keep batches of a
-    /// quarter as many bytes for their next receives.
-    pub node_in_flight_bytes_max: usize,
+    /// The memory of the node. Default: that of a very large machine.
+    pub memory: Budget,
     /// Bytes of batches on their way to commit in one shard. Default 16 MiB.
     pub shard_in_flight_bytes_max: usize,
     /// How long an append waits for a shard that the catalog is about to open. Default 2 s.
@@ -36,7 +37,7 @@ pub struct Options {
 impl Default for Options {
     fn default() -> Self {
         Options {
-            node_in_flight_bytes_max: 256 * 1024 * 1024,
+            memory: Budget::default(),
             shard_in_flight_bytes_max: 16 * 1024 * 1024,
             opening_wait_max: Duration::from_secs(2),
             tail_heartbeat: Duration::from_secs(5),

@@ -29,13 +29,15 @@ impl Replica {
     }
 
     /// Puts the writes into one entry, and returns their answers.
-    pub(crate) async fn write_tables(&self, writes: &[Write]) -> Result<Vec<TableAnswer>, AppendError> {
-        let body = Bytes::from(Write::encode_all(writes));
+    pub(crate) async fn write_tables(&self, writes: Vec<Write>) -> Result<Vec<TableAnswer>, AppendError> {
+        let body = Bytes::from(Write::encode_all(&writes));
+        let count = writes.len();
+        drop(writes);
         // An entry that cannot be read would stop every replica.
         Write::decode_all(&body).map_err(|error| AppendError::Unavailable { reason: error.to_string() })?;
         let response = self.commit(ShardCommand::Tables { at: self.node().clock.now() }, body).await?;
         let response = thalweg_proto::decode::<WriteTablesResponse>(&response).ok();
-        let answers = response.map(|response| response.answers).filter(|answers| answers.len() == writes.len());
+        let answers = response.map(|response| response.answers).filter(|answers| answers.len() == count);
         answers.ok_or_else(|| AppendError::OutcomeUnknown { reason: "a snapshot has replaced the entry".to_owned() })
     }
 }

@@ -21,8 +21,8 @@ use axum::body::Body;
 use bytes::{Buf, Bytes};
 use parking_lot::Mutex;
 use thalweg_aws_protocol::{ApiError, ErrorKind};
+use thalweg_memory::{Reservation, Share};
 use thalweg_types::limits::BATCH_BYTES_MAX;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -54,14 +54,13 @@ pub(crate) struct PageSize {
 /// The memory budget for answers. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct AnswerMemory {
-    free: Arc<Semaphore>,
-    bytes_max: usize,
+    share: Share,
     stall_max: Duration,
 }
 
 /// The memory reserved for one answer; released when this is dropped.
 pub(crate) struct ReservedMemory {
-    taken: OwnedSemaphorePermit,
+    taken: Reservation,
     stall_max: Duration,
 }
 
@@ -77,8 +76,8 @@ impl PageSize {
 }
 
 impl AnswerMemory {
-    pub(crate) fn new(bytes_max: usize, stall_max: Duration) -> AnswerMemory {
-        AnswerMemory { free: Arc::new(Semaphore::new(bytes_max)), bytes_max, stall_max }
+    pub(crate) fn new(share: Share, stall_max: Duration) -> AnswerMemory {
+        AnswerMemory { share, stall_max }
     }
 
     /// Reserves memory and reads a page: of size `wanted`, or `least` while many answers are in memory. If
@@ -92,8 +91,8 @@ impl AnswerMemory {
     where
         F: Future<Output = Result<Option<P>, ApiError>>,
     {
-        let plenty =
-            self.free.available_permits() >= wanted.weight().saturating_add(self.bytes_max / 2).min(self.bytes_max);
+        let limit = self.share.limit_bytes();
+        let plenty = self.share.free_bytes() >= wanted.weight().saturating_add(limit / 2).min(limit);
         let size = if plenty { wanted } else { least.at_most(wanted) };
         let room = self.room(size).await?;
         let page = self.while_there_is_room(read(size)).await?;
@@ -113,7 +112,7 @@ impl AnswerMemory {
     async fn while_there_is_room<P>(&self, read: impl Future<Output = Result<P, ApiError>>) -> Result<P, ApiError> {
         let given_up = async {
             sleep(READ_TIMEOUT).await;
-            while self.free.available_permits() >= self.bytes_max / 2 {
+            while self.share.free_bytes() >= self.share.limit_bytes() / 2 {
                 sleep(CHECK_INTERVAL).await;
             }
         };
@@ -126,8 +125,7 @@ impl AnswerMemory {
 
     /// Reserves memory for records that were read already, if it is free now.
     pub(crate) fn room_now(&self, size: PageSize) -> Option<ReservedMemory> {
-        let permits = u32::try_from(size.weight().min(self.bytes_max)).unwrap_or(u32::MAX);
-        let taken = self.free.clone().try_acquire_many_owned(permits).ok()?;
+        let taken = self.share.try_reserve(size.weight().min(self.share.limit_bytes()))?;
         Some(ReservedMemory { taken, stall_max: self.stall_max })
     }
 
@@ -135,12 +133,8 @@ impl AnswerMemory {
         Ok(ReservedMemory { taken: self.take(size.weight()).await?, stall_max: self.stall_max })
     }
 
-    async fn take(&self, bytes: usize) -> Result<OwnedSemaphorePermit, ApiError> {
-        let permits = u32::try_from(bytes.min(self.bytes_max)).unwrap_or(u32::MAX);
-        match timeout(ROOM_TIMEOUT, self.free.clone().acquire_many_owned(permits)).await {
-            Ok(Ok(taken)) => Ok(taken),
-            _ => Err(throttled()),
-        }
+    async fn take(&self, bytes: usize) -> Result<Reservation, ApiError> {
+        timeout(ROOM_TIMEOUT, self.share.reserve(bytes.min(self.share.limit_bytes()))).await.map_err(|_| throttled())
     }
 }
 
@@ -152,8 +146,7 @@ fn throttled() -> ApiError {
 impl ReservedMemory {
     /// Releases all but this number of bytes.
     fn keep(&mut self, bytes: usize) {
-        let spare = self.taken.num_permits().saturating_sub(bytes);
-        drop(self.taken.split(spare));
+        self.taken.resize(bytes.min(self.taken.bytes()));
     }
 
     /// The answer as a body that holds the reserved memory.
@@ -237,11 +230,11 @@ mod tests {
     const KIB: usize = 1024;
 
     fn room(kib: usize) -> AnswerMemory {
-        AnswerMemory::new(kib * KIB, STALL_MAX)
+        AnswerMemory::new(Share::new(kib * KIB), STALL_MAX)
     }
 
     fn free(room: &AnswerMemory) -> usize {
-        room.free.available_permits() / KIB
+        room.share.free_bytes() / KIB
     }
 
     fn size(kib: usize) -> PageSize {
@@ -346,7 +339,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn what_is_in_memory_for_pages_stays_below_the_bound_however_large_batches_are() {
         const BOUND: usize = 96 << 20;
-        let room = AnswerMemory::new(BOUND, STALL_MAX);
+        let room = AnswerMemory::new(Share::new(BOUND), STALL_MAX);
         let memory = Arc::new(Memory { held: AtomicUsize::new(0), most: AtomicUsize::new(0) });
         let mut readers = tokio::task::JoinSet::new();
         let batches = [BATCH_BYTES_MAX, 9 << 20, 2 << 20, 3 << 10];

@@ -5,7 +5,6 @@
 //! bytes that have arrived count: a request that declares a large body and sends nothing takes no memory
 //! from others. A body that stalls, or is not complete within [`ARRIVING_MAX`], is given up.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use ::http::HeaderMap;
@@ -14,7 +13,7 @@ use axum::body::Body;
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use thalweg_aws_protocol::{ApiError, ErrorKind};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use thalweg_memory::{Reservation, Share};
 use tokio::time::timeout;
 
 /// The largest legal request is 10 MiB of records in base64 and 500 keys of 256 characters.
@@ -28,18 +27,18 @@ const ARRIVING_MAX: Duration = Duration::from_secs(60);
 
 /// The memory budget for the bodies of requests. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct BodyMemory(Arc<Semaphore>);
+pub(crate) struct BodyMemory(Share);
 
 /// A body in memory. Its reservation is released when this is dropped.
 pub(crate) struct ReceivedBody {
     /// The bytes.
     pub(crate) bytes: Bytes,
-    _room: Option<OwnedSemaphorePermit>,
+    _room: Option<Reservation>,
 }
 
 impl BodyMemory {
-    pub(crate) fn new(bytes_max: usize) -> BodyMemory {
-        BodyMemory(Arc::new(Semaphore::new(bytes_max)))
+    pub(crate) fn new(share: Share) -> BodyMemory {
+        BodyMemory(share)
     }
 
     /// Reads the body of a request with these headers.
@@ -54,7 +53,7 @@ impl BodyMemory {
 
     async fn read_pieces(&self, mut body: Body, declared_bytes: usize) -> Result<ReceivedBody, ApiError> {
         let mut pieces = Pieces { declared_bytes, ..Pieces::default() };
-        let mut room: Option<OwnedSemaphorePermit> = None;
+        let mut room: Option<Reservation> = None;
         loop {
             let Some(piece) = next_piece(&mut body).await? else { break };
             if pieces.bytes() + piece.len() > BODY_BYTES_MAX {
@@ -70,15 +69,11 @@ impl BodyMemory {
         Ok(ReceivedBody { bytes: pieces.joined(), _room: room })
     }
 
-    async fn reserve(&self, bytes: usize) -> Result<OwnedSemaphorePermit, ApiError> {
-        let bytes = u32::try_from(bytes).expect("a piece is no larger than a body may be");
-        match timeout(ROOM_TIMEOUT, self.0.clone().acquire_many_owned(bytes)).await {
-            Ok(Ok(permit)) => Ok(permit),
-            _ => Err(ApiError::new(
-                ErrorKind::ServiceUnavailable,
-                "this node has too many requests under way; try again",
-            )),
-        }
+    async fn reserve(&self, bytes: usize) -> Result<Reservation, ApiError> {
+        let text = "this node has too many requests under way; try again";
+        timeout(ROOM_TIMEOUT, self.0.reserve(bytes))
+            .await
+            .map_err(|_| ApiError::new(ErrorKind::ServiceUnavailable, text))
     }
 }
 
@@ -154,7 +149,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_body_that_never_ends_does_not_hold_its_room_for_ever() {
-        let (room, begun) = (BodyMemory::new(BODY_BYTES_MAX), Instant::now());
+        let (room, begun) = (BodyMemory::new(Share::new(BODY_BYTES_MAX)), Instant::now());
         let first = stream::iter([Bytes::from(vec![0; BODY_BYTES_MAX / 2])]);
         let rest = stream::repeat(Bytes::from_static(b"0")).then(|byte| async {
             sleep(IDLE_MAX - Duration::from_secs(1)).await;
@@ -164,7 +159,7 @@ mod tests {
         let reading = timeout(2 * ARRIVING_MAX, room.read(trickle, &HeaderMap::new())).await;
         let refused = reading.expect("it is given up").map(|body| body.bytes.len()).unwrap_err();
         assert_eq!((refused.kind, begun.elapsed()), (ErrorKind::RequestTimeout, ARRIVING_MAX));
-        assert_eq!(room.0.available_permits(), BODY_BYTES_MAX);
+        assert_eq!(room.0.free_bytes(), BODY_BYTES_MAX);
     }
 
     #[test]

@@ -1,15 +1,17 @@
 //! Deliveries: their gRPC service, and the job that writes records to destinations.
 
 use thalweg_delivery::{Deliver, delivery_service};
+use thalweg_memory::Purpose;
 
 use super::{Calling, Front, FrontParts};
 use crate::metrics::deliveries::DeliveryMetrics;
 
 pub(super) fn front(parts: &FrontParts<'_>) -> Front {
-    let (core, Calling { client, outside, delivery_bytes, seed, .. }) = (parts.core, parts.calling);
+    let (core, Calling { client, outside, seed, .. }) = (parts.core, parts.calling);
     let (catalog, clock) = (core.controller().catalog(), core.clock());
     let called = (outside.clone(), parts.functions.clone());
-    let deliver = Deliver::new(client.clone(), catalog, clock, called, (*delivery_bytes, *seed));
+    let memory = core.host().memory().share(Purpose::Deliveries).clone();
+    let deliver = Deliver::new(client.clone(), catalog, clock, called, memory, *seed);
     Front::default()
         .service(delivery_service(parts.consumer_groups.clone(), outside.clone(), parts.functions.clone()))
         .metrics(Some("delivery"), DeliveryMetrics { counts: deliver.counts(), image: core.image() })

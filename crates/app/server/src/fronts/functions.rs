@@ -3,6 +3,7 @@
 use thalweg_catalog::JobKind;
 use thalweg_jobs::JobAdmin;
 use thalweg_lambda::{Account, Dispatcher, DispatcherParts, function_service, runtime_routes};
+use thalweg_memory::{Lender, Purpose};
 
 use super::{Calling, Front, FrontParts, HttpParts};
 use crate::core::Core;
@@ -20,6 +21,7 @@ pub(super) fn dispatcher(core: &Core, calling: &Calling, http: Option<HttpParts<
         stopping: core.stopping(),
         outgoing: calling.outside.outgoing.clone(),
         account: account.unwrap_or_default(),
+        memory: Lender::new(core.host().memory().share(Purpose::Inboxes).clone()),
         clock: core.clock(),
         seed: calling.seed,
     })

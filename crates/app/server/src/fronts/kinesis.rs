@@ -8,7 +8,6 @@ use thalweg_consumer_groups::{KclReports, kcl_service};
 
 use super::{Front, FrontParts, HttpParts};
 use crate::Config;
-use crate::memory::MemoryBounds;
 use crate::metrics::calls::CallMetrics;
 use crate::metrics::kcl::KclMetrics;
 use crate::metrics::kinesis::KinesisMetrics;
@@ -21,7 +20,7 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
         clock: parts.core.clock(),
         access: access.clone(),
         seed: parts.calling.seed,
-        config: gateway_config(config),
+        config: gateway_config(config, parts.core.host().memory().clone()),
     });
     let reports = Arc::new(KclReports::default());
     let taken = reports.clone();
@@ -36,7 +35,7 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
         .task(reports.share(parts.core.id(), parts.consumer_groups.clone()))
 }
 
-fn gateway_config(config: &Config) -> GatewayConfig {
+fn gateway_config(config: &Config, memory: thalweg_memory::Budget) -> GatewayConfig {
     GatewayConfig {
         region: config.region.clone(),
         account: config.account.clone(),
@@ -44,6 +43,6 @@ fn gateway_config(config: &Config) -> GatewayConfig {
         web_origins: config.web_origins.clone(),
         has_console: config.console != ConsoleMode::Off,
         account_limits: config.account_limits,
-        memory: MemoryBounds::of(config).front,
+        memory,
     }
 }

@@ -6,6 +6,7 @@ use thalweg_proto::DESCRIPTORS;
 use thalweg_shard::{RecordApi, cursor_service, load_service, record_service, traffic_service};
 
 use super::{Front, FrontParts};
+use crate::metrics::memory::MemoryMetrics;
 use crate::ports::grpc::ImageDirectory;
 
 pub(super) fn front(parts: &FrontParts<'_>) -> Front {
@@ -29,4 +30,5 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
         .service(controller.backup_service())
         .service(health)
         .service(reflection)
+        .metrics(Some("memory"), MemoryMetrics(host.memory().clone()))
 }

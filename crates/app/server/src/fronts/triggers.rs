@@ -7,8 +7,14 @@ use crate::metrics::triggers::TriggerMetrics;
 
 pub(super) fn front(parts: &FrontParts<'_>) -> Front {
     let (core, Calling { client, outside, triggers, .. }) = (parts.core, parts.calling);
-    let trigger =
-        Trigger::new(client.clone(), core.clock(), outside.outgoing.clone(), parts.functions.clone(), triggers.clone());
+    let trigger = Trigger::new(
+        client.clone(),
+        core.clock(),
+        outside.outgoing.clone(),
+        parts.functions.clone(),
+        core.host().memory(),
+        triggers.clone(),
+    );
     Front::default()
         .service(trigger_service(parts.consumer_groups.clone(), outside.outgoing.clone(), parts.functions.clone()))
         .metrics(Some("trigger"), TriggerMetrics { counts: trigger.counts(), image: core.image() })

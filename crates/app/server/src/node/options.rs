@@ -11,6 +11,7 @@ use thalweg_client::Client;
 use thalweg_controller::{Advertised, Identity};
 use thalweg_delivery::{Outside, PlacelessBuckets};
 use thalweg_egress::{HostRule, Outgoing};
+use thalweg_memory::{Budget, StorageBytes};
 use thalweg_storage::{Driver, RocksOptions};
 use thalweg_types::{Incarnation, NodeId, UnixMillis, trim_invisible};
 use thalweg_wal::RealDisk;
@@ -20,7 +21,6 @@ use crate::access::client_demands;
 use crate::core::CoreOptions;
 use crate::data::sealing::{self, DataKey};
 use crate::data::{self, Data, Rebuild};
-use crate::memory::MemoryBounds;
 use crate::tls::Tls;
 use crate::{Calling, Config, Listeners, StartError};
 
@@ -31,15 +31,12 @@ pub(super) fn calling(
     client: Client,
     seed: u64,
 ) -> Result<Calling, StartError> {
-    let memory = MemoryBounds::of(config);
     Ok(Calling {
         client,
         address: public_address(config, listeners),
         seed,
-        plain_bytes: memory.plain,
         outside: outside(config, listeners)?,
-        delivery_bytes: memory.deliveries,
-        triggers: thalweg_triggers::TriggerOptions { room_bytes: memory.triggers, stand_in: None },
+        triggers: thalweg_triggers::TriggerOptions::default(),
     })
 }
 
@@ -74,24 +71,26 @@ pub(super) fn metrics_token(config: &Config) -> Result<Option<Arc<str>>, StartEr
 
 pub(super) async fn open_data(
     config: &Config,
+    memory: StorageBytes,
     node: (NodeId, Incarnation),
     data_key: DataKey,
     now: UnixMillis,
 ) -> Result<Data, StartError> {
     data::check_sizes(config)?;
-    let memory = MemoryBounds::of(config);
+    let defaults = thalweg_storage::Options::new("");
     let options = thalweg_storage::Options {
         damage_mark: now.0,
         cache_bytes: memory.cache,
-        queue_bytes_max: memory.queue,
+        queue_bytes_max: memory.queue.min(defaults.queue_bytes_max),
         reserve_bytes: config.reserve_bytes,
         segment_bytes: config.segment_bytes,
         hot_tail_bytes: config.hot_tail_bytes,
-        ..thalweg_storage::Options::new("")
+        ..defaults
     };
     let dir = config.data_dir.clone();
     let rebuild = Rebuild::of(config);
-    let store_options = RocksOptions { buffer_bytes: memory.store, direct_io: config.direct_io };
+    let buffer_bytes = memory.store.min(thalweg_storage::RocksStore::BUFFER_BYTES as u64) as usize;
+    let store_options = RocksOptions { buffer_bytes, direct_io: config.direct_io };
     let store = move |identity: &Identity| data::open_store(store_options, identity, &rebuild);
     let settings = config.clone();
     let sealing = move |identity: &Identity| sealing::at_start(&settings, identity, &data_key);
@@ -102,11 +101,11 @@ pub(super) async fn open_data(
     opening.await.map_err(|error| failed(error.to_string()))?
 }
 
-pub(super) fn core_options(config: &Config, listeners: &Listeners) -> CoreOptions {
+pub(super) fn core_options(config: &Config, listeners: &Listeners, memory: Budget) -> CoreOptions {
     CoreOptions {
         raft: thalweg_raft::Options::default(),
         shard: thalweg_shard::Options {
-            node_in_flight_bytes_max: MemoryBounds::of(config).in_flight,
+            memory,
             retention_interval: config.retention_interval,
             rate_interval: config.rate_interval(),
             rate_window: config.rate_window(),

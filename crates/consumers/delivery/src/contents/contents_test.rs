@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 use thalweg_egress::bucket::as_typed;
+use thalweg_memory::{Lender, Share};
 
 use super::*;
-use crate::room::Room;
 use crate::testing::{naming, record};
 
 const HOUR_MS: u64 = 3_600_000;
@@ -73,7 +73,8 @@ fn too_many_folders_end_the_plan_and_fail_no_record() {
 #[tokio::test]
 async fn empty_records_fill_the_memory_too() {
     let definition = Definition { to: "https://logs.example".to_owned(), ..Definition::default() };
-    let mut contents = Contents::new(&definition).within(Room::new(COMPRESSOR_BYTES).reserve(0).await);
+    let loan = Lender::new(Share::new(3 << 20)).borrower().borrow(0).await;
+    let mut contents = Contents::new(&definition).within(loan);
     contents.add((0..10_000).map(|index| record(index, 0, "")).collect(), &HashRange::FULL, Some(u64::MAX));
     assert!((1_000..3_000).contains(&contents.records()), "{}", contents.records());
 }

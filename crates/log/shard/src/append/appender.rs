@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use thalweg_catalog::{Catalog, FeatureLevel, ReplicaSpec};
+use thalweg_memory::{Purpose, Reservation};
 use thalweg_raft::{Group, GroupStatus};
 use thalweg_types::{Clock, NodeId, RecordBatch, UnixMillis};
 use tokio::sync::{MutexGuard, OwnedSemaphorePermit, Semaphore, watch};
@@ -36,28 +37,21 @@ pub(crate) struct NodeLimits {
     pub(crate) options: Options,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: Arc<Metrics>,
-    in_flight: Arc<Semaphore>,
     /// Refusals that may wait for a leader.
     waiting_refusals: Arc<Semaphore>,
-    /// Bytes of the batches that queues keep decoded.
-    pub(crate) queue_windows: Arc<Semaphore>,
     feature_level: AtomicU32,
     catalog: parking_lot::Mutex<Option<Arc<Catalog>>>,
 }
 
 impl NodeLimits {
     pub(crate) fn new(options: Options, clock: Arc<dyn Clock>) -> Arc<NodeLimits> {
-        let in_flight = Arc::new(Semaphore::new(options.node_in_flight_bytes_max));
         let waiting_refusals = Arc::new(Semaphore::new(WAITING_REFUSALS_MAX));
         let feature_level = AtomicU32::new(FeatureLevel::FIRST.0);
-        let (queue_windows, metrics) = (Arc::new(Semaphore::new(options.node_in_flight_bytes_max / 4)), Arc::default());
         Arc::new(NodeLimits {
             options,
             clock,
-            metrics,
-            in_flight,
+            metrics: Arc::default(),
             waiting_refusals,
-            queue_windows,
             feature_level,
             catalog: Default::default(),
         })
@@ -86,7 +80,7 @@ impl NodeLimits {
 pub(super) struct InFlightPermits {
     /// Held, not read.
     _of_shard: OwnedSemaphorePermit,
-    of_node: Option<OwnedSemaphorePermit>,
+    of_node: Option<Reservation>,
 }
 
 impl InFlightPermits {
@@ -318,18 +312,16 @@ impl Appender {
     }
 
     fn reserve_bytes(&self, bytes: usize) -> Result<InFlightPermits, AppendError> {
-        let take = |from: &Arc<Semaphore>, scope, limit_bytes| {
-            let taken = from.clone().try_acquire_many_owned(bytes as u32);
-            taken.map_err(|_| AppendError::Throttled { scope, limit_bytes })
-        };
-        let of_shard = take(&self.bytes, "the shard", self.node.options.shard_in_flight_bytes_max);
+        let throttled = |scope, limit_bytes| AppendError::Throttled { scope, limit_bytes };
+        let of_shard = self.bytes.clone().try_acquire_many_owned(bytes as u32);
         // A leader without a quorum commits nothing, so its permits are never returned. Return `Unavailable`
         // rather than `Throttled`, so that the client looks for the new leader.
         if of_shard.is_err() && self.group.entries_behind().is_none() {
             return Err(AppendError::Unavailable { reason: "its leader does not reach a majority".to_owned() });
         }
-        let of_shard = of_shard?;
-        let of_node = take(&self.node.in_flight, "the node", self.node.options.node_in_flight_bytes_max)?;
+        let of_shard = of_shard.map_err(|_| throttled("the shard", self.node.options.shard_in_flight_bytes_max))?;
+        let share = self.node.options.memory.share(Purpose::Appends);
+        let of_node = share.try_reserve(bytes).ok_or_else(|| throttled("the node", share.limit_bytes()))?;
         Ok(InFlightPermits { _of_shard: of_shard, of_node: Some(of_node) })
     }
 

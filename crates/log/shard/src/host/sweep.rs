@@ -1,4 +1,5 @@
-//! The node's timers: one lets failed duties be tried again, one trims records that are past retention.
+//! The node's timers: one lets failed duties be tried again and counts the memory of replicated state, one trims records
+//! that are past retention.
 //!
 //! Holds: nothing is trimmed by an outdated retention, even if this node has not learnt yet that it was
 //! raised. The controller confirms the retention before each sweep, and nothing is trimmed without that.
@@ -26,10 +27,12 @@ const TRIM_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) async fn run(host: Arc<Host>) {
     let mut ticks = tokio::time::interval(host.node.options.sweep_interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut replicated = host.node.options.memory.count(0);
     loop {
         ticks.tick().await;
         host.steady_clock.start_comparison();
         let replicas = host.replicas();
+        replicated.set(replicas.iter().map(|replica| replica.state().memory_bytes()).sum());
         replicas
             .iter()
             .filter(|replica| replica.has_open_duties())

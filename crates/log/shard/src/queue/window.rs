@@ -2,9 +2,9 @@
 //! from one call to the next, as far as the node has memory for it.
 
 use bytes::Bytes;
+use thalweg_memory::{Purpose, Reservation};
 use thalweg_types::compression::uncompressed_len;
 use thalweg_types::{Record, RecordBatch};
-use tokio::sync::OwnedSemaphorePermit;
 
 use crate::command::EntryFacts;
 use crate::read::{DataEntry, ReadError, data_from};
@@ -19,7 +19,7 @@ pub(super) struct Window {
     batches: Vec<(DataEntry, Option<Vec<Record>>)>,
     /// About the memory of all batches when they are decoded.
     bytes: usize,
-    permit: Option<OwnedSemaphorePermit>,
+    permit: Option<Reservation>,
     /// Bytes of all pages that it has read.
     pub(super) read_bytes: usize,
 }
@@ -56,8 +56,7 @@ impl Window {
     /// Drops the batches, unless the node has memory to keep them.
     pub(super) fn keep_or_drop(&mut self, replica: &Replica) {
         if self.permit.is_none() {
-            let bytes = u32::try_from(self.bytes).unwrap_or(u32::MAX);
-            self.permit = replica.node().queue_windows.clone().try_acquire_many_owned(bytes).ok();
+            self.permit = replica.node().options.memory.share(Purpose::QueueBatches).try_reserve(self.bytes);
         }
         if self.permit.is_none() {
             (self.batches, self.bytes) = (Vec::new(), 0);

@@ -14,6 +14,11 @@ use crate::command::{CommandError, ShardCommand};
 use crate::state::ReplicatedState;
 use crate::tables::state::TablesState;
 
+/// The memory of an unacknowledged record of a queue: in two trees, and in a checkpoint.
+const OPEN_RECORD_BYTES: usize = 160;
+/// How often lease tables are in memory: as they are, in a checkpoint, and on its way to the disk.
+const TABLE_COPIES: usize = 3;
+
 /// The state of a shard, and a signal for the rare events in it.
 #[derive(Debug)]
 pub(crate) struct SharedState {
@@ -44,6 +49,12 @@ impl SharedState {
     /// A copy of the lease tables, which shares their memory.
     pub(crate) fn tables(&self) -> Tables {
         self.tables.lock().tables().clone()
+    }
+
+    /// An estimate of the memory of its queues and lease tables.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let open_records = self.with(|state| state.queues().open_records());
+        open_records * OPEN_RECORD_BYTES + self.tables.lock().tables().bytes() * TABLE_COPIES
     }
 
     /// The saved state of the shard together with its lease tables, if it has any.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use thalweg_lease_tables::limits::WRITES_PER_ENTRY_MAX;
+use thalweg_lease_tables::limits::{REQUEST_BYTES_MAX, WRITES_PER_ENTRY_MAX};
 use thalweg_lease_tables::{Operation, Request as TableRequest};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::table_service_server::{TableService, TableServiceServer};
@@ -16,18 +16,26 @@ use crate::host::ShardHost;
 use crate::replica::Replica;
 use crate::tables::to_message;
 
+/// How often a table is in memory while it is loaded: as an entry, in the log, decoded, and applied.
+const LOAD_COPIES: usize = 4;
+
 /// Answers calls about lease tables. Cheap to clone.
 #[derive(Clone)]
-pub struct TableApi(LeaderCheck);
+pub struct TableApi {
+    check: LeaderCheck,
+    /// Held while a large table is loaded, so that only one has its copies in memory.
+    loading: Arc<tokio::sync::Mutex<()>>,
+}
 
 /// The service for lease tables.
 pub fn table_service(host: ShardHost, directory: Arc<dyn Directory>) -> TableServiceServer<TableApi> {
-    TableServiceServer::new(TableApi(LeaderCheck::new(host, directory))).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    let api = TableApi { check: LeaderCheck::new(host, directory), loading: Arc::default() };
+    TableServiceServer::new(api).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 impl TableApi {
     fn leader(&self, shard: Option<&ShardRef>) -> Result<Arc<Replica>, WireError> {
-        let replica = self.0.replica(shard)?;
+        let replica = self.check.replica(shard)?;
         let stream = &replica.spec().stream;
         if stream.is_internal() { Ok(replica) } else { Err(invalid(format!("stream `{stream}` has no lease tables"))) }
     }
@@ -37,7 +45,7 @@ impl TableApi {
         let (_, TableRequest::Read(read)) = parse(&request.call.unwrap_or_default())? else {
             return Err(invalid("the operation writes; use WriteTables"));
         };
-        let answer = replica.read_tables(&read).await.map_err(|error| self.0.read_error(&replica, error))?;
+        let answer = replica.read_tables(&read).await.map_err(|error| self.check.read_error(&replica, error))?;
         Ok(ReadTablesResponse { answer: Some(to_message(answer)) })
     }
 
@@ -46,12 +54,17 @@ impl TableApi {
         if !(1..=WRITES_PER_ENTRY_MAX).contains(&request.calls.len()) {
             return Err(invalid(format!("`calls` must have 1 to {WRITES_PER_ENTRY_MAX} elements")));
         }
-        let write = |call| match parse(call)? {
+        let bytes: usize = request.calls.iter().map(|call| call.request.len()).sum();
+        let _load = match changes_tables && bytes > REQUEST_BYTES_MAX {
+            true => Some((self.loading.lock().await, replica.node().options.memory.count(LOAD_COPIES * bytes))),
+            false => None,
+        };
+        let write = |call| match parse(&call)? {
             (operation, TableRequest::Write(write)) if operation.changes_table() == changes_tables => Ok(write),
             (operation, _) => Err(invalid(format!("{} belongs to another method", operation.name()))),
         };
-        let writes: Vec<_> = request.calls.iter().map(write).collect::<Result<_, _>>()?;
-        let answers = replica.write_tables(&writes).await.map_err(|error| self.0.append_error(&replica, error))?;
+        let writes: Vec<_> = request.calls.into_iter().map(write).collect::<Result<_, _>>()?;
+        let answers = replica.write_tables(writes).await.map_err(|error| self.check.append_error(&replica, error))?;
         Ok(WriteTablesResponse { answers })
     }
 }

@@ -1,0 +1,27 @@
+//! The memory budget of this node, and how much of each share is in use.
+
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::DescriptorEncoder;
+use prometheus_client::registry::Unit;
+use thalweg_memory::{Budget, Purpose, Share};
+
+use super::encode::{Encoded, gauge, gauges};
+
+#[derive(Debug)]
+pub(crate) struct MemoryMetrics(pub(crate) Budget);
+
+impl Collector for MemoryMetrics {
+    fn encode(&self, mut to: DescriptorEncoder<'_>) -> Encoded {
+        let bytes = Some(&Unit::Bytes);
+        let each = |value: fn(&Share) -> usize| {
+            Purpose::ALL.map(|purpose| ([("share", purpose.name())], value(self.0.share(purpose)) as i64))
+        };
+        let limit = i64::try_from(self.0.limit_bytes()).unwrap_or(i64::MAX);
+        gauge(&mut to, "limit", "Memory that this node may use", bytes, limit)?;
+        let help = "Estimated memory of queues and lease tables, by which the shares shrink";
+        gauge(&mut to, "replicated", help, bytes, self.0.replicated_bytes() as i64)?;
+        gauges(&mut to, "share_limit", "Present size of a share of the memory", bytes, each(Share::limit_bytes))?;
+        gauges(&mut to, "share_used", "Reserved part of a share", bytes, each(Share::used_bytes))?;
+        gauges(&mut to, "share_waiting", "Reservations that wait for a share", None, each(Share::waiting))
+    }
+}

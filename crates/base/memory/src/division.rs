@@ -1,0 +1,183 @@
+//! How the memory of a node is divided. Pure.
+//!
+//! ```text
+//!   memory ─┬─ the process itself and what is not counted: 96 MiB, and a tenth of what exceeds the least memory
+//!           ├─ recent records: as many as asked for, but at most a quarter
+//!           └─ the rest, in proportion to the sizes on the smallest node: storage, and a share for each purpose
+//! ```
+//! Holds: all parts and the replicated state together fit into the memory, until the shares have shrunk to their floors.
+
+const MIB: u64 = 1024 * 1024;
+/// With less, a node could not take the largest requests.
+pub const MEMORY_BYTES_MIN: u64 = 256 * MIB;
+/// About 35 MiB that a node has before the first request, its code, buffers of connections, and short-lived copies.
+const PROCESS_BYTES: u64 = 96 * MIB;
+/// The recent records of the smallest node.
+const CACHE_BYTES_MIN: u64 = 8 * MIB;
+/// What the smallest node divides.
+const DIVIDED_BYTES_MIN: u64 = MEMORY_BYTES_MIN - PROCESS_BYTES - CACHE_BYTES_MIN;
+/// The queue of the log on the smallest node, and likewise the buffers of the record store.
+const STORAGE_MIB: u64 = 16;
+
+/// What a share of the memory is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// Batches on their way to commit.
+    Appends,
+    /// Plain records that are being written.
+    PlainRecords,
+    /// Bodies of requests to the AWS APIs.
+    Requests,
+    /// Their answers with records.
+    Answers,
+    /// Events that subscribers have not taken yet.
+    Events,
+    /// Events that wait for that share.
+    WaitingEvents,
+    /// Batches that queues keep for their next receives.
+    QueueBatches,
+    /// Objects that deliveries make and send.
+    Deliveries,
+    /// Records that triggers have read ahead.
+    TriggerPages,
+    /// Calls of triggers that their receivers have not read yet.
+    TriggerCalls,
+    /// Events that wait for a function.
+    Inboxes,
+}
+
+/// The name and the sizes of a share.
+struct Row {
+    name: &'static str,
+    /// However large the replicated state is.
+    floor_mib: u64,
+    smallest_node_mib: u64,
+    /// More would be of no use.
+    max_mib: u64,
+}
+
+impl Purpose {
+    /// All, in the order of their declaration.
+    pub const ALL: [Purpose; 11] = [
+        Purpose::Appends,
+        Purpose::PlainRecords,
+        Purpose::Requests,
+        Purpose::Answers,
+        Purpose::Events,
+        Purpose::WaitingEvents,
+        Purpose::QueueBatches,
+        Purpose::Deliveries,
+        Purpose::TriggerPages,
+        Purpose::TriggerCalls,
+        Purpose::Inboxes,
+    ];
+
+    /// Its label in metrics.
+    pub fn name(self) -> &'static str {
+        self.row().name
+    }
+
+    fn row(self) -> Row {
+        let row = |name, floor_mib, smallest_node_mib, max_mib| Row { name, floor_mib, smallest_node_mib, max_mib };
+        match self {
+            Purpose::Appends => row("appends", 12, 16, 256),
+            Purpose::PlainRecords => row("plain_records", 4, 14, 256),
+            // A body is reserved piece by piece, so the largest one must fit.
+            Purpose::Requests => row("requests", 16, 16, 512),
+            Purpose::Answers => row("answers", 4, 14, 512),
+            Purpose::Events => row("events", 2, 8, 512),
+            Purpose::WaitingEvents => row("waiting_events", 1, 2, 128),
+            Purpose::QueueBatches => row("queue_batches", 1, 2, 64),
+            Purpose::Deliveries => row("deliveries", 6, 24, 768),
+            Purpose::TriggerPages => row("trigger_pages", 2, 4, 256),
+            Purpose::TriggerCalls => row("trigger_calls", 3, 12, 768),
+            Purpose::Inboxes => row("inboxes", 3, 8, 384),
+        }
+    }
+}
+
+/// The parts that the storage of a node gets when it opens, and bounds by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StorageBytes {
+    /// For recent records.
+    pub cache: u64,
+    /// For entries that wait for the log.
+    pub queue: u64,
+    /// For entries that the record store has yet to write out.
+    pub store: u64,
+}
+
+/// The memory of one node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Division {
+    pub(crate) memory_bytes: u64,
+    cache_bytes: u64,
+    divided_bytes: u64,
+}
+
+fn scaled(bytes: u64, numerator: u64, denominator: u64) -> u64 {
+    (u128::from(bytes) * u128::from(numerator) / u128::from(denominator)) as u64
+}
+
+impl Division {
+    pub(crate) fn new(memory_bytes: u64, cache_bytes: u64) -> Division {
+        let memory_bytes = memory_bytes.max(MEMORY_BYTES_MIN);
+        let further = memory_bytes - MEMORY_BYTES_MIN;
+        let cache_bytes = cache_bytes.min(memory_bytes / 4).min(CACHE_BYTES_MIN + further / 2);
+        Division { memory_bytes, cache_bytes, divided_bytes: memory_bytes - PROCESS_BYTES - further / 10 - cache_bytes }
+    }
+
+    fn in_proportion(self, smallest_node_mib: u64) -> u64 {
+        scaled(smallest_node_mib * MIB, self.divided_bytes, DIVIDED_BYTES_MIN)
+    }
+
+    pub(crate) fn storage(self) -> StorageBytes {
+        let bytes = self.in_proportion(STORAGE_MIB);
+        StorageBytes { cache: self.cache_bytes, queue: bytes, store: bytes }
+    }
+
+    /// Each share gives the same part of what it has above its floor to the replicated state.
+    pub(crate) fn share_bytes(self, purpose: Purpose, replicated_bytes: u64) -> usize {
+        let spare = |row: &Row| self.in_proportion(row.smallest_node_mib) - row.floor_mib * MIB;
+        let all_spare: u64 = Purpose::ALL.iter().map(|purpose| spare(&purpose.row())).sum();
+        let row = purpose.row();
+        let kept = scaled(spare(&row), all_spare.saturating_sub(replicated_bytes), all_spare);
+        (row.floor_mib * MIB + kept).min(row.max_mib * MIB) as usize
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn all_parts_and_the_replicated_state_fit_into_the_memory(
+            memory_bytes in prop_oneof![Just(MEMORY_BYTES_MIN), MEMORY_BYTES_MIN..4096 * MIB, MEMORY_BYTES_MIN..],
+            cache_bytes in 0..1024 * MIB,
+            replicated_percent in 0_u64..=25,
+        ) {
+            let division = Division::new(memory_bytes, cache_bytes);
+            let replicated = memory_bytes / 100 * replicated_percent;
+            let StorageBytes { cache, queue, store } = division.storage();
+            let shares: usize = Purpose::ALL.iter().map(|purpose| division.share_bytes(*purpose, replicated)).sum();
+            prop_assert!(PROCESS_BYTES + cache + queue + store + shares as u64 + replicated <= memory_bytes);
+        }
+    }
+
+    #[test]
+    fn a_share_has_the_sizes_of_its_row() {
+        let [small, large] = [MEMORY_BYTES_MIN, u64::MAX].map(|bytes| Division::new(bytes, 128 * MIB));
+        assert_eq!([small.storage().cache, large.storage().cache], [8 * MIB, 128 * MIB]);
+        for (place, purpose) in Purpose::ALL.into_iter().enumerate() {
+            let mib = |division: Division, replicated| division.share_bytes(purpose, replicated) as u64 / MIB;
+            let row = purpose.row();
+            assert_eq!(mib(small, u64::MAX), row.floor_mib);
+            assert_eq!(mib(small, 0), row.smallest_node_mib);
+            assert_eq!(mib(large, 1024 * MIB), row.max_mib);
+            assert_eq!(purpose as usize, place);
+        }
+    }
+}

@@ -1,0 +1,20 @@
+//! The memory budget of a node, and its shares.
+//!
+//! ```text
+//!   Budget ──┬─ replicated state: counted and never refused; it shrinks the shares
+//!            └─ a Share for each Purpose ──┬─ Reservation: memory that the node frees by itself
+//!                                          └─ Lender ─► Borrower ─► Loan: memory that waits for a destination
+//! ```
+//! Holds: no share waits for another one, so a job that is stuck delays no write.
+//!
+//! Read in this order: [`division`], [`budget`], [`share`], [`loan`].
+
+mod budget;
+mod division;
+mod loan;
+mod share;
+
+pub use budget::{Budget, Replicated};
+pub use division::{MEMORY_BYTES_MIN, Purpose, StorageBytes};
+pub use loan::{Borrower, Lender, Loan, Recalled};
+pub use share::{Reservation, Share};
