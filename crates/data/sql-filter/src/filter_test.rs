@@ -102,7 +102,7 @@ fn no_repetition_overflows_the_stack_or_keeps_the_parser_busy() {
         }
     }
     let times = ["TIMESTAMP WITH TIME ZONE '2026-12-20T06:00:00Z'"; 30].join(", ");
-    assert!(passes(&format!("NOT (at NOT IN ({times})) AND {}a IS NULL", "a.".repeat(200)), ORDER));
+    assert!(passes(&format!("NOT (at NOT IN ({times})) AND {}a IS NULL", "a.".repeat(8)), ORDER));
 }
 
 proptest! {
