@@ -14,15 +14,16 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::Context;
+use thalweg_cli::args::ConnectArgs;
 use thalweg_cli::exit::{Exit, Failure};
 use thalweg_cli::output::tell;
 use thalweg_cli::s3::s3_access;
-use thalweg_cli::signals::{self, interruptible};
-use thalweg_cli::sql::{ListenArgs, MemoryArgs, SqlArgs, SqlCommand};
+use thalweg_cli::signals::{self, Signals, interruptible};
+use thalweg_cli::sql::{MemoryArgs, SqlArgs, SqlCommand};
 use thalweg_cli::{logging, text_file};
 use thalweg_client::{Client, TlsFiles};
 use thalweg_sql::postgres::Listener;
-use thalweg_sql::{ArchiveAccess, Engine, Options, SqlError};
+use thalweg_sql::{ArchiveAccess, Engine, Options, SqlError, process};
 use tokio::net::TcpListener;
 
 use crate::query::Runner;
@@ -36,28 +37,45 @@ fn options(memory: &MemoryArgs) -> Options {
 /// Runs the command.
 pub async fn run(mut args: SqlArgs) -> anyhow::Result<ExitCode> {
     let outcome = match args.command.take() {
-        Some(SqlCommand::Schedule(command)) => interruptible(schedule::run(command)).await,
+        Some(SqlCommand::Worker(args)) if process::is_child() => {
+            serve_parent(options(&args.memory), &args.connect).await
+        }
         Some(SqlCommand::Worker(args)) => schedule::work(args).await.map(|()| ExitCode::SUCCESS),
-        None => ask(args).await,
+        Some(SqlCommand::Schedule(command)) => interruptible(schedule::run(command)).await,
+        None if process::is_child() => serve_parent(query_options(&args)?, &args.connect).await,
+        None if args.listen.listen.is_some() => listen(args).await,
+        None => process::supervise(args.memory.memory, async move || ask(args).await)
+            .await
+            .unwrap_or_else(|error| Err(error.into())),
     };
     outcome.map_err(with_exit)
 }
 
-async fn ask(args: SqlArgs) -> anyhow::Result<ExitCode> {
+/// The options of queries, without the definitions of tables.
+fn query_options(args: &SqlArgs) -> anyhow::Result<Options> {
+    let archives = ArchiveAccess { folder: args.archive_dir.clone(), s3: s3_access(args.connect.timeout)? };
+    let read_bytes_max = if args.yes { u64::MAX } else { args.max_read };
+    Ok(Options { archives, read_bytes_max, pushes_down: !args.no_pushdown, ..options(&args.memory) })
+}
+
+async fn connect(args: &SqlArgs) -> anyhow::Result<(Client, Options)> {
     let client = args.connect.client()?;
-    let archives = ArchiveAccess { folder: args.archive_dir, s3: s3_access(args.connect.timeout)? };
-    let (tables, read_bytes_max) =
-        (tables::definitions(&args.tables, &client).await?, if args.yes { u64::MAX } else { args.max_read });
-    let engine = Engine::new(Options {
-        tables,
-        archives,
-        read_bytes_max,
-        pushes_down: !args.no_pushdown,
-        ..options(&args.memory)
-    })?;
-    if args.listen.listen.is_some() {
-        return listen(engine, client, args.listen).await;
-    }
+    let options = query_options(args)?;
+    let tables = tables::definitions(&args.tables, &client).await?;
+    Ok((client, Options { tables, ..options }))
+}
+
+async fn serve_parent(options: Options, connect: &ConnectArgs) -> anyhow::Result<ExitCode> {
+    let _log = logging::start("warn");
+    // A terminal and systemd signal all processes, but a worker finishes the windows that it has begun.
+    let _ignored = Signals::listen();
+    process::serve_parent(options, connect.client_with(|_| Ok(None))?).await?;
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn ask(args: SqlArgs) -> anyhow::Result<ExitCode> {
+    let (client, options) = connect(&args).await?;
+    let engine = Engine::new(options)?;
     let runner = Runner::new(engine.session(client.clone())?, client, (args.output, args.to), args.stats)?;
     let text = match (args.query, args.file) {
         (Some(query), _) => query,
@@ -69,10 +87,12 @@ async fn ask(args: SqlArgs) -> anyhow::Result<ExitCode> {
     interruptible(runner.run(&text)).await
 }
 
-async fn listen(engine: Engine, client: Client, args: ListenArgs) -> anyhow::Result<ExitCode> {
+async fn listen(args: SqlArgs) -> anyhow::Result<ExitCode> {
+    let (client, options) = connect(&args).await?;
+    let args = args.listen;
     let _log = logging::start("warn");
     let tls = args.certificate.zip(args.key).map(|identity| TlsFiles { identity: Some(identity), authority: None });
-    let (listener, address) = (Listener::new(engine, client, tls, args.insecure)?, args.listen.unwrap_or_default());
+    let (listener, address) = (Listener::new(options, client, tls, args.insecure)?, args.listen.unwrap_or_default());
     let socket = TcpListener::bind(&address).await.with_context(|| format!("cannot listen at `{address}`"))?;
     let bound = socket.local_addr()?;
     tell(&format!("listening at {bound}: psql -h {} -p {} -U ACCESS_KEY_ID thalweg", bound.ip(), bound.port()));
@@ -89,7 +109,7 @@ fn with_exit(error: anyhow::Error) -> anyhow::Error {
     let exit = match known {
         SqlError::Call(error) => return error.into(),
         SqlError::Read(error) => return error.into(),
-        SqlError::Invalid(_) | SqlError::TooLarge { .. } => Exit::Usage,
+        SqlError::Invalid(_) | SqlError::TooLarge { .. } | SqlError::Limit(_) => Exit::Usage,
         SqlError::NotFound(_) => Exit::NotFound,
         SqlError::Exists(_) => Exit::Conflict,
         SqlError::Failed(_) => Exit::Generic,

@@ -11,8 +11,8 @@ use thalweg_cli::signals::Signals;
 use thalweg_cli::sql::schedule::{CreateArgs, LsArgs, NameArgs, ScheduleCommand, WorkerArgs};
 use thalweg_cli::{confirm, human, logging};
 use thalweg_input::duration;
-use thalweg_sql::schedule::{Schedule, Schedules, Stored, Timing, Worker};
-use thalweg_sql::{Engine, Options};
+use thalweg_sql::schedule::{Schedule, Schedules, Stored, Timing, WindowProcesses, Worker};
+use thalweg_sql::{Engine, Options, process};
 use thalweg_types::{Clock, SystemClock, UnixMillis, visible};
 
 use crate::{options, tables};
@@ -22,7 +22,9 @@ const UNTAKEN_MS: u64 = 5_000;
 
 pub(super) async fn run(command: ScheduleCommand) -> anyhow::Result<()> {
     match command {
-        ScheduleCommand::Create(args) => create(*args).await,
+        ScheduleCommand::Create(args) => {
+            process::supervise(args.memory.memory, async move || create(*args).await).await?
+        }
         ScheduleCommand::Ls(LsArgs { connect, output }) => {
             let cluster = connect.open()?;
             let mut listing = Listing::new(&["SCHEDULE", "EVERY", "INTO", "NEXT WINDOW ENDS", "STATE"]);
@@ -76,9 +78,10 @@ async fn create(args: CreateArgs) -> anyhow::Result<()> {
 /// Computes windows until a signal. A second one does not wait for the windows that are begun.
 pub(super) async fn work(args: WorkerArgs) -> anyhow::Result<()> {
     let _log = logging::start("warn,thalweg_sql=info");
-    let (engine, client) = (Engine::new(options(&args.memory))?, args.connect.client()?);
+    let processes = WindowProcesses::new(options(&args.memory));
+    let client = args.connect.client()?;
     let name = made_up_member();
-    let worker = Worker { name, engine, client, clock: Arc::new(SystemClock), at_once: args.concurrency.into() };
+    let worker = Worker { name, processes, client, clock: Arc::new(SystemClock), at_once: args.concurrency.into() };
     let (mut first, mut both) = (Signals::listen(), Signals::listen());
     tokio::select! {
         ended = worker.run(first.next()) => Ok(ended?),

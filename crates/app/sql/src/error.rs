@@ -1,7 +1,10 @@
 //! Why a query or a schedule fails, and the way of that reason through DataFusion.
 
+use std::panic::AssertUnwindSafe;
+
 use datafusion::common::SchemaError;
 use datafusion::error::DataFusionError;
+use futures::FutureExt;
 use thalweg_client::tables::TableError;
 use thalweg_client::{CallError, ConsumeError};
 use thalweg_input::size;
@@ -31,6 +34,9 @@ pub enum SqlError {
         /// The limit.
         bytes_max: u64,
     },
+    /// The statement is too long or too deep, or takes too much memory or time.
+    #[error("{0}")]
+    Limit(String),
     /// The cluster refused a call, or did not answer it.
     #[error(transparent)]
     Call(#[from] CallError),
@@ -43,6 +49,17 @@ pub enum SqlError {
 }
 
 impl SqlError {
+    pub(crate) fn panicked() -> SqlError {
+        SqlError::failed(
+            "the engine has failed on this statement, perhaps on a value out of range: write it another way",
+        )
+    }
+
+    /// Turns a panic of DataFusion into an error, so that the session goes on.
+    pub(crate) async fn catching<T>(work: impl Future<Output = T>) -> Result<T, SqlError> {
+        AssertUnwindSafe(work).catch_unwind().await.map_err(|_| SqlError::panicked())
+    }
+
     pub(crate) fn failed(error: impl ToString) -> SqlError {
         SqlError::Failed(error.to_string())
     }

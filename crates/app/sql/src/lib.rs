@@ -3,14 +3,15 @@
 //! ```text
 //!   session ──► catalog ──► table ──► bounds ──► log ──► pages ──► decode ──► rows ──► DataFusion ──► output
 //!      ▲        (sample)      └─────► history ──► objects of a delivery ───────┘
-//!      ├── postgres: one session a connection, with the key of its user
-//!      └── schedule: one session a window
+//!      ├── postgres: one process and session a connection, with the key of its user
+//!      └── schedule: one session a window, in a process of the worker
 //! ```
 //! Holds: a query sees each record once that was acknowledged before it began, also while shards split and merge. What is
 //! pushed down only spares reading: DataFusion evaluates every condition again. A record that does not fit gives nulls and a
 //! reason, and never ends a query. This crate uses only the public client, and no node depends on it.
 //!
 //! Read in this order: [`session`], [`table`], [`bounds`], [`log`], [`rows`]; then [`history`] and [`schedule`].
+//! [`limits`] and [`process`] keep a statement from harming others.
 
 mod arrays;
 mod bounds;
@@ -18,9 +19,11 @@ mod catalog;
 mod decode;
 mod error;
 mod history;
+mod limits;
 mod log;
 pub mod output;
 pub mod postgres;
+pub mod process;
 mod result;
 mod rows;
 mod sample;

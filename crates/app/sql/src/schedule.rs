@@ -10,8 +10,9 @@
 //! Holds: without `over` and `by`, each record is in exactly one window, whatever the clocks say. A worker that takes a window
 //! over reads the same records, and writes only the rows that are missing.
 //!
-//! Read in this order: [`timing`], [`progress`], [`store`], [`worker`], [`window`], [`results`].
+//! Read in this order: [`timing`], [`progress`], [`store`], [`worker`], [`computing`], [`window`], [`results`].
 
+mod computing;
 mod progress;
 mod results;
 mod store;
@@ -26,6 +27,8 @@ use thalweg_client::{Client, Distribution, StreamName, UnixMillis};
 use thalweg_types::visible;
 
 use crate::{Engine, SqlError, TableDefinition};
+pub use computing::WindowProcesses;
+pub(crate) use computing::serve_windows;
 pub use progress::{Owner, Progress};
 pub use store::{Schedules, Stored};
 pub use timing::Timing;

@@ -12,7 +12,7 @@ use datafusion::catalog::{CatalogProvider, MemoryCatalogProvider};
 use datafusion::common::config::Dialect;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::execution::context::{SQLOptions, SessionConfig, SessionContext, SessionState};
-use datafusion::execution::memory_pool::FairSpillPool;
+use datafusion::execution::memory_pool::{FairSpillPool, MemoryConsumer, MemoryReservation};
 use datafusion::execution::object_store::ObjectStoreUrl;
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::logical_expr::LogicalPlan;
@@ -28,12 +28,12 @@ use crate::arrays::UTC;
 use crate::catalog::{Histories, Streams};
 use crate::schedule::WindowScope;
 use crate::statement::{Figures, Statement};
-use crate::{ArchiveAccess, SqlError, TableDefinition, result};
+use crate::{ArchiveAccess, SqlError, TableDefinition, limits, result};
 
 /// The name of the database, as Postgres' clients see it.
 pub(crate) const DATABASE: &str = "thalweg";
 /// Each partition has a batch and two pages in memory.
-const PARTITIONS_MAX: usize = 8;
+pub(crate) const PARTITIONS_MAX: usize = 8;
 /// With less memory, a partition cannot merge the files that it has sorted.
 const PARTITION_BYTES_MIN: u64 = 32 * 1024 * 1024;
 /// Takes the place of `SHOW TABLES`, which would list DataFusion's own tables too.
@@ -99,6 +99,11 @@ impl Engine {
         self.session_in(client, None)
     }
 
+    /// An empty part of the memory pool. What it grows to is not available to statements.
+    pub(crate) fn reservation(&self, name: &str) -> MemoryReservation {
+        MemoryConsumer::new(name).register(&self.runtime.memory_pool)
+    }
+
     /// The same engine with other definitions of tables.
     pub(crate) fn with_tables(&self, tables: BTreeMap<StreamName, TableDefinition>) -> Engine {
         Engine { options: Arc::new(Options { tables, ..Options::clone(&self.options) }), runtime: self.runtime.clone() }
@@ -117,6 +122,7 @@ impl Engine {
         settings.sql_parser.map_string_types_to_utf8view = false;
         let mut datafusion = SessionContext::new_with_config_rt(config, self.runtime.clone());
         datafusion_functions_json::register_all(&mut datafusion)?;
+        limits::functions::bound(&datafusion, self.options.memory_bytes)?;
         let (options, read_bytes_max) = (self.options.clone(), self.options.read_bytes_max.into());
         let context = Arc::new(Context { client, options, window, read_bytes_max, statement: Mutex::default() });
         let (catalog, streams) = (MemoryCatalogProvider::new(), Arc::new(Streams::new(context.clone())));
@@ -143,14 +149,15 @@ impl Context {
 impl Session {
     /// The statements of a text, in which semicolons separate them.
     pub fn parse(text: &str) -> Result<Vec<Parsed>, SqlError> {
-        Ok(DFParser::parse_sql_with_dialect(&thalweg_sql_filter::with_plain_spaces(text), &PostgreSqlDialect {})?
-            .into())
+        limits::check_length(text)?;
+        let text = thalweg_sql_filter::with_plain_spaces(text);
+        limits::check_text(&text)?;
+        Ok(DFParser::parse_sql_with_dialect(&text, &PostgreSqlDialect {})?.into())
     }
 
     /// Starts a statement. Before it returns, no more than samples are read.
     pub async fn run(&self, statement: Parsed) -> Result<Query, SqlError> {
-        let plan = self.plan(statement).await?;
-        self.start(&plan, self.datafusion.state()).await
+        SqlError::catching(async { self.start(&self.plan(statement).await?, self.datafusion.state()).await }).await?
     }
 
     /// As [`Session::run`], however much the statement reads.
@@ -172,6 +179,7 @@ impl Session {
         if !may_only_read(&statement) {
             return Err(only_reads());
         }
+        limits::tables::check(&statement)?;
         let is_show_tables =
             matches!(&statement, Parsed::Statement(it) if matches!(**it, ast::Statement::ShowTables { .. }));
         let statement = if is_show_tables { Session::parse(LIST_STREAMS)?.remove(0) } else { statement };
@@ -221,7 +229,7 @@ impl Query {
 
     /// The next rows; `None` after the last ones.
     pub async fn next(&mut self) -> Result<Option<RecordBatch>, SqlError> {
-        Ok(self.batches.try_next().await?)
+        Ok(SqlError::catching(self.batches.try_next()).await??)
     }
 
     /// A function that says what has been read by the time it is called.

@@ -1,82 +1,52 @@
-//! One connection: its login, and the session that its statements go to afterwards.
+//! A connection after its login, within its own process: checks the texts of its statements, and passes them to its session.
 
 use std::fmt::Debug;
-use std::sync::{Arc, OnceLock};
+use std::io;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use datafusion_postgres::pgwire::api::auth::{self, DefaultServerParameterProvider, StartupHandler};
-use datafusion_postgres::pgwire::api::cancel::{CancelHandler, DefaultCancelHandler};
 use datafusion_postgres::pgwire::api::portal::Portal;
 use datafusion_postgres::pgwire::api::query::{ExtendedQueryHandler, SimpleQueryHandler};
 use datafusion_postgres::pgwire::api::results::Response;
 use datafusion_postgres::pgwire::api::store::PortalStore;
 use datafusion_postgres::pgwire::api::{
-    ClientInfo, ClientPortalStore, ErrorHandler, METADATA_USER, PgWireConnectionState, PgWireServerHandlers,
-    PidSecretKeyGenerator, RandomPidSecretKeyGenerator,
+    ClientInfo, ClientPortalStore, ConnectionHandle, ErrorHandler, PgWireServerHandlers,
 };
-use datafusion_postgres::pgwire::error::{ErrorInfo, PgWireError, PgWireResult};
-use datafusion_postgres::pgwire::messages::startup::Authentication;
+use datafusion_postgres::pgwire::error::{PgWireError, PgWireResult};
+use datafusion_postgres::pgwire::messages::extendedquery::Parse;
 use datafusion_postgres::pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage};
+use datafusion_postgres::pgwire::tokio::process_socket_unix;
 use datafusion_postgres::{DfSessionService, Parser};
-use futures::{Sink, SinkExt};
-use thalweg_client::{Client, Credentials, Reason, Secret};
-use thalweg_types::SystemClock;
+use futures::Sink;
+use tokio::net::UnixStream;
 
-use super::{Listener, cancel, statements};
-use crate::SqlError;
+use super::statements::{self, refusal};
+use super::{CancelKey, cancel};
+use crate::{Session, SqlError, limits};
 
-/// The code of Postgres for a login that is refused.
-const INVALID_AUTHORIZATION: &str = "28000";
-
-pub(super) struct Connection {
-    listener: Arc<Listener>,
-    /// Set by the login.
-    service: OnceLock<DfSessionService>,
+struct Connection {
+    service: DfSessionService,
+    cancel_key: CancelKey,
+    /// Cancels the statement that runs.
+    statement: Arc<ConnectionHandle>,
 }
 
 struct Handlers(Arc<Connection>);
 
-impl Connection {
-    pub(super) fn handlers(listener: Arc<Listener>) -> impl PgWireServerHandlers {
-        Handlers(Arc::new(Connection { listener, service: OnceLock::new() }))
-    }
-
-    fn service(&self) -> &DfSessionService {
-        self.service.get().expect("the protocol passes statements on only after the login")
-    }
-
-    /// A client with these credentials; `None` if the cluster does not accept them.
-    async fn accepted(&self, credentials: Credentials) -> PgWireResult<Option<Client>> {
-        let client = self.listener.client.with_credentials(credentials);
-        match client.cluster().arn_scope().await {
-            Ok(_) => Ok(Some(client)),
-            Err(error) if matches!(error.reason(), Some(Reason::Unauthenticated | Reason::PermissionDenied)) => {
-                Ok(None)
-            }
-            Err(error) => Err(refusal(format!("the cluster does not answer: {error}"))),
-        }
-    }
-
-    /// A client without a key, if the cluster demands none. Otherwise the user has to be asked for one.
-    async fn without_key(&self, peer: &(impl ClientInfo + Sync + ?Sized)) -> PgWireResult<Option<Client>> {
-        let is_trusted = self.listener.is_insecure || peer.socket_addr().ip().to_canonical().is_loopback();
-        if !is_trusted && !peer.is_secure() {
-            return Err(refusal(
-                "the secret would travel in clear text: use TLS, for which the listener needs --certificate",
-            ));
-        }
-        let client = self.accepted(Credentials::from_source(|| None, Arc::new(SystemClock))).await?;
-        if !is_trusted && client.is_some() {
-            return Err(refusal(
-                "the cluster demands no access key, so other machines may ask only if the listener has --insecure",
-            ));
-        }
-        Ok(client)
-    }
+/// Answers the messages that the listener passes on.
+pub(crate) async fn serve_statements(
+    socket: UnixStream,
+    session: Session,
+    cancel_key: CancelKey,
+    statement: Arc<ConnectionHandle>,
+) -> io::Result<()> {
+    let service = statements::service(session).map_err(io::Error::other)?;
+    process_socket_unix(socket, Handlers(Arc::new(Connection { service, cancel_key, statement }))).await
 }
 
-fn refusal(why: impl Into<String>) -> PgWireError {
-    PgWireError::UserError(Box::new(ErrorInfo::new("FATAL".to_owned(), INVALID_AUTHORIZATION.to_owned(), why.into())))
+async fn catching<T>(work: impl Future<Output = PgWireResult<T>>) -> PgWireResult<T> {
+    SqlError::catching(work).await.map_err(refusal)?
 }
 
 #[async_trait]
@@ -87,35 +57,10 @@ impl StartupHandler for Connection {
         C::Error: Debug,
         PgWireError: From<C::Error>,
     {
-        let is_asked = matches!(peer.state(), PgWireConnectionState::AuthenticationInProgress);
-        let client = match message {
-            PgWireFrontendMessage::Startup(startup) => {
-                auth::protocol_negotiation(peer, &startup).await?;
-                auth::save_startup_parameters_to_metadata(peer, &startup);
-                let Some(client) = self.without_key(peer).await? else {
-                    // The cluster checks signatures, so the listener needs the secret itself and no proof of it.
-                    peer.set_state(PgWireConnectionState::AuthenticationInProgress);
-                    return Ok(peer
-                        .send(PgWireBackendMessage::Authentication(Authentication::CleartextPassword))
-                        .await?);
-                };
-                client
-            }
-            PgWireFrontendMessage::PasswordMessageFamily(password) if is_asked => {
-                let id = peer.metadata().get(METADATA_USER).cloned().unwrap_or_default();
-                let key = Credentials::new(id, Secret::new(password.into_password()?.password));
-                let unknown = "the cluster refuses this access key: the user is its id, and the password its secret";
-                self.accepted(key).await?.ok_or_else(|| refusal(unknown))?
-            }
-            _ => return Ok(()),
-        };
-        let service = self.listener.engine.session(client).and_then(statements::service);
-        let _ = self.service.set(service.map_err(|error| refusal(error.to_string()))?);
-        let (process, secret) = RandomPidSecretKeyGenerator::default().generate(peer);
-        peer.set_pid_and_secret_key(process, secret.clone());
-        let (handle, guard) = self.listener.connections.register(process, secret);
-        peer.session_extensions().insert(handle);
-        peer.session_extensions().insert(guard);
+        let PgWireFrontendMessage::Startup(startup) = message else { return Ok(()) };
+        auth::save_startup_parameters_to_metadata(peer, &startup);
+        self.cancel_key.give_to(peer);
+        peer.session_extensions().insert(self.statement.clone());
         let mut parameters = DefaultServerParameterProvider::default();
         (parameters.is_superuser, parameters.default_transaction_read_only) = (false, true);
         auth::finish_authentication(peer, &parameters).await
@@ -131,7 +76,8 @@ impl SimpleQueryHandler for Connection {
         C::Error: Debug,
         PgWireError: From<C::Error>,
     {
-        let mut responses = SimpleQueryHandler::do_query(self.service(), peer, query).await?;
+        limits::check_text(query).map_err(refusal)?;
+        let mut responses = catching(SimpleQueryHandler::do_query(&self.service, peer, query)).await?;
         cancel::allow(peer, &mut responses).await;
         Ok(responses)
     }
@@ -143,7 +89,18 @@ impl ExtendedQueryHandler for Connection {
     type QueryParser = Parser;
 
     fn query_parser(&self) -> Arc<Parser> {
-        self.service().query_parser()
+        self.service.query_parser()
+    }
+
+    async fn on_parse<C>(&self, peer: &mut C, message: Parse) -> PgWireResult<()>
+    where
+        C: ClientInfo + ClientPortalStore + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
+        C::PortalStore: PortalStore<Statement = Self::Statement>,
+        C::Error: Debug,
+        PgWireError: From<C::Error>,
+    {
+        limits::check_text(&message.query).map_err(refusal)?;
+        catching(self.service.on_parse(peer, message)).await
     }
 
     async fn do_query<C>(
@@ -158,7 +115,7 @@ impl ExtendedQueryHandler for Connection {
         C::Error: Debug,
         PgWireError: From<C::Error>,
     {
-        let mut response = ExtendedQueryHandler::do_query(self.service(), peer, portal, rows_max).await?;
+        let mut response = catching(ExtendedQueryHandler::do_query(&self.service, peer, portal, rows_max)).await?;
         cancel::allow(peer, std::slice::from_mut(&mut response)).await;
         Ok(response)
     }
@@ -170,7 +127,7 @@ impl ErrorHandler for Connection {
         if let PgWireError::ApiError(inner) = error {
             let inner = std::mem::replace(inner, String::new().into());
             let known = inner.downcast::<datafusion::error::DataFusionError>();
-            *error = statements::refusal(known.map_or_else(SqlError::invalid, |inner| SqlError::from(*inner)));
+            *error = refusal(known.map_or_else(SqlError::invalid, |inner| SqlError::from(*inner)));
         }
     }
 }
@@ -190,9 +147,5 @@ impl PgWireServerHandlers for Handlers {
 
     fn error_handler(&self) -> Arc<impl ErrorHandler> {
         self.0.clone()
-    }
-
-    fn cancel_handler(&self) -> Arc<impl CancelHandler> {
-        Arc::new(DefaultCancelHandler::new(self.0.listener.connections.clone()))
     }
 }

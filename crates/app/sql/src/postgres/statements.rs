@@ -43,14 +43,17 @@ pub(super) fn service(session: Session) -> Result<DfSessionService, SqlError> {
 
 /// The error with the code that Postgres has for it.
 pub(super) fn refusal(error: SqlError) -> PgWireError {
-    let code = match &error {
+    PgWireError::UserError(Box::new(ErrorInfo::new("ERROR".to_owned(), code(&error).to_owned(), error.to_string())))
+}
+
+pub(super) fn code(error: &SqlError) -> &'static str {
+    match error {
         SqlError::Invalid(_) | SqlError::Exists(_) => "42000",
         SqlError::NotFound(_) => "42P01",
-        SqlError::TooLarge { .. } => "54000",
+        SqlError::TooLarge { .. } | SqlError::Limit(_) => "54000",
         SqlError::Call(error) if error.reason() == Some(Reason::PermissionDenied) => "42501",
         SqlError::Call(_) | SqlError::Read(_) | SqlError::Failed(_) => "58000",
-    };
-    PgWireError::UserError(Box::new(ErrorInfo::new("ERROR".to_owned(), code.to_owned(), error.to_string())))
+    }
 }
 
 struct Planner(Session);

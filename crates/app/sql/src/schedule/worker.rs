@@ -13,10 +13,11 @@ use thalweg_client::{Client, Reason, UnixMillis};
 use thalweg_input::time;
 use thalweg_types::Clock;
 
+use super::computing::{WindowProcesses, WindowRequest};
 use super::progress::{Begun, Cuts, LEASE_MS};
 use super::{Progress, Schedules, Stored, results, window};
+use crate::SqlError;
 use crate::log::Log;
-use crate::{Engine, SqlError};
 
 /// How soon a worker notices a new schedule, or one that another worker has left.
 const LOOK_INTERVAL_MS: u64 = 1_000;
@@ -27,7 +28,7 @@ pub struct Worker {
     /// What `describe` calls it.
     pub name: String,
     /// Computes the queries.
-    pub engine: Engine,
+    pub processes: WindowProcesses,
     /// Reads and writes.
     pub client: Client,
     /// Says when windows are due.
@@ -160,14 +161,10 @@ impl Worker {
     async fn compute(&self, claimed: &Stored, earlier: Option<UnixMillis>) -> Result<(u64, u64), SqlError> {
         let Progress { end, starts, begun, .. } = claimed.progress.clone();
         let cuts = (starts.unwrap_or_default(), begun.map(|begun| begun.ends).unwrap_or_default());
-        let (schedule, engine, client) = (claimed.schedule.clone(), self.engine.clone(), self.client.clone());
-        // A task of its own, so that a query that computes for long does not keep the leases from being renewed.
-        let task = datafusion::common::runtime::SpawnedTask::spawn(async move {
-            let (rows, unfit_rows) = window::compute(&schedule, (&engine, &client), end, cuts).await?;
-            results::write(&client, &schedule, (end, earlier), &rows).await?;
-            Ok((rows.len() as u64, unfit_rows))
-        });
-        task.join().await.map_err(SqlError::failed)?
+        let request = WindowRequest { schedule: claimed.schedule.clone(), end, cuts };
+        let (rows, unfit_rows) = self.processes.compute(&request, &self.client).await?;
+        results::write(&self.client, &claimed.schedule, (end, earlier), &rows).await?;
+        Ok((rows.len() as u64, unfit_rows))
     }
 }
 
