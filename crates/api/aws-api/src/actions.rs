@@ -35,10 +35,15 @@ use crate::call::Call;
 use crate::output::HandlerOutput;
 
 /// Performs a request whose form has been checked.
-pub(crate) async fn perform(gateway: &Gateway, call: &Call, input: Struct) -> Result<HandlerOutput, ApiError> {
+pub(crate) async fn perform(
+    gateway: &Gateway,
+    call: &Call,
+    operation: Operation,
+    input: Struct,
+) -> Result<HandlerOutput, ApiError> {
     gateway.limits().admit_call(call, &input)?;
     // The match names every operation, so that the compiler reports one that has no handler yet.
-    match call.operation {
+    match operation {
         Operation::PutRecord => put_record::handle(gateway, call, input).await,
         Operation::PutRecords => put_records::handle(gateway, call, input).await,
         Operation::GetShardIterator => get_shard_iterator::handle(gateway, call, input).await,

@@ -1,9 +1,10 @@
 //! The context of a request: everything that a handler needs besides the request's members.
 
-use std::sync::Arc;
+use std::borrow::Cow;
+use std::sync::{Arc, OnceLock};
 
-use thalweg_access::Peer;
-use thalweg_aws_protocol::{ApiError, ErrorKind, Operation};
+use thalweg_access::{Caller, Peer};
+use thalweg_aws_protocol::{ApiError, ErrorKind};
 use thalweg_types::{StreamName, StreamNameError, UnixMillis};
 
 use crate::Regions;
@@ -11,8 +12,8 @@ use crate::Regions;
 /// A request that is being handled.
 #[derive(Clone, Debug)]
 pub(crate) struct Call {
-    /// The operation that is requested.
-    pub(crate) operation: Operation,
+    /// The name of the operation that is requested.
+    pub(crate) operation: Cow<'static, str>,
     /// The account of the resources in the request: 12 digits.
     pub(crate) account: Arc<str>,
     /// The region that the answer names.
@@ -25,6 +26,8 @@ pub(crate) struct Call {
     pub(crate) peer: Option<Peer>,
     /// When the request arrived.
     pub(crate) now: UnixMillis,
+    /// What the request is about, for the audit log.
+    pub(crate) subject: OnceLock<String>,
 }
 
 /// Which streams a request can name.
@@ -68,6 +71,11 @@ impl RegionScope {
 }
 
 impl Call {
+    /// A request has no caller only if this node accepts unsigned requests.
+    pub(crate) fn caller(&self) -> Option<Caller> {
+        Some(Caller { key: self.principal.clone()?, peer: self.peer })
+    }
+
     /// Ends a dry run here: returns the error that means that the request would have succeeded.
     pub(crate) fn end_dry_run(&self, dry_run: bool) -> Result<(), ApiError> {
         if !dry_run {

@@ -11,18 +11,23 @@ mod protocol;
 mod reports;
 mod request;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
+use ::http::Response;
 use ::http::header::CONTENT_ENCODING;
 use ::http::request::Parts;
+use axum::body::Body;
 use bytes::Bytes;
-use thalweg_access::{AuditedCall, Caller, Resources};
+use thalweg_access::{Caller, Resources};
 use thalweg_aws_protocol::error::excerpt;
 use thalweg_aws_protocol::{ApiError, ErrorKind};
+use thalweg_proto::origin::RequestId;
 use thalweg_proto::v1::KclReport;
 
 use crate::Gateway;
-use crate::authorization::signature;
+use crate::call::Call;
+use crate::pipeline::{Api, Intent};
 pub(crate) use protocol::Protocol;
 
 /// Takes what applications of the KCL have reported to this node.
@@ -35,29 +40,63 @@ const OPERATION: &str = "PutMetricData";
 /// The name by which requests are counted.
 pub(crate) const COUNTED_NAME: &str = "cloudwatch:PutMetricData";
 
-/// Performs a request whose body has arrived, and returns what the KCL reports in it.
-pub(crate) async fn perform(
-    gateway: &Gateway,
-    protocol: Protocol,
-    parts: &Parts,
-    body: &Bytes,
-) -> Result<Vec<KclReport>, ApiError> {
-    let key = signature::identify(gateway, SCOPE, parts, body).await?.access_key;
-    let body = request::unpacked(parts.headers.get(CONTENT_ENCODING).map(|value| value.as_bytes()), body)?;
-    let operation = protocol.operation(parts, &body);
-    if operation != OPERATION {
-        let text = format!(
-            "Thalweg does not have the operation `{}` of CloudWatch, only {OPERATION}; read the metrics at /metrics on \
-             the admin port",
-            excerpt(operation)
-        );
-        return Err(ApiError::new(ErrorKind::UnknownOperation, text));
+/// A request to CloudWatch.
+pub(crate) struct CloudWatchApi<'a> {
+    pub(crate) protocol: Protocol,
+    pub(crate) request_id: RequestId,
+    pub(crate) sink: &'a KclReportSink,
+}
+
+impl Api for CloudWatchApi<'_> {
+    /// The namespace, and what the KCL reports in it.
+    type Request = (String, Vec<KclReport>);
+    type Error = ApiError;
+
+    fn scope(&self) -> &'static str {
+        SCOPE
     }
-    let data = request::parse(protocol, &body)?;
-    if let Some(key) = key {
-        authorize(gateway, &Caller { key, peer: parts.extensions.get().copied() }, &data.namespace)?;
+
+    fn counted_name(&self) -> Cow<'_, str> {
+        COUNTED_NAME.into()
     }
-    Ok(reports::of(&data))
+
+    fn parse(&self, parts: &Parts, body: Bytes) -> Result<(Intent, Self::Request), ApiError> {
+        let body = request::unpacked(parts.headers.get(CONTENT_ENCODING).map(|value| value.as_bytes()), &body)?;
+        let operation = self.protocol.operation(parts, &body);
+        if operation != OPERATION {
+            let text = format!(
+                "Thalweg does not have the operation `{}` of CloudWatch, only {OPERATION}; read the metrics at /metrics \
+                 on the admin port",
+                excerpt(operation)
+            );
+            return Err(ApiError::new(ErrorKind::UnknownOperation, text));
+        }
+        let data = request::parse(self.protocol, &body)?;
+        let intent = Intent { operation: OPERATION.into(), is_change: false, subject: Some(data.namespace.clone()) };
+        let reports = reports::of(&data);
+        Ok((intent, (data.namespace, reports)))
+    }
+
+    async fn perform(
+        &self,
+        gateway: &Gateway,
+        call: &Call,
+        request: Self::Request,
+    ) -> Result<Response<Body>, ApiError> {
+        let (namespace, mut reports) = request;
+        if let Some(caller) = call.caller() {
+            authorize(gateway, &caller, &namespace)?;
+            // A report that names a stream appears among the readers of that stream.
+            let is_known = |name| gateway.access().lists_stream(&caller, "ListStreams", &name);
+            reports.retain(|report| call.scope.name(&report.stream).ok().is_none_or(is_known));
+        }
+        (self.sink)(reports);
+        Ok(self.protocol.respond(&Ok(()), self.request_id.as_str()))
+    }
+
+    fn refuse(&self, error: ApiError) -> Response<Body> {
+        self.protocol.respond(&Err(error), self.request_id.as_str())
+    }
 }
 
 /// A key that is limited to names needs the namespace among them. The policy of a stream of that name has no say.
@@ -69,9 +108,6 @@ fn authorize(gateway: &Gateway, caller: &Caller, namespace: &str) -> Result<(), 
              in `--allow` and the namespace in `--streams`",
             caller.key
         );
-        let call =
-            AuditedCall { key: Some(&caller.key), peer: caller.peer, action: OPERATION, stream: Some(namespace) };
-        gateway.access().audit(&call, Err(&text));
         ApiError::new(ErrorKind::AccessDenied, text)
     })
 }

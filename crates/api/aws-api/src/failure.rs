@@ -128,6 +128,7 @@ fn kind_of(reason: Reason) -> ErrorKind {
             ErrorKind::ResourceNotFound
         }
         Reason::AlreadyExists | Reason::InUse => ErrorKind::ResourceInUse,
+        Reason::PermissionDenied => ErrorKind::AccessDenied,
         Reason::LimitExceeded => ErrorKind::LimitExceeded,
         Reason::Throttled => ErrorKind::ProvisionedThroughputExceeded,
         Reason::DiskFull => ErrorKind::ServiceUnavailable,

@@ -1,45 +1,34 @@
-//! The front itself: handles one request from its bytes to its answer.
-//!
-//! Checks are in the service's order: method and headers, body, operation, signature, types,
-//! constraints, permission, then the checks of the handler.
+//! The front itself: what all requests share, and the choice of the service that a request is for.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ::http::{Request, Response};
 use axum::Router;
 use axum::body::Body;
-use bytes::Bytes;
-use thalweg_access::{Access, AuditedCall, Auth, CallCounts, caller_name, cut_for_log};
+use thalweg_access::{Access, AuditedCall, Auth, CallCounts, cut_for_log};
 use thalweg_aws_protocol::token::TokenKey;
-use thalweg_aws_protocol::{
-    ApiError, ErrorKind, FirehoseOperation, Operation, Service, ServiceOperation, codec, validate,
-};
+use thalweg_aws_protocol::{ApiError, ErrorKind};
 use thalweg_catalog::Catalog;
 use thalweg_client::tables::Tables;
 use thalweg_client::{Client, Producers};
 use thalweg_memory::{Purpose, Reservation, Share};
 use thalweg_proto::failure_log::FailureLog;
-use thalweg_proto::origin::{self, Origin};
+use thalweg_proto::origin::RequestId;
 use thalweg_types::{Clock, UnixMillis};
 use tokio::sync::{Semaphore, watch};
-use tracing::Instrument;
 
-use crate::actions::queues::receive::{self, LongPolls};
-use crate::authorization::authorize::authorize;
-use crate::authorization::signature::{self, SignatureInfo};
-use crate::call::{Call, RegionScope};
+use crate::actions::queues::receive::LongPolls;
+use crate::authorization::signature;
 use crate::cloudwatch::{self, KclReportSink};
 use crate::http::request_ids::RequestIds;
 use crate::http::{self, AnswerMemory, BodyMemory, Head, STALL_MAX};
 use crate::limits::Limits;
-use crate::monitoring::changes;
 use crate::monitoring::metrics::Metrics;
-use crate::output::HandlerOutput;
+use crate::pipeline::{self, reason_of};
 use crate::resources::freshness::Freshness;
 use crate::resources::shard_ends::ShardEnds;
-use crate::{GatewayConfig, actions, firehose, lambda, tables};
+use crate::{GatewayConfig, kinesis, lambda, tables};
 
 /// The parts of a gateway.
 pub struct GatewayParts {
@@ -113,7 +102,7 @@ impl Gateway {
             ends,
             bodies: BodyMemory::new(memory.share(Purpose::Requests).clone()),
             metrics,
-            calls: Arc::new(CallCounts::new(counted_names().chain([cloudwatch::COUNTED_NAME.to_owned()]))),
+            calls: Arc::new(CallCounts::new(Gateway::operations())),
             account,
             config,
         };
@@ -171,125 +160,44 @@ impl Gateway {
     pub(crate) async fn serve(&self, request: Request<Body>) -> Response<Body> {
         let (parts, body) = request.into_parts();
         let stamp = http::Stamp::new(&self.inner.ids, &parts.headers, self.now());
-        if let Some(operation) = tables::operation_of(&parts) {
-            let span = origin::span(&stamp.request_id());
-            return stamp.on(tables::serve(self, operation, &parts, body).instrument(span).await);
+        let response = self.route(stamp.request_id(), &parts, body).await;
+        stamp.on(response)
+    }
+
+    async fn route(&self, id: RequestId, parts: &::http::request::Parts, body: Body) -> Response<Body> {
+        if let Some(api) = tables::TableApi::of(parts) {
+            return pipeline::serve(self, api, id, parts, body).await;
         }
         // A request that this node does not check for a signature needs none, so its page is known to be refused.
-        let refused =
-            self.access().auth() == Auth::Off && http::check_page(&parts, &self.config().web_origins).is_err();
+        let refused = self.access().auth() == Auth::Off && http::check_page(parts, &self.config().web_origins).is_err();
         if let Some(answer) =
-            http::preflight(&parts, refused).or_else(|| http::welcome(&parts, self.config().has_console))
+            http::preflight(parts, refused).or_else(|| http::welcome(parts, self.config().has_console))
         {
-            return stamp.on(answer);
+            return answer;
         }
-        if let Some(protocol) = cloudwatch::Protocol::of(&parts) {
-            return self.serve_cloudwatch(protocol, stamp, &parts, body).await;
+        if let Some(protocol) = cloudwatch::Protocol::of(parts) {
+            let api = cloudwatch::CloudWatchApi { protocol, request_id: id.clone(), sink: &self.kcl_reports };
+            return pipeline::serve(self, api, id, parts, body).await;
         }
-        if lambda::is_asked(&parts) {
-            return lambda::serve(self, stamp, &parts, body).await;
+        if let Some(api) = lambda::LambdaApi::of(parts) {
+            return pipeline::serve(self, api, id, parts, body).await;
         }
-        let head = match Head::read(&parts) {
-            Ok(head) => head,
-            Err(rejection) => return stamp.on(rejection.into_response()),
-        };
-        let request_id = stamp.request_id();
-        let span = origin::span(&request_id);
-        let origin = Origin { request_id: Some(request_id), caller: None };
-        let answered = origin.run(self.receive(&head, &parts, body)).instrument(span.clone()).await;
-        if let Err(error) = &answered {
-            span.in_scope(|| self.log_failure(&head.operation, error));
+        match Head::read(parts) {
+            Ok(head) => pipeline::serve(self, kinesis::KinesisApi(head), id, parts, body).await,
+            Err(rejection) => rejection.into_response(),
         }
-        self.inner
-            .calls
-            .note(&counted_name(head.service, &head.operation), answered.as_ref().err().map(|error| error.kind.name()));
-        stamp.on(http::respond(head.format, answered))
     }
 
-    async fn receive(
-        &self,
-        head: &Head,
-        parts: &::http::request::Parts,
-        body: Body,
-    ) -> Result<HandlerOutput, ApiError> {
-        let body = self.inner.bodies.read(body, &parts.headers).await?;
-        self.answer(head, parts, &body.bytes).await
-    }
-
-    async fn answer(
-        &self,
-        head: &Head,
-        parts: &::http::request::Parts,
-        body: &Bytes,
-    ) -> Result<HandlerOutput, ApiError> {
-        if body.is_empty() {
-            return Err(ApiError::bare(ErrorKind::Serialization));
-        }
-        let now = self.inner.clock.now();
-        let (operation, caller) = match self.identify(head, parts, body, now) {
-            Ok(identified) => identified,
-            // The service parses the body before it checks the signature, so a malformed body is reported first.
-            Err(error) => {
-                self.slow_down(parts, &error).await;
-                return Err(codec::check_well_formed(head.format, body).err().unwrap_or(error));
-            }
-        };
-        if caller.access_key.is_none() {
-            http::check_page(parts, &self.config().web_origins)?;
-        }
-        if let ServiceOperation::Firehose(operation) = operation {
-            firehose::check_size(operation, body.len())?;
-        }
-        if let ServiceOperation::Kinesis(operation) = operation {
-            receive::check_size(operation, body.len())?;
-        }
-        let input = codec::decode(head.format, operation.input(), body)?;
-        validate::validate(operation, &input)?;
-        let region = caller.region.unwrap_or_else(|| self.inner.config.region.clone());
-        let (account, peer) = (self.inner.account.clone(), parts.extensions.get().copied());
-        let scope = RegionScope::new(self.inner.config.regions, &self.inner.config.region, &region);
-        let action = match operation {
-            ServiceOperation::Kinesis(operation) => operation,
-            // The only operation on a stream that Firehose performs for its callers as they send it.
-            ServiceOperation::Firehose(_) => Operation::PutRecords,
-        };
-        let call = Call { operation: action, account, region, scope, principal: caller.access_key, peer, now };
-        let is_change = changes::is_change(operation.name());
-        let names = [
-            "StreamName",
-            "StreamARN",
-            "ResourceARN",
-            "ConsumerARN",
-            "DeliveryStreamName",
-            "ChannelARN",
-            "ChannelName",
-            "QueueARN",
-            "QueueName",
-        ];
-        let stream = names.iter().find_map(|name| input.text(name));
-        let stream = stream.filter(|_| is_change).map(str::to_owned);
-        let caller = if is_change { caller_name(call.principal.as_deref(), peer) } else { None };
-        let work = async {
-            if let ServiceOperation::Firehose(operation) = operation {
-                return firehose::perform(self, &call, operation, input).await;
-            }
-            authorize(self, &call, &input).await?;
-            actions::perform(self, &call, input).await
-        };
-        let outcome = Origin { caller, ..Origin::current() }.run(work).await;
-        let is_refused = outcome.as_ref().is_err_and(|error| error.kind == ErrorKind::AccessDenied);
-        if is_change || is_refused {
-            let (key, stream) = (call.principal.as_deref(), stream.as_deref());
-            let audited = AuditedCall { key, peer, action: operation.name(), stream };
-            self.access().audit(&audited, outcome.as_ref().map(|_| ()).map_err(reason_of));
-        }
-        outcome
+    /// The operations of all services by their names in metrics, such as `PutRecord` and `lambda:Invoke`.
+    pub fn operations() -> impl Iterator<Item = String> {
+        let others = tables::counted_names().chain(lambda::counted_names());
+        kinesis::counted_names().chain(others).chain([cloudwatch::COUNTED_NAME.to_owned()])
     }
 
     /// Notes that records of a request were not written although the request has another answer than an error.
-    pub(crate) fn note_failed_records(&self, operation: Operation, error: &ApiError) {
-        self.inner.calls.note_part(operation.name(), error.kind.name());
-        self.log_failure(operation.name(), error);
+    pub(crate) fn note_failed_records(&self, operation: &str, error: &ApiError) {
+        self.inner.calls.note_part(operation, error.kind.name());
+        self.log_failure(operation, error);
     }
 
     pub(crate) fn log_failure(&self, operation: &str, error: &ApiError) {
@@ -317,40 +225,8 @@ impl Gateway {
         }
     }
 
-    /// Returns the operation of the request and its authenticated caller.
-    fn identify(
-        &self,
-        head: &Head,
-        parts: &::http::request::Parts,
-        body: &Bytes,
-        now: UnixMillis,
-    ) -> Result<(ServiceOperation, SignatureInfo), ApiError> {
-        let operation = head.service.operation(&head.operation).ok_or(ApiError::bare(ErrorKind::UnknownOperation))?;
-        // A node that has just started has no streams and keys in its catalog yet. It must not answer
-        // that they do not exist, because clients give up on such an answer.
-        if self.catalog().cluster().is_none() {
-            return Err(not_formed());
-        }
-        Ok((operation, signature::authenticate(self, head.service, parts, body, now)?))
-    }
-
-    async fn serve_cloudwatch(
-        &self,
-        protocol: cloudwatch::Protocol,
-        stamp: http::Stamp,
-        parts: &::http::request::Parts,
-        body: Body,
-    ) -> Response<Body> {
-        let work = async {
-            let body = self.inner.bodies.read(body, &parts.headers).await?;
-            cloudwatch::perform(self, protocol, parts, &body.bytes).await.map(&*self.kcl_reports)
-        };
-        let (request_id, outcome) = (stamp.request_id(), work.await);
-        if let Err(error) = &outcome {
-            origin::span(&request_id).in_scope(|| self.log_failure(cloudwatch::COUNTED_NAME, error));
-        }
-        self.inner.calls.note(cloudwatch::COUNTED_NAME, outcome.as_ref().err().map(|error| error.kind.name()));
-        stamp.on(protocol.respond(&outcome, request_id.as_str()))
+    pub(crate) fn account(&self) -> Arc<str> {
+        self.inner.account.clone()
     }
 
     pub(crate) fn client(&self) -> &Client {
@@ -464,24 +340,6 @@ impl Gateway {
         let key = TokenKey::new(secrets.next().expect("a cluster has a secret"));
         Ok(secrets.fold(key, TokenKey::or))
     }
-}
-
-/// The name by which an operation is counted. Both services have a `PutRecord`.
-fn counted_name(service: Service, operation: &str) -> Cow<'_, str> {
-    match service {
-        Service::Kinesis => operation.into(),
-        Service::Firehose => format!("{service}:{operation}").into(),
-    }
-}
-
-fn counted_names() -> impl Iterator<Item = String> {
-    let kinesis = Operation::ALL.iter().map(|operation| counted_name(Service::Kinesis, operation.name()));
-    let firehose = FirehoseOperation::ALL.iter().map(|operation| counted_name(Service::Firehose, operation.name()));
-    kinesis.chain(firehose).map(Cow::into_owned).chain(tables::counted_names()).chain(lambda::counted_names())
-}
-
-fn reason_of(error: &ApiError) -> &str {
-    error.message.as_deref().unwrap_or(error.kind.name())
 }
 
 pub(crate) fn not_formed() -> ApiError {

@@ -11,24 +11,21 @@ mod manage;
 mod mapping;
 mod route;
 
+use std::borrow::Cow;
+
 use ::http::request::Parts;
-use ::http::{Response, StatusCode};
+use ::http::{HeaderMap, Response, StatusCode};
 use axum::body::Body;
 use axum::response::IntoResponse;
 use bytes::Bytes;
 use serde_json::Value;
-use thalweg_access::{AuditedCall, caller_name};
-use thalweg_aws_protocol::{ApiError, ErrorKind, Operation};
-use thalweg_proto::origin::{self, Origin};
-use tracing::Instrument;
 
-use crate::authorization::signature;
-use crate::call::{Call, RegionScope};
-use crate::{Gateway, http};
+use crate::Gateway;
+use crate::call::Call;
+use crate::pipeline::{Api, Intent};
 use error::LambdaError;
 use manage::Mappings;
 pub(crate) use mapping::function_name;
-pub(crate) use route::is_asked;
 use route::{LambdaOperation, Route};
 
 /// The name of the service in signatures.
@@ -45,62 +42,61 @@ pub(crate) fn counted_names() -> impl Iterator<Item = String> {
     LambdaOperation::ALL.iter().map(|operation| counted_name(&operation.name()))
 }
 
-/// Answers a request for which [`is_asked`] holds.
-pub(crate) async fn serve(gateway: &Gateway, stamp: http::Stamp, parts: &Parts, body: Body) -> Response<Body> {
-    let (route, span) = (Route::of(parts), origin::span(&stamp.request_id()));
-    let name = counted_name(&route.as_ref().map(|route| route.operation.name()).unwrap_or_default());
-    let origin = Origin { request_id: Some(stamp.request_id()), caller: None };
-    let answered = origin.run(answer(gateway, route, parts, body)).instrument(span.clone()).await;
-    if let Err(error) = &answered {
-        span.in_scope(|| gateway.log_failure(&name, &ApiError::new(error.kind, error.message.clone())));
-    }
-    gateway.calls().note(&name, answered.as_ref().err().map(|error| error.name));
-    stamp.on(answered.unwrap_or_else(LambdaError::into_response))
+/// A request to Lambda.
+pub(crate) struct LambdaApi<'a> {
+    route: Result<Route, LambdaError>,
+    headers: &'a HeaderMap,
 }
 
-async fn answer(
-    gateway: &Gateway,
-    route: Result<Route, LambdaError>,
-    parts: &Parts,
-    body: Body,
-) -> Result<Response<Body>, LambdaError> {
-    // The memory for bodies is not held while a function runs. Its inbox has a bound of its own.
-    let body = gateway.bodies().read(body, &parts.headers).await?.bytes;
-    let (route, call) = (route?, identify(gateway, parts, &body).await?);
-    let (operation, mappings) = (route.operation, Mappings::new(gateway, &call));
-    let caller = if operation.is_change() { caller_name(call.principal.as_deref(), call.peer) } else { None };
-    let work = async {
-        if operation == LambdaOperation::Invoke {
-            return invoke::perform(gateway, &call, &route.subject, &parts.headers, body).await;
-        }
-        if body.len() > REQUEST_BYTES_MAX {
+impl LambdaApi<'_> {
+    /// `None` for a request to another service.
+    pub(crate) fn of(parts: &Parts) -> Option<LambdaApi<'_>> {
+        route::is_asked(parts).then(|| LambdaApi { route: Route::of(parts), headers: &parts.headers })
+    }
+
+    fn route(&self) -> Result<&Route, LambdaError> {
+        self.route.as_ref().map_err(Clone::clone)
+    }
+}
+
+impl Api for LambdaApi<'_> {
+    type Request = Bytes;
+    type Error = LambdaError;
+
+    /// A function may run for minutes, and its inbox counts the event.
+    const HOLDS_BODY: bool = false;
+
+    fn scope(&self) -> &'static str {
+        SERVICE
+    }
+
+    fn counted_name(&self) -> Cow<'_, str> {
+        counted_name(&self.route().map(|route| route.operation.name()).unwrap_or_default()).into()
+    }
+
+    fn admit(&self, _: &Bytes) -> Result<(), LambdaError> {
+        self.route().map(drop)
+    }
+
+    fn parse(&self, _: &Parts, body: Bytes) -> Result<(Intent, Bytes), LambdaError> {
+        let operation = self.route()?.operation;
+        if operation != LambdaOperation::Invoke && body.len() > REQUEST_BYTES_MAX {
             return Err(LambdaError::too_large(body.len(), REQUEST_BYTES_MAX));
         }
-        mappings.perform(&route, &body).await
-    };
-    let outcome = Origin { caller, ..Origin::current() }.run(work).await;
-    if operation.is_change() || outcome.as_ref().is_err_and(|error| error.kind == ErrorKind::AccessDenied) {
-        let (key, action, stream) = (call.principal.as_deref(), operation.name(), mappings.stream());
-        let audited = AuditedCall { key, peer: call.peer, action: &action, stream: stream.as_deref() };
-        gateway.access().audit(&audited, outcome.as_ref().map(drop).map_err(|error| error.message.as_str()));
+        Ok((Intent { operation: operation.name().into(), is_change: operation.is_change(), subject: None }, body))
     }
-    outcome
-}
 
-async fn identify(gateway: &Gateway, parts: &Parts, body: &Bytes) -> Result<Call, ApiError> {
-    let caller = signature::identify(gateway, SERVICE, parts, body).await?;
-    let (config, now) = (gateway.config(), gateway.now());
-    let region = caller.region.unwrap_or_else(|| config.region.clone());
-    Ok(Call {
-        // What a mapping does to its stream.
-        operation: Operation::GetRecords,
-        account: config.account.as_str().into(),
-        scope: RegionScope::new(config.regions, &config.region, &region),
-        region,
-        principal: caller.access_key,
-        peer: parts.extensions.get().copied(),
-        now,
-    })
+    async fn perform(&self, gateway: &Gateway, call: &Call, body: Bytes) -> Result<Response<Body>, LambdaError> {
+        let route = self.route()?;
+        match route.operation {
+            LambdaOperation::Invoke => invoke::perform(gateway, call, &route.subject, self.headers, body).await,
+            _ => Mappings::new(gateway, call).perform(route, &body).await,
+        }
+    }
+
+    fn refuse(&self, error: LambdaError) -> Response<Body> {
+        error.into_response()
+    }
 }
 
 fn json(status: StatusCode, body: &Value) -> Response<Body> {

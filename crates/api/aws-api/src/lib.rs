@@ -6,7 +6,8 @@
 //!                                                          (access crate)      │    client (changes, records)
 //!                                                                              catalog image (reads)
 //! ```
-//! Read in this order: [`Gateway`] (one request from its bytes to its answer), [`http`] (the checks before a body is
+//! Read in this order: [`Gateway`] (which service a request is for), [`pipeline`] (the steps of every request),
+//! [`kinesis`] (one service in it), [`http`] (the checks before a body is
 //! parsed), [`resources`] (what a request names, and whether it exists), [`authorization`], [`actions`] (the handlers),
 //! [`conversions`] (values of the API and of the cluster), [`failure`] (the only mapping from the cluster's errors to
 //! Kinesis errors). [`firehose`] and [`lambda`] have other APIs, [`cloudwatch`] takes the metrics of the KCL, and
@@ -26,10 +27,12 @@ mod failure;
 mod firehose;
 mod gateway;
 mod http;
+mod kinesis;
 mod lambda;
 mod limits;
 mod monitoring;
 mod output;
+mod pipeline;
 mod resources;
 mod subscription;
 mod tables;

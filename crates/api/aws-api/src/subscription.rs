@@ -1,5 +1,5 @@
 //! A running subscription: sends the pages of a shard as events until the shard ends, five minutes have
-//! passed, another subscription takes over, or the consumer or its stream is deleted.
+//! passed, another subscription takes over, the consumer or its stream is deleted, or the caller loses its right.
 //!
 //! A consumer may have a rate limit. After an event there is then a pause, in which only empty events
 //! are sent, as they are when no records are written.
@@ -23,6 +23,7 @@ use thalweg_types::ShardId;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
+use crate::authorization::permit::Revocation;
 use crate::conversions::{present, read};
 use crate::http::{PIECE_BYTES, STALL_MAX};
 use crate::monitoring::metrics::FollowerState;
@@ -160,12 +161,12 @@ impl Subscription {
     /// The frames of the subscription, in pieces. A separate task creates each frame when the previous ones have
     /// been taken, because a connection without room does not poll the stream, and would not notice the end of
     /// the subscription. Frames contain their length, so a client never takes a truncated frame for a whole one.
-    pub(crate) fn frames(mut self) -> BoxStream<'static, Bytes> {
+    pub(crate) fn frames(mut self, mut revoked: Revocation) -> BoxStream<'static, Bytes> {
         let (pieces, taken) = mpsc::channel(1);
         let given_up = self.ends + STALL_MAX;
         tokio::spawn(async move {
             let send_all = async {
-                while let Some(frame) = self.frame().await {
+                while let Some(frame) = self.frame_unless(&mut revoked).await {
                     // If there is no room, the subscription ends, and the consumer subscribes again at
                     // the same position.
                     let Some(_room) = self.gateway.room_for_event(frame.len()).await else { return };
@@ -185,6 +186,17 @@ impl Subscription {
             }
         });
         futures::stream::unfold(taken, |mut taken| async move { Some((taken.recv().await?, taken)) }).boxed()
+    }
+
+    async fn frame_unless(&mut self, revoked: &mut Revocation) -> Option<Bytes> {
+        if matches!(self.next, Next::Hello(_) | Next::Nothing) {
+            return self.frame().await;
+        }
+        tokio::select! {
+            biased;
+            why = revoked => Some(self.end(&why)),
+            frame = self.frame() => frame,
+        }
     }
 
     async fn frame(&mut self) -> Option<Bytes> {
@@ -384,7 +396,7 @@ mod tests {
         let tail = gateway.client().tail(&stream.name, shard, Position::TrimHorizon, TailOptions::default());
         let consumer = stream.consumers["reader"].clone();
         let begun = Subscription::begin(gateway.clone(), stream, shard, consumer, tail, first, Instant::now());
-        (gateway, begun.frames())
+        (gateway, begun.frames(Box::pin(std::future::pending())))
     }
 
     #[tokio::test(start_paused = true)]

@@ -12,26 +12,38 @@ mod answer;
 mod authorize;
 mod policies;
 
+use std::borrow::Cow;
+
 use ::http::request::Parts;
 use ::http::{Method, Response};
 use axum::body::Body;
+use bytes::Bytes;
+use serde_json::{Value, json};
 use thalweg_client::tables::{Operation, Refusal, Request, limits};
 
-use crate::authorization::signature;
-use crate::{Gateway, Regions, http};
+use crate::call::{Call, RegionScope};
+use crate::pipeline::{Api, Intent};
+use crate::{Gateway, http};
 use answer::Failure;
 use authorize::TableCall;
 pub(crate) use policies::TablePolicies;
 
 /// The service in the scope of a signature, and before the operation in counts and in the audit log.
 const SERVICE: &str = "dynamodb";
+/// Default number of names in an answer.
+const NAMES_PER_PAGE: usize = 100;
 /// The memory that is reserved for a page of items.
 const PAGE: http::PageSize = http::PageSize { bytes: limits::PAGE_BYTES_MAX as u32, records: 0 };
 
-/// The name of the operation, if the request is one to DynamoDB.
-pub(crate) fn operation_of(parts: &Parts) -> Option<&str> {
-    let target = parts.headers.get("x-amz-target").filter(|_| parts.method == Method::POST)?;
-    target.to_str().ok()?.strip_prefix("DynamoDB_20120810.")
+/// A request to DynamoDB, with the name of its operation.
+pub(crate) struct TableApi<'a>(&'a str);
+
+impl TableApi<'_> {
+    /// `None` for a request to another service.
+    pub(crate) fn of(parts: &Parts) -> Option<TableApi<'_>> {
+        let target = parts.headers.get("x-amz-target").filter(|_| parts.method == Method::POST)?;
+        target.to_str().ok()?.strip_prefix("DynamoDB_20120810.").map(TableApi)
+    }
 }
 
 /// The names by which the operations are counted.
@@ -44,47 +56,71 @@ fn counted_name(operation: &str) -> String {
     format!("{SERVICE}:{operation}")
 }
 
-/// Answers a request.
-pub(crate) async fn serve(gateway: &Gateway, operation: &str, parts: &Parts, body: Body) -> Response<Body> {
-    let (name, outcome) = (counted_name(operation), perform(gateway, operation, parts, body).await);
-    gateway.calls().note(&name, outcome.as_ref().err().map(Failure::name));
-    if let Some(error) = outcome.as_ref().err().and_then(Failure::to_log) {
-        gateway.log_failure(&name, &error);
+impl Api for TableApi<'_> {
+    type Request = (Operation, Request, Bytes);
+    type Error = Failure;
+
+    fn scope(&self) -> &'static str {
+        SERVICE
     }
-    outcome.unwrap_or_else(Failure::into_response)
+
+    fn counted_name(&self) -> Cow<'_, str> {
+        counted_name(self.0).into()
+    }
+
+    fn parse(&self, _: &Parts, body: Bytes) -> Result<(Intent, Self::Request), Failure> {
+        let operation = Operation::of_dynamodb(self.0)?;
+        let request = Request::parse(operation, &body)?;
+        let subject =
+            request.actions(operation).first().and_then(|(_, table)| *table).map(|table| format!("table/{table}"));
+        let intent = Intent { operation: counted_name(self.0).into(), is_change: operation.changes_table(), subject };
+        Ok((intent, (operation, request, body)))
+    }
+
+    async fn perform(&self, gateway: &Gateway, call: &Call, request: Self::Request) -> Result<Response<Body>, Failure> {
+        let (operation, request, body) = request;
+        check_region(gateway, call)?;
+        let call = TableCall { gateway, region: &call.region, caller: call.caller() };
+        call.authorize(operation, &request).await?;
+        call.check_policy(&request)?;
+        let room = match operation {
+            Operation::ListTables => return Ok(answer::respond(page(call.listed().await?, &body), None)),
+            Operation::Scan | Operation::Query => Some(gateway.answers().room(PAGE).await?),
+            _ => None,
+        };
+        let outcome = gateway.tables().call_checked(operation, body, &request).await;
+        if operation.changes_table() {
+            gateway.table_policies().forget();
+        }
+        let describes = operation.changes_table() || operation == Operation::DescribeTable;
+        Ok(answer::respond(
+            if describes { answer::with_arns(outcome?, |table| call.arn(table)) } else { outcome? },
+            room,
+        ))
+    }
+
+    fn refuse(&self, error: Failure) -> Response<Body> {
+        error.into_response()
+    }
 }
 
-async fn perform(gateway: &Gateway, name: &str, parts: &Parts, body: Body) -> Result<Response<Body>, Failure> {
-    let body = gateway.bodies().read(body, &parts.headers).await?;
-    let signed = signature::identify(gateway, SERVICE, parts, &body.bytes).await?;
-    let operation = Operation::of_dynamodb(name)?;
-    let request = Request::parse(operation, &body.bytes)?;
-    let region = region(gateway, signed.region.as_deref())?;
-    let call = TableCall { gateway, region, key: signed.access_key.as_deref(), peer: parts.extensions.get().copied() };
-    call.authorize(operation, &request).await?;
-    call.check_policy(&request)?;
-    let room = match operation {
-        Operation::Scan | Operation::Query => Some(gateway.answers().room(PAGE).await?),
-        _ => None,
+/// The page of these names for a valid request to ListTables.
+fn page(mut names: Vec<String>, request: &[u8]) -> Bytes {
+    let request: Value = serde_json::from_slice(request).unwrap_or_default();
+    names.retain(|name| Some(name.as_str()) > request["ExclusiveStartTableName"].as_str());
+    let limit = request["Limit"].as_u64().map_or(NAMES_PER_PAGE, |limit| limit as usize);
+    let page = match names.len() > limit {
+        true => json!({ "TableNames": names[..limit], "LastEvaluatedTableName": names[..limit].last() }),
+        false => json!({ "TableNames": names }),
     };
-    let outcome = gateway.tables().call_checked(operation, body.bytes.clone(), &request).await;
-    if operation.changes_table() {
-        gateway.table_policies().forget();
-        let table = request.actions(operation).first().and_then(|(_, table)| *table);
-        let why = outcome.as_ref().err().map(ToString::to_string);
-        call.audit(name, table, why.as_deref().map_or(Ok(()), Err));
-    }
-    let describes = operation.changes_table() || operation == Operation::DescribeTable;
-    Ok(answer::respond(if describes { answer::with_arns(outcome?, |table| call.arn(table)) } else { outcome? }, room))
+    page.to_string().into()
 }
 
-/// The region that the answer names. Applications of the same name in separate regions must not share their leases.
-fn region<'a>(gateway: &'a Gateway, signed: Option<&'a str>) -> Result<&'a str, Refusal> {
-    let own = gateway.config().region.as_str();
-    match signed.unwrap_or(own) {
-        region if region != own && gateway.config().regions == Regions::Separate => Err(Refusal::invalid(format!(
-            "This cluster keeps regions separate, and has lease tables only in {own}; use that region for DynamoDB"
-        ))),
-        region => Ok(region),
-    }
+/// Applications of the same name in separate regions must not share their leases.
+fn check_region(gateway: &Gateway, call: &Call) -> Result<(), Refusal> {
+    let RegionScope::Other(_) = call.scope else { return Ok(()) };
+    let own = &gateway.config().region;
+    Err(Refusal::invalid(format!(
+        "This cluster keeps regions separate, and has lease tables only in {own}; use that region for DynamoDB"
+    )))
 }

@@ -55,7 +55,8 @@ pub(crate) fn gateway(catalog: Catalog, auth: Auth) -> Gateway {
 /// A call of an operation, signed with the key `someone`.
 pub(crate) fn call(operation: Operation, region: &str) -> Call {
     Call {
-        operation,
+        operation: operation.name().into(),
+        subject: Default::default(),
         account: ACCOUNT.into(),
         region: region.to_owned(),
         scope: RegionScope::All,

@@ -7,17 +7,19 @@ mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_access::NamedUse;
 use thalweg_aws_protocol::channel::{self, Channel};
 use thalweg_aws_protocol::token::Listing;
 use thalweg_aws_protocol::{ApiError, ErrorKind, Struct, Value, texts};
 use thalweg_catalog::{JobKind, Stream, is_reserved_tag};
 use thalweg_client::{GroupStart, Refusal, StreamMode};
 
+use crate::authorization::permit::{is_listed, permit, permit_uses};
 use crate::call::Call;
 use crate::conversions::{page_tokens, present};
 use crate::output::HandlerOutput;
 use crate::resources::target;
-use crate::{Gateway, failure, firehose};
+use crate::{Gateway, failure};
 use find::Found;
 use settings::{delivery_name, settings};
 
@@ -46,11 +48,12 @@ fn named(gateway: &Gateway, call: &Call, input: &Struct) -> Result<Found, ApiErr
 
 pub(crate) async fn create(gateway: &Gateway, call: &Call, input: Struct) -> Result<HandlerOutput, ApiError> {
     let name = target::name_in(call, channel::stream_arn(&input).unwrap_or_default())?;
-    firehose::permit(gateway, call, &[&["UsePlace"]], Some(&name))?;
+    permit(gateway, call, &[&["UsePlace"]], Some(&name))?;
     let channel = Channel::requested(input, format!("{:016x}", gateway.ids().number()), call.now)?;
     check_tags(&channel.tags())?;
     let (catalog, stream) = (gateway.catalog(), target::stream_named(gateway, call, &name)?);
     let (settings, delivery) = (settings(&catalog, &name, &channel)?, delivery_name(channel.name()));
+    permit_uses(gateway, call, &name, &NamedUse::of_delivery(&delivery, &settings), &[])?;
     let exists = || {
         let text = format!("Channel {} under account {} already exists.", channel.name(), call.account);
         ApiError::new(ErrorKind::ResourceInUse, text)
@@ -88,6 +91,7 @@ pub(crate) fn list(gateway: &Gateway, call: &Call, input: &Struct) -> Result<Han
     let is_wanted = target::stream_filter(call, input)?;
     let mut found: Vec<Found> = find::all(&gateway.catalog(), call).collect();
     found.retain(|found| found.channel.name() > after.as_str() && is_wanted(&found.stream));
+    found.retain(|found| is_listed(gateway, call, &call.operation, &found.stream.name));
     found.sort_by(|one, other| one.channel.name().cmp(other.channel.name()));
     let last = (found.len() > limit).then(|| found[limit - 1].channel.name().to_owned());
     let summary = |found: &Found| found.channel.summary(arn(call, &found.channel), identifier(call, &found.stream));
@@ -134,6 +138,8 @@ async fn replace(gateway: &Gateway, call: &Call, found: &Found, changed: &Channe
     // The place stays, because choosing one needs a permission that a change does not.
     let mut settings = settings(&gateway.catalog(), &found.stream.name, changed)?;
     (settings.place, settings.hold_ms) = (found.place.clone(), found.hold_ms);
-    let replaced = gateway.client().deliveries().update(&delivery_name(changed.name()), settings, found.revision).await;
+    let delivery = delivery_name(changed.name());
+    permit_uses(gateway, call, &found.stream.name, &NamedUse::of_delivery(&delivery, &settings), &found.uses)?;
+    let replaced = gateway.client().deliveries().update(&delivery, settings, found.revision).await;
     replaced.map(drop).map_err(|error| failure::of_call(call, &error))
 }

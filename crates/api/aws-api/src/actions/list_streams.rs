@@ -6,6 +6,7 @@ use thalweg_catalog::Stream;
 use thalweg_types::StreamName;
 
 use crate::Gateway;
+use crate::authorization::permit::is_listed;
 use crate::call::Call;
 use crate::conversions::{page_tokens, present};
 use crate::output::HandlerOutput;
@@ -24,7 +25,7 @@ pub(crate) fn handle(gateway: &Gateway, call: &Call, input: &Struct) -> Result<H
         Some(name) => Box::new(catalog.streams_after(name).map(AsRef::as_ref)),
         None => Box::new(catalog.streams().map(AsRef::as_ref)),
     };
-    let mut streams = streams.filter(|stream| call.scope.has(&stream.name));
+    let mut streams = streams.filter(|stream| is_listed(gateway, call, &call.operation, &stream.name));
     let page: Vec<&Stream> = streams.by_ref().take(limit).collect();
     let more = streams.next().is_some();
     let names: Value = page.iter().map(|stream| stream.name.local()).collect();

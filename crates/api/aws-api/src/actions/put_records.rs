@@ -23,7 +23,7 @@ pub(crate) async fn handle(gateway: &Gateway, call: &Call, mut input: Struct) ->
     let failed = outcomes.iter().filter(|outcome| outcome.is_err()).count() as i64;
     let mut failures = outcomes.iter().filter_map(|outcome| outcome.as_ref().err());
     if let Some(first) = failures.find(|error| error.kind != ErrorKind::ProvisionedThroughputExceeded) {
-        gateway.note_failed_records(call.operation, first);
+        gateway.note_failed_records(&call.operation, first);
     }
     let results = outcomes.into_iter().map(|outcome| match outcome {
         Ok(position) => put::written(position),

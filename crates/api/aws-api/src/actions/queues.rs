@@ -19,12 +19,13 @@ use thalweg_client::{CallError, Queue, Refusal};
 use thalweg_proto::wire;
 use thalweg_types::UnixMillis;
 
+use crate::authorization::permit::{is_listed, permit};
 use crate::call::Call;
 use crate::conversions::{page_tokens, settings};
 use crate::output::HandlerOutput;
 use crate::resources::freshness::bring_up_to_date;
 use crate::resources::target;
-use crate::{Gateway, failure, firehose};
+use crate::{Gateway, failure};
 use find::Found;
 use rules::Status;
 
@@ -39,7 +40,7 @@ pub(crate) async fn create(gateway: &Gateway, call: &Call, input: &Struct) -> Re
     let name = input.text("QueueName").unwrap_or_default();
     let source = rules::source(input)?;
     let stream = target::stream_name(call, source)?;
-    firehose::permit(gateway, call, &[&[&["AssociateStreamsWithQueue"][..]], READ_RECORDS].concat(), Some(&stream))?;
+    permit(gateway, call, &[&[&["AssociateStreamsWithQueue"][..]], READ_RECORDS].concat(), Some(&stream))?;
     let (start, attributes) = (rules::start(source)?, rules::attributes(input)?);
     // The native call succeeds if an equal queue exists, so the catalog has to show one that another node has created.
     bring_up_to_date(gateway).await?;
@@ -87,7 +88,8 @@ pub(crate) fn list(gateway: &Gateway, call: &Call, input: &Struct) -> Result<Han
     let after = token.transpose()?.map(|token| token.after).unwrap_or_default();
     let is_wanted = target::stream_filter(call, input)?;
     let catalog = gateway.catalog();
-    let streams = catalog.streams().filter(|stream| call.scope.has(&stream.name) && is_wanted(stream));
+    let streams =
+        catalog.streams().filter(|stream| is_listed(gateway, call, &call.operation, &stream.name) && is_wanted(stream));
     let mut found: Vec<Found> = streams.flat_map(find::of_stream).filter(|queue| queue.name > after).collect();
     found.sort_by(|one, other| one.name.cmp(&other.name));
     let last = (found.len() > limit).then(|| found[limit - 1].name.clone());
@@ -143,7 +145,7 @@ async fn confirmed(gateway: &Gateway, call: &Call, input: &Struct) -> Result<Fou
 
 /// Whether an operation works on dead letters.
 fn is_for_dead_letters(call: &Call) -> bool {
-    call.operation.name().contains("DeadLetter")
+    call.operation.contains("DeadLetter")
 }
 
 /// The records that an operation works on.

@@ -12,6 +12,7 @@ use thalweg_client::{Position, ReadPage, Subscriber, Tail, TailError, TailOption
 use tokio::time::Instant;
 
 use super::get_shard_iterator::RequestedStart;
+use crate::authorization::authorize::revocation;
 use crate::call::Call;
 use crate::conversions::read;
 use crate::output::HandlerOutput;
@@ -25,6 +26,7 @@ const ACCEPT_TIMEOUT: Duration = Duration::from_secs(8);
 const EVENT_BYTES: u32 = 512 * 1024;
 
 pub(crate) async fn handle(gateway: &Gateway, call: &Call, input: Struct) -> Result<HandlerOutput, ApiError> {
+    let revoked = revocation(gateway, call, &input);
     let arn = input.text("ConsumerARN").unwrap_or("").parse().map_err(target::bad_arn)?;
     let (stream, consumer) = resource::consumer(gateway, call, &arn)?;
     let shard = target::shard(call, &stream, input.text("ShardId").unwrap_or(""))?;
@@ -40,7 +42,7 @@ pub(crate) async fn handle(gateway: &Gateway, call: &Call, input: Struct) -> Res
     let mut tail = gateway.client().tail(&stream.name, shard.id, position, options);
     let first = accepted(call, &stream, shard, &consumer, &mut tail).await?;
     let subscription = Subscription::begin(gateway.clone(), &stream, shard.id, consumer, tail, first, Instant::now());
-    Ok(HandlerOutput::Events(subscription.frames()))
+    Ok(HandlerOutput::Events(subscription.frames(revoked)))
 }
 
 /// The event size for a consumer with a rate limit: the bytes of one second, if batches are that small.

@@ -1,8 +1,10 @@
 //! The step *authorize* for Kinesis requests: the operation is the action, and a refusal has the text of the service.
 
-use thalweg_access::{Caller, Denial, NotAuthorized};
+use thalweg_access::{Denial, NotAuthorized};
 use thalweg_aws_protocol::{ApiError, ErrorKind, Struct};
+use thalweg_proto::grant::Granted;
 
+use super::permit::{self, Revocation};
 use crate::Gateway;
 use crate::call::Call;
 use crate::resources::freshness::bring_up_to_date;
@@ -11,10 +13,26 @@ use crate::resources::subject::{ResourceNames, Subject};
 /// Refuses a request whose caller is not authorized. If the request names something that the catalog does not have, the
 /// catalog is brought up to date first.
 pub(crate) async fn authorize(gateway: &Gateway, call: &Call, input: &Struct) -> Result<(), ApiError> {
+    let Subject { resources, .. } = authorized(gateway, call, input).await?;
+    permit::grant(resources.stream_name.as_ref().map_or(Granted::Action(&call.operation), Granted::Stream));
+    Ok(())
+}
+
+/// Resolves when the request would no longer be authorized. The handler reports a resource that was deleted.
+pub(crate) fn revocation(gateway: &Gateway, call: &Call, input: &Struct) -> Revocation {
+    let names = ResourceNames::of(gateway, call, input);
+    let (front, open) = (gateway.clone(), call.clone());
+    permit::revocation(gateway, call, move || {
+        let known = names.in_catalog(&open, &front.catalog());
+        if known.lacks_a_policy() { Ok(()) } else { decide(&front, &open, &known) }
+    })
+}
+
+async fn authorized(gateway: &Gateway, call: &Call, input: &Struct) -> Result<Subject, ApiError> {
     let names = ResourceNames::of(gateway, call, input);
     let known = names.in_catalog(call, &gateway.catalog());
     match decide(gateway, call, &known) {
-        Ok(()) if known.is_complete => return Ok(()),
+        Ok(()) if known.is_complete => return Ok(known),
         // A stream or consumer that is missing here may have a policy that allows the request.
         Err(refused) if refused.denial == Denial::NotAllowed && known.lacks_a_policy() => {}
         Err(refused) => return Err(denied(call, &known, &refused)),
@@ -22,17 +40,17 @@ pub(crate) async fn authorize(gateway: &Gateway, call: &Call, input: &Struct) ->
     }
     bring_up_to_date(gateway).await?;
     let known = names.in_catalog(call, &gateway.catalog());
-    decide(gateway, call, &known).map_err(|refused| denied(call, &known, &refused))
+    decide(gateway, call, &known).map_err(|refused| denied(call, &known, &refused))?;
+    Ok(known)
 }
 
-/// A request has no key only if this node accepts unsigned requests.
 fn decide(gateway: &Gateway, call: &Call, subject: &Subject) -> Result<(), NotAuthorized> {
-    let Some(key) = call.principal.clone() else { return Ok(()) };
-    gateway.access().authorize(&Caller { key, peer: call.peer }, &[&[call.operation.name()]], &subject.resources)
+    let Some(caller) = call.caller() else { return Ok(()) };
+    gateway.access().authorize(&caller, &[&[&*call.operation]], &subject.resources)
 }
 
 fn denied(call: &Call, Subject { resources, .. }: &Subject, refused: &NotAuthorized) -> ApiError {
-    let (account, operation, access_key) = (&call.account, call.operation, &refused.key);
+    let (account, operation, access_key) = (&call.account, &call.operation, &refused.key);
     let (resource, because) = match &refused.denial {
         Denial::ByPolicy { resource } => {
             (resource.as_deref(), "with an explicit deny in a resource-based policy".to_owned())
@@ -53,7 +71,7 @@ fn denied(call: &Call, Subject { resources, .. }: &Subject, refused: &NotAuthori
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use thalweg_access::Auth;
+    use thalweg_access::{Auth, Caller};
     use thalweg_aws_protocol::Operation;
     use thalweg_aws_protocol::token::{Listing, PageToken, ShardIteratorToken};
     use thalweg_catalog::Catalog;

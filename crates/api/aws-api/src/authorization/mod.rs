@@ -1,7 +1,8 @@
 //! Who sends a request, and whether they may do what it asks.
 //!
 //! [`signature`] identifies the caller of a request. [`authorize`] asks [`thalweg_access`] about a Kinesis operation,
-//! as the Firehose API and gRPC do about theirs.
+//! and [`permit`] about the further resources that handlers find. Both add what is allowed to the grant of the request.
 
 pub(crate) mod authorize;
+pub(crate) mod permit;
 pub(crate) mod signature;

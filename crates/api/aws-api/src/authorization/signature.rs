@@ -33,6 +33,8 @@ pub(crate) async fn identify(
     parts: &Parts,
     body: &Bytes,
 ) -> Result<SignatureInfo, ApiError> {
+    // A node that has just started has no streams and keys in its catalog yet. It must not answer that they do not
+    // exist, because clients give up on such an answer.
     gateway.catalog().cluster().ok_or_else(not_formed)?;
     let signed = authenticate(gateway, service, parts, body, gateway.now());
     match &signed {
@@ -44,9 +46,9 @@ pub(crate) async fn identify(
 }
 
 /// Checks the signature for a service as strictly as the setting `auth` demands.
-pub(crate) fn authenticate(
+fn authenticate(
     gateway: &Gateway,
-    service: impl Into<&'static str> + Copy,
+    service: &'static str,
     parts: &Parts,
     body: &Bytes,
     now: UnixMillis,

@@ -4,13 +4,14 @@
 //!   create: stream `firehose.NAME` ──► delivery NAME        delete: delivery NAME ──► stream `firehose.NAME`
 //! ```
 //! Holds: a stream without its delivery, which a failure in between leaves behind, is used by the next delivery stream of
-//! that name.
+//! that name. Any creator of a delivery may have written what is stored about it, so a delivery counts as a delivery stream
+//! only if that has the delivery's own name, and lets clients write only to the delivery's own stream.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use thalweg_access::{Caller, INVOKE_FUNCTION};
+use thalweg_access::NamedUse;
 use thalweg_aws_protocol::firehose::{DeliverySource, DeliveryStream, texts};
 use thalweg_aws_protocol::{ApiError, ErrorKind, FirehoseOperation};
 use thalweg_catalog::{Catalog, ConsumerGroup, Job, JobKind, Stream};
@@ -23,6 +24,7 @@ use super::store::DeliveryStreams;
 use super::{OWN_PREFIX, arn, endpoint_keys};
 use crate::actions::put::NO_PARTITION_KEY;
 use crate::actions::{create_stream, put_records, started};
+use crate::authorization::permit::{is_listed, permit, permit_uses, uses_of};
 use crate::call::Call;
 use crate::resources::{freshness, target};
 use crate::{Gateway, failure};
@@ -43,6 +45,8 @@ struct Found {
     /// The places of its destination and of its error output.
     place: String,
     errors_place: String,
+    /// The places and the function that it uses now.
+    uses: Vec<NamedUse>,
     /// Not part of this API: operators set it.
     hold_ms: u64,
 }
@@ -56,10 +60,15 @@ impl<'a> ClusterStore<'a> {
         let is_ours = job.kind == JobKind::Deliver && self.call.scope.has(&stream.name);
         let definition: serde_json::Value = serde_json::from_str(&job.definition).ok().filter(|_| is_ours)?;
         let delivery = DeliveryStream::from_json(definition.get("aws")?, group.created_at)?;
+        let is_written_to = matches!(delivery.source, DeliverySource::DirectPut { .. });
+        if group.job_name()? != delivery.name || is_written_to && self.own_stream(&delivery.name).ok()? != stream.name {
+            return None;
+        }
         let [place, errors_place] =
             ["place", "errors_place"].map(|name| definition[name].as_str().unwrap_or("").to_owned());
         Some(Found {
             stream: stream.clone(),
+            uses: uses_of(&delivery.name, &definition),
             delivery,
             revision: job.version,
             place,
@@ -86,24 +95,13 @@ impl<'a> ClusterStore<'a> {
     fn source(&self, stream: &DeliveryStream) -> Result<StreamName, ApiError> {
         match &stream.source {
             DeliverySource::DirectPut { .. } => self.own_stream(&stream.name),
-            DeliverySource::KinesisStream { stream_arn, .. } => {
-                let name = target::name_in(self.call, stream_arn)?;
-                target::stream_named(self.gateway, self.call, &name).map(|stream| stream.name.clone())
-            }
+            DeliverySource::KinesisStream { stream_arn, .. } => target::name_in(self.call, stream_arn),
         }
     }
 
     /// Checks that the caller may do to a stream what this operation does.
     fn permit(&self, stream: Option<&StreamName>) -> Result<(), ApiError> {
         permit(self.gateway, self.call, actions(self.operation), stream)
-    }
-
-    /// Checks that the caller may send the records of a stream to the function that the settings name.
-    fn permit_function(&self, settings: &DeliverySettings, stream: &StreamName) -> Result<(), ApiError> {
-        match settings.function.is_empty() {
-            true => Ok(()),
-            false => permit(self.gateway, self.call, &[&[INVOKE_FUNCTION]], Some(stream)),
-        }
     }
 
     /// The settings of the delivery, with what the client has said, and the access key of its endpoint if one is given.
@@ -143,19 +141,6 @@ impl<'a> ClusterStore<'a> {
     }
 }
 
-/// Checks that the caller may perform an action of each group on a stream, or on the cluster.
-pub(crate) fn permit(
-    gateway: &Gateway,
-    call: &Call,
-    actions: &[&[&str]],
-    stream: Option<&StreamName>,
-) -> Result<(), ApiError> {
-    let Some(key) = call.principal.clone() else { return Ok(()) };
-    let (access, caller) = (gateway.access(), Caller { key, peer: call.peer });
-    let permitted = access.authorize(&caller, actions, &access.resources(stream, None));
-    permitted.map_err(|refused| ApiError::new(ErrorKind::AccessDenied, refused.to_string()))
-}
-
 /// The actions that an operation needs on the stream of its delivery, one of each group.
 fn actions(operation: FirehoseOperation) -> &'static [&'static [&'static str]] {
     match operation {
@@ -193,19 +178,21 @@ impl DeliveryStreams for ClusterStore<'_> {
         self.permit(None)?;
         let catalog = self.gateway.catalog();
         let found = catalog.jobs().filter_map(|(stream, group, job)| self.found(stream, group, job));
+        let found = found.filter(|found| is_listed(self.gateway, self.call, "ListDeliveries", &found.stream.name));
         Ok(found.map(|found| (found.delivery.name.clone(), found.delivery.source.type_name())).collect())
     }
 
     async fn create(&self, stream: &DeliveryStream) -> Result<(), ApiError> {
-        let source = match self.source(stream) {
-            Ok(source) => source,
+        let source = self.source(stream)?;
+        let must_exist = matches!(stream.source, DeliverySource::KinesisStream { .. });
+        if must_exist && self.gateway.catalog().stream(&source).is_none() {
             // The stream may have been created at another node a moment ago.
-            Err(_) => {
-                freshness::bring_up_to_date(self.gateway).await?;
-                self.source(stream)?
-            }
-        };
+            freshness::bring_up_to_date(self.gateway).await?;
+        }
         self.permit(Some(&source))?;
+        if must_exist {
+            target::stream_named(self.gateway, self.call, &source)?;
+        }
         let catalog = self.gateway.catalog();
         if catalog.find_job(JobKind::Deliver, &stream.name).is_some() {
             return Err(match self.lookup(&catalog, &stream.name) {
@@ -214,7 +201,7 @@ impl DeliveryStreams for ClusterStore<'_> {
             });
         }
         let (settings, key) = self.settings(stream, "")?;
-        self.permit_function(&settings, &source)?;
+        permit_uses(self.gateway, self.call, &source, &NamedUse::of_delivery(&stream.name, &settings), &[])?;
         let place = settings.place.clone();
         self.put_key(&place, &settings.to, key.as_deref()).await?;
         let (start, has_new_stream) = match stream.source {
@@ -246,15 +233,15 @@ impl DeliveryStreams for ClusterStore<'_> {
             let text = format!("Firehose {} was changed by another request at the same time; try again.", before.name);
             ApiError::new(ErrorKind::ConcurrentModification, text)
         };
-        let Found { stream, revision, place: former, errors_place, hold_ms, .. } = found.ok_or_else(changed)?;
+        let Found { stream, revision, place: former, errors_place, hold_ms, uses, .. } = found.ok_or_else(changed)?;
         let (mut settings, key) = self.settings(after, &former)?;
         settings.hold_ms = hold_ms;
         if after.version == before.version {
             // Tags and encryption do not choose a place, which would need another permission.
             (settings.place, settings.errors_place) = (former.clone(), errors_place);
-        } else {
-            self.permit_function(&settings, &stream.name)?;
         }
+        let kept = if after.version == before.version { uses } else { Vec::new() };
+        permit_uses(self.gateway, self.call, &stream.name, &NamedUse::of_delivery(&after.name, &settings), &kept)?;
         let (place, url) = (settings.place.clone(), settings.to.clone());
         // A delivery needs its place, and a key that is in use is replaced only by a change that is accepted.
         let (new_key, replacing_key) = if place == former { (None, key) } else { (key, None) };

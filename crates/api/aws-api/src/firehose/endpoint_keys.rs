@@ -5,14 +5,17 @@
 //!
 //! Holds: a key is only sent to the address that it was given for, and a refused request replaces no key that is in use.
 
+use thalweg_access::ADMINISTER;
 use thalweg_aws_protocol::firehose::DeliveryStream;
 use thalweg_aws_protocol::{ApiError, ErrorKind};
 use thalweg_client::CallError;
 use thalweg_client::deliveries::Place;
+use thalweg_proto::grant::Granted;
 use thalweg_types::HashKey;
 
 use super::OWN_PREFIX;
 use crate::Gateway;
+use crate::authorization::permit::grant;
 
 /// Digits of the hash of an address.
 const HASH_CHARS: usize = 32;
@@ -37,6 +40,7 @@ pub(super) async fn put(gateway: &Gateway, place: &str, url: &str, key: &str) ->
     let (scheme, rest) = url.split_once("://").unwrap_or_default();
     let host = rest.split(['/', '?', '#']).next().and_then(|authority| authority.rsplit('@').next());
     let endpoint = format!("{scheme}://{}", host.unwrap_or_default());
+    grant(Granted::Named(ADMINISTER, place));
     let place = Place { name: place.to_owned(), endpoint, ..Place::default() };
     gateway.client().deliveries().put_place(place, key).await.map(drop)
 }
@@ -48,6 +52,7 @@ pub(super) async fn delete_others(gateway: &Gateway, stream: &str, kept: &[&str]
     let is_unused = |name: &&String| name.strip_prefix(&begin).is_some_and(is_hash) && !kept.contains(&name.as_str());
     let unused: Vec<String> = catalog.places().map(|place| &place.name).filter(is_unused).cloned().collect();
     for place in unused {
+        grant(Granted::Named(ADMINISTER, &place));
         if let Err(error) = gateway.client().deliveries().delete_place(&place).await {
             tracing::warn!(place, %error, "cannot delete the access key of a former HTTP endpoint");
         }

@@ -30,12 +30,11 @@ use crate::Gateway;
 use crate::call::Call;
 use crate::output::HandlerOutput;
 use cluster_store::ClusterStore;
-pub(crate) use cluster_store::permit;
 pub(crate) use settings::{bucket_address, place_of_role};
 use store::DeliveryStreams;
 
 /// How the names of streams and places begin that belong to a delivery stream.
-const OWN_PREFIX: &str = "firehose.";
+const OWN_PREFIX: &str = thalweg_access::FIREHOSE_PREFIX;
 /// Most bytes of a request without records. It bounds what lists without a limit take once they are read.
 const REQUEST_BYTES_MAX: usize = 256 * 1024;
 

@@ -5,9 +5,11 @@ use axum::body::Body;
 use serde_json::json;
 use thalweg_aws_protocol::{ApiError, ErrorKind};
 
+use crate::pipeline::ApiFailure;
+
 /// An error as a client of Lambda sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct LambdaError {
+pub(crate) struct LambdaError {
     /// Its class among the errors of this front.
     pub(super) kind: ErrorKind,
     pub(super) name: &'static str,
@@ -30,6 +32,16 @@ impl From<ApiError> for LambdaError {
             _ => (kind.name(), kind.status()),
         };
         LambdaError { kind, name, status, message: message.unwrap_or_default() }
+    }
+}
+
+impl ApiFailure for LambdaError {
+    fn name(&self) -> &'static str {
+        self.name
+    }
+
+    fn cause(&self) -> ApiError {
+        ApiError::new(self.kind, self.message.clone())
     }
 }
 

@@ -5,7 +5,7 @@ use axum::body::Body;
 use axum::response::IntoResponse;
 use bytes::Bytes;
 use serde::de::IgnoredAny;
-use thalweg_access::INVOKE_FUNCTION;
+use thalweg_access::{INVOKE_FUNCTION, NamedUse};
 use thalweg_aws_protocol::ErrorKind;
 use thalweg_client::CallError;
 use thalweg_client::functions::Outcome;
@@ -13,8 +13,8 @@ use thalweg_client::functions::Outcome;
 use super::error::LambdaError;
 use super::manage::has_function;
 use super::mapping::{function_arn, function_name};
+use crate::authorization::permit::{permit_named, revocation};
 use crate::call::Call;
-use crate::firehose::permit;
 use crate::{Gateway, failure};
 
 /// Most bytes of an event, as in Lambda.
@@ -27,8 +27,9 @@ pub(super) async fn perform(
     headers: &HeaderMap,
     event: Bytes,
 ) -> Result<Response<Body>, LambdaError> {
-    permit(gateway, call, &[&[INVOKE_FUNCTION]], None)?;
-    let (name, event) = (function_name(function).0, checked(event)?);
+    let name = function_name(function).0;
+    permit_named(gateway, call, &NamedUse::new(INVOKE_FUNCTION, name), None)?;
+    let event = checked(event)?;
     if !has_function(gateway, name).await? {
         let text = format!("Function not found: {}. Create it with `thalweg function put`.", function_arn(call, name));
         return Err(LambdaError::new(ErrorKind::ResourceNotFound, text));
@@ -43,7 +44,12 @@ pub(super) async fn perform(
             ));
         }
     }
-    let outcome = gateway.client().functions().invoke(name, event, None).await;
+    let functions = gateway.client().functions();
+    let outcome = tokio::select! {
+        biased;
+        revoked = revocation(gateway, call, || Ok(())) => Ok(Outcome::Lost(revoked.message.unwrap_or_default())),
+        outcome = functions.invoke(name, event, None) => outcome,
+    };
     let headers = [("content-type", "application/json"), ("x-amz-executed-version", "$LATEST")];
     match outcome.map_err(|error| failure::of_call(call, &CallError::Refused(error)))? {
         Outcome::Answer(answer) => Ok((headers, answer).into_response()),

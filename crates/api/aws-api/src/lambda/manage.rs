@@ -2,17 +2,16 @@
 //!
 //! Holds: an answer contains every change that was acknowledged before its request, by whichever node.
 
-use std::sync::OnceLock;
-
 use ::http::{Response, StatusCode};
 use axum::body::Body;
 use axum::response::IntoResponse;
 use serde_json::{Value, json};
-use thalweg_access::{INVOKE_FUNCTION, READ_RECORDS};
+use thalweg_access::{INVOKE_FUNCTION, NamedUse, READ_RECORDS};
 use thalweg_aws_protocol::ErrorKind;
 use thalweg_catalog::JobKind;
 use thalweg_client::triggers::{Trigger, TriggerDescription, Triggers};
 use thalweg_client::{CallError, Refusal, wire};
+use thalweg_proto::grant::Granted;
 use thalweg_proto::v1::CreateTriggerRequest;
 use thalweg_types::StreamName;
 
@@ -20,8 +19,8 @@ use super::error::LambdaError;
 use super::json;
 use super::mapping::{Mapping, Request, function_name, source_stream};
 use super::route::{LambdaOperation, Route};
+use crate::authorization::permit::{grant, is_listed, permit, permit_named};
 use crate::call::Call;
-use crate::firehose::permit;
 use crate::resources::freshness::bring_up_to_date;
 use crate::{Gateway, failure};
 
@@ -33,8 +32,6 @@ pub(super) struct Mappings<'a> {
     gateway: &'a Gateway,
     call: &'a Call,
     triggers: Triggers,
-    /// The first stream for which a permission was checked.
-    stream: OnceLock<StreamName>,
 }
 
 struct Found {
@@ -71,12 +68,7 @@ fn not_found() -> LambdaError {
 
 impl<'a> Mappings<'a> {
     pub(super) fn new(gateway: &'a Gateway, call: &'a Call) -> Mappings<'a> {
-        Mappings { gateway, call, triggers: gateway.client().triggers(), stream: OnceLock::new() }
-    }
-
-    /// The stream that the request has turned out to be about, for the audit log.
-    pub(super) fn stream(&self) -> Option<String> {
-        self.stream.get().map(ToString::to_string)
+        Mappings { gateway, call, triggers: gateway.client().triggers() }
     }
 
     pub(super) async fn perform(&self, route: &Route, body: &[u8]) -> Result<Response<Body>, LambdaError> {
@@ -104,6 +96,11 @@ impl<'a> Mappings<'a> {
                 let added = Request::read(body)?.tags.unwrap_or_default();
                 let Found { trigger, mut mapping, .. } = self.find(uuid, "UpdateTrigger").await?;
                 mapping.said.tags.retain(|key, _| route.values("tagKeys").all(|removed| removed != key));
+                // Tags leave the function and the dead letters as they are.
+                grant(Granted::Named(INVOKE_FUNCTION, &mapping.settings.function));
+                if let Ok(letters) = mapping.settings.dead_letters.parse() {
+                    grant(Granted::Stream(&letters));
+                }
                 self.replace(&trigger, mapping.tagged(added)?).await?;
                 StatusCode::NO_CONTENT.into_response()
             }
@@ -112,14 +109,18 @@ impl<'a> Mappings<'a> {
     }
 
     fn permit(&self, actions: &[&[&str]], stream: &StreamName) -> Result<(), LambdaError> {
-        self.stream.get_or_init(|| stream.clone());
         Ok(permit(self.gateway, self.call, actions, Some(stream))?)
     }
 
     /// Checks that the caller may do what the nodes will do for it, and that the streams and the function exist.
     async fn check(&self, stream: &StreamName, mapping: &Mapping) -> Result<(), LambdaError> {
         self.permit(READ_RECORDS, stream)?;
-        self.permit(&[&[INVOKE_FUNCTION]], stream)?;
+        permit_named(
+            self.gateway,
+            self.call,
+            &NamedUse::new(INVOKE_FUNCTION, &mapping.settings.function),
+            Some(stream),
+        )?;
         let letters = mapping.settings.dead_letters.parse::<StreamName>().ok();
         letters.iter().try_for_each(|letters| self.permit(&[&["PutRecords"]], letters))?;
         let catalog = self.gateway.catalog();
@@ -231,7 +232,8 @@ impl<'a> Mappings<'a> {
         bring_up_to_date(self.gateway).await?;
         let mut found = self.all(stream.as_ref()).await?;
         found.retain(|(trigger, mapping)| {
-            marker.is_none_or(|marker| trigger.name.as_str() > marker)
+            trigger.stream_name.parse().is_ok_and(|stream| is_listed(self.gateway, self.call, "ListTriggers", &stream))
+                && marker.is_none_or(|marker| trigger.name.as_str() > marker)
                 && function.is_none_or(|function| function_name(function).0 == mapping.settings.function)
         });
         let described = |(trigger, mapping): &(Trigger, Mapping)| mapping.describe(self.call, trigger, state(trigger));

@@ -233,6 +233,12 @@ impl Mapping {
         let (Mapping { settings, said }, Call { region, account, .. }) = (self, call);
         let qualifier = said.qualifier.as_ref().map(|qualifier| format!(":{qualifier}")).unwrap_or_default();
         let letters = settings.dead_letters.parse::<StreamName>().ok();
+        // Any creator of a trigger may have written what was said.
+        let stream = trigger.stream_name.split('@').next().unwrap_or_default();
+        let source_arn = match said.source_arn.split('/').nth(1) == Some(stream) {
+            true => said.source_arn.clone(),
+            false => format!("arn:aws:kinesis:{region}:{account}:stream/{stream}"),
+        };
         let on_failure = letters.map_or(
             json!({}),
             |stream| json!({"Destination": format!("arn:aws:kinesis:{region}:{account}:stream/{}", stream.local())}),
@@ -241,7 +247,7 @@ impl Mapping {
         let mut described = json!({
             "UUID": trigger.name,
             "EventSourceMappingArn": format!("arn:aws:lambda:{region}:{account}:event-source-mapping:{}", trigger.name),
-            "EventSourceArn": said.source_arn,
+            "EventSourceArn": source_arn,
             "FunctionArn": function_arn(call, &settings.function) + &qualifier,
             "StartingPosition": said.starting_position,
             "StartingPositionTimestamp": said.starting_timestamp,

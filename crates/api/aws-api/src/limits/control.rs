@@ -63,13 +63,14 @@ pub(super) struct ControlRates {
 impl ControlRates {
     /// Refuses the call if it exceeds the rate.
     pub(super) fn check_rate(&self, call: &Call, input: &Struct, now: Instant) -> Result<(), ApiError> {
-        let Some((rate, by)) = rate(call.operation) else { return Ok(()) };
+        let Some(operation) = Operation::by_name(&call.operation) else { return Ok(()) };
+        let Some((rate, by)) = rate(operation) else { return Ok(()) };
         let counted = scope(by, input);
         let mut recent = self.recent.lock();
         if recent.len() >= REMEMBERED_MAX {
             super::make_room(&mut recent, |bucket| bucket.is_rested(now.into_std()));
         }
-        let bucket = recent.entry((call.operation, counted)).or_insert_with(|| Bucket::full(rate, now.into_std()));
+        let bucket = recent.entry((operation, counted)).or_insert_with(|| Bucket::full(rate, now.into_std()));
         if bucket.has(1.0, rate, now.into_std()) {
             bucket.take(1.0);
             return Ok(());
@@ -98,7 +99,7 @@ fn exceeded(call: &Call, by: CountedBy, input: &Struct) -> ApiError {
             ApiError::new(ErrorKind::ProvisionedThroughputExceeded, text)
         }
         _ => {
-            let text = format!("Rate exceeded for {} under account {}.", call.operation.name(), call.account);
+            let text = format!("Rate exceeded for {} under account {}.", call.operation, call.account);
             ApiError::new(ErrorKind::LimitExceeded, text)
         }
     }
@@ -115,7 +116,8 @@ mod tests {
     fn call(operation: Operation) -> Call {
         let (account, region) = ("000000000000".into(), "us-east-1".to_owned());
         Call {
-            operation,
+            operation: operation.name().into(),
+            subject: Default::default(),
             account,
             region,
             scope: crate::call::RegionScope::All,

@@ -91,7 +91,7 @@ impl ResourceNames {
             let Some(token) = token else { return names };
             return ResourceNames { shards: vec![token.shard], ..names }.of_stream(StreamNamed::Id(token.stream));
         }
-        if let Some(text) = input.text("NextToken").filter(|_| call.operation == Operation::ListShards) {
+        if let Some(text) = input.text("NextToken").filter(|_| call.operation == Operation::ListShards.name()) {
             let token = gateway.token_key().ok().and_then(|key| PageToken::open(&key, Listing::Shards, text).ok());
             let stream = token.and_then(|token| token.stream);
             return stream.map_or(names.clone(), |id| names.of_stream(StreamNamed::Id(id)));
@@ -103,7 +103,7 @@ impl ResourceNames {
         let foreign = || input.text("StreamARN")?.parse().ok().map(StreamNamed::Foreign);
         self.stream = target::stream_name(call, input).ok().map(StreamNamed::Name).or_else(foreign);
         // A consumer that is being registered does not exist yet.
-        if call.operation != Operation::RegisterStreamConsumer {
+        if call.operation != Operation::RegisterStreamConsumer.name() {
             self.consumer = input.text("ConsumerName").map(ConsumerRef::from);
         }
         self
@@ -150,7 +150,7 @@ impl ResourceNames {
 
     fn is_complete(&self, call: &Call, stream: Option<&Stream>, consumer: Option<&FanOutConsumer>) -> bool {
         let is_ours = !matches!(self.stream, Some(StreamNamed::Foreign(_)) | None);
-        if !is_ours || call.operation == Operation::CreateStream {
+        if !is_ours || call.operation == Operation::CreateStream.name() {
             return true;
         }
         let shard = |stream: &Stream, id: &ShardId| stream.visible_shard(*id).is_some();

@@ -8,6 +8,7 @@ use thalweg_catalog::{Shard, Stream};
 use thalweg_types::{ShardId, StreamName};
 
 use crate::Gateway;
+use crate::authorization::permit::check_granted;
 use crate::call::{Call, RegionScope};
 
 /// The name of the stream that `StreamName` or `StreamARN` names.
@@ -54,8 +55,9 @@ pub(crate) fn owned(call: &Call, arn: &StreamArn) -> Result<StreamName, ApiError
     name.ok_or_else(|| texts::stream_not_found(&arn.stream, &arn.account))
 }
 
-/// A stream by name, whatever its status.
+/// A stream by name, whatever its status. It must have been authorized.
 pub(crate) fn stream_named(gateway: &Gateway, call: &Call, name: &StreamName) -> Result<Arc<Stream>, ApiError> {
+    check_granted(name)?;
     let found = gateway.catalog().stream(name).cloned();
     found.ok_or_else(|| texts::stream_not_found(name, &call.account))
 }
@@ -104,6 +106,7 @@ pub(crate) fn stream_of_shard(
     let name = stream_name(call, input)?;
     let text = input.text("ShardId").unwrap_or("");
     let id = shard_id(text).ok_or_else(|| texts::shard_not_named(text, &name, &call.account))?;
+    check_granted(&name)?;
     let found = gateway.catalog().stream(&name).filter(|stream| stream.serves()).cloned();
     Ok((found.ok_or_else(|| texts::shard_not_found(id, &name, &call.account))?, id))
 }

@@ -12,11 +12,12 @@ use thalweg_client::Reason;
 use thalweg_client::tables::{Refusal, RefusalKind, TableError};
 
 use crate::http::ReservedMemory;
+use crate::pipeline::ApiFailure;
 
 const JSON: HeaderValue = HeaderValue::from_static("application/x-amz-json-1.0");
 
 /// Why a request has no answer.
-pub(super) enum Failure {
+pub(crate) enum Failure {
     /// By the rules of tables.
     Refused(Refusal),
     /// By those of the front, or because the cluster did not answer.
@@ -52,9 +53,8 @@ impl From<TableError> for Failure {
     }
 }
 
-impl Failure {
-    /// The name of the exception.
-    pub(super) fn name(&self) -> &'static str {
+impl ApiFailure for Failure {
+    fn name(&self) -> &'static str {
         match self {
             Failure::Refused(refusal) => refusal.kind.name(),
             Failure::Front(error) if error.kind == ErrorKind::InternalFailure => "InternalServerError",
@@ -62,8 +62,23 @@ impl Failure {
         }
     }
 
+    fn cause(&self) -> ApiError {
+        match self {
+            Failure::Front(error) => error.clone(),
+            Failure::Refused(refusal) => {
+                self.to_log().unwrap_or_else(|| ApiError::new(ErrorKind::InvalidArgument, refusal.to_string()))
+            }
+        }
+    }
+
+    fn is_expected(&self) -> bool {
+        self.to_log().is_none()
+    }
+}
+
+impl Failure {
     /// The error for the node's log; `None` for the answers by which workers of the KCL agree with each other.
-    pub(super) fn to_log(&self) -> Option<ApiError> {
+    fn to_log(&self) -> Option<ApiError> {
         let refusal = match self {
             Failure::Front(error) => return Some(error.clone()),
             Failure::Refused(refusal) => refusal,

@@ -1,12 +1,17 @@
-//! Decides whether a caller may do what a request about tables does, and writes the audit log.
+//! Decides whether a caller may do what a request about tables does, and which tables it sees.
 
-use thalweg_access::{AuditedCall, Caller, Denial, Peer, TablePolicy, TableResource};
+use thalweg_access::{Caller, Denial, TablePolicy, TableResource};
 use thalweg_aws_protocol::error::excerpt;
 use thalweg_aws_protocol::{ApiError, ErrorKind};
 use thalweg_client::tables::{Operation, Refusal, Request};
+use thalweg_proto::grant::Granted;
+use thalweg_types::StreamName;
 
-use super::{SERVICE, counted_name};
+use super::SERVICE;
+use super::answer::Failure;
+use super::policies::ByTable;
 use crate::Gateway;
+use crate::authorization::permit::grant;
 
 /// The context of a request.
 pub(super) struct TableCall<'a> {
@@ -14,8 +19,7 @@ pub(super) struct TableCall<'a> {
     /// The region that the answer names.
     pub(super) region: &'a str,
     /// A request has no key only if this node accepts unsigned requests.
-    pub(super) key: Option<&'a str>,
-    pub(super) peer: Option<Peer>,
+    pub(super) caller: Option<Caller>,
 }
 
 impl TableCall<'_> {
@@ -23,24 +27,40 @@ impl TableCall<'_> {
         format!("arn:aws:{SERVICE}:{}:{}:table/{table}", self.region, self.gateway.config().account)
     }
 
+    fn resource(&self, name: &str, index: Option<&str>, policies: &ByTable) -> TableResource {
+        TableResource {
+            name: name.parse().expect("the name of a table is valid for a stream"),
+            arn: self.arn(name),
+            index_arn: index.map(|index| format!("{}/index/{index}", self.arn(name))),
+            policy: policies.get(name).cloned(),
+        }
+    }
+
     pub(super) async fn authorize(&self, operation: Operation, request: &Request) -> Result<(), ApiError> {
-        let Some(key) = self.key else { return Ok(()) };
+        let Some(caller) = &self.caller else { return Ok(()) };
+        // All tables and their policies are in one stream, and the writes of many requests share one call.
+        grant(Granted::Stream(&StreamName::of_lease_tables()));
         let policies = self.gateway.table_policies().current(self.gateway.tables()).await?;
-        let caller = Caller { key: key.to_owned(), peer: self.peer };
         for (action, name) in request.actions(operation) {
-            let table = name.map(|name| TableResource {
-                name: name.parse().expect("the name of a table is valid for a stream"),
-                arn: self.arn(name),
-                index_arn: request.index().map(|index| format!("{}/index/{index}", self.arn(name))),
-                policy: policies.get(name).cloned(),
-            });
-            if let Err(denial) = self.gateway.access().authorize_table(&caller, action, table.as_ref()) {
-                let text = self.denied(key, action, table.as_ref().map_or("*", |table| &table.arn), &denial);
-                self.audit(action, name, Err(&text));
+            let table = name.map(|name| self.resource(name, request.index(), &policies));
+            if let Err(denial) = self.gateway.access().authorize_table(caller, action, table.as_ref()) {
+                let text = self.denied(&caller.key, action, table.as_ref().map_or("*", |table| &table.arn), &denial);
                 return Err(ApiError::new(ErrorKind::AccessDenied, text));
             }
         }
         Ok(())
+    }
+
+    /// The tables that the caller's key covers, and those that a policy lets it describe.
+    pub(super) async fn listed(&self) -> Result<Vec<String>, Failure> {
+        let mut names = self.gateway.tables().names().await?;
+        let Some(caller) = &self.caller else { return Ok(names) };
+        let policies = self.gateway.table_policies().current(self.gateway.tables()).await?;
+        let access = self.gateway.access();
+        let describes =
+            |name: &str| access.authorize_table(caller, "DescribeTable", Some(&self.resource(name, None, &policies)));
+        names.retain(|name| access.lists_name(caller, name) || describes(name).is_ok());
+        Ok(names)
     }
 
     fn denied(&self, key: &str, action: &str, resource: &str, denial: &Denial) -> String {
@@ -65,11 +85,5 @@ impl TableCall<'_> {
             tracing::warn!(resource, not_judged, "a resource policy has elements that this cluster does not evaluate");
         }
         Ok(())
-    }
-
-    pub(super) fn audit(&self, action: &str, table: Option<&str>, outcome: Result<(), &str>) {
-        let (action, table) = (counted_name(action), table.map(|table| format!("table/{table}")));
-        let call = AuditedCall { key: self.key, peer: self.peer, action: &action, stream: table.as_deref() };
-        self.gateway.access().audit(&call, outcome);
     }
 }

@@ -1,12 +1,16 @@
 //! Finds channels among the deliveries of a catalog.
+//!
+//! Holds: a channel has the name of its delivery. Any creator of a delivery may have written what is stored about it.
 
 use std::sync::Arc;
 
+use thalweg_access::NamedUse;
 use thalweg_aws_protocol::Struct;
 use thalweg_aws_protocol::channel::{self, Channel};
 use thalweg_catalog::{Catalog, ConsumerGroup, JobKind, Stream};
 
-use super::settings::DELIVERY_PREFIX;
+use super::settings::{DELIVERY_PREFIX, delivery_name};
+use crate::authorization::permit::uses_of;
 use crate::call::{Call, RegionScope};
 
 /// A delivery that is a channel.
@@ -15,6 +19,8 @@ pub(crate) struct Found {
     pub(crate) channel: Channel,
     /// The place with the credentials for its bucket.
     pub(super) place: String,
+    /// The places that it uses now.
+    pub(super) uses: Vec<NamedUse>,
     /// Not part of this API: operators set it.
     pub(super) hold_ms: u64,
     /// Rises with each change.
@@ -31,7 +37,8 @@ pub(crate) fn arn_in(input: &Struct) -> Option<&str> {
 pub(crate) fn by_arn(catalog: &Catalog, call: &Call, arn: &str) -> Option<Found> {
     let (id, region, account) = channel::parse_arn(arn)?;
     let is_ours = account == &*call.account && (call.scope == RegionScope::All || region == call.region);
-    all(catalog, call).find(|found| is_ours && found.channel.id == id)
+    // A later delivery may claim the same id.
+    all(catalog, call).filter(|found| is_ours && found.channel.id == id).min_by_key(|found| found.channel.created_at)
 }
 
 /// The channels that a request can name.
@@ -45,12 +52,14 @@ pub(crate) fn of_stream(stream: &Arc<Stream>) -> impl Iterator<Item = Found> {
 }
 
 fn found(stream: &Arc<Stream>, group: &ConsumerGroup) -> Option<Found> {
-    let is_named_so = group.job_name()?.starts_with(DELIVERY_PREFIX);
-    let job = group.job.as_ref().filter(|job| is_named_so && job.kind == JobKind::Deliver)?;
+    let name = group.job_name().filter(|name| name.starts_with(DELIVERY_PREFIX))?;
+    let job = group.job.as_ref().filter(|job| job.kind == JobKind::Deliver)?;
     let definition: serde_json::Value = serde_json::from_str(&job.definition).ok()?;
     Some(Found {
         stream: stream.clone(),
-        channel: Channel::from_json(definition.get("aws")?, group.created_at)?,
+        channel: Channel::from_json(definition.get("aws")?, group.created_at)
+            .filter(|channel| delivery_name(channel.name()) == name)?,
+        uses: uses_of(name, &definition),
         place: definition["place"].as_str().unwrap_or_default().to_owned(),
         hold_ms: job.hold_ms,
         revision: job.version,

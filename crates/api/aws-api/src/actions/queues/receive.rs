@@ -1,7 +1,8 @@
 //! ReceiveQueueRecords and ReceiveDeadLetterQueueRecords: long polls.
 //!
 //! Holds: a call that waits holds no memory for an answer, and the number of such calls is bounded. It ends soon after
-//! its wait, when its queue is deleted, and when the node stops. Records for which the node has no memory are given back.
+//! its wait, when its queue is deleted, when its caller loses the right to it, and when the node stops.
+//! Records for which the node has no memory are given back.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +18,7 @@ use super::find::{self, Found};
 use super::rules;
 use crate::Gateway;
 use crate::actions::put::NO_PARTITION_KEY;
+use crate::authorization::authorize::revocation;
 use crate::call::Call;
 use crate::http::PageSize;
 use crate::output::HandlerOutput;
@@ -106,6 +108,7 @@ async fn wait_for_records(
     let stopped = async { stop.wait_for(|stop| *stop).await.is_ok() };
     tokio::select! {
         biased;
+        revoked = revocation(gateway, call, input) => Err(revoked),
         received = records.receive(limit, wait) => {
             received.map(|received| received.records).map_err(|error| super::failed(gateway, call, queue, &error))
         }
