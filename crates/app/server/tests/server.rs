@@ -13,3 +13,4 @@ mod strangers;
 mod tails;
 mod tls;
 mod trigger_rights;
+mod two_teams;
