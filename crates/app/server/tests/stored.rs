@@ -195,8 +195,6 @@ async fn start(data_dir: PathBuf, auth: Auth, clock: Arc<dyn Clock>) -> (Node, S
         auth,
         sealing_key_file: Some(keys),
         segment_bytes: SEGMENT_BYTES,
-        // Only the node that fills a directory checks no keys. It starts twice.
-        confirm_move: auth == Auth::Off,
         ..Config::default()
     };
     let listeners = Listeners::bind(&config).await.unwrap();
@@ -249,7 +247,6 @@ impl Recorded {
         command.arg("--sealing-key-file").arg(sealing_key_file(data_dir)).arg("--ready-file").arg(&ready);
         command.arg("--outgoing-dir").arg(outgoing_dir(data_dir));
         command.env("THALWEG_SEGMENT_BYTES", SEGMENT_BYTES.to_string());
-        command.env("THALWEG_CONFIRM_MOVE", "true");
         let program = Program(command.spawn().unwrap());
         let addresses = tokio::time::timeout(READY_TIMEOUT, async {
             loop {
@@ -298,6 +295,10 @@ async fn record(archive: &Path) {
     jobs::fill(&client).await;
     node.stop().await;
     let (node, client) = Recorded::start(&data_dir).await;
+    // The node has other ports now. Releases that do not know this call hold no jobs.
+    if let Err(refused) = client.cluster().confirm_move().await {
+        assert!(refused.to_string().contains("does not know this call"), "{refused}");
+    }
     fill_log(&client).await;
     jobs::fill_log(&client).await;
     run(Command::new("cp").args(["-a", "--sparse=always", "running", "node"]).current_dir(&dir));
