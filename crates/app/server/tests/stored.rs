@@ -340,8 +340,8 @@ async fn a_node_finds_everything_that_a_release_has_stored_and_goes_on_with_it()
         }
         has_everything(&client).await;
         if !is_of(FIRST) && !is_of(SECOND) {
-            assert!(client.cluster().confirm_move().await.unwrap(), "jobs are held at another address");
             let client = connect(jobs::KEY);
+            assert!(client.cluster().confirm_move().await.unwrap(), "jobs are held at another address");
             jobs::have_their_settings(&client).await;
             jobs::continue_where_they_were(&client, &outgoing_dir(&data_dir), &clock).await;
         }
