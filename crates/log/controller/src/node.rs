@@ -15,6 +15,7 @@ use crate::dialer::Dialer;
 use crate::identity::Keeper;
 use crate::job_terms::Terms;
 use crate::membership::place::Place;
+use crate::membership::swap::Sightings;
 use crate::random::Random;
 use crate::{ClusterImage, Options};
 
@@ -26,6 +27,8 @@ pub(crate) struct Node {
     /// Where this node starts. At home once its cluster has accepted its address.
     pub(crate) place: Mutex<Place>,
     pub(crate) terms: Terms,
+    /// Where nodes answer whose addresses are swapped.
+    pub(crate) sightings: watch::Sender<Sightings>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) random: Random,
     pub(crate) dialer: Dialer,
@@ -84,21 +87,31 @@ impl Node {
         up.into_iter().chain([self.id()]).collect()
     }
 
-    /// The address of a node's peer port, if any source on this node knows it. The newest source counts.
+    /// The address of a node's peer port, if any source on this node knows it.
     pub(crate) fn peer_address(&self, node: NodeId) -> Option<String> {
-        let known = |catalog: &Catalog| catalog.node(node).map(|node| node.peer_address.clone());
-        let in_image = known(&self.image.borrow().catalog);
         if node == self.id() {
             // The cluster keeps an address that leads to this node if the advertised one does not.
+            let in_image = self.image.borrow().catalog.node(node).map(|node| node.peer_address.clone());
             let advertised = || self.options.advertised.peer_address.clone();
             return Some(in_image.filter(|_| self.place() == Place::Home).unwrap_or_else(advertised));
         }
-        let newest = in_image.or_else(|| known(&self.replica.applied.borrow()));
+        let stored = self.stored_address(node)?;
+        Some(self.swapped_address(node, &stored).unwrap_or(stored)).filter(|address| self.may_call(address))
+    }
+
+    /// Where a node answers, if another node has taken its stored address.
+    pub(crate) fn swapped_address(&self, node: NodeId, stored: &str) -> Option<String> {
+        self.sightings.borrow().elsewhere(node, stored).map(str::to_owned)
+    }
+
+    /// The address that the cluster has for a node. The newest source counts.
+    pub(crate) fn stored_address(&self, node: NodeId) -> Option<String> {
+        let known = |catalog: &Catalog| catalog.node(node).map(|node| node.peer_address.clone());
+        let in_image = known(&self.image.borrow().catalog);
         let saved = || {
             let identity = self.keeper.get();
             identity.members().find(|member| member.node == node).map(|member| member.peer_address.clone())
         };
-        let address = newest.or_else(saved);
-        address.filter(|address| self.may_call(address))
+        in_image.or_else(|| known(&self.replica.applied.borrow())).or_else(saved)
     }
 }

@@ -93,6 +93,7 @@ impl Controller {
             keeper,
             place: place.into(),
             terms,
+            sightings: watch::Sender::default(),
             clock: parts.clock,
             random,
             dialer: Dialer::new(parts.connector, parts.groups.clone(), own),

@@ -41,7 +41,7 @@ pub(crate) async fn leader(node: &Node, cluster_id: &str, avoid: Option<&str>) -
     None
 }
 
-async fn ask(dialer: &Dialer, address: String) -> Option<(String, IdentifyResponse)> {
+pub(crate) async fn ask(dialer: &Dialer, address: String) -> Option<(String, IdentifyResponse)> {
     let mut peer = dialer.peer(&address).ok()?;
     let asked = tokio::time::timeout(ANSWER_TIMEOUT, peer.identify(IdentifyRequest {})).await;
     Some((address, asked.ok()?.ok()?.into_inner()))
