@@ -149,6 +149,11 @@ pub(crate) fn of_produce(catalog: &Catalog, call: &Call, stream: &Stream, error:
             ApiError::new(ErrorKind::ProvisionedThroughputExceeded, refused.message.clone())
         }
         ProduceError::Refused(refused) if refused.reason == Reason::DiskFull => disk_full(stream),
+        // Of the two errors that the service has for a record, only this one says that it was not written.
+        ProduceError::Refused(refused) if refused.reason == Reason::LimitExceeded => {
+            let text = format!("The record was not written: {}.", refused.message);
+            ApiError::new(ErrorKind::ProvisionedThroughputExceeded, text)
+        }
         ProduceError::Full { .. } => {
             let text = format!(
                 "More records of stream {} are under way than this node can hold. Slow down.",

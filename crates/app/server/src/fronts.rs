@@ -21,6 +21,7 @@ mod lease_tables;
 mod native;
 mod plain_records;
 mod queues;
+mod sizes;
 mod triggers;
 
 use std::sync::Arc;
@@ -37,12 +38,14 @@ use tonic::service::Routes;
 use crate::Config;
 use crate::core::Core;
 use crate::metrics::Collectors;
+use crate::sizes::Sizes;
 use crate::tls::Tls;
 use front::Front;
 
 /// All fronts. Their metrics appear in this order.
 const FRONTS: &[fn(&FrontParts<'_>) -> Front] = &[
     native::front,
+    sizes::front,
     lease_tables::front,
     plain_records::front,
     consumer_groups::front,
@@ -83,6 +86,7 @@ struct FrontParts<'a> {
     calling: &'a Calling,
     http: Option<HttpParts<'a>>,
     node: NodeHandles,
+    sizes: Sizes,
     /// What all members of consumer groups on this node share: those of clients, and those of jobs.
     consumer_groups: thalweg_consumer_groups::Parts,
     /// Calls Lambda functions by name.
@@ -105,18 +109,19 @@ pub struct PublicServices {
 /// Builds all fronts, and lets `core` drain them when it shuts down.
 pub(crate) fn build(core: &mut Core, calling: &Calling, http: Option<HttpParts<'_>>) -> PublicServices {
     let calls_end = calls_end::watch(core);
+    let sizes = Sizes::new(core, calling.client.clone());
     let node = NodeHandles {
         client: calling.client.clone(),
         catalog: core.controller().catalog(),
         job_terms: core.controller().job_terms(),
-        change: Arc::new(core.controller().changer()),
+        change: sizes.changer(),
         clock: core.clock(),
         calls_end,
         seed: calling.seed,
     };
     let consumer_groups = consumer_groups::parts(core, calling, node.clone());
     let functions = functions::dispatcher(core, calling, http);
-    let parts = FrontParts { core, calling, http, node, consumer_groups, functions };
+    let parts = FrontParts { core, calling, http, node, sizes, consumer_groups, functions };
     let all = FRONTS.iter().map(|front| front(&parts)).fold(Front::default(), Front::and);
     let Front { services, http, metrics, tasks, jobs, drains } = all;
     let routes = services.into_iter().fold(Routes::default(), |routes, add| add(routes));

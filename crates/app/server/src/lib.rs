@@ -23,6 +23,7 @@
 //! | [`tls`] | TLS on the ports and on connections to other nodes |
 //! | [`data`] | the data directory: identity, log, and how its secrets are kept |
 //! | [`health`] | when the node can serve clients, and what it warns about |
+//! | [`sizes`] | the sizes of streams, their limits, and what readers lose by a deletion |
 //! | [`metrics`] | metrics for Prometheus |
 //! | [`config`] | the settings, and where they come from |
 
@@ -40,6 +41,7 @@ mod metrics;
 mod node;
 mod node_calls;
 mod ports;
+mod sizes;
 mod tls;
 mod wiring;
 

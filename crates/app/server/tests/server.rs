@@ -7,6 +7,7 @@ mod dev;
 mod given_key;
 mod operator;
 mod queue_rights;
+mod size_limits;
 mod sizes;
 mod stored;
 mod strangers;

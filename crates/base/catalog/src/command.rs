@@ -17,8 +17,8 @@ use crate::groups::{GroupTrouble, HandledRecords};
 use crate::on_demand::ScalingReason;
 use crate::{
     AccessKey, AccountPatch, ConsumerPatch, ConsumerRef, Demands, Durability, FeatureLevel, Function, GroupStart,
-    Incident, JobChange, NodeChange, NodeRegistration, Place, ReshardId, Rules, Secret, StreamDefinition, StreamPatch,
-    StreamSettings, TableSchema,
+    Incident, JobChange, NodeChange, NodeRegistration, Place, ReshardId, Rules, Secret, SizeLimit, StreamDefinition,
+    StreamNote, StreamPatch, StreamSettings, TableSchema,
 };
 
 /// A change of the catalog. It is applied completely or refused.
@@ -418,6 +418,24 @@ pub enum Command {
         group: String,
         /// What a node has noticed.
         trouble: GroupTrouble,
+    },
+    /// Deletes the records of a stream that arrived before a time.
+    TrimStream {
+        /// The stream.
+        stream: StreamName,
+        /// Its incarnation.
+        id: StreamId,
+        /// The time.
+        before: UnixMillis,
+        /// The limit that demands it, unless a user does. Nothing is deleted if the stream has another one by now.
+        by_limit: Option<SizeLimit>,
+    },
+    /// Records in the event log what operators should know of a stream. The catalog does not change.
+    NoteStream {
+        /// The stream, which may be deleted already.
+        stream: StreamName,
+        /// What a node has noticed.
+        note: StreamNote,
     },
     /// Records in the event log what a node has noticed. The catalog does not change.
     NoteIncident {

@@ -11,6 +11,7 @@
 pub(crate) mod derive;
 mod incident;
 mod kind;
+mod stream_note;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use std::sync::Arc;
 pub use incident::{Incident, IncidentKind};
 pub use kind::EventKind;
 use serde::{Deserialize, Serialize};
+pub use stream_note::{LossCause, StreamNote, UnhandledRecords};
 use thalweg_types::{NodeId, StreamName, UnixMillis};
 
 use crate::{Applied, Catalog, Command, ReshardId};
@@ -25,8 +27,8 @@ use crate::{Applied, Catalog, Command, ReshardId};
 /// Most events that are kept.
 pub const EVENTS_MAX: usize = 1_000;
 
-/// How long the same trouble of a consumer group is not recorded again.
-const GROUP_TROUBLE_REST_MS: u64 = 3_600_000;
+/// How long the same trouble of a consumer group or a stream is not recorded again.
+const TROUBLE_REST_MS: u64 = 3_600_000;
 
 /// One event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,14 +104,15 @@ impl EventLog {
     }
 
     /// Whether the same was recorded a short time ago. The nodes that lead the shards of a consumer group notice its
-    /// trouble each for themselves.
+    /// trouble each for themselves, and a stream may reach its limit every second.
     fn repeats(&self, kind: &EventKind, at: UnixMillis) -> bool {
-        let EventKind::GroupInTrouble { group, .. } = kind else { return false };
+        let Some(trouble) = kind.trouble() else { return false };
         let is_same = |event: &Arc<Event>| {
-            let is_of_group = matches!(&event.kind, EventKind::GroupInTrouble { group: other, .. } if other == group);
-            is_of_group && event.kind.name() == kind.name() && event.kind.stream() == kind.stream()
+            event.kind.trouble() == Some(trouble)
+                && event.kind.name() == kind.name()
+                && event.kind.stream() == kind.stream()
         };
-        let is_recent = |event: &&Arc<Event>| at.0 < event.at.0.saturating_add(GROUP_TROUBLE_REST_MS);
+        let is_recent = |event: &&Arc<Event>| at.0 < event.at.0.saturating_add(TROUBLE_REST_MS);
         self.events.iter().rev().take_while(is_recent).any(is_same)
     }
 

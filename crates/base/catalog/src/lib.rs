@@ -54,7 +54,9 @@ mod streams;
 pub use apply::{Applied, Losses, Outcome, Survivors};
 pub use catalog::{Catalog, Cluster, FormerCluster};
 pub use command::{Command, NewStream, ReplicasSeen, ReshardCause, ReshardKind, RetentionChange};
-pub use events::{Event, EventKind, EventLog, EventPage, Incident, IncidentKind, Proposed};
+pub use events::{
+    Event, EventKind, EventLog, EventPage, Incident, IncidentKind, LossCause, Proposed, StreamNote, UnhandledRecords,
+};
 pub use groups::{ConsumerGroup, GroupBacklog, GroupShardStart, GroupStart, GroupTrouble, HandledRecords};
 pub use invariants::Broken;
 pub use jobs::{DEFINITION_BYTES_MAX, JOB_NAME_CHARS_MAX, Job, JobChange, JobKind, RetentionHold};
@@ -94,5 +96,6 @@ pub use streams::desired::{ReplicaSpec, desired_changes, desired_replicas};
 pub use streams::lineage::ShardFilter;
 pub use streams::shard::{Shard, ShardState};
 pub use streams::shards::Shards;
+pub use streams::size::{ByteSpan, SizeLimit, WhenFull};
 pub use streams::stream::{Durability, Loading, Scaling, Stream, StreamStatus};
 pub use streams::traffic::{Heat, Traffic};

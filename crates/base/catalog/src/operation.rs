@@ -12,7 +12,8 @@ use thalweg_types::{HashKey, NodeId, SequenceNumber, ShardId, StreamId, StreamNa
 use crate::{
     AccessKey, AccountPatch, Catalog, Command, ConsumerPatch, ConsumerRef, Function, GroupStart, GroupTrouble,
     HandledRecords, Incident, JobChange, NewStream, NodeChange, Place, Refusal, ReshardCause, ReshardKind,
-    RetentionChange, Rules, Secret, StreamDefinition, StreamPatch, TableSchema, placement, scale,
+    RetentionChange, Rules, Secret, SizeLimit, StreamDefinition, StreamNote, StreamPatch, TableSchema, placement,
+    scale,
 };
 
 /// A user's request, without time and placement.
@@ -114,6 +115,10 @@ pub enum CatalogOperation {
     DeleteFunction { name: String },
     /// Records in the event log what operators should know of a consumer group.
     NoteGroup { stream: StreamName, group: String, trouble: GroupTrouble },
+    /// Deletes the records of a stream that arrived before a time, which is now at the latest.
+    TrimStream { stream: StreamName, id: StreamId, before: UnixMillis, by_limit: Option<SizeLimit> },
+    /// Records in the event log what operators should know of a stream.
+    NoteStream { stream: StreamName, note: StreamNote },
     /// Records an incident in the event log.
     NoteIncident { incident: Incident },
     /// Creates an access key. The caller has drawn id and secret, so that it can repeat the request.
@@ -172,6 +177,8 @@ impl CatalogOperation {
             | CatalogOperation::UpdateConsumer { .. }
             | CatalogOperation::CreateGroup { .. }
             | CatalogOperation::NoteGroup { .. }
+            | CatalogOperation::TrimStream { .. }
+            | CatalogOperation::NoteStream { .. }
             | CatalogOperation::PutPlace { .. }
             | CatalogOperation::PutSchema { .. }
             | CatalogOperation::DeleteSchema { .. }
@@ -298,6 +305,10 @@ impl CatalogOperation {
             }
             CatalogOperation::DeleteFunction { name } => Command::DeleteFunction { name },
             CatalogOperation::NoteGroup { stream, group, trouble } => Command::NoteGroup { stream, group, trouble },
+            CatalogOperation::TrimStream { stream, id, before, by_limit } => {
+                Command::TrimStream { stream, id, before: before.min(now), by_limit }
+            }
+            CatalogOperation::NoteStream { stream, note } => Command::NoteStream { stream, note },
             CatalogOperation::NoteIncident { incident } => Command::NoteIncident { incident },
             CatalogOperation::CreateAccessKey { id, secret, description, allowed, streams } => {
                 Command::CreateAccessKey {

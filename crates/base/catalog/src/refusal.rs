@@ -121,6 +121,8 @@ pub enum Refusal {
     ZeroLimit,
     #[error("warm throughput of {given} MiB/s is not allowed; choose at most {WARM_MIBPS_MAX}")]
     WarmThroughput { given: u32 },
+    #[error("a size limit of {given} bytes is not allowed; choose at least 1 KiB")]
+    SizeLimit { given: u64 },
     #[error("only on-demand streams have a warm throughput")]
     WarmThroughputMode,
     #[error("warm throughput needs the account's commitment to a minimum throughput")]
@@ -359,6 +361,7 @@ impl Refusal {
             StreamHasConsumers { .. } => RefusalKind::InUse,
             TagKey { .. } | TagValue { .. } | EncryptionKey { .. } | Policy { .. } | ZeroLimit => RefusalKind::Invalid,
             WarmThroughput { .. } | WarmThroughputMode | WarmThroughputCommitment => RefusalKind::Invalid,
+            SizeLimit { .. } => RefusalKind::Invalid,
             DistributionMode | OnDemandReshard { .. } | ConsumerName { .. } => RefusalKind::Invalid,
             AccessKeyId { .. } | AccessKeySecret | Description { .. } => RefusalKind::Invalid,
             AllowedAction { .. } | AllowedActions { .. } => RefusalKind::Invalid,

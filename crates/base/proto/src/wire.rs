@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 
 use thalweg_catalog::{
     AccountPatch, AccountSettings, Catalog, Commitment, ConsumerGroup, ConsumerPatch, ConsumerRef, Distribution, Edit,
-    FanOutConsumer, GroupStart, LimitsProfile, ShardLimits, ShardMetric, StreamMode, StreamPatch, StreamSettings,
-    Traffic,
+    FanOutConsumer, GroupStart, LimitsProfile, ShardLimits, ShardMetric, SizeLimit, StreamMode, StreamPatch,
+    StreamSettings, Traffic, UnhandledRecords, WhenFull,
 };
 use thalweg_types::{StreamName, UnixMillis};
 
@@ -36,6 +36,7 @@ macro_rules! words {
 }
 
 words!(to_mode, mode, StreamMode, "stream mode", [Provisioned, OnDemand]);
+words!(to_when_full, when_full, WhenFull, "choice for a full stream", [Refuse, DropOldest]);
 words!(to_distribution, distribution, Distribution, "distribution", [UserPartitionKey, Auto]);
 words!(
     to_metric,
@@ -64,6 +65,7 @@ pub fn to_settings(settings: &StreamSettings) -> v1::StreamSettings {
         distribution: to_distribution(settings.distribution).into(),
         policy: settings.policy.clone().unwrap_or_default(),
         limits: Some(to_limits(&settings.limits)),
+        size_limit: settings.size_limit.map(to_size_limit),
         mode_changes_ms: settings.mode_changes.iter().map(|time| time.0).collect(),
     }
 }
@@ -79,6 +81,7 @@ pub fn settings(message: v1::StreamSettings) -> Result<StreamSettings> {
         distribution: distribution(message.distribution)?.unwrap_or_default(),
         policy: present(message.policy),
         limits: limits(message.limits)?.unwrap_or_default(),
+        size_limit: size_limit(message.size_limit.unwrap_or_default())?,
         mode_changes: message.mode_changes_ms.into_iter().map(UnixMillis).collect(),
     })
 }
@@ -100,6 +103,11 @@ pub fn to_patch(patch: &StreamPatch) -> v1::StreamPatch {
         limits: patch.limits.as_ref().map(to_limits),
         record_bytes_max: patch.record_bytes_max,
         replication: patch.replication,
+        size_limit: match patch.size_limit {
+            Edit::Keep => None,
+            Edit::Clear => Some(v1::SizeLimit::default()),
+            Edit::Set(limit) => Some(to_size_limit(limit)),
+        },
     }
 }
 
@@ -120,7 +128,30 @@ pub fn patch(message: v1::StreamPatch) -> Result<StreamPatch> {
         limits: limits(message.limits)?,
         record_bytes_max: message.record_bytes_max,
         replication: message.replication,
+        size_limit: match message.size_limit {
+            None => Edit::Keep,
+            Some(limit) => size_limit(limit)?.map_or(Edit::Clear, Edit::Set),
+        },
     })
+}
+
+fn to_size_limit(limit: SizeLimit) -> v1::SizeLimit {
+    v1::SizeLimit { bytes: limit.bytes, when_full: to_when_full(limit.when_full).into() }
+}
+
+fn size_limit(message: v1::SizeLimit) -> Result<Option<SizeLimit>> {
+    let when_full = when_full(message.when_full)?.unwrap_or_default();
+    Ok((message.bytes > 0).then_some(SizeLimit { bytes: message.bytes, when_full }))
+}
+
+/// The message for what a reader has not handled.
+pub fn to_unhandled(UnhandledRecords { group, records, has_more }: UnhandledRecords) -> v1::UnhandledRecords {
+    v1::UnhandledRecords { group, records, has_more }
+}
+
+/// What a reader has not handled, of a message.
+pub fn unhandled(v1::UnhandledRecords { group, records, has_more }: v1::UnhandledRecords) -> UnhandledRecords {
+    UnhandledRecords { group, records, has_more }
 }
 
 fn to_metrics<'m>(metrics: impl IntoIterator<Item = &'m ShardMetric>) -> Vec<i32> {

@@ -50,6 +50,7 @@ fn any_settings() -> impl Strategy<Value = StreamSettings> {
     (any_mode(), tags, texts, any_metrics(), warm, any_distribution(), any_limits(), times).prop_map(
         |(mode, tags, (encryption_key, policy), monitoring, warm_mibps, distribution, limits, mode_changes)| {
             StreamSettings {
+                size_limit: warm_mibps.map(|bytes| SizeLimit { bytes: bytes.into(), when_full: WhenFull::DropOldest }),
                 mode,
                 tags,
                 encryption_key,
@@ -71,6 +72,11 @@ fn any_patch() -> impl Strategy<Value = StreamPatch> {
         |((mode, distribution, limits), (encryption_key, warm_mibps, policy), enable, disable, record_bytes_max)| {
             let (enable_metrics, disable_metrics) = (enable, disable);
             StreamPatch {
+                size_limit: match warm_mibps {
+                    Edit::Keep => Edit::Keep,
+                    Edit::Clear => Edit::Clear,
+                    Edit::Set(bytes) => Edit::Set(SizeLimit { bytes: u64::from(bytes), when_full: WhenFull::Refuse }),
+                },
                 mode,
                 encryption_key,
                 enable_metrics,

@@ -16,6 +16,7 @@ pub mod groups;
 mod kcl;
 pub mod queues;
 pub mod readers;
+pub mod sizes;
 pub mod streams;
 pub mod traffic;
 pub mod triggers;

@@ -144,7 +144,8 @@ impl Streams {
             settings: Some(wire::to_settings(&settings.settings)),
             kinesis_rules: self.by_kinesis_rules(),
         };
-        described(call!(self, NotIdempotent, create_stream, request)?.stream)
+        let needs = settings.settings.size_limit.map(|_| (FeatureLevel::MANAGED_JOBS, "size limits"));
+        described(call!(self, NotIdempotent, create_stream, request, needs)?.stream)
     }
 
     /// Deletes a stream and its data. Refused while the stream has fan-out consumers.

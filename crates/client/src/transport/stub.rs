@@ -13,6 +13,7 @@ use thalweg_proto::v1::queue_service_client::QueueServiceClient;
 use thalweg_proto::v1::queue_shard_service_client::QueueShardServiceClient;
 use thalweg_proto::v1::reader_service_client::ReaderServiceClient;
 use thalweg_proto::v1::record_service_client::RecordServiceClient;
+use thalweg_proto::v1::size_service_client::SizeServiceClient;
 use thalweg_proto::v1::stream_service_client::StreamServiceClient;
 use thalweg_proto::v1::table_service_client::TableServiceClient;
 use thalweg_proto::v1::traffic_service_client::TrafficServiceClient;
@@ -86,6 +87,10 @@ pub(crate) fn functions(channel: CallChannel) -> FunctionServiceClient<CallChann
 
 pub(crate) fn readers(channel: CallChannel) -> ReaderServiceClient<CallChannel> {
     ReaderServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
+}
+
+pub(crate) fn sizes(channel: CallChannel) -> SizeServiceClient<CallChannel> {
+    SizeServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 pub(crate) fn traffic(channel: CallChannel) -> TrafficServiceClient<CallChannel> {

@@ -63,5 +63,6 @@ pub use replicas::{Presence, ReplicaCounts};
 pub use services::backup::BackupApi;
 pub use services::cluster::ClusterApi;
 pub use services::peer::PeerService;
+pub use services::stream::BeforeDeletion;
 pub use services::stream::StreamApi;
 pub use start::{Controller, ControllerHandle, Filling, Parts};

@@ -288,7 +288,12 @@ impl ControllerHandle {
 
     /// The stream service for the public port.
     pub fn stream_service(&self) -> StreamServiceServer<StreamApi> {
-        stream::service(self.forwarder.clone())
+        stream::service(self.forwarder.clone(), None)
+    }
+
+    /// The same, with a look at each stream that it deletes.
+    pub fn stream_service_with(&self, before_deletion: stream::BeforeDeletion) -> StreamServiceServer<StreamApi> {
+        stream::service(self.forwarder.clone(), Some(before_deletion))
     }
 
     /// The backup service for the public port.

@@ -32,6 +32,7 @@ use crate::load::Loads;
 use crate::metrics::Metrics;
 use crate::options::Options;
 use crate::replica::Replica;
+use crate::size::gate::SizeGate;
 
 /// Changes of voters and leaders that this node drives at the same time.
 const CHANGES_MAX: usize = 8;
@@ -62,6 +63,8 @@ pub(crate) struct Host {
     changes: Arc<Semaphore>,
     /// Makes the node check retention before its interval ends.
     retention_due: Notify,
+    /// Makes the node trim at once what the catalog has dropped.
+    drop_due: Notify,
     steady_clock: Arc<SteadyClock>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
 }
@@ -90,6 +93,7 @@ impl ShardHost {
             observed_changed: Notify::new(),
             observations: watch::Sender::default(),
             retention_due: Notify::new(),
+            drop_due: Notify::new(),
             steady_clock,
             tasks: Mutex::default(),
         });
@@ -98,6 +102,8 @@ impl ShardHost {
             tokio::spawn(observation::publish(host.clone())),
             tokio::spawn(observation::measure(host.clone())),
             tokio::spawn(sweep::run(host.clone())),
+            tokio::spawn(sweep::trim_dropped(host.clone())),
+            tokio::spawn(sweep::count_bytes(host.clone())),
         ];
         host.tasks.lock().extend(tasks);
         ShardHost(host)
@@ -201,6 +207,16 @@ impl ShardHost {
         self.0.groups.node_id()
     }
 
+    /// Whether this node has a connection to another one.
+    pub fn reaches(&self, node: NodeId) -> bool {
+        self.0.groups.peers_up().borrow().contains(&node)
+    }
+
+    /// Decides how much the leaders of streams with a size limit accept. They accept nothing without a grant.
+    pub fn size_gate(&self) -> &SizeGate {
+        &self.0.node.size_gate
+    }
+
     /// Counters of all replicas together.
     pub fn metrics(&self) -> &Arc<Metrics> {
         &self.0.node.metrics
@@ -239,6 +255,9 @@ impl Host {
             let old = replica.spec();
             retention_changed |= (old.retention_hours, old.trimmed_until) != (spec.retention_hours, spec.trimmed_until);
             replica.set_spec(spec);
+            if old.dropped_until != spec.dropped_until {
+                self.drop_due.notify_one();
+            }
         }
         if retention_changed {
             self.retention_due.notify_one();

@@ -6,7 +6,7 @@
 //!
 //! Read in this order: [`command`] (what the log contains), [`state`] (what it means), [`append`],
 //! [`read`], [`cursor`] (positions of consumer groups), [`queue`], [`host`], [`service`]. `load` fills the shards of a
-//! restored backup, and `tables` lets one shard keep the lease tables.
+//! restored backup, `size` counts bytes, and `tables` lets one shard keep the lease tables.
 
 pub mod append;
 pub mod command;
@@ -19,6 +19,7 @@ pub mod queue;
 pub mod read;
 mod replica;
 pub mod service;
+mod size;
 pub mod state;
 mod tables;
 #[cfg(test)]
@@ -33,3 +34,5 @@ pub use service::{
     Directory, LeaderCheck, Located, RecordApi, cursor_service, load_service, queue_shard_service, record_service,
     table_service, traffic_service,
 };
+pub use size::ShardBytes;
+pub use size::gate::{SizeGate, SizeGrant};

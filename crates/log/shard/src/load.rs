@@ -150,7 +150,7 @@ fn loading_spec(host: &Host, stream: StreamId, shard: ShardId) -> Result<Arc<Rep
 
 impl Load {
     async fn open(host: &Host, spec: &ReplicaSpec) -> Result<Load, LoadError> {
-        let state = SharedState::new();
+        let state = host.node.new_state();
         host.hold(spec.group);
         let loader = host.groups.load(spec.group, Box::new(ShardMachine(state.clone()))).await?;
         Ok(Load { loader, state })

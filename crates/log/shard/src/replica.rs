@@ -108,6 +108,16 @@ impl Replica {
         self.spec.borrow().clone()
     }
 
+    /// Whether this replica leads its shard.
+    pub fn is_leading(&self) -> bool {
+        self.status.borrow().leading
+    }
+
+    /// Bytes of the batches that are on their way to commit.
+    pub fn in_flight_bytes(&self) -> u64 {
+        self.appender.in_flight_bytes() as u64
+    }
+
     /// The share of its time that this node has spent on new records lately, from 0 to 1.
     pub(crate) fn write_load(&self) -> f64 {
         self.groups.node_log().write_load()

@@ -26,6 +26,8 @@ pub(crate) fn spec(group: u64) -> ReplicaSpec {
         ending: None,
         retention_hours: 24,
         trimmed_until: UnixMillis(0),
+        dropped_until: None,
+        size_limit: None,
         holds: Vec::new(),
         durability: Durability::Fsync,
         record_bytes_max: 1024 * 1024,

@@ -25,7 +25,7 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
         .service(cursor_service(host.clone(), directory.clone()))
         .service(load_service(host.clone(), directory))
         .service(traffic_service(host.clone()))
-        .service(controller.stream_service())
+        .service(controller.stream_service_with(parts.sizes.before_deletion()))
         .service(controller.cluster_service())
         .service(controller.backup_service())
         .service(health)

@@ -45,7 +45,7 @@ impl Command {
                 (FeatureLevel::JOBS, CatalogGrowth::Shards(1))
             }
             Command::CreateStream { wanted, .. } => {
-                (FIRST, CatalogGrowth::Shards(wanted.shard_count.min(SHARDS_PER_STREAM_MAX)))
+                (wanted.settings.feature_level(), CatalogGrowth::Shards(wanted.shard_count.min(SHARDS_PER_STREAM_MAX)))
             }
             Command::ShardsOpened { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::RestoreStream { definition, .. } => {
@@ -55,12 +55,15 @@ impl Command {
                 let level = if is_plain { NAMED_PEERS } else { FeatureLevel::INCIDENTS };
                 let has_jobs = definition.groups.iter().any(|group| group.job.is_some());
                 let level = if has_jobs { FeatureLevel::MANAGED_JOBS } else { level };
-                (level, CatalogGrowth::Shards(shards as u32))
+                (level.max(definition.settings.feature_level()), CatalogGrowth::Shards(shards as u32))
             }
             Command::EndLoading { .. } => (NAMED_PEERS, CatalogGrowth::Nothing),
             Command::DeleteStream { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::FinishDelete { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::SetRetention { .. } => (FIRST, CatalogGrowth::Nothing),
+            Command::TrimStream { .. } | Command::NoteStream { .. } => {
+                (FeatureLevel::MANAGED_JOBS, CatalogGrowth::Nothing)
+            }
             Command::ExpireShards { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::UpdateStream { patch, .. } => (patch.feature_level(), CatalogGrowth::Content),
             Command::TagStream { .. } => (FIRST, CatalogGrowth::Content),
@@ -135,6 +138,9 @@ impl Command {
             let missing = EventKind::ReplicasMissing { node, shards: missing, silent, wanted, present };
             return Some(if back { EventKind::ReplicasBack { node } } else { missing });
         }
+        if let Command::NoteStream { stream, note } = self {
+            return Some(EventKind::StreamNoted { stream: stream.clone(), note: note.clone() });
+        }
         if let Command::NoteIncident { incident } = self {
             return Some(EventKind::Incident { incident: incident.clone() });
         }
@@ -169,6 +175,11 @@ impl Command {
                 mode: definition.settings.mode,
             }),
             Command::DeleteStream { stream, .. } => Some(EventKind::StreamDeleted { stream: stream.clone() }),
+            Command::TrimStream { stream, before, by_limit, .. } => Some(EventKind::StreamTrimmed {
+                stream: stream.clone(),
+                before: *before,
+                limit_bytes: by_limit.map(|limit| limit.bytes),
+            }),
             Command::SetRetention { stream, hours, .. } => Some(EventKind::RetentionChanged {
                 stream: stream.clone(),
                 from_hours: before.stream(stream)?.retention_hours,
@@ -224,6 +235,7 @@ impl Command {
             | Command::SetReplicas { .. }
             | Command::NoteReplicas { .. }
             | Command::NoteIncident { .. }
+            | Command::NoteStream { .. }
             | Command::NoteGroup { .. } => None,
         }
     }
@@ -254,6 +266,8 @@ impl Catalog {
             Command::DeleteStream { stream, with_consumers } => self.delete_stream(stream, *with_consumers),
             Command::FinishDelete { stream, id } => self.finish_delete(stream, *id),
             Command::SetRetention { stream, hours, change, now } => self.set_retention(stream, *hours, *change, *now),
+            Command::TrimStream { stream, id, before, by_limit } => self.trim_stream(stream, *id, *before, *by_limit),
+            Command::NoteStream { .. } => Ok(Applied::Unchanged),
             Command::ExpireShards { stream, shards, now } => self.expire_shards(stream, shards, *now),
             Command::PlanReshard { stream, kind, cause, placement, rules, now } => {
                 self.check_reshard_rules(stream, *rules)?;

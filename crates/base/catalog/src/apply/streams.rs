@@ -11,8 +11,8 @@ use thalweg_types::{GroupId, HashRange, NodeId, ShardId, StreamId, StreamName, U
 use super::{known_shard, wrong_status};
 use crate::refusal::RECORD_BYTES_MAX_LEAST;
 use crate::{
-    Applied, Catalog, NewStream, Outcome, Refusal, RetentionChange, Shard, ShardState, Shards, Stream, StreamSettings,
-    StreamStatus,
+    Applied, Catalog, NewStream, Outcome, Refusal, RetentionChange, Shard, ShardState, Shards, SizeLimit, Stream,
+    StreamSettings, StreamStatus,
 };
 
 impl Catalog {
@@ -63,6 +63,7 @@ impl Catalog {
             record_bytes_max: wanted.record_bytes_max,
             created_at: now,
             trimmed_until: UnixMillis(0),
+            dropped_until: None,
             reshards: Vec::new(),
             scaling: None,
             settings: StreamSettings { mode_changes: Vec::new(), ..(*wanted.settings).clone() },
@@ -155,6 +156,23 @@ impl Catalog {
         let stream = self.stream_mut(name)?;
         stream.trimmed_until = expired_until;
         stream.retention_hours = hours;
+        Ok(Applied::Changed)
+    }
+
+    pub(super) fn trim_stream(
+        &mut self,
+        name: &StreamName,
+        id: StreamId,
+        before: UnixMillis,
+        by_limit: Option<SizeLimit>,
+    ) -> Outcome {
+        self.check_incarnation(name, id)?;
+        let stream = self.serving_stream(name)?;
+        let is_outdated = by_limit.is_some() && by_limit != stream.settings.size_limit;
+        if is_outdated || Some(before) <= stream.dropped_until {
+            return Ok(Applied::Unchanged);
+        }
+        self.stream_mut(name)?.dropped_until = Some(before);
         Ok(Applied::Changed)
     }
 

@@ -209,7 +209,7 @@ fn the_trouble_of_a_consumer_group_is_told_once_however_many_nodes_notice_it() {
     world.ask(&note(GroupTrouble::Stalled { shard: ShardId(3), member: Some("host-7".to_owned()) }));
     world.ask(&note(GroupTrouble::Stalled { shard: ShardId(1), member: None }));
     world.ask(&note(GroupTrouble::LosesRecords { shard: ShardId(1) }));
-    world.now += GROUP_TROUBLE_REST_MS;
+    world.now += TROUBLE_REST_MS;
     world.ask(&note(GroupTrouble::Stalled { shard: ShardId(1), member: None }));
     let expected = [
         "group_stalled consumer group billing has handled no record of shardId-000000000003 for minutes, and some \
@@ -303,4 +303,23 @@ fn the_log_travels_with_a_snapshot_and_not_with_an_image() {
     assert!(!image.contains("node_joined") && snapshot.len() > image.len());
     let (_, none) = Catalog::decode_with(image.as_bytes()).unwrap();
     assert_eq!(none, EventLog::default(), "snapshots of versions without events are read");
+}
+
+#[test]
+fn drops_are_told_once_and_end_when_the_limit_changes() {
+    use crate::{Edit, SizeLimit, StreamPatch, WhenFull};
+    let mut world = World::orders(1);
+    let limit = SizeLimit { bytes: 5_000, when_full: WhenFull::DropOldest };
+    let set = |size_limit| {
+        let patch = Box::new(StreamPatch { size_limit, ..StreamPatch::default() });
+        CatalogOperation::UpdateStream { stream: stream(), patch, rules: Default::default() }
+    };
+    let id = world.catalog.stream(&stream()).unwrap().id;
+    let trim =
+        |ms| CatalogOperation::TrimStream { stream: stream(), id, before: UnixMillis(ms), by_limit: Some(limit) };
+    for operation in [set(Edit::Set(limit)), trim(2), trim(3), trim(1), set(Edit::Clear), trim(4)] {
+        world.ask(&operation);
+    }
+    assert_eq!(world.catalog.stream(&stream()).unwrap().dropped_until, Some(UnixMillis(3)));
+    assert_eq!(world.lines().iter().filter(|line| line.starts_with("oldest_records_dropped")).count(), 1);
 }

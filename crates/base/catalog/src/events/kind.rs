@@ -1,8 +1,9 @@
 //! The kinds of events, and their texts: what happened, and why.
 
 use serde::{Deserialize, Serialize};
-use thalweg_types::{NodeId, ShardId, StreamName};
+use thalweg_types::{NodeId, ShardId, StreamName, UnixMillis};
 
+use super::stream_note::{StreamNote, at_limit};
 use crate::{Demand, FeatureLevel, GroupTrouble, Incident, ReshardCause, ReshardKind, StreamMode};
 
 /// The kinds of events.
@@ -53,6 +54,10 @@ pub enum EventKind {
     StreamChanged { stream: StreamName, settings: Vec<String> },
     /// The retention of a stream changed.
     RetentionChanged { stream: StreamName, from_hours: u32, to_hours: u32 },
+    /// The oldest records of a stream were deleted: by a user, or because of this limit.
+    StreamTrimmed { stream: StreamName, before: UnixMillis, limit_bytes: Option<u64> },
+    /// A node noticed something about the records of a stream.
+    StreamNoted { stream: StreamName, note: StreamNote },
     /// A shard was split, or two were merged.
     Resharded { stream: StreamName, kind: ReshardKind, cause: ReshardCause, children: Vec<ShardId> },
     /// A split or merge was aborted because a shard, old or new, lost its majority.
@@ -81,7 +86,25 @@ pub enum EventKind {
     Incident { incident: Incident },
 }
 
+/// What an event is about that may happen again and again.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Trouble<'e> {
+    Group(&'e str),
+    LimitBytes(u64),
+}
+
 impl EventKind {
+    pub(super) fn trouble(&self) -> Option<Trouble<'_>> {
+        match self {
+            EventKind::GroupInTrouble { group, .. } => Some(Trouble::Group(group)),
+            EventKind::StreamTrimmed { limit_bytes, .. } => limit_bytes.map(Trouble::LimitBytes),
+            EventKind::StreamNoted { note: StreamNote::Full { limit_bytes }, .. } => {
+                Some(Trouble::LimitBytes(*limit_bytes))
+            }
+            _ => None,
+        }
+    }
+
     /// The kind as one word, for programs.
     pub fn name(&self) -> &'static str {
         match self {
@@ -102,6 +125,9 @@ impl EventKind {
             EventKind::StreamDeleted { .. } => "stream_deleted",
             EventKind::StreamChanged { .. } => "stream_changed",
             EventKind::RetentionChanged { .. } => "retention_changed",
+            EventKind::StreamTrimmed { limit_bytes: None, .. } => "stream_trimmed",
+            EventKind::StreamTrimmed { .. } => "oldest_records_dropped",
+            EventKind::StreamNoted { note, .. } => note.name(),
             EventKind::Resharded { kind: ReshardKind::Split { .. }, .. } => "shard_split",
             EventKind::Resharded { kind: ReshardKind::Merge { .. }, .. } => "shards_merged",
             EventKind::ReshardGivenUp { .. } => "reshard_given_up",
@@ -126,6 +152,8 @@ impl EventKind {
             | EventKind::StreamDeleted { stream }
             | EventKind::StreamChanged { stream, .. }
             | EventKind::RetentionChanged { stream, .. }
+            | EventKind::StreamTrimmed { stream, .. }
+            | EventKind::StreamNoted { stream, .. }
             | EventKind::Resharded { stream, .. }
             | EventKind::ReshardGivenUp { stream, .. }
             | EventKind::ScalingStarted { stream, .. }
@@ -213,6 +241,11 @@ impl EventKind {
                 format!("created with {}{mode}", counted(*shards))
             }
             EventKind::StreamDeleted { .. } => "deleted".to_owned(),
+            EventKind::StreamTrimmed { limit_bytes: None, before, .. } => {
+                format!("trimmed: the records before Unix time {} are deleted", before.secs())
+            }
+            EventKind::StreamTrimmed { .. } => "drops its oldest records".to_owned(),
+            EventKind::StreamNoted { note, .. } => note.what(),
             EventKind::StreamChanged { settings, .. } => format!("changed: {}", settings.join(", ")),
             EventKind::RetentionChanged { from_hours, to_hours, .. } => {
                 format!("retention changed from {from_hours} h to {to_hours} h")
@@ -255,6 +288,8 @@ impl EventKind {
                 "the nodes could not elect a leader, and an operator let them continue".to_owned()
             }
             EventKind::ClusterRecovered { .. } => "most nodes were lost, and an operator gave them up".to_owned(),
+            EventKind::StreamTrimmed { limit_bytes: Some(limit_bytes), .. } => at_limit(*limit_bytes),
+            EventKind::StreamNoted { note, .. } => note.why(),
             EventKind::Incident { incident } => incident.why.clone(),
             EventKind::NodeDead { .. } => "out of contact for too long, or removed while out of contact".to_owned(),
             _ => String::new(),

@@ -11,7 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use thalweg_types::UnixMillis;
 
-use crate::{FeatureLevel, LimitsProfile, Refusal, ShardMetric, tags};
+use crate::streams::size::SIZE_LIMIT_BYTES_MIN;
+use crate::{FeatureLevel, LimitsProfile, Refusal, ShardMetric, SizeLimit, tags};
 
 /// Most characters in the name of an encryption key.
 pub(crate) const ENCRYPTION_KEY_CHARS_MAX: usize = 2_048;
@@ -46,6 +47,9 @@ pub struct StreamSettings {
     pub limits: LimitsProfile,
     /// When the mode was changed, rising. At most as many as the rules of Kinesis count within a day.
     pub mode_changes: Vec<UnixMillis>,
+    /// How many bytes the stream may hold.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub size_limit: Option<SizeLimit>,
 }
 
 /// How the number of a stream's shards is chosen.
@@ -105,6 +109,10 @@ pub enum Edit<T> {
 }
 
 impl<T: Clone> Edit<T> {
+    fn keeps(&self) -> bool {
+        matches!(self, Edit::Keep)
+    }
+
     /// The value after the edit.
     pub fn applied_to(&self, current: &Option<T>) -> Option<T> {
         match self {
@@ -140,6 +148,9 @@ pub struct StreamPatch {
     /// The new number of replicas that a shard should have.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replication: Option<u32>,
+    /// The new size limit, or none.
+    #[serde(skip_serializing_if = "Edit::keeps")]
+    pub size_limit: Edit<SizeLimit>,
 }
 
 impl StreamPatch {
@@ -159,6 +170,7 @@ impl StreamPatch {
         next.distribution = self.distribution.unwrap_or(current.distribution);
         next.policy = self.policy.applied_to(&current.policy);
         next.limits = self.limits.unwrap_or(current.limits);
+        next.size_limit = self.size_limit.applied_to(&current.size_limit);
         next
     }
 
@@ -186,6 +198,7 @@ impl StreamPatch {
             limits,
             record_bytes_max,
             replication,
+            size_limit,
         } = self;
         let settings = [
             (mode.is_some(), "mode", FIRST),
@@ -197,18 +210,27 @@ impl StreamPatch {
             (limits.is_some(), "limits", FIRST),
             (record_bytes_max.is_some(), "largest record", FIRST),
             (replication.is_some(), "replicas", FeatureLevel::NAMED_PEERS),
+            (!size_limit.keeps(), "size limit", FeatureLevel::MANAGED_JOBS),
         ];
         settings.into_iter().filter(|(is_touched, ..)| *is_touched).map(|(_, name, level)| (name, level)).collect()
     }
 }
 
 impl StreamSettings {
+    /// The level from which on all nodes understand these settings.
+    pub(crate) fn feature_level(&self) -> FeatureLevel {
+        if self.size_limit.is_some() { FeatureLevel::MANAGED_JOBS } else { FeatureLevel::FIRST }
+    }
+
     /// Checks that each part is within its bounds and that the parts fit together.
     pub fn check(&self) -> Result<(), Refusal> {
         tags::check(&self.tags)?;
         check_encryption_key(self.encryption_key.as_deref())?;
         check_policy(self.policy.as_deref())?;
         self.limits.check()?;
+        if let Some(limit) = self.size_limit.filter(|limit| limit.bytes < SIZE_LIMIT_BYTES_MIN) {
+            return Err(Refusal::SizeLimit { given: limit.bytes });
+        }
         let on_demand = self.mode == StreamMode::OnDemand;
         match self.warm_mibps {
             Some(given) if given > WARM_MIBPS_MAX => return Err(Refusal::WarmThroughput { given }),

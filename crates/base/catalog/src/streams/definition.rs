@@ -90,7 +90,7 @@ impl StreamDefinition {
             durability: stream.durability,
             record_bytes_max: stream.record_bytes_max,
             created_at: stream.created_at,
-            trimmed_until: stream.trimmed_until,
+            trimmed_until: stream.trimmed_until.max(stream.dropped_until.unwrap_or_default()),
             settings: stream.settings.clone(),
             consumers: stream.consumers.values().cloned().collect(),
             // Jobs have secrets, and are restored only on request: see `Stream::saved_jobs`.
@@ -168,6 +168,7 @@ impl StreamDefinition {
             record_bytes_max: self.record_bytes_max,
             created_at: self.created_at,
             trimmed_until: self.trimmed_until,
+            dropped_until: None,
             reshards: Vec::new(),
             scaling: None,
             settings: self.settings.clone(),

@@ -18,7 +18,7 @@ use thalweg_types::{GroupId, HashRange, NodeId, SequenceNumber, ShardId, StreamI
 use crate::changed;
 use crate::streams::shards::ById;
 use crate::streams::stream::expired_until;
-use crate::{Catalog, Durability, ReshardId, RetentionHold, Shard, ShardState, Stream, StreamStatus};
+use crate::{Catalog, Durability, ReshardId, RetentionHold, Shard, ShardState, SizeLimit, Stream, StreamStatus};
 
 /// One replica that a node has to run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,6 +63,10 @@ pub struct ReplicaSpec {
     pub retention_hours: u32,
     /// Records older than this are deleted, even if the current retention would keep them.
     pub trimmed_until: UnixMillis,
+    /// Records older than this are deleted, even if a job holds them.
+    pub dropped_until: Option<UnixMillis>,
+    /// How many bytes all shards of the stream may hold together.
+    pub size_limit: Option<SizeLimit>,
     /// The jobs for which retention waits.
     pub holds: Vec<RetentionHold>,
     /// When a write is acknowledged.
@@ -120,6 +124,8 @@ fn common_terms(stream: &Stream) -> impl PartialEq {
         stream.id,
         stream.retention_hours,
         stream.trimmed_until,
+        stream.dropped_until,
+        stream.settings.size_limit,
         stream.durability,
         stream.record_bytes_max,
         loading,
@@ -155,6 +161,8 @@ impl ReplicaSpec {
             ending: shard.ending(),
             retention_hours: stream.retention_hours,
             trimmed_until: stream.trimmed_until,
+            dropped_until: stream.dropped_until,
+            size_limit: stream.settings.size_limit,
             holds: stream.holds(),
             durability: stream.durability,
             record_bytes_max: stream.record_bytes_max,

@@ -18,6 +18,7 @@ impl CatalogOperation {
                 stream
             }
             CatalogOperation::DeleteStream { stream, .. }
+            | CatalogOperation::TrimStream { stream, .. }
             | CatalogOperation::SplitShard { stream, .. }
             | CatalogOperation::UpdateShardCount { stream, .. }
             | CatalogOperation::RegisterConsumer { stream, .. }

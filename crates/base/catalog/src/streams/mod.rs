@@ -12,5 +12,6 @@ mod internal;
 pub(crate) mod lineage;
 pub(crate) mod shard;
 pub(crate) mod shards;
+pub(crate) mod size;
 pub(crate) mod stream;
 pub(crate) mod traffic;

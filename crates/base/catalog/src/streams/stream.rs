@@ -46,6 +46,10 @@ pub struct Stream {
     pub created_at: UnixMillis,
     /// Records older than this are deleted, even if the current retention would keep them. Only moves forward.
     pub trimmed_until: UnixMillis,
+    /// Records older than this are deleted by a trim or by the size limit, even if a job holds them. Closed shards stay
+    /// until retention ends, so that their readers find the children. Only moves forward.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dropped_until: Option<UnixMillis>,
     /// Running reshards.
     pub reshards: Vec<ReshardId>,
     /// The running change of the shard count.

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use thalweg_catalog::{Applied, CatalogOperation, Durability, NewStream, Refusal, ReshardId, Rules, Stream};
 use thalweg_proto::convert::{encoded_len, optional_hash_key, optional_stream_id, shard_id, stream_name};
 use thalweg_proto::errors::{Reason, WireError};
@@ -38,21 +39,27 @@ const SHARDS_PER_PAGE: (u32, u32) = (1_000, 10_000);
 /// A page of streams is also full at this size, because tags and policies may be long.
 const STREAMS_PAGE_BYTES_MAX: usize = 1 << 20;
 
-/// The public stream API of one node.
-pub struct StreamApi(pub(super) Mutator);
+/// Looks at a stream that is about to be deleted. Returns what has to be done if it then is.
+pub type BeforeDeletion = Arc<dyn Fn(Arc<Stream>) -> BoxFuture<'static, BoxFuture<'static, ()>> + Send + Sync>;
 
-pub(crate) fn service(forwarder: Arc<Forwarder>) -> StreamServiceServer<StreamApi> {
-    StreamServiceServer::new(StreamApi::new(forwarder))
+/// The public stream API of one node.
+pub struct StreamApi(pub(super) Mutator, Option<BeforeDeletion>);
+
+pub(crate) fn service(
+    forwarder: Arc<Forwarder>,
+    before_deletion: Option<BeforeDeletion>,
+) -> StreamServiceServer<StreamApi> {
+    StreamServiceServer::new(StreamApi(Mutator::new(forwarder), before_deletion))
 }
 
 impl StreamApi {
     pub(super) fn new(forwarder: Arc<Forwarder>) -> StreamApi {
-        StreamApi(Mutator::new(forwarder))
+        StreamApi(Mutator::new(forwarder), None)
     }
 
     /// The same service, with the time limit that the client of this request has set.
     pub(super) fn with_timeout_of<T>(&self, request: &Request<T>) -> StreamApi {
-        StreamApi(self.0.with_timeout_of(request))
+        StreamApi(self.0.with_timeout_of(request), self.1.clone())
     }
 
     pub(super) fn image(&self) -> Result<Arc<ClusterImage>, WireError> {
@@ -205,9 +212,17 @@ impl StreamService for StreamApi {
         let this = self.with_timeout_of(&request);
         let DeleteStreamRequest { name, with_consumers, stream_id } = request.into_inner();
         let name = stream_name(&name)?;
-        let id = known(&*self.image()?, &name).ok().map(|stream| stream.id);
+        let stream = known(&*self.image()?, &name).ok().cloned();
+        let id = stream.as_ref().map(|stream| stream.id);
+        let afterwards = match (&self.1, stream) {
+            (Some(before_deletion), Some(stream)) => Some(before_deletion(stream).await),
+            _ => None,
+        };
         let operation = CatalogOperation::DeleteStream { stream: name.clone(), with_consumers };
         this.0.mutate(about(&name, stream_id, operation), this.0.deadline()).await?;
+        if let Some(afterwards) = afterwards {
+            afterwards.await;
+        }
         // The name can be used again once all nodes have deleted their replicas. A node that is out of
         // contact delays that, but for clients the stream is gone already.
         let gone = |image: &ClusterImage| {

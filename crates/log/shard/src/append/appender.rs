@@ -27,6 +27,7 @@ use crate::replica::heavy_keys::HeavyKeys;
 use crate::replica::machine::SharedState;
 use crate::replica::spec::ReplicaRules;
 use crate::replica::traffic::WriteCounters;
+use crate::size::gate::SizeGate;
 use crate::state::ApplyOutcome;
 
 /// How long any append may wait.
@@ -39,19 +40,22 @@ pub(crate) struct NodeLimits {
     pub(crate) metrics: Arc<Metrics>,
     /// Refusals that may wait for a leader.
     waiting_refusals: Arc<Semaphore>,
-    feature_level: AtomicU32,
+    pub(crate) size_gate: SizeGate,
+    feature_level: Arc<AtomicU32>,
     catalog: parking_lot::Mutex<Option<Arc<Catalog>>>,
 }
 
 impl NodeLimits {
     pub(crate) fn new(options: Options, clock: Arc<dyn Clock>) -> Arc<NodeLimits> {
         let waiting_refusals = Arc::new(Semaphore::new(WAITING_REFUSALS_MAX));
-        let feature_level = AtomicU32::new(FeatureLevel::FIRST.0);
+        let feature_level = Arc::new(AtomicU32::new(FeatureLevel::FIRST.0));
+        let size_gate = SizeGate::default();
         Arc::new(NodeLimits {
             options,
             clock,
             metrics: Arc::default(),
             waiting_refusals,
+            size_gate,
             feature_level,
             catalog: Default::default(),
         })
@@ -69,6 +73,11 @@ impl NodeLimits {
 
     pub(crate) fn set_catalog(&self, catalog: Arc<Catalog>) {
         *self.catalog.lock() = Some(catalog);
+    }
+
+    /// The state for a replica of this node.
+    pub(crate) fn new_state(&self) -> Arc<SharedState> {
+        SharedState::at_level(self.feature_level.clone())
     }
 
     pub(crate) fn set_feature_level(&self, level: FeatureLevel) {
@@ -159,6 +168,11 @@ impl Appender {
         &self.written
     }
 
+    /// Bytes of the batches that were admitted and have no outcome yet.
+    pub(crate) fn in_flight_bytes(&self) -> usize {
+        self.node.options.shard_in_flight_bytes_max - self.bytes.available_permits()
+    }
+
     /// The keys of what was admitted here lately.
     pub(crate) fn heavy_keys(&self) -> &Mutex<Option<Box<HeavyKeys>>> {
         &self.heavy_keys
@@ -193,6 +207,9 @@ impl Appender {
     fn admit(&self, batch: RecordBatch) -> Result<(RecordBatch, InFlightPermits), AppendError> {
         admit(&batch, &self.spec.borrow())?;
         let permits = self.reserve_bytes(batch.bytes().len())?;
+        if self.status.borrow().leader == Some(self.node_id) {
+            self.node.size_gate.admit(&self.spec.borrow(), batch.bytes().len())?;
+        }
         if self.status.borrow().leading {
             let now = Instant::now().into_std();
             self.heavy_keys.lock().get_or_insert_with(|| Box::new(HeavyKeys::new(now))).note(&batch, now);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use thalweg_types::{BatchError, HashRange, NodeId, SequenceNumber, UnixMillis};
+use thalweg_types::{BatchError, HashRange, NodeId, SequenceNumber, StreamName, UnixMillis};
 
 use crate::command::NotUpgraded;
 
@@ -70,6 +70,22 @@ pub enum AppendError {
         /// The limit.
         limit_bytes: usize,
     },
+    /// The stream has reached its size limit.
+    #[error(
+        "stream `{stream}` is full: it has {bytes} bytes, and its size limit is {limit_bytes}; make room with \
+         `thalweg stream trim`, or raise the limit with `thalweg stream set --max-size`"
+    )]
+    StreamFull {
+        /// The stream.
+        stream: StreamName,
+        /// Its size.
+        bytes: u64,
+        /// Its limit.
+        limit_bytes: u64,
+    },
+    /// The node has to measure the stream before it accepts more.
+    #[error("the node is checking the stream against its size limit: try again after a moment")]
+    SizeUnknown,
     /// The disk has no room.
     #[error("the disk has no room for writes")]
     DiskFull,
@@ -109,9 +125,9 @@ impl AppendError {
         match self {
             AppendError::Batch(_) | AppendError::RecordTooLarge { .. } | AppendError::WrongShard { .. } => false,
             AppendError::OutOfOrder { .. } | AppendError::TooOld { .. } | AppendError::Closed => false,
-            AppendError::Internal => false,
+            AppendError::Internal | AppendError::StreamFull { .. } => false,
             AppendError::NotLeader { .. } | AppendError::Throttled { .. } | AppendError::DiskFull => true,
-            AppendError::NotUpgraded(_) => true,
+            AppendError::NotUpgraded(_) | AppendError::SizeUnknown => true,
             AppendError::Unavailable { .. } | AppendError::Timeout { .. } | AppendError::OutcomeUnknown { .. } => true,
         }
     }

@@ -52,7 +52,7 @@ impl Replica {
     }
 
     /// Where the records begin that a reader has not had, and how many before them and up to `last` a queue has open.
-    async fn first_unread(&self, group: &ConsumerGroup, last: EntryFacts) -> (Place, u64) {
+    pub(crate) async fn first_unread(&self, group: &ConsumerGroup, last: EntryFacts) -> (Place, u64) {
         let shard = self.spec().shard;
         let end = Place::after_batch(last);
         let of_queue = self.state().with(|state| {

@@ -79,7 +79,8 @@ impl Replica {
             // A token is the time at which its member began to read.
             (None, cursor) => {
                 let begun = cursor.as_ref().map_or(begun, |cursor| begun.min(UnixMillis(cursor.token)));
-                trim.arrived >= start.unwrap_or_default().max(self.spec().expired_until(begun))
+                let dropped = self.spec().dropped_until.unwrap_or_default().min(begun);
+                trim.arrived >= start.unwrap_or_default().max(self.spec().expired_until(begun)).max(dropped)
             }
         });
         let member = cursor.filter(|cursor| !cursor.released).map(|cursor| cursor.owner);

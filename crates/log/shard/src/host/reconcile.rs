@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 
 use super::{Desired, Host, supervisor};
 use crate::replica::Replica;
-use crate::replica::machine::{ShardMachine, SharedState};
+use crate::replica::machine::ShardMachine;
 
 /// After a failure the group pauses this long, and twice as long after each further one, up to the
 /// maximum. The pause also ends when a peer comes up or goes down, because the missing node may be back.
@@ -125,7 +125,7 @@ async fn act(host: Arc<Host>, action: Action, slots: Arc<Semaphore>, failures: u
 }
 
 async fn open(host: &Arc<Host>, spec: Arc<ReplicaSpec>) -> Result<(), String> {
-    let state = SharedState::new();
+    let state = host.node.new_state();
     // A replica that returns to a group has lost its votes, so only the replicas of a new group may
     // initialise it.
     let initial_members = if spec.bootstrap { spec.initial_members.clone() } else { Vec::new() };

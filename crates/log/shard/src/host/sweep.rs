@@ -1,5 +1,5 @@
-//! The node's timers: one lets failed duties be tried again and counts the memory of replicated state, one trims records
-//! that are past retention.
+//! The node's timers: they let failed duties be tried again, trim records that are past retention or dropped, and count
+//! the bytes of batches and the memory of replicated state.
 //!
 //! Holds: nothing is trimmed by an outdated retention, even if this node has not learnt yet that it was
 //! raised. The controller confirms the retention before each sweep, and nothing is trimmed without that.
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use thalweg_catalog::ReplicaSpec;
-use tokio::time::MissedTickBehavior;
+use tokio::time::{Instant, MissedTickBehavior};
 
 use super::Host;
 use crate::replica::retention;
@@ -17,12 +17,17 @@ use crate::replica::retention;
 /// Shards that are checked for expired records at the same time; each check may read a few entries from
 /// disk.
 const SWEEPS_MAX: usize = 4;
+/// The same for dropped records, for which a user may be waiting.
+const DROPS_MAX: usize = 16;
 
 /// How long a sweep waits for the controller to confirm the retention. After that it is skipped.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a group without a majority may delay the trims of the node's other groups.
 const TRIM_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// After it has counted bytes, the node rests this many times as long, so that clients keep most of the disk.
+const COUNT_REST: u32 = 4;
 
 pub(super) async fn run(host: Arc<Host>) {
     let mut ticks = tokio::time::interval(host.node.options.sweep_interval);
@@ -37,6 +42,45 @@ pub(super) async fn run(host: Arc<Host>) {
             .iter()
             .filter(|replica| replica.has_open_duties())
             .for_each(|replica| replica.retry_duties.notify_one());
+    }
+}
+
+/// Trims what the catalog has dropped. A new leader finds it at the next interval.
+pub(super) async fn trim_dropped(host: Arc<Host>) {
+    loop {
+        let _ = tokio::time::timeout(host.node.options.sweep_interval, host.drop_due.notified()).await.is_ok();
+        let mut due = host.replicas();
+        due.retain(|replica| replica.is_leading() && replica.spec().dropped_until.is_some());
+        let trims = futures::stream::iter(due).for_each_concurrent(DROPS_MAX, |replica| async move {
+            let group = replica.spec().group;
+            match tokio::time::timeout(TRIM_TIMEOUT, retention::trim_dropped(&replica)).await {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => tracing::warn!(%group, %error, "cannot trim dropped records; trying again"),
+                Err(_) => tracing::warn!(%group, "no majority has the trim yet; trying again"),
+            }
+        });
+        trims.await;
+    }
+}
+
+/// Lets leaders read the batches whose sizes they lack, in turns.
+pub(super) async fn count_bytes(host: Arc<Host>) {
+    loop {
+        let mut has_more = false;
+        let mut due = host.replicas();
+        due.retain(|replica| replica.is_leading() && replica.state().ledger().next_to_count().is_some());
+        for replica in due {
+            let began = Instant::now();
+            match replica.count_bytes().await {
+                Ok(is_left) => has_more |= is_left,
+                Err(error) => tracing::debug!(group = %replica.spec().group, %error, "cannot count bytes yet"),
+            }
+            drop(replica);
+            tokio::time::sleep(began.elapsed() * COUNT_REST).await;
+        }
+        if !has_more {
+            tokio::time::sleep(host.node.options.sweep_interval).await;
+        }
     }
 }
 

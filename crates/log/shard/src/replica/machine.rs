@@ -2,15 +2,18 @@
 
 use base64_simd::STANDARD as BASE64;
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use thalweg_catalog::FeatureLevel;
 use thalweg_lease_tables::Tables;
 use thalweg_raft::{Payload, RestoreError, StateMachine, UnknownCommand};
 use thalweg_types::{Record, RecordBatch, UnixMillis};
 use tokio::sync::watch;
 
 use crate::command::{CommandError, ShardCommand};
+use crate::size::ledger::Ledger;
 use crate::state::ReplicatedState;
 use crate::tables::state::TablesState;
 
@@ -24,14 +27,24 @@ const TABLE_COPIES: usize = 3;
 pub(crate) struct SharedState {
     state: Mutex<ReplicatedState>,
     tables: Mutex<TablesState>,
+    /// Locked after `state`.
+    ledger: Mutex<Ledger>,
+    /// The feature level of the cluster, which decides what a checkpoint may contain.
+    feature_level: Arc<AtomicU32>,
     state_changes: watch::Sender<u64>,
 }
 
 impl SharedState {
     pub(crate) fn new() -> Arc<SharedState> {
+        SharedState::at_level(Arc::default())
+    }
+
+    pub(crate) fn at_level(feature_level: Arc<AtomicU32>) -> Arc<SharedState> {
         Arc::new(SharedState {
             state: Mutex::default(),
             tables: Mutex::default(),
+            ledger: Mutex::default(),
+            feature_level,
             state_changes: watch::Sender::new(0),
         })
     }
@@ -44,6 +57,11 @@ impl SharedState {
     /// Changes when the shard was sealed, trimmed or placed, or the state was replaced.
     pub(crate) fn state_changes(&self) -> watch::Receiver<u64> {
         self.state_changes.subscribe()
+    }
+
+    /// The sizes of the retained batches.
+    pub(crate) fn ledger(&self) -> MutexGuard<'_, Ledger> {
+        self.ledger.lock()
     }
 
     /// A copy of the lease tables, which shares their memory.
@@ -63,7 +81,9 @@ impl SharedState {
         tables.save_with(saved)
     }
 
-    fn replace(&self, (state, tables): (ReplicatedState, TablesState)) {
+    fn replace(&self, (state, tables): (ReplicatedState, TablesState), ledger: Option<Ledger>) {
+        let last = state.last().map_or(0, |last| last.index);
+        *self.ledger() = ledger.unwrap_or_else(|| Ledger::unread(state.horizon() - 1, last));
         *self.state.lock() = state;
         *self.tables.lock() = tables;
         self.state_changes.send_modify(|count| *count += 1);
@@ -91,7 +111,14 @@ impl StateMachine for ShardMachine {
             let answers = self.0.tables.lock().apply(index, at, &payload.body);
             return answers.map_err(|reason| UnknownCommand { index, reason });
         }
-        let outcome = self.0.state.lock().apply(index, &command);
+        let mut state = self.0.state.lock();
+        let outcome = state.apply(index, &command);
+        if let Some(batch) = state.last().filter(|last| last.index == index) {
+            self.0.ledger().append(batch, payload.body.len() as u64);
+        } else if let Some(trimmed) = state.trim() {
+            self.0.ledger().trim(trimmed);
+        }
+        drop(state);
         if !matches!(command, ShardCommand::Append { .. } | ShardCommand::Cursors { .. } | ShardCommand::Queues { .. })
         {
             self.0.state_changes.send_modify(|count| *count += 1);
@@ -100,11 +127,15 @@ impl StateMachine for ShardMachine {
     }
 
     fn checkpoint(&self) -> Bytes {
-        self.0.with_tables(self.0.with(ReplicatedState::encode))
+        let saved = self.0.with_tables(self.0.with(ReplicatedState::encode));
+        // Below this level an earlier version may be installed again, which could not read the ledger.
+        let level = FeatureLevel(self.0.feature_level.load(Ordering::Acquire));
+        if level >= FeatureLevel::MANAGED_JOBS { self.0.ledger().save_with(saved) } else { saved }
     }
 
     fn restore(&mut self, checkpoint: &[u8]) -> Result<(), RestoreError> {
-        decode(checkpoint).map(|saved| self.0.replace(saved))
+        let (ledger, rest) = Ledger::split(checkpoint).map_err(RestoreError)?;
+        decode(rest).map(|saved| self.0.replace(saved, ledger))
     }
 
     fn snapshot_index(&self) -> Option<u64> {
@@ -120,7 +151,7 @@ impl StateMachine for ShardMachine {
         if trim_point(&state, &tables) != Some(index) {
             return Err(RestoreError(format!("snapshot of index {index} is of another trim point")));
         }
-        self.0.replace((state, tables));
+        self.0.replace((state, tables), None);
         Ok(())
     }
 
@@ -157,6 +188,21 @@ mod tests {
     use thalweg_types::BatchBuilder;
 
     use super::*;
+
+    #[test]
+    fn a_checkpoint_has_the_size_only_when_no_earlier_version_can_return() {
+        let restored_size = |level: FeatureLevel| {
+            let mut machine = ShardMachine(SharedState::at_level(Arc::new(level.0.into())));
+            let append = ShardCommand::Append { arrived: UnixMillis(7), record_count: 1, tag: None };
+            machine.apply(3, &append.to_payload(vec![0; 500].into(), level).unwrap()).unwrap();
+            let saved = machine.checkpoint();
+            machine.restore(&saved).unwrap();
+            let size = machine.0.ledger().size();
+            (size.bytes, size.is_partial, ReplicatedState::decode(&saved).is_ok())
+        };
+        assert_eq!(restored_size(FeatureLevel::JOBS), (0, true, true));
+        assert_eq!(restored_size(FeatureLevel::MANAGED_JOBS), (500, false, false));
+    }
 
     #[test]
     fn the_records_of_a_withdrawn_append_can_be_read() {

@@ -44,6 +44,18 @@ pub(crate) async fn sweep(replica: &Replica, spec: &ReplicaSpec, now: UnixMillis
     Ok(true)
 }
 
+/// Trims what a user or the size limit has dropped. That is committed in the catalog and never taken back, so it needs
+/// neither a clock nor a confirmation, and no job holds it.
+pub(crate) async fn trim_dropped(replica: &Replica) -> Result<(), SweepError> {
+    if let Some(until) = replica.spec().dropped_until
+        && replica.has_records_before(until).await?
+        && let Some(last) = last_before(replica, until).await?
+    {
+        replica.trim(last).await?;
+    }
+    Ok(())
+}
+
 /// How much longer than retention the records up to `index` stay, because a job has not done them.
 fn held_for(replica: &Replica, spec: &ReplicaSpec, index: u64) -> Option<u64> {
     let waits = |hold: &&RetentionHold| {

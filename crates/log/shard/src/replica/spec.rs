@@ -48,7 +48,7 @@ impl ReplicaRules for ReplicaSpec {
     fn time_of_entry(&self, now: UnixMillis) -> UnixMillis {
         let is_wrong = now.0.saturating_add(CLOCK_TOLERANCE.as_millis() as u64) < self.created_at.0;
         let stamped = if is_wrong { self.created_at } else { now };
-        stamped.max(self.trimmed_until)
+        stamped.max(self.trimmed_until).max(self.dropped_until.unwrap_or_default())
     }
 
     fn takes_appends(&self) -> bool {

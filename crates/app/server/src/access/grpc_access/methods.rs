@@ -193,6 +193,10 @@ const METHODS: &[Method] = &[
         }),
     ),
     question("thalweg.v1.TrafficService/ListStreamTraffic", LISTS_STREAMS),
+    question("thalweg.v1.SizeService/DescribeSizes", Rule::Message(sizes)),
+    change("thalweg.v1.SizeService/TrimStream", of_stream!(TrimStreamRequest, stream_name, &["TrimStream"])),
+    question("thalweg.v1.SizeService/PreviewLoss", Rule::Message(loss_preview)),
+    question("thalweg.v1.SizeService/MeasureShards", Rule::Administrators),
     // Every client asks for the nodes and the account.
     question("thalweg.v1.ClusterService/DescribeCluster", Rule::Message(|_| Ok(RequiredPermission::default()))),
     question("thalweg.v1.ClusterService/WatchRouting", of_stream!(WatchRoutingRequest, stream_name, ROUTING)),
@@ -421,6 +425,23 @@ fn place_change(message: &[u8]) -> Result<RequiredPermission, WireError> {
     Ok(RequiredPermission::of_named(ADMINISTRATION, &place.name))
 }
 
+fn sizes(message: &[u8]) -> Result<RequiredPermission, WireError> {
+    Ok(match decode::<DescribeSizesRequest>(message)?.stream_name {
+        name if name.is_empty() => RequiredPermission::of_cluster(&["ListStreams"]),
+        name => RequiredPermission::of_stream(vec![DESCRIBE], name),
+    })
+}
+
+fn loss_preview(message: &[u8]) -> Result<RequiredPermission, WireError> {
+    use preview_loss_request::Subject;
+    Ok(match decode::<PreviewLossRequest>(message)?.subject.unwrap_or(Subject::StreamName(String::new())) {
+        Subject::StreamName(name) => RequiredPermission::of_stream(vec![&["DeleteStream", "TrimStream"]], name),
+        Subject::Delivery(name) => RequiredPermission::of_delivery(vec![&["DeleteDelivery"]], name),
+        Subject::Trigger(name) => RequiredPermission::of_trigger(&["DeleteTrigger"], name),
+        Subject::Queue(name) => RequiredPermission::of_queue(&["DeleteQueue"], name),
+    })
+}
+
 fn consumer_change(message: &[u8]) -> Result<RequiredPermission, WireError> {
     let request: UpdateConsumerRequest = decode(message)?;
     let mut actions = tag_change(!request.set_tags.is_empty(), !request.remove_tags.is_empty());
@@ -459,8 +480,9 @@ fn settings_change(patch: &StreamPatch) -> Vec<OneOf> {
         limits,
         record_bytes_max,
         replication,
+        size_limit,
     } = patch;
-    let changes: [(bool, OneOf); 10] = [
+    let changes: [(bool, OneOf); 11] = [
         (patch.mode() != StreamMode::Unspecified, &["UpdateStreamMode"]),
         (encryption_key.as_ref().is_some_and(|key| !key.is_empty()), &["StartStreamEncryption"]),
         (encryption_key.as_ref().is_some_and(String::is_empty), &["StopStreamEncryption"]),
@@ -469,7 +491,8 @@ fn settings_change(patch: &StreamPatch) -> Vec<OneOf> {
         (warm_mibps.is_some(), &["UpdateStreamWarmThroughput"]),
         (patch.distribution() != Distribution::Unspecified, &["UpdateStreamRecordDistributionStrategy"]),
         // Kinesis has no operations for these.
-        (limits.is_some(), &["UpdateStreamLimits"]),
+        (limits.is_some() || size_limit.is_some(), &["UpdateStreamLimits"]),
+        (size_limit.is_some_and(|limit| limit.when_full() == WhenFull::DropOldest), &["TrimStream"]),
         (replication.is_some(), ADMINISTRATION),
         (record_bytes_max.is_some(), &["UpdateMaxRecordSize"]),
     ];

@@ -1,0 +1,122 @@
+//! Keeps streams to their size limits.
+//!
+//! Every node measures the streams that have a limit, and grants its own leaders their share of the room. The node that
+//! leads the controller also drops the oldest records, and reports full streams.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use thalweg_catalog::{ByteSpan, CatalogOperation, SizeLimit, Stream, StreamNote};
+use thalweg_controller::Problems;
+use thalweg_proto::v1::MeasureShardsRequest;
+use thalweg_shard::SizeGrant;
+use thalweg_types::{NodeId, StreamId, UnixMillis};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use super::{Measured, Sizes};
+
+/// Time between two measurements, unless a leader has used its share.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The least time between them.
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// A stream with a limit, as it was measured last.
+#[derive(Clone)]
+pub(crate) struct Limited {
+    pub(crate) stream: Arc<Stream>,
+    pub(crate) limit: SizeLimit,
+    pub(crate) bytes: u64,
+}
+
+impl Sizes {
+    /// Measures and grants while the node runs. It never waits for the controller, because writers wait for it.
+    pub(crate) async fn grant_room(self, results: watch::Sender<Vec<Limited>>) {
+        let mut known = Measured::default();
+        loop {
+            let has_limit = |stream: &&Arc<Stream>| stream.serves() && stream.settings.size_limit.is_some();
+            let streams: Vec<Arc<Stream>> = self.catalog().streams().filter(has_limit).cloned().collect();
+            known = self.measure(&streams, MeasureShardsRequest::default()).await.or_earlier(known, &streams);
+            let limited = |stream: Arc<Stream>| {
+                Some(Limited { limit: stream.settings.size_limit?, bytes: known.size(&stream).bytes, stream })
+            };
+            let limited: Vec<Limited> = streams.into_iter().filter_map(limited).collect();
+            self.host.size_gate().grant(limited.iter().map(|it| (it.stream.id, self.grant(it, &known))).collect());
+            results.send_replace(limited);
+            if timeout(INTERVAL, self.host.size_gate().exhausted()).await.is_ok() {
+                sleep(PAUSE).await;
+            }
+        }
+    }
+
+    fn grant(&self, Limited { stream, limit, bytes }: &Limited, known: &Measured) -> SizeGrant {
+        let image = self.image.borrow().clone();
+        let leaders: BTreeSet<NodeId> = stream.open_shards().filter_map(|shard| image.leader(shard.group)).collect();
+        let in_flight: u64 = self.led(stream).iter().map(|replica| replica.in_flight_bytes()).sum();
+        let share_bytes = limit.share(*bytes, leaders.len()).saturating_sub(in_flight);
+        let shards = stream.visible_shards().map(|shard| shard.id);
+        let unmeasured = shards.filter(|shard| !known.0.contains_key(&(stream.id, *shard))).collect();
+        SizeGrant { limit: *limit, stream_bytes: *bytes, share_bytes, unmeasured }
+    }
+
+    /// Acts on the measurements while this node leads the controller.
+    pub(crate) async fn drop_and_report(self, mut results: watch::Receiver<Vec<Limited>>, problems: Problems) {
+        let mut noted = BTreeSet::<StreamId>::new();
+        while results.changed().await.is_ok() {
+            let leads = self.image.borrow().controller_leader == Some(self.host.node_id());
+            let limited = if leads { results.borrow().clone() } else { Vec::new() };
+            let full = limited.iter().filter(|it| it.limit.refuses_at(it.bytes));
+            let full: BTreeMap<StreamId, &Limited> = full.map(|it| (it.stream.id, it)).collect();
+            problems.set("full streams", problem(full.len()));
+            noted.retain(|id| full.contains_key(id));
+            for Limited { stream, limit, bytes } in &limited {
+                if limit.drops_at(*bytes) {
+                    self.drop_oldest(stream, *limit).await;
+                } else if limit.refuses_at(*bytes) && noted.insert(stream.id) {
+                    self.note(&stream.name, StreamNote::Full { limit_bytes: limit.bytes }).await;
+                }
+            }
+        }
+    }
+
+    async fn drop_oldest(&self, stream: &Arc<Stream>, limit: SizeLimit) {
+        let request = MeasureShardsRequest { with_spans: true, ..MeasureShardsRequest::default() };
+        let measured = self.measure(std::slice::from_ref(stream), request).await;
+        let spans = measured.shards(stream).flatten().flat_map(|shard| &shard.spans);
+        let spans = spans.map(|span| ByteSpan { since: UnixMillis(span.since_ms), bytes: span.bytes }).collect();
+        let before = limit.drop_before(spans).filter(|_| limit.drops_at(measured.size(stream).bytes));
+        let Some(before) = before.filter(|before| Some(*before) > stream.dropped_until) else { return };
+        let trim =
+            CatalogOperation::TrimStream { stream: stream.name.clone(), id: stream.id, before, by_limit: Some(limit) };
+        if let Err(error) = (self.change)(trim).await {
+            tracing::warn!(stream = %stream.name, %error, "cannot drop the oldest records yet; trying again");
+        }
+    }
+}
+
+impl Measured {
+    /// With the earlier answer for each shard that has no complete one now. A full stream stays full during an election.
+    fn or_earlier(mut self, mut earlier: Measured, streams: &[Arc<Stream>]) -> Measured {
+        for shard in streams.iter().flat_map(|stream| stream.visible_shards().map(|shard| (stream.id, shard.id))) {
+            if let Some(before) = earlier.0.remove(&shard)
+                && self.0.get(&shard).is_none_or(|now| now.partial && now.bytes < before.bytes)
+            {
+                self.0.insert(shard, before);
+            }
+        }
+        self
+    }
+}
+
+/// The text names no stream, because every access key may read the problems of the cluster.
+fn problem(full_streams: usize) -> Option<String> {
+    let what = match full_streams {
+        0 => return None,
+        1 => "1 stream is full and refuses writes".to_owned(),
+        count => format!("{count} streams are full and refuse writes"),
+    };
+    Some(format!(
+        "{what}: `thalweg stream ls` shows which; make room with `thalweg stream trim` or `thalweg stream set --max-size`"
+    ))
+}

@@ -1,0 +1,129 @@
+//! The SizeService.
+
+use std::slice;
+use std::sync::Arc;
+use std::time::Duration;
+
+use thalweg_catalog::{CatalogOperation, JobKind, LossCause, Stream};
+use thalweg_node_handles::catalog_with;
+use thalweg_proto::convert::{optional_stream_id, stream_name};
+use thalweg_proto::errors::{Reason, WireError};
+use thalweg_proto::permit::{CallerPermit, Shown};
+use thalweg_proto::v1::preview_loss_request::Subject;
+use thalweg_proto::v1::size_service_server::SizeService;
+use thalweg_proto::v1::{
+    DescribeSizesRequest, DescribeSizesResponse, MeasureShardsRequest, MeasureShardsResponse, PreviewLossRequest,
+    PreviewLossResponse, StreamSize, TrimStreamRequest, TrimStreamResponse,
+};
+use thalweg_proto::wire;
+use thalweg_types::{UnixMillis, visible};
+use tokio::time::{Instant, sleep};
+use tonic::{Request, Response, Status};
+
+use super::Sizes;
+
+/// How far the clock of a caller that means "now" may be ahead.
+const AHEAD_MS_MAX: u64 = 60_000;
+/// How long a trim waits for its shards, and how often it asks them.
+const TRIM_TIMEOUT: Duration = Duration::from_secs(5);
+const TRIM_POLL: Duration = Duration::from_millis(50);
+
+type Answer<T> = Result<Response<T>, Status>;
+
+impl Sizes {
+    async fn stream(&self, name: &str) -> Result<Arc<Stream>, WireError> {
+        let name = stream_name(name)?;
+        let catalog = catalog_with(&self.catalog, |catalog| catalog.stream(&name).is_some()).await;
+        let unknown = || WireError::new(Reason::StreamNotFound, format!("stream `{name}` does not exist"));
+        catalog.stream(&name).cloned().ok_or_else(unknown)
+    }
+
+    /// The stream and the consumer group of a job.
+    fn job(&self, kind: JobKind, name: &str) -> Result<(Arc<Stream>, Option<String>), WireError> {
+        let catalog = self.catalog();
+        let unknown =
+            || WireError::new(Reason::JobNotFound, format!("there is no {} `{}`", kind.noun(), visible(name)));
+        let (stream, group) = catalog.find_job(kind, name).ok_or_else(unknown)?;
+        Ok((stream.clone(), Some(group.name.clone())))
+    }
+
+    async fn trim(&self, request: TrimStreamRequest) -> Result<TrimStreamResponse, WireError> {
+        let stream = self.stream(&request.stream_name).await?;
+        let now = self.clock.now();
+        if request.before_ms > now.0.saturating_add(AHEAD_MS_MAX) {
+            let now = thalweg_input::time::format(now);
+            let text = format!("the time of a trim must not be in the future; it is {now} in the cluster");
+            return Err(WireError::new(Reason::InvalidArgument, text));
+        }
+        let before = UnixMillis(request.before_ms).min(now);
+        let had = self.measure(slice::from_ref(&stream), MeasureShardsRequest::default()).await.size(&stream);
+        let lost = self.unhandled(&stream, None, Some(before)).await;
+        let id = optional_stream_id(request.stream_id).unwrap_or(stream.id);
+        (self.change)(CatalogOperation::TrimStream { stream: stream.name.clone(), id, before, by_limit: None }).await?;
+        self.note_loss(&stream.name, LossCause::StreamTrimmed, &lost).await;
+        // The controller's leader cuts the time off at its own clock.
+        let agreed = self.catalog().stream_by_id(id).and_then(|stream| stream.dropped_until).unwrap_or_default();
+        let (size, pending_shards) = self.trimmed(&stream, before.min(agreed)).await;
+        Ok(TrimStreamResponse {
+            trimmed_bytes: had.bytes.saturating_sub(size.bytes),
+            size: Some(size),
+            lost: lost.into_iter().map(wire::to_unhandled).collect(),
+            pending_shards,
+        })
+    }
+
+    /// Waits until no shard has records before the time. Returns the size, and how many shards still may have some.
+    async fn trimmed(&self, stream: &Arc<Stream>, before: UnixMillis) -> (StreamSize, u32) {
+        let deadline = Instant::now() + TRIM_TIMEOUT;
+        let request = MeasureShardsRequest { before_ms: Some(before.0), ..MeasureShardsRequest::default() };
+        loop {
+            let measured = self.measure(slice::from_ref(stream), request.clone()).await;
+            let pending = measured.shards(stream).filter(|shard| shard.is_none_or(|shard| shard.has_older)).count();
+            if pending == 0 || Instant::now() >= deadline {
+                return (measured.size(stream), pending as u32);
+            }
+            sleep(TRIM_POLL).await;
+        }
+    }
+}
+
+#[tonic::async_trait]
+impl SizeService for Sizes {
+    async fn describe_sizes(&self, request: Request<DescribeSizesRequest>) -> Answer<DescribeSizesResponse> {
+        let permit = CallerPermit::of(&request);
+        let is_shown = |stream: &Stream| !stream.name.is_internal() && permit.covers(Shown::Stream(stream.id));
+        let streams: Vec<Arc<Stream>> = match request.get_ref().stream_name.as_str() {
+            "" => self.catalog().streams().filter(|stream| is_shown(stream)).cloned().collect(),
+            name => vec![self.stream(name).await?],
+        };
+        let measured = self.measure(&streams, MeasureShardsRequest::default()).await;
+        Ok(Response::new(DescribeSizesResponse { streams: streams.iter().map(|it| measured.size(it)).collect() }))
+    }
+
+    async fn trim_stream(&self, request: Request<TrimStreamRequest>) -> Answer<TrimStreamResponse> {
+        Ok(Response::new(self.trim(request.into_inner()).await?))
+    }
+
+    async fn preview_loss(&self, request: Request<PreviewLossRequest>) -> Answer<PreviewLossResponse> {
+        let PreviewLossRequest { subject, before_ms } = request.into_inner();
+        let (stream, only) = match subject.unwrap_or(Subject::StreamName(String::new())) {
+            Subject::StreamName(name) => (self.stream(&name).await?, None),
+            Subject::Delivery(name) => self.job(JobKind::Deliver, &name)?,
+            Subject::Trigger(name) => self.job(JobKind::Trigger, &name)?,
+            Subject::Queue(name) => self.job(JobKind::Queue, &name)?,
+        };
+        let now_ms = self.clock.now().0;
+        let lost = self.unhandled(&stream, only.as_deref(), before_ms.map(UnixMillis)).await;
+        let works = |group: &String| {
+            let job = stream.groups.get(group).and_then(|group| group.job.as_ref());
+            job.is_some_and(|job| job.kind != JobKind::Queue && !job.is_paused)
+        };
+        let working_groups = lost.iter().map(|reader| reader.group.clone()).filter(works).collect();
+        let lost = lost.into_iter().map(wire::to_unhandled).collect();
+        Ok(Response::new(PreviewLossResponse { lost, working_groups, now_ms }))
+    }
+
+    async fn measure_shards(&self, request: Request<MeasureShardsRequest>) -> Answer<MeasureShardsResponse> {
+        Ok(Response::new(MeasureShardsResponse { shards: self.measure_here(request.get_ref()).await }))
+    }
+}

@@ -1,0 +1,63 @@
+//! The bytes of a shard, and its part in the size limit of its stream.
+//!
+//! Each replica counts its batches in a [`ledger`]. The node adds up the shards of a stream, and tells the leaders
+//! through the [`gate`] how much they may accept. [`unhandled`] counts what a reader would lose.
+
+pub(crate) mod gate;
+pub(crate) mod ledger;
+mod unhandled;
+
+use thalweg_catalog::ByteSpan;
+use thalweg_types::UnixMillis;
+
+use crate::read::{ReadError, data_from};
+use crate::replica::Replica;
+
+/// How much of the log one call of [`Replica::count_bytes`] reads, and in which steps.
+const COUNTED_PAGES_MAX: usize = 16;
+const PAGE_BYTES: usize = 1024 * 1024;
+
+/// The size of a shard.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ShardBytes {
+    /// Its retained batches, as they are stored.
+    pub bytes: u64,
+    /// Whether older batches have yet to be counted.
+    pub is_partial: bool,
+}
+
+impl Replica {
+    /// The size of the shard, as far as this replica has applied its log.
+    pub fn size(&self) -> ShardBytes {
+        self.state().ledger().size()
+    }
+
+    /// When the bytes of the shard arrived.
+    pub fn byte_spans(&self) -> Vec<ByteSpan> {
+        self.state().ledger().byte_spans()
+    }
+
+    /// Whether the shard has records that arrived before `time`.
+    pub async fn has_records_before(&self, time: UnixMillis) -> Result<bool, ReadError> {
+        let is_empty = self.state().with(|state| state.is_empty());
+        Ok(!is_empty && self.oldest().await?.is_some_and(|oldest| oldest.arrived < time))
+    }
+
+    /// Reads some of the batches whose sizes the ledger lacks. Returns whether more are left.
+    pub async fn count_bytes(&self) -> Result<bool, ReadError> {
+        for _ in 0..COUNTED_PAGES_MAX {
+            let Some(from) = self.state().ledger().next_to_count() else { return Ok(false) };
+            let (entries, next_index) = match data_from(self, from, PAGE_BYTES).await {
+                // A batch of which no node has an intact copy must not keep the others from being counted.
+                Err(ReadError::Corrupt { index, .. }) if index >= from => (Vec::new(), index + 1),
+                page => page.map(|page| (page.entries, page.next_index))?,
+            };
+            if next_index <= from {
+                return Ok(false);
+            }
+            let batches = entries.iter().map(|entry| (entry.facts, entry.batch.len() as u64));
+            self.state().ledger().counted(from..next_index, batches);
+        }
+        Ok(true)
+    }
+}
