@@ -1,6 +1,7 @@
 //! One stream: its hot shards and keys, its readers, and its settings.
 
 use maud::{Markup, html};
+use thalweg_client::sizes::WhenFull;
 use thalweg_client::traffic::{KeysOf, StreamTraffic};
 use thalweg_client::{Distribution, Durability, StreamDescription, StreamMode};
 
@@ -23,12 +24,14 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     let name = visit.query.stream()?;
     let stream = visit.client.streams().describe(&name).await?;
     let measuring = traffic::fetch(visit, &name, KeysOf::Busiest(SHARDS_SHOWN as u32));
-    let (measured, readers) = tokio::join!(measuring, readers::section(visit, &stream));
+    let sizing = async { visit.client.streams().size(&name).await.ok() };
+    let (measured, size, readers) = tokio::join!(measuring, sizing, readers::section(visit, &stream));
     let content = html! {
         dl.figures {
             @if let Ok(measured) = &measured { (traffic::figures(measured.total)) }
+            (parts::figure("Size", streams::size_text(size.as_ref())))
             (parts::figure("Open shards", units::number(stream.open_shard_count.into())))
-            (parts::figure("State", streams::state(&stream).unwrap_or_else(|| html! { "active" })))
+            (parts::figure("State", streams::state(&stream, size.as_ref()).unwrap_or_else(|| html! { "active" })))
         }
         @match &measured {
             Ok(measured) => { (shards(visit, measured)) }
@@ -97,6 +100,10 @@ fn settings(stream: &StreamDescription) -> Markup {
     html! {
         dl.facts {
             (fact("Retention", units::duration(u64::from(stream.retention_hours) * 3_600_000)))
+            @if let Some(limit) = settings.size_limit {
+                (fact("Size limit", units::bytes(limit.bytes)))
+                (fact("When full", if limit.when_full == WhenFull::Refuse { "refuses writes" } else { "drops its oldest records" }))
+            }
             (fact("Replicas", stream.replication))
             (fact("Acknowledged", if stream.durability == Durability::Os { "from the page cache of a majority" } else { "when synced on a majority" }))
             (fact("Mode", if settings.mode == StreamMode::OnDemand { "on demand" } else { "provisioned" }))

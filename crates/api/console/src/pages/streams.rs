@@ -1,6 +1,7 @@
 //! The first page: the health of the cluster in one sentence, and all streams with their traffic.
 
 use maud::{Markup, html};
+use thalweg_client::sizes::StreamSize;
 use thalweg_client::traffic::{Traffic, TrafficSummary};
 use thalweg_client::{ShardId, StreamDescription, StreamStatus};
 
@@ -22,14 +23,17 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     }
     let calls = visit.client.streams();
     let (streams, summaries) = tokio::try_join!(calls.list(), visit.client.traffic_summaries(&described.nodes))?;
+    let sizes = calls.sizes().await.unwrap_or_default();
     let mut listed: Vec<_> = streams
         .iter()
         .filter(|stream| parts::passes_name_filter(&visit.query, stream.name.as_str()))
         .map(|stream| (stream, summaries.get(&stream.id)))
         .collect();
-    listed.sort_by_key(|(stream, summary)| lacking_shards(stream) == 0 && hot_shard(stream, *summary).is_none());
+    listed.sort_by_key(|(stream, summary)| {
+        !is_full(sizes.get(&stream.id)) && lacking_shards(stream) == 0 && hot_shard(stream, *summary).is_none()
+    });
     let (shown, pager) = parts::paged(&listed, STREAMS_SHOWN, &visit.query, "");
-    let rows = html! { @for (stream, summary) in shown { (row(stream, *summary)) } };
+    let rows = html! { @for (stream, summary) in shown { (row(stream, *summary, sizes.get(&stream.id))) } };
     let troubled = readers::troubled(visit, &streams).await;
     let content = html! {
         (cluster::health(&described))
@@ -49,7 +53,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
             (troubled)
             (parts::name_filter(&visit.query, ""))
             @if shown.is_empty() { p { "No stream has such a name. Groups and jobs are under " a href=(visit.query.link("readers")) { "Readers" } "." } }
-            @else { (parts::table("Streams", &["Stream", "State", "#Records/s", "#Written", "#Shards", "#Retention", "Look at"], rows)) }
+            @else { (parts::table("Streams", &["Stream", "State", "#Records/s", "#Written", "#Size", "#Shards", "#Retention", "Look at"], rows)) }
             (pager)
         }
     };
@@ -65,8 +69,20 @@ fn hot_shard(stream: &StreamDescription, summary: Option<&TrafficSummary>) -> Op
     traffic.heat(total, stream.open_shard_count, &stream.settings.limits.shard_limits()).map(|_| shard)
 }
 
+fn is_full(size: Option<&StreamSize>) -> bool {
+    size.is_some_and(|size| size.full)
+}
+
+pub(super) fn size_text(size: Option<&StreamSize>) -> String {
+    match size {
+        None => "unknown".to_owned(),
+        Some(size) if size.unknown_shards > 0 => format!("at least {}", units::bytes(size.bytes)),
+        Some(size) => units::bytes(size.bytes),
+    }
+}
+
 /// Labels for all that is unusual about a stream.
-pub(super) fn state(stream: &StreamDescription) -> Option<Markup> {
+pub(super) fn state(stream: &StreamDescription, size: Option<&StreamSize>) -> Option<Markup> {
     let status = match stream.status {
         StreamStatus::Creating => Some("creating"),
         StreamStatus::Updating => Some("resharding"),
@@ -74,16 +90,17 @@ pub(super) fn state(stream: &StreamDescription) -> Option<Markup> {
         StreamStatus::Active | StreamStatus::Unspecified => None,
     };
     let lacking = Some(lacking_shards(stream)).filter(|shards| *shards > 0);
-    (status.is_some() || lacking.is_some()).then(|| html! {
+    (status.is_some() || lacking.is_some() || is_full(size)).then(|| html! {
+        @if is_full(size) { (Tone::Bad.label("full: refuses writes")) " " }
         @if let Some(status) = status { (Tone::Plain.label(status)) " " }
         @if let Some(shards) = lacking { (Tone::Bad.label(&format!("replicas missing in {}", units::count(shards, "shard")))) " " }
     })
 }
 
-fn row(stream: &StreamDescription, summary: Option<&TrafficSummary>) -> Markup {
+fn row(stream: &StreamDescription, summary: Option<&TrafficSummary>, size: Option<&StreamSize>) -> Markup {
     let (total, link) =
         (summary.map_or(Traffic::default(), |summary| summary.total), |page| Link::of_stream(page, &stream.name));
-    let (unusual, hot) = (state(stream), hot_shard(stream, summary));
+    let (unusual, hot) = (state(stream, size), hot_shard(stream, summary));
     html! {
         tr {
             th scope="row" { a href=(link("stream")) { (stream.name) } }
@@ -94,6 +111,7 @@ fn row(stream: &StreamDescription, summary: Option<&TrafficSummary>) -> Markup {
             }
             td.n { (units::records_rate(total)) }
             td.n { (units::bytes_rate(total)) }
+            td.n { (size_text(size)) @if let Some(limit) = stream.settings.size_limit { span.faint { " of " (units::bytes(limit.bytes)) } } }
             td.n { (units::number(stream.open_shard_count.into())) }
             td.n { (units::duration(u64::from(stream.retention_hours) * 3_600_000)) }
             td { a href=(link("records")) { "Records" } }
