@@ -14,6 +14,7 @@ mod cli;
 mod commands;
 mod exit;
 mod host;
+mod loss;
 mod start;
 
 use std::process::ExitCode;

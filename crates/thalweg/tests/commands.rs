@@ -10,6 +10,7 @@ mod json_output;
 mod notice;
 mod queues;
 mod released;
+mod sizes;
 #[cfg(not(feature = "sql"))]
 mod sql_hand_over;
 mod tables;

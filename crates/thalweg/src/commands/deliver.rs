@@ -10,6 +10,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use thalweg_cli::confirm;
 use thalweg_client::deliveries::{DeliverySettings, GroupShardState};
+use thalweg_client::sizes::LossSubject;
 use thalweg_input::duration;
 
 use super::group::group_start;
@@ -17,6 +18,7 @@ use crate::cli::{ConnectArgs, OutputArgs};
 use crate::connection::Connection;
 use crate::exit::{Exit, Failure};
 use crate::human::Size;
+use crate::loss::Deletion;
 use crate::names::{self, StreamArg};
 use crate::output::{print_facts, tell};
 use crate::start::{Start, for_all_shards};
@@ -337,14 +339,18 @@ pub(crate) async fn run(command: DeliverCommand) -> anyhow::Result<()> {
             show::deliveries(&[moved], args.output.format())
         }
         DeliverCommand::Delete(args) => {
+            let deletion = Deletion::of_job(LossSubject::Delivery(args.name.clone()), &args.connect);
+            deletion.warn_unless(args.yes).await;
             confirm::by_typing("delete the delivery", &args.name, "its position is lost, its objects stay", args.yes)?;
             let cluster = args.connect.open()?;
             if !args.now {
                 flush(&cluster, &args.name, args.connect.timeout).await?;
             }
+            let loss = deletion.count(&cluster).await;
             let deliveries = cluster.client().deliveries();
             cluster.change(format!("deleting `{}`", args.name), LOOK, deliveries.delete(&args.name)).await?;
             tell(&format!("the delivery `{}` is deleted", args.name));
+            loss.tell();
             Ok(())
         }
     }

@@ -10,12 +10,14 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use thalweg_cli::confirm;
 use thalweg_client::queues::{CreateQueueRequest, QueueSettings, UpdateQueueRequest};
+use thalweg_client::sizes::LossSubject;
 use thalweg_client::wire;
 use thalweg_input::duration;
 
 use super::group::group_start;
 use crate::cli::{ConnectArgs, OutputArgs};
 use crate::exit::Failure;
+use crate::loss::Deletion;
 use crate::names::{self, StreamArg};
 use crate::output::tell;
 use crate::start::{Start, for_all_shards};
@@ -193,10 +195,14 @@ pub(crate) async fn run(command: QueueCommand) -> anyhow::Result<()> {
             show::queues(&[moved], args.output.format())
         }
         QueueCommand::Delete(DeleteArgs { name, yes, connect }) => {
+            let deletion = Deletion::of_job(LossSubject::Queue(name.clone()), &connect);
+            deletion.warn_unless(yes).await;
             confirm::by_typing("delete the queue", &name, "it is forgotten which records are done or dead", yes)?;
             let cluster = connect.open()?;
+            let loss = deletion.count(&cluster).await;
             cluster.change(format!("deleting `{name}`"), LOOK, cluster.client().queues().delete(&name)).await?;
             tell(&format!("the queue `{name}` is deleted"));
+            loss.tell();
             Ok(())
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! This file has the arguments and the dispatch. [`show`] prints results, [`confirm`] asks before
 //! something is deleted, [`create`] waits for new shards, [`scale`] waits for many splits and merges,
-//! [`set`] changes settings, [`check`] looks for missing replicas, [`hot`] for heavy keys.
+//! [`set`] changes settings, [`check`] looks for missing replicas, [`hot`] for heavy keys, [`trim`] deletes old records.
 
 mod check;
 mod create;
@@ -10,6 +10,7 @@ mod hot;
 mod scale;
 mod set;
 mod show;
+mod trim;
 
 use std::time::Duration;
 
@@ -19,9 +20,10 @@ use thalweg_client::{Durability, HashKey, ListShards, ShardFilter, ShardId, Stre
 use thalweg_input::duration;
 use thalweg_types::limits::SHARDS_PER_STREAM_MAX;
 
-use crate::cli::{ConnectArgs, OutputArgs};
+use crate::cli::{ConnectArgs, Format, OutputArgs};
 use crate::connection::Connection;
 use crate::human::{parse_hours, parse_size_u32};
+use crate::loss::Deletion;
 use crate::names::{self, StreamArg};
 use crate::output::tell;
 
@@ -49,6 +51,8 @@ pub(crate) enum StreamCommand {
     Scale(ScaleArgs),
     /// Change how long records stay readable
     Retention(RetentionArgs),
+    /// Delete the records that arrived before a time, also on a full disk
+    Trim(trim::TrimArgs),
     /// Change mode, limits, tags and other settings
     Set(set::SetArgs),
     /// List the enhanced fan-out consumers that are registered with a stream
@@ -135,6 +139,9 @@ pub(crate) struct DeleteArgs {
     /// Delete its fan-out consumers with it
     #[arg(long)]
     with_consumers: bool,
+    /// Do not let its deliveries and triggers catch up first
+    #[arg(long)]
+    now: bool,
     /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
@@ -222,11 +229,12 @@ pub(crate) async fn run(command: StreamCommand) -> anyhow::Result<()> {
         StreamCommand::Ls(args) => {
             let cluster = args.common.connect.open()?;
             let streams = cluster.wait("listing the streams", cluster.streams().list()).await?;
-            show::streams(&streams, args.common.output.format())
+            let sizes = cluster.wait("measuring the streams", cluster.streams().sizes()).await.unwrap_or_default();
+            show::streams(&streams, &sizes, args.common.output.format())
         }
         StreamCommand::Describe(args) => {
             let cluster = args.common.connect.open_for(&args.stream).await?;
-            show::stream(&described(&cluster, &args.stream).await?, args.common.output.format())
+            show_with_size(&cluster, &described(&cluster, &args.stream).await?, args.common.output.format()).await
         }
         StreamCommand::Shards(args) => shards(args).await,
         StreamCommand::Hot(args) => hot::run(args).await,
@@ -234,6 +242,7 @@ pub(crate) async fn run(command: StreamCommand) -> anyhow::Result<()> {
         StreamCommand::Merge(args) => merge(args).await,
         StreamCommand::Scale(args) => scale::run(args).await,
         StreamCommand::Retention(args) => retention(args).await,
+        StreamCommand::Trim(args) => trim::run(args).await,
         StreamCommand::Set(args) => set::run(args).await,
         StreamCommand::Check(args) => check::run(args).await,
         StreamCommand::Consumers(args) => {
@@ -249,6 +258,12 @@ async fn described(cluster: &Connection, stream: &StreamName) -> anyhow::Result<
     Ok(cluster.wait(format!("describing `{stream}`"), cluster.streams().describe(stream)).await?)
 }
 
+/// Prints a stream. Its size is shown as unknown if the node or the access key does not give it.
+async fn show_with_size(cluster: &Connection, stream: &StreamDescription, format: Format) -> anyhow::Result<()> {
+    let size = cluster.wait(format!("measuring `{}`", stream.name), cluster.streams().size(&stream.name)).await;
+    show::stream(stream, size.ok().as_ref(), format)
+}
+
 /// The command that shows the outcome of a change, for error messages.
 fn describe_command(stream: &StreamName) -> String {
     format!("thalweg stream describe {stream}")
@@ -259,8 +274,14 @@ fn shards_command(stream: &StreamName) -> String {
 }
 
 async fn delete(args: DeleteArgs) -> anyhow::Result<()> {
+    let deletion = Deletion::of_records(&args.stream, None, &args.connect);
+    deletion.warn_unless(args.yes).await;
     confirm::by_name("delete stream", args.stream.as_str(), args.yes)?;
     let cluster = args.connect.open_for(&args.stream).await?;
+    if !args.now {
+        deletion.let_jobs_catch_up(&cluster).await;
+    }
+    let loss = deletion.count(&cluster).await;
     let streams = cluster.streams();
     let deleting = async {
         match args.with_consumers {
@@ -270,6 +291,7 @@ async fn delete(args: DeleteArgs) -> anyhow::Result<()> {
     };
     cluster.change(format!("deleting `{}`", args.stream), "thalweg stream ls", deleting).await?;
     tell(&format!("`{}` is deleted", args.stream));
+    loss.tell();
     Ok(())
 }
 
@@ -311,5 +333,5 @@ async fn retention(args: RetentionArgs) -> anyhow::Result<()> {
     let doing = format!("changing the retention of `{stream}`");
     let changing = cluster.streams();
     let changed = cluster.change(doing, &describe_command(&stream), changing.set_retention(&stream, retention)).await?;
-    show::stream(&changed, common.output.format())
+    show_with_size(&cluster, &changed, common.output.format()).await
 }

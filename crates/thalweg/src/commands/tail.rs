@@ -175,7 +175,7 @@ fn end(args: &TailArgs, now: UnixMillis) -> anyhow::Result<Option<EndPosition>> 
     Ok(Some(if end == now { EndPosition::Now } else { EndPosition::Before(end) }))
 }
 
-fn moment(given: &str) -> Result<Moment, TimeError> {
+pub(super) fn moment(given: &str) -> Result<Moment, TimeError> {
     if given.trim().eq_ignore_ascii_case("now") { Ok(Moment::Ago(Duration::ZERO)) } else { time::parse(given) }
 }
 

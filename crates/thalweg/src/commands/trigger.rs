@@ -7,6 +7,7 @@ mod show;
 
 use clap::{Args, Subcommand};
 use thalweg_cli::confirm;
+use thalweg_client::sizes::LossSubject;
 use thalweg_client::triggers::{Trigger, TriggerSettings};
 use thalweg_client::{CallError, Reason, StreamName};
 
@@ -16,6 +17,7 @@ use super::group::group_start;
 use crate::cli::{ConnectArgs, OutputArgs};
 use crate::connection::Connection;
 use crate::exit::Failure;
+use crate::loss::Deletion;
 use crate::names::{self, StreamArg};
 use crate::output::tell;
 use crate::start::{Start, for_all_shards};
@@ -171,11 +173,15 @@ pub(crate) async fn run(command: TriggerCommand) -> anyhow::Result<()> {
             show::triggers(&[moved], args.output.format())
         }
         TriggerCommand::Delete(args) => {
+            let deletion = Deletion::of_job(LossSubject::Trigger(args.name.clone()), &args.connect);
+            deletion.warn_unless(args.yes).await;
             confirm::by_typing("delete the trigger", &args.name, "its position and its secret are lost", args.yes)?;
             let cluster = args.connect.open()?;
+            let loss = deletion.count(&cluster).await;
             let triggers = cluster.client().triggers();
             cluster.change(format!("deleting `{}`", args.name), LOOK, triggers.delete(&args.name)).await?;
             tell(&format!("the trigger `{}` is deleted", args.name));
+            loss.tell();
             Ok(())
         }
     }

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 
+use thalweg_client::sizes::StreamSize;
 use thalweg_client::{CallError, CreateStream, ListShards, StreamDescription, StreamName, StreamStatus};
 use tokio::time::{Duration, Instant, sleep};
 
@@ -24,7 +25,7 @@ pub(super) async fn run(args: CreateArgs) -> anyhow::Result<()> {
         retention_hours: Some(args.retention),
         durability: Some(args.durability.into()),
         record_bytes_max: Some(args.max_record_size),
-        settings: args.settings.settings(),
+        settings: args.settings.settings()?,
     };
     let cluster = args.common.connect.open_for(&name).await?;
     let doing = format!("creating `{name}` with {shards} shard{}", if shards == 1 { "" } else { "s" });
@@ -49,7 +50,7 @@ pub(super) async fn run(args: CreateArgs) -> anyhow::Result<()> {
     };
     let created = cluster.watch(said, created).await;
     let created = created.map_err(|error| exit::while_changing(error.into(), said(), &describe_command(&name)));
-    show::stream(&created?, args.common.output.format())
+    show::stream(&created?, Some(&StreamSize::default()), args.common.output.format())
 }
 
 /// Keeps `led` at the number of shards that have a leader.

@@ -6,7 +6,7 @@ use thalweg_client::{ScaleProgress, StreamDescription, StreamStatus};
 use thalweg_input::duration;
 use tokio::time::{Duration, sleep, timeout};
 
-use super::{ScaleArgs, describe_command, described, show};
+use super::{ScaleArgs, describe_command, described, show_with_size};
 use crate::connection::Connection;
 use crate::exit::{Exit, Failure};
 
@@ -25,7 +25,7 @@ pub(super) async fn run(args: ScaleArgs) -> anyhow::Result<()> {
         true => described(&cluster, &args.stream).await?,
         false => wait(&cluster, &args, begun).await?,
     };
-    show::stream(&stream, args.common.output.format())
+    show_with_size(&cluster, &stream, args.common.output.format()).await
 }
 
 async fn wait(cluster: &Connection, args: &ScaleArgs, begun: ScaleProgress) -> anyhow::Result<StreamDescription> {

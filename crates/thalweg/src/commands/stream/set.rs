@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use clap::{Args, ValueEnum};
+use thalweg_client::sizes::{SizeLimit, WhenFull};
 use thalweg_client::{Distribution, Edit, LimitsProfile, ShardLimits, StreamMode, StreamPatch, StreamSettings};
 
-use super::{Common, describe_command, described, show};
+use super::{Common, describe_command, described, show_with_size};
+use crate::exit::Failure;
 use crate::human::{Size, parse_size_u32};
 use crate::names::StreamArg;
 
@@ -19,6 +21,12 @@ pub(crate) struct SettingArgs {
     /// write-bytes=1MiB,write-records=1000,read-bytes=2MiB,read-calls=5
     #[arg(long, value_name = "LIMITS", value_parser = parse_limits)]
     limits: Option<LimitsProfile>,
+    /// Most bytes that the stream stores in one replica, such as 50GiB, or unlimited
+    #[arg(long, visible_alias = "max-bytes", value_name = "SIZE", value_parser = parse_max_size)]
+    max_size: Option<MaxSize>,
+    /// What the stream does at that size; a new limit refuses
+    #[arg(long, value_enum, value_name = "CHOICE")]
+    when_full: Option<WhenFullArg>,
     /// A tag to set; may be given several times
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_tag)]
     tag: Vec<(String, String)>,
@@ -60,22 +68,51 @@ impl From<DistributionArg> for Distribution {
     }
 }
 
+/// Bytes; `None` for no limit.
+#[derive(Clone, Copy, Debug)]
+struct MaxSize(Option<u64>);
+
+/// What a stream does at its size limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum WhenFullArg {
+    /// Refuse writes
+    Refuse,
+    /// Delete the oldest records, handled or not
+    DropOldest,
+}
+
 impl SettingArgs {
+    /// The size limit after these arguments. What they do not name stays.
+    fn size_limit(&self, current: Option<SizeLimit>) -> Result<Option<SizeLimit>, Failure> {
+        let bytes = self.max_size.map_or(current.map(|limit| limit.bytes), |MaxSize(bytes)| bytes);
+        let when_full = match self.when_full {
+            Some(_) if bytes.is_none() => {
+                return Err(Failure::usage("--when-full needs a limit: give one with --max-size"));
+            }
+            Some(WhenFullArg::Refuse) => WhenFull::Refuse,
+            Some(WhenFullArg::DropOldest) => WhenFull::DropOldest,
+            None => current.map(|limit| limit.when_full).unwrap_or_default(),
+        };
+        Ok(bytes.map(|bytes| SizeLimit { bytes, when_full }))
+    }
+
     /// The settings of a new stream.
-    pub(super) fn settings(self) -> StreamSettings {
-        StreamSettings {
+    pub(super) fn settings(self) -> Result<StreamSettings, Failure> {
+        Ok(StreamSettings {
+            size_limit: self.size_limit(None)?,
             mode: self.mode.map(Into::into).unwrap_or_default(),
             limits: self.limits.unwrap_or_default(),
             tags: self.tag.into_iter().collect(),
             ..StreamSettings::default()
-        }
+        })
     }
 }
 
 /// Arguments of `thalweg stream set`.
 #[derive(Args, Debug)]
 #[command(group = clap::ArgGroup::new("change").required(true).multiple(true)
-    .args(["mode", "limits", "tag", "untag", "max_record_size", "distribution", "warm_throughput", "replication"]))]
+    .args(["mode", "limits", "tag", "untag", "max_record_size", "distribution", "warm_throughput", "replication"])
+    .args(["max_size", "when_full"]))]
 pub(crate) struct SetArgs {
     /// The stream
     stream: StreamArg,
@@ -122,7 +159,11 @@ impl SetArgs {
 pub(super) async fn run(args: SetArgs) -> anyhow::Result<()> {
     let cluster = args.common.connect.open_for(&args.stream).await?;
     let (doing, look) = (format!("changing the settings of `{}`", args.stream), describe_command(&args.stream));
-    let patch = args.patch();
+    let mut patch = args.patch();
+    if args.settings.max_size.is_some() || args.settings.when_full.is_some() {
+        let current = described(&cluster, &args.stream).await?.settings.size_limit;
+        patch.size_limit = args.settings.size_limit(current)?.map_or(Edit::Clear, Edit::Set);
+    }
     if patch != StreamPatch::default() {
         cluster.change(&doing, &look, cluster.streams().update(&args.stream, &patch)).await?;
     }
@@ -131,7 +172,15 @@ pub(super) async fn run(args: SetArgs) -> anyhow::Result<()> {
         let unset = args.untag.into_iter().collect();
         cluster.change(&doing, &look, cluster.streams().tag(&args.stream, set, unset)).await?;
     }
-    show::stream(&described(&cluster, &args.stream).await?, args.common.output.format())
+    show_with_size(&cluster, &described(&cluster, &args.stream).await?, args.common.output.format()).await
+}
+
+/// A size, or `unlimited`, for which `none` and 0 stand too.
+fn parse_max_size(given: &str) -> Result<MaxSize, String> {
+    if ["unlimited", "none"].iter().any(|word| given.trim().eq_ignore_ascii_case(word)) {
+        return Ok(MaxSize(None));
+    }
+    given.parse().map(|Size(bytes)| MaxSize((bytes > 0).then_some(bytes)))
 }
 
 /// `key=value`; the value may be empty and may contain `=`.

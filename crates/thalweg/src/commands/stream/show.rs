@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use thalweg_client::sizes::{SizeLimit, StreamSize};
 use thalweg_client::{
     Distribution, Durability, FanOutConsumer, HashKey, HashRange, ReplicaCounts, ShardDescription, ShardId,
-    StreamDescription, StreamMode, StreamSettings, StreamStatus,
+    StreamDescription, StreamId, StreamMode, StreamSettings, StreamStatus,
 };
 
 use super::set::said_limits;
@@ -15,9 +16,13 @@ use crate::human;
 use crate::output::{Listing, print_facts};
 
 /// Prints a list of streams.
-pub(super) fn streams(streams: &[StreamDescription], format: Format) -> anyhow::Result<()> {
+pub(super) fn streams(
+    streams: &[StreamDescription],
+    sizes: &BTreeMap<StreamId, StreamSize>,
+    format: Format,
+) -> anyhow::Result<()> {
     let mut listing =
-        Listing::new(&["STREAM", "STATUS", "SHARDS", "REPLICATION", "RETENTION", "DURABILITY", "CREATED"]);
+        Listing::new(&["STREAM", "STATUS", "SHARDS", "REPLICATION", "RETENTION", "DURABILITY", "CREATED", "SIZE"]);
     for stream in streams {
         let cells = vec![
             stream.name.to_string(),
@@ -28,20 +33,22 @@ pub(super) fn streams(streams: &[StreamDescription], format: Format) -> anyhow::
             human::hours(stream.retention_hours),
             durability(stream.durability).to_owned(),
             human::instant(stream.created),
+            said_size(sizes.get(&stream.id), stream.settings.size_limit),
         ];
-        listing.push(cells, stream_object(stream));
+        listing.push(cells, stream_object(stream, sizes.get(&stream.id)));
     }
     Ok(listing.print(format)?)
 }
 
 /// Prints one stream.
-pub(super) fn stream(stream: &StreamDescription, format: Format) -> anyhow::Result<()> {
+pub(super) fn stream(stream: &StreamDescription, size: Option<&StreamSize>, format: Format) -> anyhow::Result<()> {
     let mut facts = vec![
         ("stream", stream.name.to_string()),
         ("status", status(stream.status).to_owned()),
         ("open shards", stream.open_shard_count.to_string()),
         ("replication", said_replication(stream)),
         ("retention", human::hours(stream.retention_hours)),
+        ("size", said_size(size, stream.settings.size_limit)),
         ("durability", said_durability(stream)),
         ("largest record", human::bytes(u64::from(stream.record_bytes_max))),
         ("created", human::instant(stream.created)),
@@ -51,13 +58,14 @@ pub(super) fn stream(stream: &StreamDescription, format: Format) -> anyhow::Resu
         ("consumers", stream.consumer_count.to_string()),
     ];
     facts.extend(rare_facts(&stream.settings));
-    Ok(print_facts(format, &facts, &stream_object(stream))?)
+    Ok(print_facts(format, &facts, &stream_object(stream, size))?)
 }
 
 /// Settings that most streams do not have; shown only if they are set.
 fn rare_facts(settings: &StreamSettings) -> Vec<(&'static str, String)> {
     let metrics: Vec<_> = settings.monitoring.iter().map(|metric| metric.as_str()).collect();
     let facts = [
+        ("when full", settings.size_limit.map(|limit| limit.when_full.as_str().to_owned())),
         ("tags", (!settings.tags.is_empty()).then(|| tags(&settings.tags))),
         ("distribution", (settings.distribution == Distribution::Auto).then(|| "auto".to_owned())),
         ("warm throughput", settings.warm_mibps.map(|mibps| format!("{mibps} MiB/s"))),
@@ -87,7 +95,19 @@ fn said_replication(stream: &StreamDescription) -> String {
     }
 }
 
-fn stream_object(stream: &StreamDescription) -> Value {
+/// Such as `1.00 GiB of 1.00 GiB, full`.
+pub(super) fn said_size(size: Option<&StreamSize>, limit: Option<SizeLimit>) -> String {
+    let bytes = match size {
+        None => "unknown".to_owned(),
+        Some(size) if size.unknown_shards > 0 => format!("at least {}", human::bytes(size.bytes)),
+        Some(size) => human::bytes(size.bytes),
+    };
+    let limit = limit.map(|limit| format!(" of {}", human::bytes(limit.bytes))).unwrap_or_default();
+    let full = if size.is_some_and(|size| size.full) { ", full" } else { "" };
+    format!("{bytes}{limit}{full}")
+}
+
+fn stream_object(stream: &StreamDescription, size: Option<&StreamSize>) -> Value {
     let settings = &stream.settings;
     json!({
         "stream": stream.name.as_str(),
@@ -99,6 +119,11 @@ fn stream_object(stream: &StreamDescription) -> Value {
         "replicas_present": stream.replicas.map(|replicas| replicas.present),
         "under_replicated_shards": stream.replicas.map(|replicas| replicas.under_replicated_shards),
         "retention_hours": stream.retention_hours,
+        "bytes": size.map(|size| size.bytes),
+        "unmeasured_shards": size.map(|size| size.unknown_shards),
+        "size_limit_bytes": settings.size_limit.map(|limit| limit.bytes),
+        "when_full": settings.size_limit.map(|limit| limit.when_full.as_str()),
+        "full": size.map(|size| size.full),
         "durability": durability(stream.durability),
         "record_bytes_max": stream.record_bytes_max,
         "created": human::instant(stream.created),

@@ -1,0 +1,118 @@
+//! What readers lose by a trim or a deletion: letting jobs catch up first, and naming the rest.
+//!
+//! Holds: nothing here fails a command. A deletion may be the way out of the failure that keeps a job from catching up.
+
+use std::io::IsTerminal;
+use std::time::Duration;
+
+use thalweg_client::sizes::{JobKind, LossPreview, LossSubject, UnhandledRecords};
+use thalweg_client::{CallError, Client, StreamName, UnixMillis};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::cli::ConnectArgs;
+use crate::connection::Connection;
+use crate::output::tell;
+
+/// How long one count may take.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long jobs may take to catch up, and how long without any progress.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(120);
+const STALL_MAX: Duration = Duration::from_secs(15);
+const POLL: Duration = Duration::from_millis(250);
+
+/// What a command is about to delete.
+pub(crate) struct Deletion<'a> {
+    subject: LossSubject,
+    /// Only records that arrived earlier.
+    before: Option<UnixMillis>,
+    connect: &'a ConnectArgs,
+}
+
+/// What readers had not handled, or why that is unknown.
+#[must_use]
+pub(crate) struct Loss(Result<LossPreview, CallError>);
+
+impl<'a> Deletion<'a> {
+    pub(crate) fn of_job(subject: LossSubject, connect: &'a ConnectArgs) -> Deletion<'a> {
+        Deletion { subject, before: None, connect }
+    }
+
+    pub(crate) fn of_records(
+        stream: &StreamName,
+        before: Option<UnixMillis>,
+        connect: &'a ConnectArgs,
+    ) -> Deletion<'a> {
+        Deletion { subject: LossSubject::StreamName(stream.to_string()), before, connect }
+    }
+
+    /// Shows what is at stake to a user who is about to be asked.
+    pub(crate) async fn warn_unless(&self, is_confirmed: bool) {
+        if !is_confirmed
+            && std::io::stdin().is_terminal()
+            && let Ok(client) = self.connect.client()
+            && let Ok(preview) = self.preview(&client, self.before).await
+        {
+            preview.lost.iter().for_each(|unhandled| tell(&format!("at stake: {unhandled}")));
+        }
+    }
+
+    /// What would be lost now.
+    pub(crate) async fn count(&self, cluster: &Connection) -> Loss {
+        Loss(cluster.wait("counting unhandled records", self.preview(cluster.watcher(), self.before)).await)
+    }
+
+    /// Flushes the deliveries, and waits while they and the triggers make progress with the records that are there.
+    pub(crate) async fn let_jobs_catch_up(&self, cluster: &Connection) {
+        // The deletion itself needs a part of `--timeout`.
+        let patience = self.connect.timeout.map_or(CATCH_UP_TIMEOUT, |all| all / 3);
+        let catching_up = timeout(patience, self.catch_up(cluster.watcher()));
+        // The count that follows names what is left.
+        let _ = cluster.wait("letting deliveries and triggers catch up (--now skips this)", catching_up).await;
+    }
+
+    async fn catch_up(&self, client: &Client) -> Result<(), CallError> {
+        let preview = self.preview(client, self.before).await?;
+        // Producers may go on writing.
+        let before = self.before.unwrap_or(UnixMillis(preview.at.0 + 1));
+        let mut awaited = Vec::new();
+        for reader in preview.lost.into_iter().filter(|reader| preview.working_groups.contains(&reader.group)) {
+            if let Some((JobKind::Deliver, name)) = reader.job()
+                && let Err(error) = client.deliveries().flush(name).await
+            {
+                tell(&format!("cannot flush the delivery `{name}`: {error}"));
+            } else {
+                awaited.push(reader);
+            }
+        }
+        let mut progress_at = Instant::now();
+        while !awaited.is_empty() && progress_at.elapsed() < STALL_MAX {
+            sleep(POLL).await;
+            let mut left = self.preview(client, Some(before)).await?.lost;
+            left.retain(|reader| awaited.iter().any(|earlier| earlier.group == reader.group));
+            if left != awaited {
+                progress_at = Instant::now();
+            }
+            awaited = left;
+        }
+        Ok(())
+    }
+
+    async fn preview(&self, client: &Client, before: Option<UnixMillis>) -> Result<LossPreview, CallError> {
+        let limit = self.connect.timeout.map_or(COUNT_TIMEOUT, |all| COUNT_TIMEOUT.min(all / 4));
+        client.with_request_timeout(limit).streams().preview_loss(self.subject.clone(), before).await
+    }
+}
+
+impl Loss {
+    /// Names it, after the deletion.
+    pub(crate) fn tell(self) {
+        match self.0 {
+            Ok(preview) => tell_lost(&preview.lost),
+            Err(error) => tell(&format!("any unhandled records are lost; they could not be counted: {error}")),
+        }
+    }
+}
+
+pub(crate) fn tell_lost(lost: &[UnhandledRecords]) {
+    lost.iter().for_each(|unhandled| tell(&format!("lost: {unhandled}")));
+}
