@@ -474,6 +474,7 @@ mod tests {
             ("StreamService/DeleteStream", stream("b"), false),
             ("DeliveryService/DeletePlace", encode(&DeletePlaceRequest { name: "a".to_owned() }), false),
             ("ClusterService/CreateAccessKey", Vec::new(), false),
+            ("ClusterService/UpdateAccount", Vec::new(), true),
             ("TableService/ReadTables", Vec::new(), false),
         ] {
             let method = format!("/thalweg.v1.{method}");

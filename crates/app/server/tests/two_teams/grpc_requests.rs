@@ -11,9 +11,11 @@ use super::world::Names;
 const SUBJECTS: [&str; 9] =
     ["name", "stream_name", "stream", "stream_id", "queue", "group", "function", "place", "not_started"];
 /// Fields in which a name of B is enough for a refusal.
-const REFERENCES: [&str; 6] = ["stream_name", "function", "place", "errors_place", "dead_letters", "not_started"];
+const REFERENCES: [&str; 8] =
+    ["delivery", "trigger", "stream_name", "function", "place", "errors_place", "dead_letters", "not_started"];
 /// Methods that list what all streams have if their request is empty.
-const LISTS: [&str; 5] = ["ListStreams", "ListDeliveries", "ListTriggers", "ListQueues", "ListFunctions"];
+const LISTS: [&str; 6] =
+    ["ListReaders", "ListStreams", "ListDeliveries", "ListTriggers", "ListQueues", "ListFunctions"];
 /// Methods that any team may call, and that take no name.
 const NAMELESS: [&str; 4] = ["ListStreams", "ListStreamTraffic", "ListFunctions", "DescribeCluster"];
 
@@ -32,6 +34,9 @@ pub(super) fn attempts(a: &Names, b: &Names) -> Vec<Attempt> {
         for method in fields(service, 2) {
             let (name, leaves) = (text(method, 1), leaves(&messages, text(method, 2), &[]));
             let mut add = |member: &str, message, expected| {
+                // Its names only narrow the list.
+                let expected =
+                    if name == "ListReaders" && expected == Expected::Denied { Expected::NoEntries } else { expected };
                 let (operation, member) = (format!("{}/{name}", text(service, 1)), member.to_owned());
                 attempts.push(Attempt { operation, member, message: Message::Grpc(message), expected });
             };
@@ -73,6 +78,7 @@ impl Leaf {
     /// The field as it is in a valid request of this team.
     fn usual(&self, team: &Names) -> Vec<u8> {
         match &*self.name {
+            "member" | "partition_key" => nested(&self.path, b"k".to_vec()),
             "to" => nested(&self.path, b"s3://lake/x/".to_vec()),
             name if SUBJECTS.contains(&name) => self.naming(team),
             _ => Vec::new(),

@@ -24,6 +24,8 @@ pub(super) enum Message {
 pub(super) enum Expected {
     /// The request names nothing. The answer has something of A, and no name of B.
     OwnEntries,
+    /// The request asks for a list of what B has.
+    NoEntries,
     /// The request names something of B.
     Denied,
     /// The name of B may be a mere text here, or contradict another member.
@@ -52,6 +54,7 @@ impl Attempt {
         let has_any = |names: [&str; 2]| names.iter().any(|name| answer.contains(name));
         let is_right = match expected {
             Expected::OwnEntries => has_any(["a-x", "a-hose"]) && !has_any(["b-x", "b-hose"]),
+            Expected::NoEntries => is_denied(&answer) || !has_any(["b-x", "b-hose"]),
             Expected::Denied => is_denied(&answer),
             Expected::Harmless => true,
         };

@@ -15,7 +15,7 @@ use thalweg_client::{
     AccessKey, Client, CreateStream, Credentials, GroupStart, NewAccessKey, Options, Position, Record, StreamName,
 };
 use thalweg_proto::credentials::{TOKEN_HEADER, token};
-use thalweg_proto::v1::Function;
+use thalweg_proto::v1::{CreateGroupRequest, Function};
 use thalweg_server::Auth;
 use thalweg_server::dev::{DevCluster, DevOptions};
 use thalweg_types::{Clock, ShardId, SystemClock};
@@ -182,6 +182,8 @@ impl World {
         team.client.deliveries().create(&name, &own, to_place(&name), GroupStart::Latest).await.unwrap();
         team.client.triggers().create(&name, &own, trigger, "", GroupStart::Latest).await.unwrap();
         team.done("firehose:CreateDeliveryStream", &delivery_stream(&hose, &name)).await;
+        let group = CreateGroupRequest { stream_name: name.clone(), group: name.clone(), ..Default::default() };
+        team.grpc("GroupService/CreateGroup", thalweg_proto::encode(&group)).await;
         team.done("dynamodb:CreateTable", &table(&name)).await;
         team.done("dynamodb:PutItem", &json!({"TableName": name, "Item": {"k": {"S": secret}}})).await;
         let made = async |operation, request: Value, pointer| {

@@ -36,7 +36,7 @@ impl GrantPermit {
             Some(stream) if required.actions.iter().all(|group| group[0] != ADMINISTER) => {
                 self.demand(Granted::Stream(stream))
             }
-            None if !required.named.is_empty() => Ok(()),
+            None if required.is_barrier || !required.named.is_empty() => Ok(()),
             _ => required.actions.iter().try_for_each(|group| self.demand(Granted::Action(group[0]))),
         }
     }

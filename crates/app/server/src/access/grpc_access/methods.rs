@@ -454,7 +454,9 @@ fn account_change(message: &[u8]) -> Result<RequiredPermission, WireError> {
     let UpdateAccountRequest { commitment, on_demand_streams_max, shards_max } = decode(message)?;
     let has_limits = on_demand_streams_max.is_some() || shards_max.is_some();
     let is_of_kinesis = commitment.is_some() && !has_limits;
-    Ok(RequiredPermission::of_cluster(if is_of_kinesis { &["UpdateAccountSettings"] } else { ADMINISTRATION }))
+    let required =
+        RequiredPermission::of_cluster(if is_of_kinesis { &["UpdateAccountSettings"] } else { ADMINISTRATION });
+    Ok(RequiredPermission { is_barrier: commitment.is_none() && !has_limits, ..required })
 }
 
 fn retention_change(change: RetentionChange) -> Vec<OneOf> {

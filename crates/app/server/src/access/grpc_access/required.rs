@@ -17,6 +17,8 @@ pub(super) struct RequiredPermission {
     pub(super) job: Option<(JobKind, String)>,
     /// The functions and places that the call names.
     pub(super) named: Vec<NamedUse>,
+    /// Whether the call only waits until the catalog of its node is up to date. A front may do so for any request.
+    pub(super) is_barrier: bool,
 }
 
 impl RequiredPermission {
