@@ -6,6 +6,7 @@ use futures::{StreamExt, TryStreamExt};
 use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
+use thalweg_client::readers::SCHEDULES_TABLE;
 use thalweg_client::tables::{RefusalKind, TableError, Tables};
 use thalweg_client::{CallError, Client};
 
@@ -15,9 +16,6 @@ use crate::{BackupError, ManifestError, layout, set_aside};
 
 /// Tables that are copied at the same time.
 const TABLES_MAX: usize = 3;
-
-/// The table whose items are the schedules of SQL.
-const SCHEDULES: &str = "thalweg-sql-schedules";
 
 /// One lease table of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,7 +89,7 @@ pub(crate) async fn read(store: &Store, table: &TableInBackup) -> Result<Json, B
 
 /// The names of the schedules of SQL in a table.
 pub async fn schedules(store: &Store, table: &TableInBackup) -> Result<Vec<String>, BackupError> {
-    if table.name != SCHEDULES {
+    if table.name != SCHEDULES_TABLE {
         return Ok(Vec::new());
     }
     let saved = read(store, table).await?;

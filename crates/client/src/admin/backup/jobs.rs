@@ -6,9 +6,10 @@
 use serde::{Deserialize, Serialize};
 use thalweg_catalog::{DecodeError, JobResource, SavedJob};
 use thalweg_proto::convert::{sequence_number, to_shard_ref};
+use thalweg_proto::errors::is_unknown_method;
 use thalweg_proto::v1;
 use thalweg_types::{ShardId, StreamId, StreamName};
-use tonic::{Code, Response, Status};
+use tonic::{Response, Status};
 
 use super::{Backups, GroupPosition};
 use crate::transport::leader_call::ask_leader;
@@ -91,11 +92,10 @@ impl JobPosition {
     }
 }
 
-/// `None` from a node that does not know the method. With access control, such a node denies it. A key that may not make
-/// backups fails at their other calls.
+/// `None` from a node that does not know the method.
 fn if_known<T>(answer: Result<Response<T>, Status>) -> Result<Response<Option<T>>, Status> {
     match answer {
-        Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => Ok(Response::new(None)),
+        Err(status) if is_unknown_method(&status) => Ok(Response::new(None)),
         answer => Ok(answer?.map(Some)),
     }
 }
