@@ -73,7 +73,8 @@ impl Replica {
             return Ok(GroupBacklog { has_lost: queue_has_lost == Some(true), ..GroupBacklog::default() });
         }
         let Lag { oldest, bytes, .. } = self.count_after(cursor.as_ref(), start, 1).await?;
-        let has_lost = trim.is_some_and(|trim| match (done, &cursor) {
+        // A restored log begins after an empty batch, which no reader has missed.
+        let has_lost = trim.filter(|trim| trim.record_count > 0).is_some_and(|trim| match (done, &cursor) {
             (Some(done), _) => trim.index > done.index,
             (None, Some(cursor)) if cursor.finished => false,
             // A token is the time at which its member began to read.
