@@ -43,7 +43,8 @@ const FIRST_EVENT: u32 = 10_000;
 const LATER_EVENT: u32 = 20_000;
 const IDENTITY_EVENT: u32 = 30_000;
 const OPERATOR_EVENT: u32 = 40_000;
-const BACKUP_EVENT: u32 = 50_000;
+/// The copy of the cluster that runs in a network of its own.
+pub(crate) const APART_EVENT: u32 = 50_000;
 
 /// Additional clients of a seed.
 #[derive(Clone, Copy, Debug, Default)]
@@ -212,7 +213,7 @@ fn operator(plan: &Plan) -> Vec<Event> {
 /// A copy of the cluster that runs long enough to form, to hold its jobs, and to work after the confirmation.
 fn long_copy(plan: &Plan) -> Vec<Event> {
     let mut random = StdRng::seed_from_u64(plan.seed ^ 0x6578_7472_6173_6263);
-    let mut drawing = Drawing { events: Vec::new(), nodes: plan.nodes, first: BACKUP_EVENT };
+    let mut drawing = Drawing { events: Vec::new(), nodes: plan.nodes, first: APART_EVENT };
     let at_ms = random.random_range(5_000..20_000);
     drawing.event(&mut random, FaultKind::CopiedCluster, at_ms, 40_000);
     drawing.events

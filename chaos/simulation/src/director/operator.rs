@@ -17,6 +17,7 @@ use thalweg_wal::Disk;
 
 use super::{Director, Power};
 use crate::elsewhere::Elsewhere;
+use crate::extras::APART_EVENT;
 use crate::faults::Event;
 use crate::machine::{Machine, Snapshot};
 use crate::network::PEER_PORT;
@@ -70,7 +71,11 @@ impl Director {
             self.sim.host(copy.name.as_str(), move || node::run(boots.0.clone(), boots.1.clone()));
             self.operator.copies.push((event.id, copy));
         }
-        if self.world.plan.extras.backs_up {
+        if event.id == APART_EVENT {
+            // A copy that reaches an original ends, and has no jobs to hold.
+            for original in self.names() {
+                ids.iter().for_each(|id| self.sim.partition(name(id), original.as_str()));
+            }
             self.confirm_move_later(event, ids.iter().map(name).collect());
         }
     }

@@ -15,7 +15,7 @@ use rand::{Rng, SeedableRng};
 use thalweg_backup::location::Store;
 use thalweg_backup::{Backup, Progress, Restore, manifest};
 use thalweg_checker::{DeliveredObject, Hash, RecordPlace, Settle};
-use thalweg_client::{Client, ListShards, Position, ReadOptions, SequenceNumber};
+use thalweg_client::{Client, ListShards, Position, ReadOptions, Record, SequenceNumber};
 use thalweg_types::Clock;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -114,8 +114,11 @@ async fn restore_and_check(world: &Arc<World>, store: &Store, saved: &Saved) -> 
         let jobs = manifest::read_jobs(store, stream).await?;
         thalweg_backup::restore_with_jobs(&client, store, restore, &jobs, &Progress::default()).await?;
     }
+    client.triggers().set_secret(trigger::NAME, trigger::SECRET).await?;
     let records = read_all(&client).await?;
     check_records(world, saved, &records)?;
+    // A job gets to this record only if it finishes the restored shards, where its position may be beyond the last record.
+    let new = client.append(&stream(), vec![Record::new("k", "after the restore")]).await?;
     ensure!(client.queue(queue::NAME).receive(1, WAIT).await?.records.is_empty(), "the queue is not paused");
 
     let standby = Elsewhere::of(world, &world.standby);
@@ -125,7 +128,8 @@ async fn restore_and_check(world: &Arc<World>, store: &Store, saved: &Saved) -> 
     client.triggers().pause(trigger::NAME, false).await?;
     client.queues().pause(queue::NAME, false).await?;
     // If time has leapt, records may have expired unhandled while they were copied.
-    let owed: BTreeSet<RecordPlace> = records.into_keys().filter(|_| !world.time.was_moved()).collect();
+    let owed: BTreeSet<RecordPlace> =
+        records.into_keys().filter(|_| !world.time.was_moved()).chain([place(new[0].sequence_number)]).collect();
     check_queue(world, &client, saved, &owed).await?;
     check_output(world, &client, saved, &owed).await
 }

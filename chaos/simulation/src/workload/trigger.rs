@@ -24,7 +24,7 @@ use crate::world::{Phase, World};
 
 pub(super) const NAME: &str = "mail";
 const HOST: &str = "receiver";
-const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
+pub(super) const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 /// Longer than all the time that passes in a run, so that no dead letter expires.
 const LETTERS_RETENTION_HOURS: u32 = 365 * 24;
 /// The longest time for which a call hangs.
