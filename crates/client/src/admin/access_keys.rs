@@ -88,7 +88,11 @@ impl Cluster {
         streams: Option<BTreeSet<String>>,
     ) -> Result<AccessKey, CallError> {
         let (id, secret) = key.import.unwrap_or_else(|| (String::new(), Secret::new("")));
-        let needs = streams.is_some().then_some((FeatureLevel::NAMED_PEERS, "keys that are limited to streams"));
+        let mut named = key.allowed.iter().flatten().filter_map(|action| action.split_once(':'));
+        let needs = match named.any(|(action, _)| AccessKey::NAMED_ACTIONS.contains(&action)) {
+            true => Some((FeatureLevel::MANAGED_JOBS, "rights for single functions and places")),
+            false => streams.is_some().then_some((FeatureLevel::NAMED_PEERS, "keys that are limited to streams")),
+        };
         let request = v1::CreateAccessKeyRequest {
             id,
             secret: secret.reveal().to_owned(),

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use thalweg_catalog::{ConsumerGroup, StreamDefinition};
+use thalweg_catalog::{Command, ConsumerGroup, FeatureLevel, StreamDefinition};
 use thalweg_proto::convert::{sequence_number, to_shard_ref};
 use thalweg_proto::errors::Reason;
 use thalweg_proto::v1;
@@ -26,7 +26,7 @@ use crate::transport::backoff::Backoff;
 use crate::transport::call::settle;
 use crate::transport::connect::MESSAGE_BYTES_MAX;
 use crate::transport::retry::{CallError, Idempotency, RetryDecision, may_be_outdated, retry_decision};
-use crate::transport::stub;
+use crate::transport::{stub, version};
 
 pub use jobs::{JobPosition, OpenRecord, QueuePosition};
 pub use survivors::{ShardSurvivors, Survivors};
@@ -87,6 +87,14 @@ pub struct GroupPosition {
     /// Whether the shard is closed and all its records are done.
     #[serde(default)]
     pub finished: bool,
+}
+
+/// An older node would restore the stream without the parts of the definition that it does not know.
+fn needs_of(definition: &StreamDefinition) -> version::Needs {
+    let restore =
+        Command::RestoreStream { definition: definition.clone().into(), source: String::new(), placement: Vec::new() };
+    let level = restore.feature_level();
+    (level > FeatureLevel::NAMED_PEERS).then_some((level, "the settings, groups or jobs in this backup"))
 }
 
 impl GroupPosition {
@@ -232,10 +240,11 @@ impl Backups {
         definition: &StreamDefinition,
         source: &str,
     ) -> Result<(RestoringStream, BTreeMap<String, u64>), CallError> {
+        let needs = needs_of(definition);
         let request = v1::BeginRestoreRequest { definition: definition.encode().into(), source: source.to_owned() };
         let call = |line| {
             let request = request.clone();
-            async move { stub::backups(line).begin_restore(request).await }
+            async move { stub::backups(version::checked(line, needs).await?).begin_restore(request).await }
         };
         let answer = self.client.call(Idempotency::IdempotentAndSlow, call).await?;
         let shard = |shard: v1::LoadingShard| LoadingShard { shard: ShardId(shard.shard), address: shard.address };
