@@ -44,6 +44,7 @@ class Cluster:
         self.environment |= {
             "THALWEG_ENDPOINT": ",".join(public),
             "XDG_STATE_HOME": str(folder),
+            "TMPDIR": str(folder),
             "TOKIO_WORKER_THREADS": "2",
         }
         common = ["--seeds", ",".join(peers), "--outgoing-dir", str(self.delivered), "--outgoing-hosts", "127.0.0.1"]

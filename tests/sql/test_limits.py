@@ -36,8 +36,9 @@ REFUSED = {
     "casts": "SELECT 1" + "::int" * 2_000,
     "nested casts": "SELECT " + "CAST(" * 100 + "1" + " AS int)" * 100,
     "a mistake within casts": "SELECT " + "CAST(" * 40 + "1 +" + " AS int)" * 40,
+    "calls": "SELECT " + "abs(" * 21 + "1" + ")" * 21,
     "types": "SELECT NULL::" + "ARRAY<" * 500 + "int",
-    "intervals": "SELECT " + "INTERVAL " * 140 + "+",
+    "intervals": "SELECT " + "INTERVAL " * 500 + "+",
     "union": chain("SELECT 1, 2", " UNION ", 1_200),
     "joins": "SELECT 1 FROM " + chain("small t{nth}", ", ", 100),
     "subqueries": "SELECT * FROM (" * 100 + "SELECT 1" + ")" * 100,
@@ -130,6 +131,7 @@ def test_a_statement_beyond_a_limit_is_refused_and_its_connection_goes_on(user, 
 def test_statements_within_the_limits_are_answered(user):
     for condition in (
         chain("n = {nth}", " OR ", 1_490),
+        "abs(" * 14 + "n" + ")" * 14 + " = 1",
         f"n IN ({chain('{nth}', ', ', 3_000)})",
         "length(replace(lpad(repeat(m, 100000), 300001), 'a', 'aa')) = 400001",
         "array_resize(range(3), 4, 3) = generate_series(0, 3) AND cardinality(array_repeat(m, 2)) = 2",
@@ -142,6 +144,20 @@ def test_a_statement_that_outgrows_the_memory_ends_only_its_own_connection(addre
     with connect(address) as connection, pytest.raises(psycopg.OperationalError, match="raise --memory"):
         connection.execute(GROWING[name])
     assert user.execute("SELECT m FROM small").fetchall() == [("abc",)]
+
+
+def test_a_full_stack_ends_only_its_own_connection(address, user):
+    with connect(address) as connection, pytest.raises(psycopg.OperationalError, match="has ended"):
+        connection.execute(f"SELECT arrow_cast(NULL, '{'List(' * 400_000}')")
+    assert user.execute("SELECT 1").fetchall() == [(1,)]
+
+
+def test_planning_has_an_end(cluster, address):
+    query = "SELECT " + "abs(" * 20 + f"1 IN ({chain('{nth}', ', ', 5_000)})" + ")" * 20
+    command = start_capped(cluster, "sql", query)
+    with connect(address) as connection, pytest.raises(psycopg.OperationalError, match="too long to plan"):
+        connection.execute(query)
+    assert command.wait(60) == 2
 
 
 @pytest.mark.parametrize("name", ["or", "doubling", "repeat", "string_agg"])
@@ -248,7 +264,7 @@ def test_only_an_administrator_gives_the_workers_a_query(cluster, tmp_path, righ
     (made,) = cluster.run("admin", "access-key", "create", *rights)
     (tmp_path / "key").write_text(f"aws_access_key_id = {made['id']}\naws_secret_access_key = {made['secret']}\n")
     create = ["sql", "schedule", "create", "copy", "--every", "1m", "--into", "ready", "SELECT m FROM small"]
-    assert "does not allow" in cluster.attempt(*create, "--credentials", str(tmp_path / "key")).stderr
+    assert f"access key `{made['id']}`" in cluster.attempt(*create, "--credentials", str(tmp_path / "key")).stderr
     table = {"TableName": "thalweg-sql-schedules"}
     item = table | {"Item": {"name": {"S": "copy"}}}
     assert "AccessDenied" in call_dynamodb(cluster, (made["id"], made["secret"]), "PutItem", item)

@@ -1,12 +1,14 @@
 //! The limits of a statement, which refuse it before it has taken much stack, time or memory.
 //!
 //! [`depth`] measures its tokens, [`tables`] its syntax tree, and [`functions`] the arguments of the functions whose result
-//! can be far larger than they are. What they cannot foresee ends only the [`process`](crate::process) of the statement.
+//! can be far larger than they are. [`planning`] bounds the time. What they cannot foresee ends only
+//! the [`process`](crate::process) of the statement.
 //!
 //! Holds: a text is checked before a parser without bounds gets it.
 
 mod depth;
 pub(crate) mod functions;
+pub(crate) mod planning;
 pub(crate) mod tables;
 
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
@@ -22,6 +24,8 @@ const TEXT_BYTES_MAX: usize = 2 * 1024 * 1024;
 const DEPTH_MAX: usize = 1_500;
 /// The limit that the parsers of DataFusion have.
 const NESTING_MAX: usize = 50;
+/// The parser reads each argument twice, so its time doubles with each call within a call.
+const CALLS_MAX: usize = 20;
 /// A short statement gets the attempts of one with so many tokens, because the parser reads some functions twice.
 const TOKENS_MIN: usize = 2_000;
 
@@ -35,6 +39,13 @@ pub(crate) fn check_text(text: &str) -> Result<(), SqlError> {
              VALUES for a long list"
         )));
     }
+    if depth::of_calls(tokens.iter().map(|found| &found.token)) > CALLS_MAX {
+        return Err(SqlError::Limit(format!(
+            "the statement is nested too deeply: the limit is {CALLS_MAX} calls of functions within each other; compute \
+             the inner ones in a subquery"
+        )));
+    }
+    let _step = planning::Step::begin();
     let dialect = BoundedDialect::for_tokens(tokens.len().max(TOKENS_MIN));
     let mut parser = Parser::new(&dialect).with_recursion_limit(NESTING_MAX).with_tokens_with_locations(tokens);
     if matches!(parser.parse_statements(), Err(ParserError::RecursionLimitExceeded)) || dialect.is_exhausted() {

@@ -32,6 +32,7 @@ use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::process::{Child, Command};
 
+use crate::limits::planning;
 use crate::postgres::CancelKey;
 use crate::{Options, SqlError, TableDefinition};
 pub use child::{is_child, serve_parent, supervise};
@@ -42,7 +43,9 @@ const CHILD_VARIABLE: &str = "THALWEG_SQL_CHILD";
 /// The order to cancel the statement, which the child confirms with a byte. Any other order is the part of the memory pool
 /// that other processes have taken.
 const CANCEL: u64 = u64::MAX;
-const CANCEL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The last byte of a child that ends because planning takes too long.
+const OVERDUE: u8 = 1;
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a child cannot take from its arguments, which are those of its parent.
 #[derive(Serialize, Deserialize)]
@@ -167,7 +170,7 @@ impl Process {
     pub(crate) async fn cancel(&self) {
         let mut confirmations = self.confirmations.lock().await;
         if self.order(CANCEL) {
-            let _ = tokio::time::timeout(CANCEL_TIMEOUT, confirmations.read_u8()).await;
+            let _ = tokio::time::timeout(CONFIRM_TIMEOUT, confirmations.read_u8()).await;
         }
     }
 
@@ -176,9 +179,14 @@ impl Process {
     }
 
     /// Why it has closed its socket unasked.
-    pub(crate) fn failure(&self) -> SqlError {
+    pub(crate) async fn failure(&self) -> SqlError {
         if self.is_over_budget.load(Ordering::SeqCst) {
             return self.budget.refusal();
+        }
+        let mut said = Vec::new();
+        let _ = tokio::time::timeout(CONFIRM_TIMEOUT, self.confirmations.lock().await.read_to_end(&mut said)).await;
+        if said.contains(&OVERDUE) {
+            return planning::refusal();
         }
         SqlError::failed(
             "the process of the statement has ended, perhaps beyond a limit of its memory or stack: use smaller values or \

@@ -26,6 +26,7 @@ use thalweg_client::{Client, StreamName};
 
 use crate::arrays::UTC;
 use crate::catalog::{Histories, Streams};
+use crate::limits::planning;
 use crate::schedule::WindowScope;
 use crate::statement::{Figures, Statement};
 use crate::{ArchiveAccess, SqlError, TableDefinition, limits, result};
@@ -152,6 +153,7 @@ impl Session {
         limits::check_length(text)?;
         let text = thalweg_sql_filter::with_plain_spaces(text);
         limits::check_text(&text)?;
+        let _step = planning::Step::begin();
         Ok(DFParser::parse_sql_with_dialect(&text, &PostgreSqlDialect {})?.into())
     }
 
@@ -169,11 +171,15 @@ impl Session {
     }
 
     pub(crate) async fn start(&self, plan: &LogicalPlan, state: SessionState) -> Result<Query, SqlError> {
-        let batches = execute_stream(state.create_physical_plan(plan).await?, state.task_ctx())?;
+        let batches = execute_stream(planning::watched(state.create_physical_plan(plan)).await?, state.task_ctx())?;
         Ok(Query { batches, statement: self.context.statement() })
     }
 
     pub(crate) async fn plan(&self, statement: Parsed) -> Result<LogicalPlan, SqlError> {
+        planning::watched(self.plan_reading(statement)).await
+    }
+
+    async fn plan_reading(&self, statement: Parsed) -> Result<LogicalPlan, SqlError> {
         let only_reads =
             || SqlError::invalid("only SELECT, EXPLAIN, SHOW and DESCRIBE are possible: `thalweg put` writes records");
         if !may_only_read(&statement) {

@@ -76,6 +76,27 @@ pub(super) fn of<'t>(tokens: impl Iterator<Item = &'t Token>) -> usize {
     outer.into_iter().rfold(current, |inner, bracket| bracket.around(inner)).depth() as usize
 }
 
+/// The most calls of functions that are within each other.
+pub(super) fn of_calls<'t>(tokens: impl Iterator<Item = &'t Token>) -> usize {
+    use Keyword as K;
+    let conditions = [K::AND, K::OR, K::NOT, K::IN, K::EXISTS, K::WHEN, K::THEN, K::ELSE, K::CAST];
+    let clauses = [K::SELECT, K::FROM, K::JOIN, K::ON, K::WHERE, K::AS, K::UNION, K::ALL];
+    let mut open = Vec::new();
+    let mut deepest = 0;
+    let mut is_after_name = false;
+    for token in tokens.filter(|token| !matches!(token, Token::Whitespace(_))) {
+        if *token == Token::LParen {
+            let calls = open.last().copied().unwrap_or(0) + usize::from(is_after_name);
+            deepest = deepest.max(calls);
+            open.push(calls);
+        } else if *token == Token::RParen {
+            open.pop();
+        }
+        is_after_name = matches!(token, Token::Word(word) if !conditions.contains(&word.keyword) && !clauses.contains(&word.keyword));
+    }
+    deepest
+}
+
 /// The rank of a token that separates, and the levels that it adds.
 fn separator(token: &Token, keyword: Keyword) -> Option<(Rank, usize)> {
     use Keyword as K;

@@ -45,8 +45,8 @@ pub(crate) async fn serve_statements(
     process_socket_unix(socket, Handlers(Arc::new(Connection { service, cancel_key, statement }))).await
 }
 
-async fn catching<T>(work: impl Future<Output = PgWireResult<T>>) -> PgWireResult<T> {
-    SqlError::catching(work).await.map_err(refusal)?
+async fn guarded<T>(work: impl Future<Output = PgWireResult<T>>) -> PgWireResult<T> {
+    SqlError::catching(limits::planning::watched(work)).await.map_err(refusal)?
 }
 
 #[async_trait]
@@ -77,7 +77,7 @@ impl SimpleQueryHandler for Connection {
         PgWireError: From<C::Error>,
     {
         limits::check_text(query).map_err(refusal)?;
-        let mut responses = catching(SimpleQueryHandler::do_query(&self.service, peer, query)).await?;
+        let mut responses = guarded(SimpleQueryHandler::do_query(&self.service, peer, query)).await?;
         cancel::allow(peer, &mut responses).await;
         Ok(responses)
     }
@@ -100,7 +100,7 @@ impl ExtendedQueryHandler for Connection {
         PgWireError: From<C::Error>,
     {
         limits::check_text(&message.query).map_err(refusal)?;
-        catching(self.service.on_parse(peer, message)).await
+        guarded(self.service.on_parse(peer, message)).await
     }
 
     async fn do_query<C>(
@@ -115,7 +115,7 @@ impl ExtendedQueryHandler for Connection {
         C::Error: Debug,
         PgWireError: From<C::Error>,
     {
-        let mut response = catching(ExtendedQueryHandler::do_query(&self.service, peer, portal, rows_max)).await?;
+        let mut response = guarded(ExtendedQueryHandler::do_query(&self.service, peer, portal, rows_max)).await?;
         cancel::allow(peer, std::slice::from_mut(&mut response)).await;
         Ok(response)
     }

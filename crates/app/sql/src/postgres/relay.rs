@@ -77,7 +77,7 @@ pub(super) async fn run(
     };
     let error = tokio::select! {
         refused = asking => fatal_of(refused),
-        ended = answering => if ended.is_ok() { fatal_of(process.failure()) } else { return Ok(()) },
+        ended = answering => if ended.is_ok() { fatal_of(process.failure().await) } else { return Ok(()) },
         revoked = revocation(client) => revoked,
     };
     if has_said_goodbye {

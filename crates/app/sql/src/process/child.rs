@@ -15,7 +15,8 @@ use tokio::net::UnixStream;
 use tokio::sync::oneshot;
 
 use super::memory::{Budget, used_bytes};
-use super::{CANCEL, CHILD_VARIABLE, Role, Setup, receive};
+use super::{CANCEL, CHILD_VARIABLE, OVERDUE, Role, Setup, receive};
+use crate::limits::planning;
 use crate::session::PARTITIONS_MAX;
 use crate::{Engine, Options, SqlError, postgres, schedule};
 
@@ -29,21 +30,24 @@ pub fn is_child() -> bool {
     std::env::var_os(CHILD_VARIABLE).is_some()
 }
 
-/// Runs the statements of a command. If they exceed the budget that follows from `memory_bytes`, they go on running, and the
-/// caller must end the process.
+/// Runs the statements of a command. If they exceed the budget that follows from `memory_bytes`, or the time for planning,
+/// they go on running, and the caller must end the process.
 pub async fn supervise<T: Send + 'static>(
     memory_bytes: u64,
     work: impl AsyncFnOnce() -> T + Send + 'static,
 ) -> Result<T, SqlError> {
     let budget = Budget { pool_bytes: memory_bytes };
     let mut work = std::pin::pin!(on_own_threads(work));
+    let mut overdue = std::pin::pin!(planning::overdue());
     loop {
         let used = [used_bytes("self")];
         if budget.to_end(&used).is_some() {
             return Err(budget.refusal());
         }
-        if let Ok(outcome) = tokio::time::timeout(budget.pause(&used), &mut work).await {
-            return outcome.map_err(SqlError::failed);
+        tokio::select! {
+            outcome = &mut work => return outcome.map_err(SqlError::failed),
+            () = &mut overdue => return Err(planning::refusal()),
+            () = tokio::time::sleep(budget.pause(&used)) => {}
         }
     }
 }
@@ -70,6 +74,7 @@ pub async fn serve_parent(options: Options, client: Client) -> io::Result<()> {
     tokio::select! {
         outcome = on_own_threads(work) => outcome?,
         () = following => Ok(()),
+        () = planning::overdue() => socket(io::stdout())?.write_u8(OVERDUE).await,
     }
 }
 

@@ -58,7 +58,9 @@ impl WindowProcesses {
             let most = duration::format(timeout);
             SqlError::Limit(format!("the window takes too long: the limit is {most}; use a simpler query"))
         };
-        let answer = tokio::time::timeout(timeout, asking).await.map_err(late)?.map_err(|_| process.failure())?;
+        let Ok(answer) = tokio::time::timeout(timeout, asking).await.map_err(late)? else {
+            return Err(process.failure().await);
+        };
         self.idle.lock().push((process, socket));
         answer.map_err(SqlError::Failed)
     }
