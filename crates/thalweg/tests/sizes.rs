@@ -39,16 +39,16 @@ fn a_full_stream_says_so_survives_a_backup_and_takes_records_after_a_trim() {
 
 #[test]
 fn a_deletion_delivers_first_and_names_what_is_lost() {
-    let dev = Dev::start(1, &[]);
+    let folder = tempfile::tempdir().unwrap();
+    let dev = Dev::start(1, &["--data-dir", folder.path().to_str().unwrap()]);
     let told = |arguments: &[&str]| {
         let output = dev.run(&[arguments, &["--yes", "--timeout", "120s"]].concat());
         assert!(output.status.success(), "{output:?}");
         text(&output.stderr).to_owned()
     };
-    let folder = tempfile::tempdir().unwrap();
     dev.ok(&["stream", "create", "orders"]);
     for name in ["lake", "held"] {
-        let to = format!("file://{}/{name}", folder.path().display());
+        let to = format!("file:///{name}");
         dev.ok(&["deliver", "create", name, "--stream", "orders", "--to", &to, "--hold", "1d"]);
     }
     dev.ok(&["deliver", "pause", "held"]);
@@ -65,7 +65,7 @@ fn a_deletion_delivers_first_and_names_what_is_lost() {
     let deleted = told(&["stream", "delete", "orders"]);
     let of_delivery = "2 records that the delivery `held` has not handled";
     assert!(deleted.contains(of_delivery) && !deleted.contains("`lake`"), "{deleted}");
-    assert!(std::fs::read_dir(folder.path().join("lake")).unwrap().next().is_some());
+    assert!(std::fs::read_dir(folder.path().join("delivered/lake")).unwrap().next().is_some());
     let events = dev.ok(&["admin", "events"]);
     assert!([of_queue, of_delivery, "stream_trimmed"].iter().all(|named| events.contains(named)), "{events}");
 }
