@@ -73,6 +73,9 @@ async fn join(
         bytes => bytes.min(UNACKED_BYTES_MAX),
     });
     let _open = context.parts.worker_calls.begin().ok_or_else(|| calls_ended("stops"))?;
+    // A caller that may not read the stream does not learn which groups it has.
+    let known = context.parts.node.catalog.borrow().stream(&stream).map(|known| known.id);
+    known.map_or(Ok(()), |known| permit.check(known, RecordUse::Read))?;
     let image = context.find_soon(&stream, &of_application(join.group.clone())?).await?;
     permit.check(image.stream.id, RecordUse::Read)?;
     let (began_ms, call_id) = (context.parts.node.clock.now().0, context.next_call());
