@@ -147,7 +147,9 @@ fn put_command(resource: &JobResource, with_secret: bool) -> Option<String> {
     };
     match resource {
         JobResource::Place { place, .. } => {
-            let flags = [flag("url", &place.endpoint), flag("region", &place.region), flag("key-id", &place.key_id)];
+            // The command reads a secret only together with an id. The key of an HTTP endpoint has none.
+            let key_id = place.key_id.clone().or_else(|| with_secret.then(|| "unused".to_owned()));
+            let flags = [flag("url", &place.endpoint), flag("region", &place.region), flag("key-id", &key_id)];
             let input = if with_secret { " < SECRET_FILE" } else { "" };
             Some(format!("thalweg admin place put {}{}{input}", place.name, flags.concat()))
         }
