@@ -157,6 +157,7 @@ mod tests {
         let mut columns = Node::columns(&crate::infer(texts.iter().map(String::as_bytes)), &Matching::default());
         records.iter().for_each(|record| Node::add_row(&mut columns, record.as_object().unwrap()).unwrap());
         let bytes: usize = columns.iter_mut().map(|(_, column)| memory_bytes(column)).sum();
-        assert!(bytes < 2 * texts.concat().len(), "{bytes}");
+        // Four runs a record. Its levels in all columns would take 2,000 bytes.
+        assert!(bytes <= 32 * records.len(), "{bytes}");
     }
 }
