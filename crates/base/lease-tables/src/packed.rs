@@ -16,27 +16,38 @@ use crate::value::to_json;
 use crate::{Item, Refusal, RefusalKind};
 
 /// A checked item as text. It is serialised as an [`Item`] is.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "Item", into = "Item")]
-pub(crate) struct PackedItem(Box<str>);
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(try_from = "Box<RawValue>")]
+pub(crate) struct PackedItem(Box<RawValue>);
 
 impl PackedItem {
     pub(crate) fn item(&self) -> Item {
-        serde_json::from_str(&self.0).expect("it was written from an item")
+        serde_json::from_str(self.0.get()).expect("it has been checked")
     }
 }
 
 impl From<Item> for PackedItem {
     fn from(item: Item) -> PackedItem {
-        PackedItem(to_json(&item).into())
+        PackedItem(serde_json::value::to_raw_value(&item).expect("the keys of all maps are strings"))
     }
 }
 
-impl From<PackedItem> for Item {
-    fn from(packed: PackedItem) -> Item {
-        packed.item()
+impl TryFrom<Box<RawValue>> for PackedItem {
+    type Error = serde_json::Error;
+
+    fn try_from(text: Box<RawValue>) -> Result<PackedItem, serde_json::Error> {
+        serde_json::from_str::<Item>(text.get())?;
+        Ok(PackedItem(text))
     }
 }
+
+impl PartialEq for PackedItem {
+    fn eq(&self, other: &PackedItem) -> bool {
+        self.0.get() == other.0.get()
+    }
+}
+
+impl Eq for PackedItem {}
 
 /// Reads a request with `Items`. Returns its other members, and the items.
 pub(crate) fn parse(body: &[u8]) -> Result<(Members, Vec<PackedItem>), Refusal> {

@@ -9,8 +9,10 @@
 pub(crate) mod state;
 
 use bytes::Bytes;
+use thalweg_lease_tables::limits::REQUEST_BYTES_MAX;
 use thalweg_lease_tables::{Answer, Read, Tables, Write};
 use thalweg_proto::v1::{TableAnswer, WriteTablesResponse};
+use tokio::runtime::{Handle, RuntimeFlavor};
 
 use crate::append::AppendError;
 use crate::command::ShardCommand;
@@ -34,12 +36,20 @@ impl Replica {
         let count = writes.len();
         drop(writes);
         // An entry that cannot be read would stop every replica.
-        Write::decode_all(&body).map_err(|error| AppendError::Unavailable { reason: error.to_string() })?;
+        decoding(body.len(), || Write::decode_all(&body))
+            .map_err(|error| AppendError::Unavailable { reason: error.to_string() })?;
         let response = self.commit(ShardCommand::Tables { at: self.node().clock.now() }, body).await?;
         let response = thalweg_proto::decode::<WriteTablesResponse>(&response).ok();
         let answers = response.map(|response| response.answers).filter(|answers| answers.len() == count);
         answers.ok_or_else(|| AppendError::OutcomeUnknown { reason: "a snapshot has replaced the entry".to_owned() })
     }
+}
+
+/// Runs work on so many bytes of JSON. A whole table takes so long that the other tasks of the thread have to move.
+pub(crate) fn decoding<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
+    let has_threads =
+        || Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
+    if bytes > REQUEST_BYTES_MAX && has_threads() { tokio::task::block_in_place(work) } else { work() }
 }
 
 /// An answer as it travels.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use thalweg_catalog::FeatureLevel;
 use thalweg_lease_tables::Tables;
+use thalweg_lease_tables::limits::REQUEST_BYTES_MAX;
 use thalweg_raft::{Payload, RestoreError, StateMachine, UnknownCommand};
 use thalweg_types::{Record, RecordBatch, UnixMillis};
 use tokio::sync::watch;
@@ -15,6 +16,7 @@ use tokio::sync::watch;
 use crate::command::{CommandError, ShardCommand};
 use crate::size::ledger::Ledger;
 use crate::state::ReplicatedState;
+use crate::tables::decoding;
 use crate::tables::state::TablesState;
 
 /// The memory of an unacknowledged record of a queue: in two trees, and in a checkpoint.
@@ -69,6 +71,17 @@ impl SharedState {
         self.tables.lock().tables().clone()
     }
 
+    /// A whole table is applied to a copy, so that no reader waits for the lock meanwhile.
+    fn apply_to_tables(&self, index: u64, at: UnixMillis, body: &[u8]) -> Result<Bytes, String> {
+        if body.len() <= REQUEST_BYTES_MAX {
+            return self.tables.lock().apply(index, at, body);
+        }
+        let mut tables = self.tables.lock().clone();
+        let answers = decoding(body.len(), || tables.apply(index, at, body));
+        *self.tables.lock() = tables;
+        answers
+    }
+
     /// An estimate of the memory of its queues and lease tables.
     pub(crate) fn memory_bytes(&self) -> usize {
         let open_records = self.with(|state| state.queues().open_records());
@@ -108,7 +121,7 @@ impl StateMachine for ShardMachine {
         let unknown = |error: CommandError| UnknownCommand { index, reason: error.to_string() };
         let command = ShardCommand::decode(&payload.head).map_err(unknown)?;
         if let ShardCommand::Tables { at } = command {
-            let answers = self.0.tables.lock().apply(index, at, &payload.body);
+            let answers = self.0.apply_to_tables(index, at, &payload.body);
             return answers.map_err(|reason| UnknownCommand { index, reason });
         }
         let mut state = self.0.state.lock();

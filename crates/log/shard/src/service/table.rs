@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status};
 use super::{Directory, LeaderCheck, MESSAGE_BYTES_MAX};
 use crate::host::ShardHost;
 use crate::replica::Replica;
-use crate::tables::to_message;
+use crate::tables::{decoding, to_message};
 
 /// How often a table is in memory while it is loaded: as an entry, in the log, decoded, and applied.
 const LOAD_COPIES: usize = 4;
@@ -63,7 +63,7 @@ impl TableApi {
             (operation, TableRequest::Write(write)) if operation.changes_table() == changes_tables => Ok(write),
             (operation, _) => Err(invalid(format!("{} belongs to another method", operation.name()))),
         };
-        let writes: Vec<_> = request.calls.into_iter().map(write).collect::<Result<_, _>>()?;
+        let writes: Vec<_> = decoding(bytes, || request.calls.into_iter().map(write).collect::<Result<_, _>>())?;
         let answers = replica.write_tables(writes).await.map_err(|error| self.check.append_error(&replica, error))?;
         Ok(WriteTablesResponse { answers })
     }
