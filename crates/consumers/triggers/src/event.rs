@@ -2,6 +2,8 @@
 //!
 //! Holds: the id of a call depends only on the trigger, its generation and the records, so every node makes the same one.
 
+use std::io::Write;
+
 use base64_simd::STANDARD as BASE64;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -33,7 +35,7 @@ fn with_records(start: &str, records: impl Iterator<Item = Value>) -> Vec<u8> {
     let mut body = start.as_bytes().to_vec();
     for (index, record) in records.enumerate() {
         body.push(if index == 0 { b'[' } else { b',' });
-        serde_json::to_writer(&mut body, &record).expect("a vector takes all bytes");
+        write!(body, "{record}").expect("a vector takes all bytes");
     }
     body.extend_from_slice(b"]}");
     body
