@@ -3,11 +3,11 @@
 //!
 //! ```text
 //!   tier 0   all loans            ████████████
-//!   tier 1   after half a second  ████████
+//!   tier 1   after about a second ████████
 //!   tier 2   after 8 seconds      ████            the largest loan
 //! ```
 //! A loan that does not fit into its next tier stays until another one waits for its memory. Then it is recalled: its call
-//! is cancelled. The next loan of that borrower reserves the next tier before its call begins.
+//! is cancelled. From the second time on, that borrower reserves the next tier before its call begins.
 //!
 //! Holds: destinations that hang leave a third of the share to slow ones, and both leave a third to quick ones. A loan
 //! in the last tier is never recalled, so a destination makes progress however slow it is.
@@ -22,9 +22,12 @@ use tokio::time::{Instant, sleep};
 
 use crate::{Reservation, Share};
 
-/// After how long a loan belongs into tier 1 and into tier 2.
-const TIER_AFTER: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(8)];
-const TIERS: usize = TIER_AFTER.len() + 1;
+const TIERS: usize = 3;
+/// How long a loan stays in tier 0: four times as long as the last one of its borrower has waited, within these bounds.
+const PATIENCE_MIN: Duration = Duration::from_millis(500);
+const PATIENCE_MAX: Duration = Duration::from_millis(1_500);
+/// After how long a loan belongs into the last tier.
+const STUCK_AFTER: Duration = Duration::from_secs(8);
 /// How often a loan that does not fit into its tier tries again.
 const OVERDUE_INTERVAL: Duration = Duration::from_millis(50);
 /// A borrower that has waited so long for its tier tries the first one, because its destination may have recovered.
@@ -50,6 +53,20 @@ pub struct Borrower {
     tier: watch::Sender<usize>,
     /// Only one of its loans waits at the lender, so that borrowers take turns.
     turn: Arc<tokio::sync::Mutex<()>>,
+    history: Arc<Mutex<History>>,
+}
+
+/// How long the last complete loan of a borrower has waited, and whether one was recalled since.
+#[derive(Debug, Default)]
+struct History {
+    waited: Duration,
+    was_recalled: bool,
+}
+
+impl History {
+    fn patience(&self) -> Duration {
+        if self.waited < STUCK_AFTER { (4 * self.waited).clamp(PATIENCE_MIN, PATIENCE_MAX) } else { PATIENCE_MIN }
+    }
 }
 
 /// The memory of one call. It is free when the last clone is dropped. The default has no limit, and counts nothing.
@@ -65,6 +82,7 @@ struct Lent {
     /// How long it has waited for the destination before the present call; `None` before the first one.
     waited: Option<Duration>,
     call_began: Option<Instant>,
+    patience: Duration,
     is_recalled: bool,
 }
 
@@ -76,7 +94,7 @@ impl Lender {
 
     /// A borrower whose destination counts as quick.
     pub fn borrower(&self) -> Borrower {
-        Borrower { lender: self.clone(), tier: watch::Sender::new(0), turn: Arc::default() }
+        Borrower { lender: self.clone(), tier: watch::Sender::new(0), turn: Arc::default(), history: Arc::default() }
     }
 
     /// The largest loan. A call that cannot be made smaller, such as that of one huge record, counts for this much.
@@ -116,7 +134,8 @@ impl Borrower {
                 () = sleep(PROBE_AFTER), if tier > 0 => tier = 0,
             }
         };
-        let lent = Lent { borrower: self.clone(), held, waited: None, call_began: None, is_recalled: false };
+        let patience = self.history.lock().patience();
+        let lent = Lent { borrower: self.clone(), held, patience, waited: None, call_began: None, is_recalled: false };
         Loan(Some(Arc::new(Mutex::new(lent))))
     }
 
@@ -205,7 +224,7 @@ impl Lent {
     }
 
     fn due_tier(&self) -> usize {
-        TIER_AFTER.partition_point(|after| *after <= self.waited())
+        [self.patience, STUCK_AFTER].partition_point(|after| *after <= self.waited())
     }
 
     /// Takes the tiers that are due, as far as they are free. Returns when to look again; `None` in the last tier.
@@ -222,7 +241,7 @@ impl Lent {
             let Some(next) = next else { return Some(OVERDUE_INTERVAL) };
             self.held.push(next);
         }
-        TIER_AFTER.get(self.held.len() - 1).map(|after| after.saturating_sub(self.waited()))
+        [self.patience, STUCK_AFTER].get(self.held.len() - 1).map(|after| after.saturating_sub(self.waited()))
     }
 
     fn recall_if_wanted(&mut self) -> bool {
@@ -243,9 +262,15 @@ impl Lent {
 impl Drop for Lent {
     fn drop(&mut self) {
         self.end_call();
-        // A call that was cancelled does not show that the destination has become quicker.
-        if self.waited.is_some() && !self.is_recalled {
+        let Some(waited) = self.waited else { return };
+        let mut history = self.borrower.history.lock();
+        if !self.is_recalled {
+            *history = History { waited, was_recalled: false };
+            self.patience = history.patience();
             self.borrower.change_tier(|_| self.due_tier());
+        } else if !std::mem::replace(&mut history.was_recalled, true) {
+            // One slow call must not put a healthy destination behind those that have just begun to hang.
+            self.borrower.change_tier(|tier| if tier == 1 { 0 } else { tier });
         }
     }
 }

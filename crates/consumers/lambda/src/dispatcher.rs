@@ -27,7 +27,7 @@ use crate::payload::{self, ANSWER_BYTES_MAX, EVENT_BYTES_MAX, error_text};
 
 /// Most bytes of the events of one function that wait or run.
 const INBOX_BYTES_MAX: usize = 48 * 1024 * 1024;
-/// How long an event waits for memory in an inbox: a little longer than an event of a stuck function may keep it.
+/// How long an event waits for memory in an inbox: a little longer than an event of a stuck function usually keeps it.
 pub const ADMISSION_WAIT: Duration = Duration::from_millis(700);
 /// What an invocation takes besides its event.
 const INVOCATION_BYTES: usize = 8 * 1024;

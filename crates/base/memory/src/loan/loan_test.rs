@@ -45,6 +45,16 @@ async fn destinations_that_hang_never_delay_a_quick_one_for_long() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_destination_whose_speed_varies_stays_ahead_of_those_that_begin_to_hang() {
+    let varying = with_hanging().await.borrower();
+    let _perhaps_recalled = varying.borrow(100).await.during(sleep(Duration::from_secs(1))).await;
+    for millis in [300, 900, 1_200, 100] {
+        let (late, _) = complete(&varying, Duration::from_millis(millis)).await;
+        assert!(late < Duration::from_secs(4), "{late:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_slow_destination_does_not_wait_for_those_that_hang() {
     let slow = with_hanging().await.borrower();
     sleep(HANGING).await;
