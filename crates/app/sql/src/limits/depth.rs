@@ -138,7 +138,9 @@ mod tests {
             let chain = vec![part; count].join(operator);
             prop_assert_eq!(depth(&chain), depth(part) + count - 1);
             prop_assert_eq!(depth(&format!("({chain}){operator}{chain}")), depth(part) + 2 * count);
-            prop_assert_eq!(depth(&format!("{chain}, {chain}; {chain}")), depth(&chain));
+            // A union goes on across the commas between its columns.
+            let further = if operator == " UNION " { count - 1 } else { 0 };
+            prop_assert_eq!(depth(&format!("{chain}, {chain}; {chain}")), depth(&chain) + further);
         }
     }
 }
