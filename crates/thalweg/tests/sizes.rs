@@ -48,7 +48,7 @@ fn a_deletion_delivers_first_and_names_what_is_lost() {
     };
     dev.ok(&["stream", "create", "orders"]);
     for name in ["lake", "held"] {
-        let to = format!("file:///{name}");
+        let to = format!("file:///{name}/");
         dev.ok(&["deliver", "create", name, "--stream", "orders", "--to", &to, "--hold", "1d"]);
     }
     dev.ok(&["deliver", "pause", "held"]);
