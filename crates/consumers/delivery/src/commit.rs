@@ -30,7 +30,7 @@ use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
 
 use crate::compute::compute;
 use crate::contents::Contents;
-use crate::counts::DeliveryCounts;
+use crate::counts::{DeliveryCounts, Written};
 use crate::definition::{Definition, DefinitionError};
 use crate::function::Transformer;
 use crate::function::kept::KeptVerdicts;
@@ -114,8 +114,8 @@ impl Committer<'_> {
             return Err(error.into());
         }
         self.save_each(held, std::slice::from_ref(home), noted(Note::Object(Box::new(plan.clone())).encode())).await?;
-        self.put(&plan, contents, target).await?;
-        self.move_past(held, &plan).await?;
+        let written = self.put(&plan, contents, target).await?;
+        self.move_past(held, &plan, written).await?;
         delete_verdicts(&plan, target).await;
         Ok(())
     }
@@ -162,11 +162,13 @@ impl Committer<'_> {
             is_written |= is_finished || done >= Some(last);
         }
         let held = self.member.held();
+        // Only the attempt that wrote the object knew what was refused, so an object that is written is not counted.
+        let mut written = Written::default();
         if !is_written {
             let target = open(&plan)?;
-            self.put(&plan, self.make_again(&held, &plan, &target).await?, &target).await?;
+            written = self.put(&plan, self.make_again(&held, &plan, &target).await?, &target).await?;
         }
-        self.move_past(&held, &plan).await?;
+        self.move_past(&held, &plan, written).await?;
         if let Ok(target) = open(&plan) {
             delete_verdicts(&plan, &target).await;
         }
@@ -233,7 +235,7 @@ impl Committer<'_> {
         Ok(contents)
     }
 
-    async fn put(&self, plan: &ObjectPlan, contents: Contents, target: &Target) -> Result<(), CommitError> {
+    async fn put(&self, plan: &ObjectPlan, contents: Contents, target: &Target) -> Result<Written, CommitError> {
         let naming = Arc::new(Naming {
             names: plan.definition.names(&plan.delivery)?,
             delivery: plan.delivery.clone(),
@@ -245,17 +247,17 @@ impl Committer<'_> {
         // If records have expired since the plan was made, the storage may have their last copy. Storage that cannot keep
         // an object refuses the request, and must not stop the delivery for ever.
         let existing = if records < plan.records && !self.gives_up { Existing::Keep } else { Existing::Replace };
-        let refused = target.put(naming, contents, existing, self.gives_up).await?;
+        let written = target.put(naming, contents, existing, self.gives_up).await?;
         self.counts.count(&plan.delivery, |delivered| {
             delivered.records += records;
             delivered.bytes += bytes;
-            delivered.refused += refused;
+            delivered.refused += written.refused;
         });
-        Ok(())
+        Ok(written)
     }
 
     /// The object is written: moves the home shard last, because its note is the only one that says so.
-    async fn move_past(&self, held: &Held, plan: &ObjectPlan) -> Result<(), CommitError> {
+    async fn move_past(&self, held: &Held, plan: &ObjectPlan, written: Written) -> Result<(), CommitError> {
         let Some((home, others)) = plan.parts.split_first() else { return Ok(()) };
         let past = |part: &Part, held: &HeldShard| {
             let last = part.last(self.stream).max(held.done);
@@ -268,6 +270,9 @@ impl Committer<'_> {
         let behind = |part: &&Part| held.get(&part.shard()).is_some_and(|held| held.done < part.last(self.stream));
         let behind: Vec<Part> = others.iter().filter(behind).copied().collect();
         self.save_each(held, &behind, past).await?;
+        if let Some(held) = held.get(&home.shard()) {
+            self.member.count(home.shard(), held, |now| written.into_counts(now));
+        }
         Ok(self.save_each(held, std::slice::from_ref(home), past).await?)
     }
 

@@ -1,6 +1,27 @@
-//! Counts what a node has delivered, for its metrics.
+//! Counts what a node has delivered, for its metrics and for the health of deliveries.
 
 use thalweg_jobs::JobCounts;
+use thalweg_types::{ReaderCounts, ReaderError, Tally, UnixMillis};
+
+/// What has become of the records of one plan.
+#[derive(Debug, Default)]
+pub(crate) struct Written {
+    pub(crate) records: u64,
+    /// Those of them that went to the error output, and why the first one did.
+    pub(crate) refused: u64,
+    pub(crate) reason: Option<String>,
+}
+
+impl Written {
+    pub(crate) fn into_counts(self, now: UnixMillis) -> ReaderCounts {
+        ReaderCounts {
+            done: Tally::new(self.records.saturating_sub(self.refused), now),
+            refused: Tally::new(self.refused, now),
+            error: self.reason.map(|reason| ReaderError::new(&reason, now)),
+            ..ReaderCounts::default()
+        }
+    }
+}
 
 /// What this node has done for one delivery since it started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

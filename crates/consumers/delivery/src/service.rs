@@ -19,7 +19,8 @@ use thalweg_proto::permit::{CallerPermit, Shown};
 use thalweg_proto::v1::delivery_service_server::{DeliveryService, DeliveryServiceServer};
 use thalweg_proto::v1::*;
 use thalweg_proto::wire;
-use thalweg_types::Clock;
+use thalweg_types::secrets::{masked_address, unmasked_address};
+use thalweg_types::{Clock, ReaderCounts, Tally};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
@@ -92,15 +93,17 @@ impl DeliveryApi {
         self.jobs.must_be_upgraded().await?;
         let definition = self.definition(request.settings).await?;
         definition.check_effects().map_err(|error| invalid(error.to_string()))?;
+        unmasked_address(definition.to.clone(), "").map_err(|error| invalid(error.to_string()))?;
         let created = self.jobs.create(&stream, &request.name, (to_json(&definition)?, definition.hold_ms), start);
         Ok(to_message(&created.await?))
     }
 
     async fn update(&self, request: UpdateDeliveryRequest) -> Result<Delivery, WireError> {
         let mut found = self.jobs.find(&request.name).await?;
-        if request.settings.is_some() {
-            let definition = self.definition(request.settings).await?;
-            let before = serde_json::from_str(&found.job.definition).unwrap_or_default();
+        if let Some(mut settings) = request.settings {
+            let before: Definition = serde_json::from_str(&found.job.definition).unwrap_or_default();
+            settings.to = unmasked_address(settings.to, &before.to).map_err(|error| invalid(error.to_string()))?;
+            let definition = self.definition(Some(settings)).await?;
             let definition = definition.after(before, &request.name).map_err(|error| invalid(error.to_string()))?;
             definition.check_effects().map_err(|error| invalid(error.to_string()))?;
             let (hold_ms, definition) = (definition.hold_ms, to_json(&definition)?);
@@ -152,6 +155,8 @@ impl DeliveryApi {
         let retried =
             retry::retry((name, found.job.version), (&definition, function.as_ref()), &target, after, only).await;
         let Retried { records, refused, skipped_objects, next } = retried.map_err(failed)?;
+        let retried = Tally::new(records.saturating_sub(refused), self.clock.now());
+        self.jobs.add_counts(&found, &ReaderCounts { retried, ..ReaderCounts::default() }).await;
         Ok(RetryDeliveryResponse { records, refused, skipped_objects, next: next.unwrap_or_default() })
     }
 
@@ -180,8 +185,10 @@ impl DeliveryApi {
         };
         let mut problems = Vec::new();
         let objects = match definition.destination() {
-            Ok(Destination::Endpoint { url }) => vec![url],
-            Ok(Destination::Search { url, .. }) => vec![format!("{url}/{}", naming.names.index(naming.time))],
+            Ok(Destination::Endpoint { url }) => vec![masked_address(&url)],
+            Ok(Destination::Search { url, .. }) => {
+                vec![format!("{}/{}", masked_address(&url), naming.names.index(naming.time))]
+            }
             _ => {
                 let (objects, failed) = contents.into_objects(&naming);
                 problems = failed.into_iter().map(|failed| failed.message).collect();

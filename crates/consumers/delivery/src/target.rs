@@ -12,6 +12,7 @@ use thalweg_memory::{Loan, Recalled};
 
 use crate::compute::compute;
 use crate::contents::Contents;
+use crate::counts::Written;
 use crate::definition::{DEFAULT_PLACE, Definition, DefinitionError, Destination};
 use crate::failed::Failed;
 use crate::function::record_id;
@@ -256,21 +257,23 @@ impl Target {
         }
     }
 
-    /// Delivers the records of a plan, and returns how many went to the error output.
+    /// Delivers the records of a plan, and writes those that are refused to the error output.
     pub(crate) async fn put(
         &self,
         naming: Arc<Naming>,
         contents: Contents,
         existing: Existing,
         give_up: bool,
-    ) -> Result<u64, TargetError> {
+    ) -> Result<Written, TargetError> {
         let loan = contents.loan();
+        let records = contents.records();
         let failed = self.send(naming.clone(), contents, existing, give_up).await?;
-        let (Some(first), count) = (failed.first(), failed.len() as u64) else { return Ok(0) };
+        let Some(first) = failed.first() else { return Ok(Written { records, ..Written::default() }) };
+        let written = Written { records, refused: failed.len() as u64, reason: Some(first.message.clone()) };
         let errors = self.errors.as_deref().ok_or_else(|| TargetError::NoErrors(first.message.clone()))?;
         let objects = compute(move || naming.errors(failed)).await;
         self.lending(&loan, put_all(errors, objects, existing)).await??;
-        Ok(count)
+        Ok(written)
     }
 
     /// Delivers records, and returns those that cannot be delivered. If a service takes none of them, and none of the plan

@@ -15,7 +15,7 @@ use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_proto::origin::Origin;
 use thalweg_proto::permit::{CallerPermit, Shown};
 use thalweg_proto::v1::DescribeGroupResponse;
-use thalweg_types::{StreamName, visible};
+use thalweg_types::{ReaderCounts, StreamName, visible};
 use tokio::sync::watch;
 
 /// The jobs of one kind.
@@ -160,6 +160,13 @@ impl JobAdmin {
     /// The nodes that work on a job, and its position in each shard.
     pub async fn describe(&self, found: &FoundJob) -> Result<DescribeGroupResponse, WireError> {
         self.groups.describe_image(&found.stream.name, &found.group.name).await
+    }
+
+    /// Adds to the counts of a job what was done outside its shards.
+    pub async fn add_counts(&self, found: &FoundJob, more: &ReaderCounts) {
+        if self.catalog.borrow().feature_level() >= FeatureLevel::MANAGED_JOBS {
+            self.groups.add_counts(&found.stream.name, &found.group.name, more).await;
+        }
     }
 
     /// Moves a job to another position in all shards.

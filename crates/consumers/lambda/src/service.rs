@@ -17,6 +17,7 @@ use thalweg_proto::permit::{CallerPermit, Shown};
 use thalweg_proto::v1::function_service_server::{FunctionService, FunctionServiceServer};
 use thalweg_proto::v1::*;
 use thalweg_types::UnixMillis;
+use thalweg_types::secrets::{masked_address, unmasked_address};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
@@ -92,7 +93,7 @@ fn used_by(name: &str, uses: &[(String, String)]) -> Vec<String> {
 fn to_message(function: &thalweg_catalog::Function, uses: &[(String, String)]) -> Function {
     Function {
         name: function.name.clone(),
-        url: function.url.clone().unwrap_or_default(),
+        url: function.url.as_deref().map(masked_address).unwrap_or_default(),
         concurrency: function.url.as_ref().map(|_| function.concurrency),
         timeout_ms: Some(function.timeout_ms),
         has_secret: function.secret.is_some(),
@@ -121,7 +122,10 @@ impl FunctionService for FunctionApi {
     async fn put_function(&self, request: Request<PutFunctionRequest>) -> Answer<PutFunctionResponse> {
         let permit = CallerPermit::of(&request);
         let PutFunctionRequest { function, secret } = request.into_inner();
-        let function = define(function.unwrap_or_default(), secret)?;
+        let mut function = function.unwrap_or_default();
+        let stored = self.catalog().function(&function.name).and_then(|stored| stored.url.clone()).unwrap_or_default();
+        function.url = unmasked_address(function.url, &stored).map_err(|error| invalid(error.to_string()))?;
+        let function = define(function, secret)?;
         if let Some(url) = &function.url {
             self.dispatcher.parts().outgoing.check(url).map_err(|refused| invalid(refused.to_string()))?;
         }

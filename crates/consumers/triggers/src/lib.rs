@@ -25,5 +25,5 @@ mod unfinished;
 mod work;
 
 pub use counts::{TriggerCounts, Triggered};
-pub use service::{TriggerApi, trigger_service};
+pub use service::{TriggerApi, settings_of, trigger_service};
 pub use work::{StandIn, Trigger, TriggerOptions};

@@ -5,7 +5,7 @@
 
 use std::fmt::Display;
 
-use thalweg_catalog::{JobChange, JobKind, Secret, Stream};
+use thalweg_catalog::{Job, JobChange, JobKind, Secret, Stream};
 use thalweg_egress::Outgoing;
 use thalweg_jobs::{FoundJob, JobAdmin};
 use thalweg_lambda::Dispatcher;
@@ -15,6 +15,7 @@ use thalweg_proto::permit::{CallerPermit, RecordUse};
 use thalweg_proto::v1::trigger_service_server::{TriggerService, TriggerServiceServer};
 use thalweg_proto::v1::*;
 use thalweg_proto::wire;
+use thalweg_types::secrets::{masked_address, unmasked_address};
 use tonic::{Request, Response, Status};
 
 use crate::definition::{Definition, Protocol};
@@ -60,6 +61,7 @@ impl TriggerApi {
     async fn create(&self, request: CreateTriggerRequest, permit: &CallerPermit) -> Result<FoundJob, WireError> {
         let stream = self.jobs.stream(&stream_name(&request.stream_name)?).await?;
         let definition = self.define(request.settings.unwrap_or_default(), &stream, permit).await?;
+        unmasked_address(definition.url.clone(), "").map_err(invalid)?;
         let secret = secret_for(definition.protocol, request.secret)?;
         let start = wire::group_start(request.start);
         let defined = (definition.encode(), 0);
@@ -77,10 +79,12 @@ impl TriggerApi {
 
     async fn update(&self, request: UpdateTriggerRequest, permit: &CallerPermit) -> Result<FoundJob, WireError> {
         let mut found = self.jobs.find(&request.name).await?;
-        let Definition { protocol, aws, .. } = definition_of(&found)?;
+        let Definition { protocol, aws, url, .. } = definition_of(&found)?;
         let secret = if request.secret.is_empty() { None } else { secret_for(protocol, request.secret)? };
         let mut changes = Vec::new();
-        if let Some(settings) = request.settings {
+        if let Some(mut settings) = request.settings {
+            settings.url = unmasked_address(settings.url, &url).map_err(invalid)?;
+            settings.function = unmasked_address(settings.function, &url).map_err(invalid)?;
             let settings = if settings.aws.is_empty() { TriggerSettings { aws, ..settings } } else { settings };
             let definition = self.define(settings, &found.stream, permit).await?;
             if definition.protocol != protocol {
@@ -115,11 +119,17 @@ fn definition_of(found: &FoundJob) -> Result<Definition, WireError> {
     serde_json::from_str(&found.job.definition).map_err(|error| WireError::new(Reason::Internal, error.to_string()))
 }
 
+/// The settings of a trigger as clients see them; `None` if a newer version has stored them.
+pub fn settings_of(job: &Job) -> Option<TriggerSettings> {
+    let definition: Definition = serde_json::from_str(&job.definition).ok()?;
+    Some(Definition { url: masked_address(&definition.url), ..definition }.into_settings())
+}
+
 fn to_message(found: &FoundJob) -> Trigger {
     Trigger {
         name: found.name().to_owned(),
         stream_name: found.stream.name.to_string(),
-        settings: definition_of(found).ok().map(Definition::into_settings),
+        settings: settings_of(&found.job),
         version: found.job.version,
         paused: found.job.is_paused,
         created_ms: found.group.created_at.0,

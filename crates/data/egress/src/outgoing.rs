@@ -18,6 +18,7 @@ use std::time::Duration;
 use ipnet::IpNet;
 use reqwest::Url;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use thalweg_types::secrets::masked_address;
 use thalweg_types::visible;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -135,7 +136,7 @@ impl Outgoing {
 
     /// Whether the service at `url` may be called, as far as that can be told without a look at its addresses.
     pub fn check(&self, url: &str) -> Result<(), Refused> {
-        let malformed = || Refused::Malformed(visible(url).to_string());
+        let malformed = || Refused::Malformed(visible(&masked_address(url)).to_string());
         let url = Url::parse(url).map_err(|_| malformed())?;
         let (Some(host), Some(port)) = (url.host_str(), url.port_or_known_default()) else { return Err(malformed()) };
         if !matches!(url.scheme(), "http" | "https") {

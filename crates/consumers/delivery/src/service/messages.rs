@@ -7,6 +7,7 @@ use thalweg_jobs::FoundJob;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::{Delivery, DeliverySettings, RequestSettings, TableSettings};
 use thalweg_proto::wire;
+use thalweg_types::secrets::masked_address;
 
 use super::{invalid, schemas};
 use crate::definition::Definition;
@@ -51,7 +52,7 @@ pub(super) fn from_message(settings: DeliverySettings) -> Result<Definition, Wir
 
 fn to_settings(definition: Definition) -> DeliverySettings {
     DeliverySettings {
-        to: definition.to,
+        to: masked_address(&definition.to),
         place: definition.place,
         format: definition.format.to_string(),
         // A client that sends these settings back must not replace the schema by a copy.

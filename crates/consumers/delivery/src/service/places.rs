@@ -6,13 +6,17 @@ use thalweg_catalog::{CatalogOperation, Place, Secret};
 use thalweg_proto::errors::WireError;
 use thalweg_proto::v1::{self, PutPlaceRequest};
 use thalweg_types::UnixMillis;
+use thalweg_types::secrets::{masked_address, unmasked_address};
 
 use super::{DeliveryApi, invalid};
 
 impl DeliveryApi {
     pub(super) async fn store_place(&self, request: PutPlaceRequest) -> Result<v1::Place, WireError> {
         self.jobs.must_be_upgraded().await?;
-        let place = request.place.unwrap_or_default();
+        let mut place = request.place.unwrap_or_default();
+        let stored = self.catalog.borrow().place(&place.name).and_then(|stored| stored.endpoint.clone());
+        let endpoint = unmasked_address(place.endpoint, &stored.unwrap_or_default());
+        place.endpoint = endpoint.map_err(|error| invalid(error.to_string()))?;
         let given = |text: String| (!text.is_empty()).then_some(text);
         if let Some(endpoint) = given(place.endpoint.clone()) {
             self.outside.outgoing.check(&endpoint).map_err(|refused| invalid(refused.to_string()))?;
@@ -39,7 +43,7 @@ impl DeliveryApi {
 fn place_message(place: &Place) -> v1::Place {
     v1::Place {
         name: place.name.clone(),
-        endpoint: place.endpoint.clone().unwrap_or_default(),
+        endpoint: place.endpoint.as_deref().map(masked_address).unwrap_or_default(),
         region: place.region.clone().unwrap_or_default(),
         key_id: place.key_id.clone().unwrap_or_default(),
         changed_ms: place.changed_at.0,
