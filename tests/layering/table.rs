@@ -87,6 +87,11 @@ pub(crate) const TABLE: &[Row] = &[
             "lambda",
         ],
     },
+    Row {
+        name: "health",
+        floor: 3,
+        uses: &["types", "input", "catalog", "proto", "client", "node-handles", "consumer-groups"],
+    },
     Row { name: "queues", floor: 3, uses: &["types", "catalog", "proto", "client", "node-handles", "jobs"] },
     Row {
         name: "record-api",
@@ -143,6 +148,7 @@ const SERVER_BUILDS: &[&str] = &[
     "delivery",
     "triggers",
     "queues",
+    "health",
     "record-api",
     "console",
 ];
@@ -209,6 +215,7 @@ pub(crate) const FENCES: &[Fence] = &[
             "delivery",
             "triggers",
             "queues",
+            "health",
             "record-api",
             "server",
             "thalweg",
@@ -242,6 +249,7 @@ pub(crate) const FENCES: &[Fence] = &[
             "delivery",
             "triggers",
             "queues",
+            "health",
             "record-api",
             "console",
             "server",

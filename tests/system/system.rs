@@ -23,6 +23,7 @@ mod groups;
 mod groups_packed;
 mod groups_scale;
 mod groups_unopened;
+mod health;
 mod identity;
 mod lease_tables;
 mod many_shards;

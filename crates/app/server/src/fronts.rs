@@ -21,6 +21,7 @@ mod lease_tables;
 mod native;
 mod plain_records;
 mod queues;
+mod readers;
 mod sizes;
 mod triggers;
 
@@ -30,6 +31,7 @@ use axum::Router;
 use futures::future::BoxFuture;
 use thalweg_access::Access;
 use thalweg_client::Client;
+use thalweg_consumer_groups::{AdviserApi, KclReports};
 use thalweg_delivery::Outside;
 use thalweg_jobs::Runner;
 use thalweg_node_handles::NodeHandles;
@@ -52,6 +54,7 @@ const FRONTS: &[fn(&FrontParts<'_>) -> Front] = &[
     deliveries::front,
     triggers::front,
     queues::front,
+    readers::front,
     functions::front,
     console::front,
     kinesis::front,
@@ -89,6 +92,9 @@ struct FrontParts<'a> {
     sizes: Sizes,
     /// What all members of consumer groups on this node share: those of clients, and those of jobs.
     consumer_groups: thalweg_consumer_groups::Parts,
+    /// Knows the members of the groups that this node advises.
+    adviser: AdviserApi,
+    kcl_reports: Arc<KclReports>,
     /// Calls Lambda functions by name.
     functions: thalweg_lambda::Dispatcher,
 }
@@ -121,7 +127,18 @@ pub(crate) fn build(core: &mut Core, calling: &Calling, http: Option<HttpParts<'
     };
     let consumer_groups = consumer_groups::parts(core, calling, node.clone());
     let functions = functions::dispatcher(core, calling, http);
-    let parts = FrontParts { core, calling, http, node, sizes, consumer_groups, functions };
+    let adviser = AdviserApi::new(consumer_groups.clone());
+    let parts = FrontParts {
+        core,
+        calling,
+        http,
+        node,
+        sizes,
+        consumer_groups,
+        adviser,
+        kcl_reports: Arc::default(),
+        functions,
+    };
     let all = FRONTS.iter().map(|front| front(&parts)).fold(Front::default(), Front::and);
     let Front { services, http, metrics, tasks, jobs, drains } = all;
     let routes = services.into_iter().fold(Routes::default(), |routes, add| add(routes));

@@ -14,6 +14,7 @@ pub(crate) mod lease_tables;
 pub(crate) mod memory;
 mod process;
 pub(crate) mod queues;
+pub(crate) mod readers;
 pub(crate) mod sizes;
 mod text;
 pub(crate) mod triggers;

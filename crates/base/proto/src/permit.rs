@@ -27,6 +27,8 @@ pub enum RecordUse<'a> {
 pub enum Shown<'a> {
     /// A stream, or one of its jobs.
     Stream(StreamId),
+    /// What another action than that of the call would show of a stream, or of the cluster.
+    Action(&'a str, Option<StreamId>),
     /// A function.
     Function(&'a str),
     /// An application of the KCL, which has the name of its lease table.

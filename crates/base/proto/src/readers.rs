@@ -60,6 +60,19 @@ impl ReaderState {
 }
 
 impl ReaderHealth {
+    /// The counts that readers of its kind have, each with its name.
+    pub fn counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        let kind = self.kind();
+        let counts = [
+            ("done", self.records_done, true),
+            ("refused", self.records_refused, kind == ReaderKind::Delivery),
+            ("retried", self.records_retried, kind == ReaderKind::Delivery),
+            ("dead", self.records_dead, matches!(kind, ReaderKind::Trigger | ReaderKind::Queue)),
+            ("expired", self.records_expired, kind != ReaderKind::Kcl),
+        ];
+        counts.into_iter().filter_map(|(name, records, is_counted)| is_counted.then_some((name, records)))
+    }
+
     /// Why the reader is in its state; empty if it is active.
     pub fn reason(&self) -> &str {
         self.conditions.first().map_or("", |condition| &condition.reason)

@@ -14,6 +14,7 @@ pub mod fan_out;
 pub mod functions;
 pub mod groups;
 mod kcl;
+mod problems;
 pub mod queues;
 pub mod readers;
 pub mod sizes;

@@ -13,6 +13,8 @@ use crate::transport::call::ask_line_at;
 use crate::transport::retry::{CallError, Idempotency};
 use crate::transport::stub;
 
+/// A reader is late if a record has waited this much longer than the reader's settings make it wait.
+pub const LATE_AFTER_MS: u64 = 10_000;
 /// The lease table in which `thalweg sql` keeps its schedules.
 pub const SCHEDULES_TABLE: &str = "thalweg-sql-schedules";
 

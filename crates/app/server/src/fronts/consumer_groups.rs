@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_consumer_groups::{AdviserApi, Parts, WorkerCalls, group_service};
+use thalweg_consumer_groups::{Parts, WorkerCalls, group_service};
 use thalweg_node_handles::NodeHandles;
 use thalweg_shard::{CursorStart, LeaderCheck};
 
@@ -16,7 +16,7 @@ use crate::ports::grpc::ImageDirectory;
 const WORKERS_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) fn front(parts: &FrontParts<'_>) -> Front {
-    let adviser = AdviserApi::new(parts.consumer_groups.clone());
+    let adviser = parts.adviser.clone();
     let (monitor, worker_calls) = (adviser.monitor(), parts.consumer_groups.worker_calls.clone());
     Front::default()
         .service(group_service(parts.consumer_groups.clone()))

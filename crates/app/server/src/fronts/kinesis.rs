@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use thalweg_aws_api::{Gateway, GatewayConfig, GatewayParts};
 use thalweg_console::ConsoleMode;
-use thalweg_consumer_groups::{KclReports, kcl_service};
+use thalweg_consumer_groups::kcl_service;
 
 use super::{Front, FrontParts, HttpParts};
 use crate::Config;
@@ -22,7 +22,7 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
         seed: parts.calling.seed,
         config: gateway_config(config, parts.core.host().memory().clone()),
     });
-    let reports = Arc::new(KclReports::default());
+    let reports = parts.kcl_reports.clone();
     let taken = reports.clone();
     let gateway = gateway.with_kcl_reports(Arc::new(move |more| taken.take(&more)));
     let shards = KinesisMetrics { gateway: gateway.clone(), image: parts.core.image(), shown: config.shard_metrics };

@@ -72,7 +72,9 @@ impl Permit for RecordPermit {
     fn covers(&self, shown: Shown<'_>) -> bool {
         let RecordPermit { caller, action, access, image } = self;
         match shown {
-            Shown::Stream(id) => {
+            Shown::Stream(id) => self.covers(Shown::Action(action, Some(id))),
+            Shown::Action(action, None) => access.authorize(caller, &[&[action]], &Default::default()).is_ok(),
+            Shown::Action(action, Some(id)) => {
                 let stream = image.borrow().catalog.stream_by_id(id).cloned();
                 stream.is_some_and(|stream| access.lists_stream(caller, action, &stream.name))
             }

@@ -1,0 +1,47 @@
+//! What is wrong with the nodes of a cluster, in the same words for commands and the console. Pure.
+
+use crate::{ClusterDescription, NodeDescription, NodeState};
+
+impl ClusterDescription {
+    /// All that is wrong, each with its remedy.
+    pub fn problems(&self) -> Vec<String> {
+        let nodes = || self.nodes.iter().filter(|node| node.state != NodeState::Removed);
+        let voters = || nodes().filter(|node| node.controller_voter);
+        // A leader needs some seconds to notice that it has lost its majority.
+        let lacks_majority = 2 * voters().filter(|node| !node.connected).count() >= voters().count().max(1);
+        if self.controller_leader.is_none() || lacks_majority {
+            let first = "the controller has no leader, so nothing can be created or changed, and this node may not know the \
+                         state of the others";
+            let all = std::iter::once(first.to_owned()).chain(self.no_leader.iter().cloned());
+            return all.chain(nodes().flat_map(reported_by)).collect();
+        }
+        let mut problems: Vec<_> =
+            nodes().flat_map(|node| absence(node).into_iter().chain(reported_by(node))).collect();
+        problems.extend(self.under_replicated_shards.filter(|shards| *shards > 0).map(|shards| {
+            format!(
+                "replicas are missing in {shards} shard{}. They catch up by themselves on nodes that run; `thalweg stream \
+                 check` says which node is needed",
+                if shards == 1 { "" } else { "s" }
+            )
+        }));
+        problems
+    }
+}
+
+fn reported_by(node: &NodeDescription) -> impl Iterator<Item = String> {
+    node.problems.iter().map(|problem| format!("node {}: {problem}", node.id))
+}
+
+fn absence(NodeDescription { id, state, connected, .. }: &NodeDescription) -> Option<String> {
+    match (state, connected) {
+        (NodeState::Dead, _) => Some(format!(
+            "node {id} has been out of contact for too long, and its replicas are rebuilt elsewhere. Start it again, or if \
+             its disk is lost, run `thalweg admin remove {id}`"
+        )),
+        (_, false) => Some(format!(
+            "node {id} is out of contact. See whether it runs and its peer port can be reached, and stop no other node \
+             meanwhile"
+        )),
+        _ => None,
+    }
+}

@@ -1,0 +1,182 @@
+//! The state of a reader and its reasons, from what was observed. Pure.
+
+use std::time::Duration;
+
+use thalweg_catalog::JOBS_HELD;
+use thalweg_client::readers::LATE_AFTER_MS;
+use thalweg_input::duration;
+use thalweg_proto::v1::{ReaderCondition, ReaderHealth, ReaderKind, ReaderState};
+use thalweg_types::{ReaderCounts, ReaderError, Tally, UnixMillis, visible};
+
+/// An hour before the critical alert.
+const EXPIRING_WITHIN_MS: u64 = 2 * 3_600_000;
+
+/// All that is known of a reader.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Observation {
+    pub(crate) kind: ReaderKind,
+    pub(crate) name: String,
+    pub(crate) stream: String,
+    pub(crate) is_paused: bool,
+    pub(crate) is_held: bool,
+    /// How long its settings make a record wait.
+    pub(crate) gathers_ms: u64,
+    /// Why the rest may be incomplete.
+    pub(crate) unknown: Option<String>,
+    pub(crate) millis_behind: u64,
+    pub(crate) records_behind: u64,
+    pub(crate) has_more_records: bool,
+    pub(crate) millis_to_loss: Option<u64>,
+    pub(crate) counts: ReaderCounts,
+    /// Why its last attempt has failed.
+    pub(crate) problem: Option<String>,
+    pub(crate) lacks_workers: bool,
+    /// The longest time for which a worker has not acknowledged a record.
+    pub(crate) oldest_unacked_ms: u64,
+    pub(crate) full_shards: u32,
+    /// If dead letters wait, the command that lists them.
+    pub(crate) dead_letters_command: Option<String>,
+}
+
+type Rule = fn(&Observation, UnixMillis) -> Option<String>;
+
+/// The most urgent first. Each returns its reason if it applies.
+const RULES: [(ReaderState, Rule); 11] = [
+    (ReaderState::LostRecords, lost_records),
+    (ReaderState::Expiring, expiring),
+    (ReaderState::Held, held),
+    (ReaderState::Paused, paused),
+    (ReaderState::Failing, |seen, _| seen.problem.clone().filter(|_| seen.should_work())),
+    (ReaderState::Full, full),
+    (ReaderState::NoWorkers, no_workers),
+    (ReaderState::Refusing, refusing),
+    (ReaderState::Unknown, |seen, _| seen.unknown.clone()),
+    (ReaderState::Late, late),
+    (ReaderState::DeadLetters, dead_letters),
+];
+
+pub(crate) fn assess(seen: Observation, now: UnixMillis) -> ReaderHealth {
+    let condition =
+        |(state, rule): (ReaderState, Rule)| Some(ReaderCondition { state: state.into(), reason: rule(&seen, now)? });
+    let conditions: Vec<_> = RULES.into_iter().filter_map(condition).collect();
+    let ReaderCounts { done, refused, retried, dead, expired, error } = seen.counts;
+    ReaderHealth {
+        kind: seen.kind.into(),
+        name: seen.name,
+        stream_name: seen.stream,
+        state: conditions.first().map_or(ReaderState::Active.into(), |condition| condition.state),
+        conditions,
+        millis_behind: seen.millis_behind,
+        records_behind: seen.records_behind,
+        has_more_records: seen.has_more_records,
+        millis_to_loss: seen.millis_to_loss,
+        records_done: done.records,
+        records_refused: refused.records,
+        records_retried: retried.records,
+        records_dead: dead.records,
+        records_expired: expired.records,
+        last_success_ms: done.last.max(retried.last).0,
+        last_error_ms: error.as_ref().map_or(0, |error| error.at().0),
+        last_error: error.map(|error| visible(error.text()).to_string()).unwrap_or_default(),
+    }
+}
+
+impl Observation {
+    /// For a caller that may not read the stream: an error may quote a record.
+    pub(crate) fn without_error_text(mut self) -> Observation {
+        self.counts.error = self.counts.error.map(|error| ReaderError::new("", error.at()));
+        self
+    }
+
+    fn should_work(&self) -> bool {
+        !self.is_paused && !self.is_held
+    }
+
+    fn is_late(&self) -> bool {
+        self.should_work() && self.millis_behind > self.gathers_ms.saturating_add(LATE_AFTER_MS)
+    }
+
+    /// Whether a tally has risen lately, or the reader has had no success since.
+    fn is_current(&self, tally: Tally, now: UnixMillis) -> bool {
+        tally.is_recent(now) || (tally.records > 0 && tally.last > self.counts.done.last)
+    }
+}
+
+fn lost_records(seen: &Observation, now: UnixMillis) -> Option<String> {
+    let expired = seen.counts.expired;
+    let what = counted(expired.records, if seen.kind == ReaderKind::Schedule { "window" } else { "record" });
+    seen.is_current(expired, now)
+        .then(|| format!("{what} expired or trimmed unhandled: check the retention and the size limit of the stream"))
+}
+
+fn expiring(seen: &Observation, _: UnixMillis) -> Option<String> {
+    let left = about(seen.millis_to_loss.filter(|left| *left < EXPIRING_WITHIN_MS)?);
+    Some(format!("unhandled records expire in {left}: raise the retention of the stream"))
+}
+
+fn held(seen: &Observation, _: UnixMillis) -> Option<String> {
+    seen.is_held.then(|| JOBS_HELD.to_owned())
+}
+
+fn paused(seen: &Observation, _: UnixMillis) -> Option<String> {
+    let command = match seen.kind {
+        ReaderKind::Delivery => "deliver",
+        ReaderKind::Schedule => "sql schedule",
+        kind => kind.name(),
+    };
+    seen.is_paused.then(|| format!("`thalweg {command} resume {}` lets it go on", seen.name))
+}
+
+fn full(seen: &Observation, _: UnixMillis) -> Option<String> {
+    let reason = "it hands out no new records until some are acknowledged, or dead letters are restored or dropped";
+    (seen.full_shards > 0).then(|| reason.to_owned())
+}
+
+fn no_workers(seen: &Observation, _: UnixMillis) -> Option<String> {
+    let is_due = seen.should_work() && seen.millis_behind > LATE_AFTER_MS;
+    let reason = match seen.kind {
+        ReaderKind::Delivery | ReaderKind::Trigger if !seen.is_late() => return None,
+        ReaderKind::Delivery | ReaderKind::Trigger => "no node works on it: see `thalweg admin nodes`",
+        ReaderKind::Queue => "no worker receives its records",
+        ReaderKind::Kcl => "no worker has reported for a minute",
+        ReaderKind::Schedule => "a window is due, and needs a free `thalweg sql worker`",
+        ReaderKind::Group | ReaderKind::Unspecified => "no worker is connected",
+    };
+    (seen.lacks_workers && is_due).then(|| reason.to_owned())
+}
+
+fn refusing(seen: &Observation, now: UnixMillis) -> Option<String> {
+    let ReaderCounts { done, refused, retried, .. } = seen.counts;
+    let is_mended = retried.last >= refused.last && retried.records >= refused.records;
+    let all = counted(done.records.saturating_add(refused.records), "record");
+    let remedy = format!("mend the cause, then run `thalweg deliver retry {}`", seen.name);
+    let reason = format!("{} of {all} went to the error output: {remedy}", refused.records);
+    (seen.is_current(refused, now) && !is_mended).then_some(reason)
+}
+
+fn late(seen: &Observation, _: UnixMillis) -> Option<String> {
+    let behind = about(seen.millis_behind);
+    seen.is_late().then(|| match seen.kind {
+        ReaderKind::Schedule => format!("its next window has been due for {behind}"),
+        _ if seen.oldest_unacked_ms > LATE_AFTER_MS => {
+            format!("a worker does not acknowledge its records, and the oldest has waited for {behind}")
+        }
+        _ => format!("its oldest record has waited for {behind}"),
+    })
+}
+
+fn dead_letters(seen: &Observation, _: UnixMillis) -> Option<String> {
+    let command = seen.dead_letters_command.as_ref()?;
+    Some(format!("{} could not be handled: `{command}` says why", counted(seen.counts.dead.records, "record")))
+}
+
+pub(crate) fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+fn about(millis: u64) -> String {
+    duration::about(Duration::from_millis(millis))
+}
+
+#[cfg(test)]
+mod assess_test;

@@ -1,0 +1,22 @@
+//! The health of all readers of streams: consumer groups, KCL applications, deliveries, triggers, queues and schedules.
+//!
+//! ```text
+//!   leaders of shards ── measure ──┐
+//!   reports of the KCL ────────────┼─► Observation ──► assess ──► ReaderHealth ──┬─► service: commands, console
+//!   the table of schedules ────────┘                   (pure)                    └─► monitor: metrics, alerts
+//! ```
+//! Holds: only [`assess`] decides a state, and a reader that was not measured in all its shards is never called active.
+//!
+//! Read in this order: [`assess`], [`measure`], [`observe`], [`schedules`], [`service`], [`monitor`].
+
+mod assess;
+mod measure;
+mod monitor;
+mod observe;
+mod parts;
+mod schedules;
+mod service;
+
+pub use monitor::HealthMonitor;
+pub use parts::{Health, JobSettings, LedShards};
+pub use service::reader_service;

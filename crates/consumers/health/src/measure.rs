@@ -1,0 +1,150 @@
+//! Measures the readers of a stream in all its shards.
+//!
+//! Holds: it takes at most one call for each node, however many shards and readers the stream has, and no shard counts twice.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use thalweg_catalog::{Catalog, ConsumerGroup, Stream};
+use thalweg_proto::readers::reader_counts;
+use thalweg_proto::v1::{
+    GroupMember, GroupRef, MeasureReadersRequest, MeasureReadersResponse, MemberState, ReaderFacts,
+};
+use thalweg_types::ShardId;
+
+use crate::Health;
+
+/// How long another node may take.
+const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// What the leaders of a stream's shards have answered.
+pub(crate) struct Measured {
+    /// For each group.
+    pub(crate) facts: Vec<ReaderFacts>,
+    /// The shards whose leaders have not answered.
+    pub(crate) missing: BTreeSet<u32>,
+}
+
+impl Measured {
+    /// Ignores an answer with a shard that is counted already: its leader has just changed.
+    fn take(&mut self, answer: MeasureReadersResponse) {
+        if answer.readers.len() == self.facts.len() && answer.shards.iter().all(|shard| self.missing.contains(shard)) {
+            for shard in &answer.shards {
+                self.missing.remove(shard);
+            }
+            self.facts.iter_mut().zip(answer.readers).for_each(|(sum, facts)| add(sum, facts));
+        }
+    }
+}
+
+impl Health {
+    /// Measures these groups. For each, it counts the waiting records in about `counted_bytes` of the stream.
+    pub(crate) async fn measure(
+        &self,
+        catalog: &Catalog,
+        stream: &Stream,
+        groups: &[&ConsumerGroup],
+        counted_bytes: usize,
+    ) -> Measured {
+        let missing: BTreeSet<u32> = stream.visible_shards().map(|shard| shard.id.0).collect();
+        let counted_bytes = counted_bytes / missing.len().max(1);
+        let to_ref = |group: &&ConsumerGroup| GroupRef { group: group.name.clone(), generation: group.generation };
+        let request = MeasureReadersRequest {
+            stream_name: stream.name.to_string(),
+            groups: groups.iter().map(to_ref).collect(),
+            counted_bytes: counted_bytes as u32,
+        };
+        let elsewhere = stream.visible_shards().filter(|shard| !self.shards.leads(stream.id, shard.id));
+        let hosts: BTreeSet<_> = elsewhere.flat_map(|shard| shard.hosts()).filter(|host| *host != self.id).collect();
+        let mut answers = FuturesUnordered::new();
+        answers.push(self.measure_led(stream, groups, counted_bytes).map(Ok).boxed());
+        for node in hosts.into_iter().filter_map(|host| catalog.node(host)) {
+            answers.push(self.node.client.measure_readers(&node.public_address, request.clone(), CALL_TIMEOUT).boxed());
+        }
+        let mut measured = Measured { facts: vec![ReaderFacts::default(); groups.len()], missing };
+        while !measured.missing.is_empty()
+            && let Some(answer) = answers.next().await
+        {
+            measured.take(answer.unwrap_or_default());
+        }
+        measured
+    }
+
+    /// Measures these groups in the shards that this node leads.
+    pub(crate) async fn measure_led(
+        &self,
+        stream: &Stream,
+        groups: &[&ConsumerGroup],
+        counted_bytes: usize,
+    ) -> MeasureReadersResponse {
+        let of_adviser = |group: &&ConsumerGroup| self.adviser.members(&stream.name, &group.name).map(of_members);
+        let readers = groups.iter().map(|group| of_adviser(group).unwrap_or_default()).collect();
+        let mut answer = MeasureReadersResponse { shards: Vec::new(), readers };
+        let open_shards = stream.open_shards().count() as u32;
+        let shards: Vec<ShardId> = stream.visible_shards().map(|shard| shard.id).collect();
+        'shards: for shard in shards {
+            let mut in_shard = Vec::with_capacity(groups.len());
+            for group in groups {
+                let facts = self.shards.measure(stream.id, shard, group, open_shards, counted_bytes).await;
+                let Some(facts) = facts else { continue 'shards };
+                in_shard.push(facts);
+            }
+            answer.shards.push(shard.0);
+            answer.readers.iter_mut().zip(in_shard).for_each(|(sum, facts)| add(sum, facts));
+        }
+        answer
+    }
+}
+
+fn of_members(members: Vec<GroupMember>) -> ReaderFacts {
+    let working = || members.iter().filter(|member| member.state() == MemberState::Working);
+    let failing = working().find(|member| !member.problem.is_empty());
+    ReaderFacts {
+        workers: Some(working().count() as u32),
+        problem: failing.map(|member| member.problem.clone()).unwrap_or_default(),
+        oldest_unacked_ms: working().map(|member| member.oldest_unacked_ms).max().unwrap_or(0),
+        ..ReaderFacts::default()
+    }
+}
+
+/// Adds the facts of other shards.
+fn add(sum: &mut ReaderFacts, other: ReaderFacts) {
+    let earlier = |one: u64, other: u64| if one == 0 || other == 0 { one.max(other) } else { one.min(other) };
+    let more = other.waiting.unwrap_or_default();
+    let waiting = sum.waiting.get_or_insert_default();
+    waiting.records += more.records;
+    waiting.bytes += more.bytes;
+    waiting.has_more |= more.has_more;
+    waiting.oldest_arrived_ms = earlier(waiting.oldest_arrived_ms, more.oldest_arrived_ms);
+    sum.oldest_undone_ms = earlier(sum.oldest_undone_ms, other.oldest_undone_ms);
+    let mut counts = reader_counts(sum.counts.as_ref());
+    counts.add(&reader_counts(other.counts.as_ref()));
+    sum.counts = Some((&counts).into());
+    sum.in_flight += other.in_flight;
+    sum.dead_letters += other.dead_letters;
+    sum.full_shards += other.full_shards;
+    if other.workers.is_some() {
+        sum.workers = other.workers;
+        sum.problem = other.problem;
+        sum.oldest_unacked_ms = other.oldest_unacked_ms;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shard_with_two_leaders_counts_once_and_one_without_stays_missing() {
+        let answer = |shard, oldest_undone_ms| MeasureReadersResponse {
+            shards: vec![shard],
+            readers: vec![ReaderFacts { in_flight: 1, oldest_undone_ms, ..ReaderFacts::default() }],
+        };
+        let mut measured = Measured { facts: vec![ReaderFacts::default()], missing: (0..4).collect() };
+        [answer(0, 7), answer(0, 1), answer(1, 0), answer(2, 5)].into_iter().for_each(|answer| measured.take(answer));
+        assert_eq!((measured.facts[0].in_flight, measured.facts[0].oldest_undone_ms), (3, 5));
+        assert_eq!(measured.missing, [3].into());
+    }
+}

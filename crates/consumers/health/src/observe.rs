@@ -1,0 +1,162 @@
+//! Finds the readers of a stream, and brings what is known of each kind into one form.
+
+use thalweg_catalog::{Catalog, ConsumerGroup, FeatureLevel, JobKind, Stream};
+use thalweg_client::dead_letters::PUT_BACK_GROUP;
+use thalweg_proto::permit::CallerPermit;
+use thalweg_proto::readers::reader_counts;
+use thalweg_proto::v1::{KclApplication, ListKclApplicationsRequest, ReaderFacts, ReaderKind};
+use thalweg_types::{ReaderCounts, ReaderError, StreamName, Tally, UnixMillis};
+
+use crate::Health;
+use crate::assess::{Observation, counted};
+
+/// Workers of the KCL report every ten seconds, and a queue hands out a failed record again within a minute.
+const SILENT_AFTER_MS: u64 = 60_000;
+/// By how much the clock of a node that writes dead letters may differ from that of their shard's leader.
+const CLOCKS_DIFFER_MS: u64 = 5_000;
+
+const NOT_COUNTED: &str =
+    "refused records are counted only when all nodes are upgraded, and `rollback_window` has passed";
+
+/// Says which readers are wanted, by kind and name.
+pub(crate) type Wanted<'a> = &'a (dyn Fn(ReaderKind, &str) -> bool + Sync);
+
+impl Health {
+    /// The readers of a stream. For each, it counts the waiting records in about `counted_bytes` of the stream.
+    pub(crate) async fn observe(
+        &self,
+        catalog: &Catalog,
+        stream: &Stream,
+        wanted: Wanted<'_>,
+        permit: &CallerPermit,
+        counted_bytes: usize,
+    ) -> Vec<Observation> {
+        let mut seen = self.observe_groups(catalog, stream, wanted, counted_bytes).await;
+        let applications =
+            self.kcl.list(ListKclApplicationsRequest { stream_name: stream.name.to_string() }, permit).await;
+        let applications = applications.into_iter().flatten().filter(|found| wanted(ReaderKind::Kcl, &found.name));
+        seen.extend(applications.map(|application| of_kcl(application, stream, self.node.clock.now())));
+        seen
+    }
+
+    async fn observe_groups(
+        &self,
+        catalog: &Catalog,
+        stream: &Stream,
+        wanted: Wanted<'_>,
+        counted_bytes: usize,
+    ) -> Vec<Observation> {
+        let is_wanted = |group: &&ConsumerGroup| group.name != PUT_BACK_GROUP && wanted(kind_of(group), name_of(group));
+        let groups: Vec<_> = stream.groups.values().filter(is_wanted).collect();
+        if groups.is_empty() {
+            return Vec::new();
+        }
+        let measured = self.measure(catalog, stream, &groups, counted_bytes).await;
+        let has_counts = catalog.feature_level() >= FeatureLevel::MANAGED_JOBS;
+        let unknown = match measured.missing.len() as u64 {
+            0 => None,
+            _ if !has_counts => Some("not all nodes are upgraded, or a leader does not answer".to_owned()),
+            shards => Some(format!("no leader answers for {}: see `thalweg admin nodes`", counted(shards, "shard"))),
+        };
+        let mut all = Vec::with_capacity(groups.len());
+        for (group, facts) in groups.into_iter().zip(measured.facts) {
+            let settings = group.job.as_deref().map(self.settings_of).unwrap_or_default();
+            let mut seen = of_group(stream, group, facts, self.node.clock.now());
+            seen.gathers_ms = settings.gathers_ms;
+            seen.is_held = self.node.holds_jobs() && matches!(seen.kind, ReaderKind::Delivery | ReaderKind::Trigger);
+            let needs_counts = seen.kind == ReaderKind::Delivery || settings.dead_letters.is_some();
+            seen.unknown = unknown.clone().or_else(|| (needs_counts && !has_counts).then(|| NOT_COUNTED.to_owned()));
+            if let Some(letters) = settings.dead_letters
+                && self.letters_wait(catalog, &letters, seen.counts.dead).await
+            {
+                seen.dead_letters_command = Some(format!("thalweg dead-letters ls {letters}"));
+            }
+            all.push(seen);
+        }
+        all
+    }
+
+    /// Whether some of the letters that a trigger has `written` have neither expired nor been put back.
+    async fn letters_wait(&self, catalog: &Catalog, letters: &StreamName, written: Tally) -> bool {
+        let Some(letters) = catalog.stream(letters).filter(|_| written.records > 0) else { return false };
+        // The group begins with the first letters that are put back. Until then, all wait.
+        let unmoved = ConsumerGroup::unregistered(PUT_BACK_GROUP);
+        let measured =
+            self.measure(catalog, letters, &[letters.groups.get(PUT_BACK_GROUP).unwrap_or(&unmoved)], 0).await;
+        let is_of_trigger =
+            |facts: &ReaderFacts| (1..written.last.0 + CLOCKS_DIFFER_MS).contains(&facts.oldest_undone_ms);
+        !measured.missing.is_empty() || measured.facts.iter().any(is_of_trigger)
+    }
+}
+
+pub(crate) fn kind_of(group: &ConsumerGroup) -> ReaderKind {
+    match group.job.as_ref().map(|job| job.kind) {
+        None => ReaderKind::Group,
+        Some(JobKind::Deliver) => ReaderKind::Delivery,
+        Some(JobKind::Trigger) => ReaderKind::Trigger,
+        Some(JobKind::Queue) => ReaderKind::Queue,
+    }
+}
+
+pub(crate) fn name_of(group: &ConsumerGroup) -> &str {
+    group.job_name().unwrap_or(&group.name)
+}
+
+fn of_group(stream: &Stream, group: &ConsumerGroup, facts: ReaderFacts, now: UnixMillis) -> Observation {
+    let age = |arrived_ms: u64| (arrived_ms > 0).then(|| now.0.saturating_sub(arrived_ms));
+    let waiting = facts.waiting.unwrap_or_default();
+    let mut seen = Observation {
+        kind: kind_of(group),
+        name: name_of(group).to_owned(),
+        stream: stream.name.to_string(),
+        is_paused: group.job.as_ref().is_some_and(|job| job.is_paused),
+        millis_behind: age(waiting.oldest_arrived_ms).unwrap_or(0),
+        records_behind: waiting.records,
+        has_more_records: waiting.has_more,
+        millis_to_loss: age(facts.oldest_undone_ms).map(|age| group.keeps_records_ms(stream).saturating_sub(age)),
+        counts: reader_counts(facts.counts.as_ref()),
+        lacks_workers: facts.workers == Some(0),
+        oldest_unacked_ms: facts.oldest_unacked_ms,
+        ..Observation::default()
+    };
+    if group.is_queue() {
+        return of_queue(seen, &facts, now);
+    }
+    if !facts.problem.is_empty() {
+        seen.counts.error = Some(ReaderError::new(&facts.problem, now));
+        seen.problem = Some(facts.problem);
+    }
+    seen
+}
+
+/// A queue has no members, so its workers show only in what they do.
+fn of_queue(mut seen: Observation, facts: &ReaderFacts, now: UnixMillis) -> Observation {
+    let failed_at = seen.counts.error.as_ref().map(ReaderError::at).unwrap_or_default();
+    let done_at = seen.counts.done.last;
+    seen.lacks_workers = facts.in_flight == 0 && failed_at.max(done_at) < now.minus_ms(SILENT_AFTER_MS);
+    if failed_at > done_at && facts.oldest_undone_ms > 0 && !seen.lacks_workers {
+        seen.problem = Some("its workers reject their records".to_owned());
+    }
+    seen.full_shards = facts.full_shards;
+    seen.counts.dead = Tally::new(facts.dead_letters, now);
+    seen.dead_letters_command = (facts.dead_letters > 0).then(|| format!("thalweg queue dead-letters {}", seen.name));
+    seen
+}
+
+fn of_kcl(application: KclApplication, stream: &Stream, now: UnixMillis) -> Observation {
+    let KclApplication { name, millis_behind, records, silent_ms, .. } = application;
+    let lacks_workers = silent_ms > SILENT_AFTER_MS;
+    // A silent application falls further behind.
+    let millis_behind = millis_behind.unwrap_or(0).saturating_add(if lacks_workers { silent_ms } else { 0 });
+    Observation {
+        kind: ReaderKind::Kcl,
+        name,
+        stream: stream.name.to_string(),
+        millis_behind,
+        has_more_records: millis_behind > 0,
+        millis_to_loss: (millis_behind > 0).then(|| stream.retention_ms().saturating_sub(millis_behind)),
+        counts: ReaderCounts { done: Tally::new(records, now.minus_ms(silent_ms)), ..ReaderCounts::default() },
+        lacks_workers,
+        ..Observation::default()
+    }
+}

@@ -1,0 +1,132 @@
+//! The ReaderService: the health of readers for operators, and the facts of this node's shards for other nodes.
+//!
+//! Holds: neither the readers nor the token of a page name a stream whose readers the caller may not see.
+
+use std::sync::Arc;
+
+use futures::future::join_all;
+use thalweg_catalog::{Catalog, ConsumerGroup, Stream};
+use thalweg_node_handles::catalog_with;
+use thalweg_proto::convert::stream_name;
+use thalweg_proto::errors::{Reason, WireError};
+use thalweg_proto::permit::{CallerPermit, Shown};
+use thalweg_proto::v1::reader_service_server::{ReaderService, ReaderServiceServer};
+use thalweg_proto::v1::{
+    ListReadersRequest, ListReadersResponse, MeasureReadersRequest, MeasureReadersResponse, ReaderKind,
+};
+use tonic::{Request, Response, Status};
+
+use crate::Health;
+use crate::assess::{Observation, assess};
+use crate::observe::{kind_of, name_of};
+
+/// Streams of one page. They are measured at the same time.
+const PAGE_STREAMS: usize = 32;
+/// How much of a stream is read to count the waiting records of one reader, and of each reader in a list.
+const COUNTED_BYTES_NAMED: usize = 4 * 1024 * 1024;
+const COUNTED_BYTES_LISTED: usize = 256 * 1024;
+
+/// The public service for the health of readers.
+pub fn reader_service(health: Arc<Health>) -> ReaderServiceServer<Health> {
+    ReaderServiceServer::from_arc(health)
+}
+
+/// The readers that a caller asks for and may see.
+struct Selection {
+    request: ListReadersRequest,
+    permit: CallerPermit,
+}
+
+impl Selection {
+    fn has_name(&self, name: &str) -> bool {
+        self.request.name.is_empty() || self.request.name == name
+    }
+
+    fn has_stream(&self, name: &str) -> bool {
+        self.request.stream_name.is_empty() || self.request.stream_name == name
+    }
+
+    fn has_kind(&self, kind: ReaderKind, stream: Option<&Stream>) -> bool {
+        let actions: &[&str] = match kind {
+            ReaderKind::Group | ReaderKind::Kcl => &["ListGroups", "DescribeGroup"],
+            ReaderKind::Delivery => &["ListDeliveries", "DescribeDelivery"],
+            ReaderKind::Trigger => &["ListTriggers", "DescribeTrigger"],
+            ReaderKind::Queue => &["ListQueues", "DescribeQueue"],
+            ReaderKind::Schedule | ReaderKind::Unspecified => &["Administer"],
+        };
+        [ReaderKind::Unspecified, kind].contains(&self.request.kind())
+            && actions.iter().any(|action| self.permit.covers(Shown::Action(action, stream.map(|stream| stream.id))))
+    }
+
+    fn may_have_readers(&self, stream: &Stream) -> bool {
+        let is_selected = |group| self.has_name(name_of(group)) && self.has_kind(kind_of(group), Some(stream));
+        stream.serves()
+            && !stream.name.is_internal()
+            && self.has_stream(stream.name.as_str())
+            && (stream.groups.values().any(is_selected) || self.has_kind(ReaderKind::Kcl, Some(stream)))
+    }
+}
+
+impl Health {
+    async fn list(&self, selection: Selection) -> Result<ListReadersResponse, WireError> {
+        let catalog = self.node.catalog.borrow().clone();
+        let is_selected = |stream: &&Arc<Stream>| selection.may_have_readers(stream);
+        let streams: Vec<_> = match selection.request.after.as_str() {
+            "" => catalog.streams().filter(is_selected).take(PAGE_STREAMS).collect(),
+            after => catalog.streams_after(&stream_name(after)?).filter(is_selected).take(PAGE_STREAMS).collect(),
+        };
+        let observing: Vec<_> = streams.iter().map(|stream| self.selected(&catalog, stream, &selection)).collect();
+        let mut seen = join_all(observing).await.concat();
+        let next = streams.get(PAGE_STREAMS - 1).map(|last| last.name.to_string()).unwrap_or_default();
+        let mut problems = Vec::new();
+        if next.is_empty() && selection.has_kind(ReaderKind::Schedule, None) {
+            let is_selected = |seen: &Observation| selection.has_name(&seen.name) && selection.has_stream(&seen.stream);
+            match self.schedules(&catalog).await {
+                Ok(schedules) => seen.extend(schedules.into_iter().filter(is_selected)),
+                Err(problem) => problems.push(problem),
+            }
+        }
+        let now = self.node.clock.now();
+        Ok(ListReadersResponse { readers: seen.into_iter().map(|seen| assess(seen, now)).collect(), next, problems })
+    }
+
+    async fn selected(&self, catalog: &Catalog, stream: &Stream, selection: &Selection) -> Vec<Observation> {
+        let wanted = |kind, name: &str| selection.has_name(name) && selection.has_kind(kind, Some(stream));
+        let counted_bytes = if selection.request.name.is_empty() { COUNTED_BYTES_LISTED } else { COUNTED_BYTES_NAMED };
+        let seen = self.observe(catalog, stream, &wanted, &selection.permit, counted_bytes).await;
+        match selection.permit.covers(Shown::Action("GetRecords", Some(stream.id))) {
+            true => seen,
+            false => seen.into_iter().map(Observation::without_error_text).collect(),
+        }
+    }
+
+    async fn measure_for_peer(&self, request: MeasureReadersRequest) -> Result<MeasureReadersResponse, WireError> {
+        let name = stream_name(&request.stream_name)?;
+        // Generations are revisions of the catalog.
+        let newest = request.groups.iter().map(|group| group.generation).max().unwrap_or(0);
+        let catalog = catalog_with(&self.node.catalog, |catalog| catalog.revision() >= newest).await;
+        let stream = catalog.stream(&name).filter(|_| catalog.revision() >= newest);
+        let stream = stream.ok_or_else(|| WireError::new(Reason::Unavailable, "the catalog of this node differs"))?;
+        let find = |name: &str| stream.groups.get(name).cloned().unwrap_or_else(|| ConsumerGroup::unregistered(name));
+        let groups: Vec<_> = request.groups.iter().map(|group| find(&group.group)).collect();
+        Ok(self.measure_led(stream, &Vec::from_iter(&groups), request.counted_bytes as usize).await)
+    }
+}
+
+#[tonic::async_trait]
+impl ReaderService for Health {
+    async fn list_readers(
+        &self,
+        request: Request<ListReadersRequest>,
+    ) -> Result<Response<ListReadersResponse>, Status> {
+        let permit = CallerPermit::of(&request);
+        Ok(Response::new(self.list(Selection { request: request.into_inner(), permit }).await?))
+    }
+
+    async fn measure_readers(
+        &self,
+        request: Request<MeasureReadersRequest>,
+    ) -> Result<Response<MeasureReadersResponse>, Status> {
+        Ok(Response::new(self.measure_for_peer(request.into_inner()).await?))
+    }
+}
