@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use thalweg_access::{Auth, Caller};
+use thalweg_client::readers::{ReaderCondition, ReaderHealth, ReaderKind, ReaderState};
 use thalweg_client::{Client, Image};
 use thalweg_types::{StreamName, UnixMillis};
 
@@ -46,12 +47,16 @@ impl Visit {
         Ok(self.client.routing(stream).known_of(Some(id), self.client.request_timeout()).await?)
     }
 
-    /// How long a stream keeps its records, if the viewer may know.
-    pub(crate) async fn retention_ms(&self, stream: &StreamName) -> Option<u64> {
-        if !self.may("DescribeStreamSummary", Some(stream)) {
-            return None;
+    /// How a reader is. If that cannot be measured, its state is unknown, and it has no name and no counts.
+    pub(crate) async fn health(&self, kind: ReaderKind, stream: &StreamName, name: &str) -> ReaderHealth {
+        let unknown = |reason| {
+            let conditions = vec![ReaderCondition { state: ReaderState::Unknown.into(), reason }];
+            ReaderHealth { conditions, ..ReaderHealth::default() }
+        };
+        match self.client.readers().of_kind(kind).of_stream(Some(stream)).named(name).health().await {
+            Ok(mut report) => report.readers.pop().unwrap_or_else(|| unknown("it is not measured".to_owned())),
+            Err(error) => unknown(error.to_string()),
         }
-        Some(u64::from(self.client.streams().describe(stream).await.ok()?.retention_hours) * 3_600_000)
     }
 
     /// A command for this cluster.

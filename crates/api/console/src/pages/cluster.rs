@@ -15,31 +15,9 @@ fn nodes(cluster: &ClusterDescription) -> impl Iterator<Item = &NodeDescription>
     cluster.nodes.iter().filter(|node| node.state != NodeState::Removed)
 }
 
-/// All that is wrong, each with its remedy.
-fn problems(cluster: &ClusterDescription) -> Vec<String> {
-    if cluster.controller_leader.is_none() {
-        let first = "the controller has no leader, so nothing can be created or changed, and this node may not know the state of the others";
-        return std::iter::once(first.to_owned()).chain(cluster.no_leader.iter().cloned()).collect();
-    }
-    let mut problems = Vec::new();
-    for NodeDescription { id, state, connected, problems: own, .. } in nodes(cluster) {
-        match (state, connected) {
-            (NodeState::Dead, _) => problems.push(format!("node {id} has been out of contact for too long, and its replicas are rebuilt elsewhere. Start it again, or if its disk is lost, run `thalweg admin remove {id}`")),
-            (_, false) => problems.push(format!("node {id} is out of contact. See whether it runs and its peer port can be reached, and stop no other node meanwhile")),
-            _ => {}
-        }
-        problems.extend(own.iter().map(|problem| format!("node {id}: {problem}")));
-    }
-    if let Some(shards) = cluster.under_replicated_shards.filter(|shards| *shards > 0) {
-        let shards = units::count(shards, "shard");
-        problems.push(format!("replicas are missing in {shards}. They catch up by themselves on nodes that run; `thalweg stream check` says which node is needed"));
-    }
-    problems
-}
-
 /// The health of the cluster in one sentence.
 pub(super) fn health(cluster: &ClusterDescription) -> Markup {
-    let problems = problems(cluster);
+    let problems = cluster.problems();
     match problems.first() {
         None => {
             html! { p.health { (Tone::Good.label("nodes healthy")) " " a href="cluster" { (units::count(nodes(cluster).count(), "node")) } " in contact, and no replica is missing." } }
@@ -56,7 +34,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     let (cluster, headings) =
         (cluster?, ["Node", "State", "Address", "Zone", "#Leads", "#Replicas", "Controller", "Change"]);
     let (problems, rows) =
-        (problems(&cluster), html! { @for node in nodes(&cluster) { (row(visit, &cluster, node)) } });
+        (cluster.problems(), html! { @for node in nodes(&cluster) { (row(visit, &cluster, node)) } });
     let content = html! {
         @if problems.is_empty() { (health(&cluster)) }
         @for problem in &problems { (Tone::Bad.note(html! { (text::message(problem)) "." })) }

@@ -3,38 +3,17 @@
 use maud::{Markup, html};
 use serde_json::{Value, json};
 use thalweg_access::ADMINISTER;
+use thalweg_client::readers::ReaderKind;
 use thalweg_client::tables::{Operation, TableError};
-use thalweg_client::{KclApplication, SequenceNumber, UnixMillis};
+use thalweg_client::{SequenceNumber, UnixMillis};
 
-use super::readers::Standing;
 use crate::answer::{Answer, PageError};
-use crate::readers::Progress;
 use crate::view::layout::Frame;
 use crate::view::parts::{self, Tone};
-use crate::view::{text, units};
+use crate::view::{health, text, units};
 use crate::visit::Visit;
 
-/// An application reports every ten seconds.
-const SILENT_AFTER_MS: u64 = 60_000;
 const LEASES_SHOWN: usize = 100;
-
-pub(super) fn standing(application: &KclApplication, retention_ms: Option<u64>) -> Standing {
-    let KclApplication { millis_behind, silent_ms, failures, .. } = *application;
-    let (state, remark) = match millis_behind {
-        _ if silent_ms > SILENT_AFTER_MS => {
-            ((Tone::Warn, "silent"), format!("no worker has reported for {}", units::duration(silent_ms)))
-        }
-        Some(behind) if Progress::default().is_late_by(behind) => (
-            (Tone::Warn, "late"),
-            format!("its workers have not caught up, and have reported {}", units::count(failures, "failure")),
-        ),
-        _ => ((Tone::Good, "on time"), String::new()),
-    };
-    let millis_to_loss = retention_ms
-        .zip(millis_behind.filter(|behind| *behind > 0))
-        .map(|(kept, behind)| kept.saturating_sub(behind + silent_ms));
-    Standing { state, millis_behind, waiting: String::new(), millis_to_loss, remark }
-}
 
 pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     let (stream, name) = (visit.query.stream()?, visit.query.exact("name").unwrap_or_default());
@@ -45,17 +24,16 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
         ))
     };
     let application = application.ok_or_else(gone)?;
-    let Standing { state: (tone, state), millis_behind, millis_to_loss, remark, .. } =
-        standing(&application, visit.retention_ms(&stream).await);
+    let health = visit.health(ReaderKind::Kcl, &stream, name).await;
     let content = html! {
-        div.heading { h2 { span.faint { "KCL application " } (text::line(name)) " " (tone.label(state)) } }
+        div.heading { h2 { span.faint { "KCL application " } (text::line(name)) " " (health::label(&health)) } }
         dl.figures {
-            @if let Some(behind) = millis_behind { (parts::figure_with_curve("Behind", units::duration(behind), behind as f64)) }
-            @if let Some(left) = millis_to_loss { (parts::figure("Oldest expires in", units::duration(left))) }
+            @if let Some(behind) = application.millis_behind { (parts::figure_with_curve("Behind", units::duration(behind), behind as f64)) }
+            @if let Some(left) = health.millis_to_loss { (parts::figure("Oldest expires in", units::duration(left))) }
             (parts::figure("Records processed", units::number(application.records)))
             (parts::figure("Failures", units::number(application.failures)))
         }
-        @if !remark.is_empty() { (tone.note(html! { (text::message(&remark)) ". Their logs say why." })) }
+        (health::section(&health))
         section { h2 { "Leases" } (leases(visit, name).await.unwrap_or_else(|error| parts::missing(&error))) }
         (parts::commands(&[visit.command("group ls").argument(&stream)]))
     };

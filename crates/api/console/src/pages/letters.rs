@@ -2,15 +2,12 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
 use maud::{Markup, html};
-use thalweg_client::dead_letters::PUT_BACK_GROUP;
-use thalweg_client::{DeadLetter, Lag, Position, SequenceNumber, StreamName};
+use thalweg_client::{DeadLetter, SequenceNumber, StreamName};
 use tokio::time::timeout;
 
 use super::record;
 use crate::answer::{Answer, PageError};
-use crate::browse::Source;
 use crate::changes::{self, Action};
 use crate::view::layout::Frame;
 use crate::view::parts::{self, Tone};
@@ -18,8 +15,6 @@ use crate::view::{data, text, traffic, units};
 use crate::visit::Visit;
 
 const LETTERS_SHOWN: usize = 50;
-/// A dead-letter stream is made with one shard.
-const PROBED_SHARDS_MAX: usize = 4;
 const EXCERPT_BYTES: usize = 120;
 /// Letters that were put back are read too, and may be many.
 const READING_TIMEOUT: Duration = Duration::from_secs(8);
@@ -44,25 +39,6 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
         (parts::commands(&["dead-letters ls", "dead-letters count"].map(|words| visit.command(words).argument(&name))))
     };
     Ok(Frame::of_stream(&name, "", "Dead letters").around(visit, content))
-}
-
-/// Whether a dead-letter stream has letters that were not put back, as far as the viewer may know.
-pub(super) async fn are_waiting(visit: &Visit, stream: &str) -> bool {
-    let Ok(stream) = stream.parse::<StreamName>() else { return false };
-    if !["GetRecords", "DescribeGroup"].iter().all(|action| visit.may(action, Some(&stream))) {
-        return false;
-    }
-    // The group begins with the first letters that are put back.
-    match visit.client.groups().describe(&stream, PUT_BACK_GROUP).await {
-        Ok(group) => Lag::of(&group.shards).records > 0,
-        Err(_) => {
-            let Ok(image) = visit.image(&stream).await else { return false };
-            let source = (visit, image.stream());
-            let oldest =
-                image.shards().take(PROBED_SHARDS_MAX).map(|shard| source.page(shard.id, Position::TrimHorizon, 1));
-            join_all(oldest.collect::<Vec<_>>()).await.iter().flatten().any(|(page, _)| !page.records.is_empty())
-        }
-    }
 }
 
 fn row(stream: &StreamName, number: SequenceNumber, letter: &DeadLetter) -> Markup {

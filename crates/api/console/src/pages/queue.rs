@@ -2,16 +2,15 @@
 
 use maud::{Markup, html};
 use thalweg_client::queues::QueueDescription;
+use thalweg_client::readers::ReaderKind;
 use thalweg_client::{ShardId, StreamName, UnixMillis};
 
-use super::readers::Standing;
 use super::{reader, record};
 use crate::answer::{Answer, PageError};
 use crate::changes::{self, Action};
-use crate::readers::Progress;
 use crate::view::layout::Frame;
 use crate::view::parts::{self, Tone, fact};
-use crate::view::{text, units};
+use crate::view::{health, text, units};
 use crate::visit::Visit;
 
 const LETTERS_SHOWN: u32 = 50;
@@ -20,52 +19,28 @@ fn dead_letters(described: &QueueDescription) -> u64 {
     described.counts.map_or(0, |counts| counts.visible_dead_letters + counts.in_flight_dead_letters)
 }
 
-pub(super) fn standing(described: &QueueDescription, retention_ms: Option<u64>, now: UnixMillis) -> Standing {
-    let counts = described.counts.unwrap_or_default();
-    let behind = if counts.oldest_visible_ms > 0 { now.0.saturating_sub(counts.oldest_visible_ms) } else { 0 };
-    let is_late = Progress::default().is_late_by(behind);
-    let (state, remark) = match dead_letters(described) {
-        _ if !described.full_shards.is_empty() => (
-            (Tone::Bad, "full"),
-            "it hands out no new records until some are acknowledged, or dead letters are restored or dropped"
-                .to_owned(),
-        ),
-        _ if !described.unknown_shards.is_empty() => {
-            ((Tone::Warn, "partly unknown"), "shards have no leader, and their records are not counted".to_owned())
-        }
-        _ if is_late && counts.in_flight == 0 => ((Tone::Warn, "late"), "no worker receives its records".to_owned()),
-        _ if is_late => ((Tone::Warn, "late"), "its workers have not caught up; more of them would help".to_owned()),
-        0 => ((Tone::Good, "on time"), String::new()),
-        dead => ((Tone::Warn, "has dead letters"), format!("{} could not be handled", units::count(dead, "record"))),
-    };
-    let waiting = reader::waiting(counts.visible, counts.has_more_visible);
-    let millis_to_loss = retention_ms.filter(|_| behind > 0).map(|kept| kept.saturating_sub(behind));
-    Standing { state, millis_behind: Some(behind), waiting, millis_to_loss, remark }
-}
-
 pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     let name = visit.query.required::<String>("name")?;
     let described = visit.client.queues().describe(&name).await?;
     let (queue, counts) = (described.queue.clone().unwrap_or_default(), described.counts.unwrap_or_default());
     let (stream, settings, dead) =
         (reader::stream_of_job(&queue.stream_name)?, queue.settings.unwrap_or_default(), dead_letters(&described));
-    let Standing { state: (tone, state), millis_behind, waiting, millis_to_loss, remark } =
-        standing(&described, visit.retention_ms(&stream).await, visit.now);
-    let behind = millis_behind.unwrap_or(0);
+    let health = visit.health(ReaderKind::Queue, &stream, &name).await;
+    let waiting = reader::waiting(counts.visible, counts.has_more_visible);
+    let behind = health.millis_behind;
     let troubled: Vec<_> =
         described.full_shards.iter().chain(&described.unknown_shards).map(|shard| ShardId(*shard)).collect();
     let content = html! {
-        div.heading { h2 { span.faint { "Queue " } (text::line(&name)) " " (tone.label(state)) } }
+        div.heading { h2 { span.faint { "Queue " } (text::line(&name)) " " (health::label(&health)) } }
         dl.figures {
             (parts::figure_with_curve("Visible", &waiting, counts.visible as f64))
             (parts::figure_with_curve("In flight", units::number(counts.in_flight), counts.in_flight as f64))
             (parts::figure("Dead letters", units::number(dead)))
             (parts::figure("Oldest visible", if behind > 0 { units::duration(behind) } else { "none".to_owned() }))
-            @if let Some(left) = millis_to_loss { (parts::figure("Oldest expires in", units::duration(left))) }
+            @if let Some(left) = health.millis_to_loss { (parts::figure("Oldest expires in", units::duration(left))) }
         }
-        @if !remark.is_empty() {
-            (tone.note(html! { (text::message(&remark)) "." @if !troubled.is_empty() { " Shards: " (parts::shard_list(&stream, &troubled)) "." } }))
-        }
+        (health::section(&health))
+        @if !troubled.is_empty() { (Tone::Warn.note(html! { "Shards that are full or have no leader: " (parts::shard_list(&stream, &troubled)) "." })) }
         @if dead > 0 {
             section {
                 div.heading { h2 { "Dead letters" } p.buttons { (changes::button(visit, Action::Restore, Some(&stream), |link| link.with("name", &name))) } }
@@ -77,6 +52,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
             section {
                 h2 { "Settings" }
                 dl.facts {
+                    (reader::creator(&queue.created_by))
                     (fact("A received record is hidden for", units::duration(settings.visibility_ms())))
                     (fact("It becomes a dead letter", if settings.max_receives() == 0 { "never".to_owned() } else { format!("after {}", units::count(settings.max_receives(), "receive")) }))
                 }

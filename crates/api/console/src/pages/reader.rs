@@ -1,11 +1,12 @@
 //! A consumer group, a delivery or a trigger: how far it is behind, why, and which member holds which shard.
 
 use maud::{Markup, html};
+use thalweg_client::readers::{ReaderHealth, ReaderKind, ReaderState};
 use thalweg_client::traffic::{KeysOf, StreamTraffic};
 use thalweg_client::triggers::RETRIES_ENDLESS;
 use thalweg_client::{GroupShard, GroupShardState, MemberState, ShardId, StreamName};
 
-use super::{letters, record};
+use super::record;
 use crate::answer::{Answer, PageError};
 use crate::browse::Place;
 use crate::changes::{self, Action};
@@ -14,12 +15,10 @@ use crate::readers::Progress;
 use crate::readers::causes::{Cause, causes};
 use crate::view::layout::Frame;
 use crate::view::parts::{self, Tone, fact};
-use crate::view::{text, traffic, units};
+use crate::view::{health, text, traffic, units};
 use crate::visit::Visit;
 
 const ROWS_SHOWN: usize = 50;
-/// A reader whose first record expires sooner than this is about to lose it.
-const LOSS_NEAR_MS: u64 = 2 * 3_600_000;
 
 /// What differs between the kinds of readers.
 struct Subject {
@@ -27,6 +26,7 @@ struct Subject {
     name: String,
     stream: StreamName,
     progress: Progress,
+    health: ReaderHealth,
     facts: Markup,
     buttons: Markup,
 }
@@ -39,7 +39,8 @@ pub(super) async fn group(visit: &Visit) -> Result<Answer, PageError> {
         @if let Some(filter) = &described.group.filter { (fact("Filter", html! { code { (text::line(filter)) } })) }
     };
     let buttons = changes::button(visit, Action::Seek, Some(&stream), |link| link.with("name", &name));
-    Ok(render(visit, Subject { kind: "group", name, stream, progress: described.into(), facts, buttons }).await)
+    let health = visit.health(ReaderKind::Group, &stream, &name).await;
+    Ok(render(visit, Subject { kind: "group", health, name, stream, progress: described.into(), facts, buttons }).await)
 }
 
 pub(super) async fn delivery(visit: &Visit) -> Result<Answer, PageError> {
@@ -49,13 +50,16 @@ pub(super) async fn delivery(visit: &Visit) -> Result<Answer, PageError> {
     let (stream, settings) = (stream_of_job(&delivery.stream_name)?, delivery.settings.unwrap_or_default());
     let facts = html! {
         (fact("Writes to", html! { code { (text::line(&settings.to)) } }))
+        (creator(&delivery.created_by))
         (fact("Format", format!("{}, compression {}", settings.format, settings.compression)))
         (fact("Writes", format!("every {}, or at {}", units::duration(settings.every_ms()), units::bytes(settings.size_bytes()))))
         @if !settings.errors.is_empty() { (fact("Error output", html! { code { (text::line(&settings.errors)) } })) }
         @if !settings.function.is_empty() { (fact("Function", text::line(&settings.function))) }
     };
     let buttons = changes::button(visit, Action::RetryDelivery, Some(&stream), |link| link.with("name", &name));
-    Ok(render(visit, Subject { kind: "delivery", name, stream, progress: described.into(), facts, buttons }).await)
+    let health = visit.health(ReaderKind::Delivery, &stream, &name).await;
+    Ok(render(visit, Subject { kind: "delivery", health, name, stream, progress: described.into(), facts, buttons })
+        .await)
 }
 
 pub(super) async fn trigger(visit: &Visit) -> Result<Answer, PageError> {
@@ -66,31 +70,26 @@ pub(super) async fn trigger(visit: &Visit) -> Result<Answer, PageError> {
     let retries = settings.retries.filter(|retries| *retries != RETRIES_ENDLESS);
     let facts = html! {
         (fact("Calls", html! { code { (text::line(&settings.url)) (text::line(&settings.function)) } }))
+        (creator(&trigger.created_by))
         (fact("Batches", format!("up to {}", units::count(settings.batch_size(), "record"))))
         (fact("Retries", retries.map_or_else(|| "without end".to_owned(), |retries| retries.to_string())))
         @for filter in settings.filters.iter().chain([&settings.sql_filter]).filter(|filter| !filter.is_empty()) { (fact("Filter", html! { code { (text::line(filter)) } })) }
     };
     let letters = settings.dead_letters.parse::<StreamName>().ok();
-    let has_letters = letters::are_waiting(visit, &settings.dead_letters).await;
+    let health = visit.health(ReaderKind::Trigger, &stream, &name).await;
+    let has_letters = health.conditions.iter().any(|condition| condition.state() == ReaderState::DeadLetters);
     let buttons = html! { @if let Some(letters) = letters { a.button.primary[has_letters] href=(Link::of_stream("letters", &letters)) { "Dead letters" @if has_letters { " are waiting" } } } };
-    Ok(render(visit, Subject { kind: "trigger", name, stream, progress: described.into(), facts, buttons }).await)
+    Ok(render(visit, Subject { kind: "trigger", health, name, stream, progress: described.into(), facts, buttons })
+        .await)
+}
+
+/// The access key that has created a job, if that is known.
+pub(super) fn creator(key: &str) -> Markup {
+    html! { @if !key.is_empty() { (fact("Created by", html! { code { (text::line(key)) } })) } }
 }
 
 pub(super) fn stream_of_job(name: &str) -> Result<StreamName, PageError> {
     name.parse().map_err(PageError::unavailable)
-}
-
-pub(super) fn state(progress: &Progress, causes: &[Cause<'_>]) -> (Tone, &'static str) {
-    let lag = progress.lag();
-    match causes.first() {
-        _ if lag.millis_to_loss.is_some_and(|left| left < LOSS_NEAR_MS) => (Tone::Bad, "about to lose records"),
-        Some(Cause::Paused) => (Tone::Plain, "paused"),
-        Some(Cause::Problem { .. }) => (Tone::Bad, "failing"),
-        _ if progress.is_late_by(lag.millis_behind) => (Tone::Warn, "late"),
-        Some(_) => (Tone::Warn, "partly unknown"),
-        None if Progress::default().is_late_by(lag.millis_behind) => (Tone::Good, "gathering"),
-        None => (Tone::Good, "on time"),
-    }
 }
 
 pub(super) fn waiting(records: u64, has_more: bool) -> String {
@@ -98,9 +97,8 @@ pub(super) fn waiting(records: u64, has_more: bool) -> String {
 }
 
 async fn render(visit: &Visit, subject: Subject) -> Answer {
-    let Subject { kind, name, stream, progress, facts, buttons } = &subject;
+    let Subject { kind, name, stream, progress, health, facts, buttons } = &subject;
     let (lag, causes) = (progress.lag(), causes(progress));
-    let (tone, state) = state(progress, &causes);
     // A hot shard explains nothing if most shards are late.
     let late: Vec<_> = progress.shards.iter().filter(|shard| progress.is_late_by(shard.millis_behind)).collect();
     let worst =
@@ -115,12 +113,13 @@ async fn render(visit: &Visit, subject: Subject) -> Answer {
         _ => visit.command("trigger describe"),
     };
     let content = html! {
-        div.heading { h2 { span.faint { (text::message(kind)) " " } (text::line(name)) " " (tone.label(state)) } p.buttons { (buttons) } }
+        div.heading { h2 { span.faint { (text::message(kind)) " " } (text::line(name)) " " (health::label(health)) } p.buttons { (buttons) } }
         dl.figures {
             (parts::figure_with_curve("Behind", units::duration(lag.millis_behind), lag.millis_behind as f64))
             (parts::figure_with_curve("Records waiting", waiting(lag.records, lag.has_more), lag.records as f64))
             (parts::figure("Oldest expires in", lag.millis_to_loss.map_or_else(|| "–".to_owned(), units::duration)))
         }
+        (health::section(health))
         @if !causes.is_empty() {
             section #why {
                 h2 { "Why it waits" }

@@ -34,7 +34,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     });
     let (shown, pager) = parts::paged(&listed, STREAMS_SHOWN, &visit.query, "");
     let rows = html! { @for (stream, summary) in shown { (row(stream, *summary, sizes.get(&stream.id))) } };
-    let troubled = readers::troubled(visit, &streams).await;
+    let troubled = readers::troubled(visit).await;
     let content = html! {
         (cluster::health(&described))
         @if streams.is_empty() {

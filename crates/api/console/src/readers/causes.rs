@@ -34,23 +34,6 @@ pub(crate) enum Cause<'p> {
     WaitsForParents(Vec<ShardId>),
 }
 
-impl Cause<'_> {
-    /// For a list.
-    pub(crate) fn in_brief(&self) -> &'static str {
-        match self {
-            Cause::Paused => "it is paused",
-            Cause::Problem { .. } => "its calls or writes fail",
-            Cause::NoLeader(_) => "shards have no leader",
-            Cause::NoMember => "no worker is connected",
-            Cause::Disconnected(_) => "a worker is disconnected",
-            Cause::Unacknowledged { .. } => "a worker does not acknowledge its records",
-            Cause::Free(_) => "shards have no worker",
-            Cause::Slow(_) => "it reads more slowly than is written",
-            Cause::WaitsForParents(_) => "shards wait for their parents",
-        }
-    }
-}
-
 pub(crate) fn causes(progress: &Progress) -> Vec<Cause<'_>> {
     if progress.is_paused {
         return vec![Cause::Paused];
