@@ -7,7 +7,7 @@ pub(crate) use thalweg_cli::args::{ConnectArgs, Format, OutputArgs};
 
 use crate::commands::{
     admin, backup, bench, certs, completions, console, dead_letters, deliver, dev, doctor, function, group, put, queue,
-    server, sql, stream, table, tail, trigger, work,
+    server, sql, status, stream, table, tail, trigger, work,
 };
 
 const ABOUT: &str = "A durable, replicated stream service: the Kinesis you run yourself";
@@ -49,6 +49,8 @@ pub(crate) enum Command {
     Dev(dev::DevArgs),
     /// Run one node of a real cluster
     Server(server::ServerArgs),
+    /// Show the cluster and all that needs attention
+    Status(status::StatusArgs),
     /// Open the web console of a cluster in a browser
     Console(console::ConsoleArgs),
     /// Create, describe, change, split, merge, scale and delete streams

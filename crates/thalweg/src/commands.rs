@@ -16,6 +16,7 @@ pub(crate) mod put;
 pub(crate) mod queue;
 pub(crate) mod server;
 pub(crate) mod sql;
+pub(crate) mod status;
 pub(crate) mod stream;
 pub(crate) mod table;
 pub(crate) mod tail;
@@ -40,6 +41,7 @@ pub(crate) async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Completions(args) => completions::run(&args).map(|()| ExitCode::SUCCESS),
         Command::Doctor(args) => doctor::run(args).await,
         Command::Backup(command) => interruptible(backup::run(command)).await,
+        Command::Status(args) => interruptible(status::run(args)).await,
         Command::Console(args) => interruptible(console::run(args)).await,
         Command::Stream(command) => interruptible(stream::run(command)).await,
         Command::Put(args) => put::run(args).await.map(|()| ExitCode::SUCCESS),

@@ -4,6 +4,7 @@ mod backups;
 mod backups_with_jobs;
 mod command_line;
 mod dead_letters;
+mod health;
 mod json_output;
 #[allow(dead_code, unreachable_pub, reason = "shared with other test programs")]
 #[path = "../../../chaos/sandbox/src/notice.rs"]

@@ -13,6 +13,7 @@ pub mod connection;
 mod credentials;
 pub mod dev_key;
 pub mod exit;
+pub mod health;
 pub mod human;
 pub mod logging;
 pub mod member;

@@ -10,6 +10,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use thalweg_cli::confirm;
 use thalweg_client::deliveries::{DeliverySettings, GroupShardState};
+use thalweg_client::readers::ReaderKind;
 use thalweg_client::sizes::LossSubject;
 use thalweg_input::duration;
 
@@ -294,7 +295,7 @@ pub(crate) async fn run(command: DeliverCommand) -> anyhow::Result<()> {
             let deliveries = cluster.client().deliveries();
             let creating = deliveries.create(&name, &stream, settings, group_start(from));
             let created = cluster.change(format!("creating the delivery `{name}`"), LOOK, creating).await?;
-            show::deliveries(&[created], output.format())
+            show::deliveries(&[created], None, output.format())
         }
         DeliverCommand::Ls(args) => {
             let cluster = match &args.stream {
@@ -303,13 +304,16 @@ pub(crate) async fn run(command: DeliverCommand) -> anyhow::Result<()> {
             };
             let deliveries = cluster.client().deliveries();
             let found = cluster.wait("listing the deliveries", deliveries.list(args.stream.as_deref())).await?;
-            show::deliveries(&found, args.output.format())
+            let health =
+                cluster.health(|all| all.of_kind(ReaderKind::Delivery).of_stream(args.stream.as_deref())).await;
+            show::deliveries(&found, Some(&health), args.output.format())
         }
         DeliverCommand::Describe(args) => {
             let cluster = args.connect.open()?;
             let deliveries = cluster.client().deliveries();
             let described = cluster.wait(describing(&args.name), deliveries.describe(&args.name)).await?;
-            show::delivery(&described, args.output.format())
+            let health = cluster.health_of(ReaderKind::Delivery, &args.name).await;
+            show::delivery(&described, health.as_ref(), args.output.format())
         }
         DeliverCommand::Preview(args) => {
             let PreviewArgs { name, stream, to, settings, connect, output } = *args;
@@ -324,7 +328,7 @@ pub(crate) async fn run(command: DeliverCommand) -> anyhow::Result<()> {
         DeliverCommand::Flush(args) => {
             let cluster = args.connect.open()?;
             flush(&cluster, &args.name, args.connect.timeout).await?;
-            tell(&format!("`{}` has delivered everything that had arrived", args.name));
+            tell(&show::flushed(&args.name, cluster.health_of(ReaderKind::Delivery, &args.name).await.as_ref()));
             Ok(())
         }
         DeliverCommand::Pause(args) => pause(args, true).await,
@@ -336,7 +340,7 @@ pub(crate) async fn run(command: DeliverCommand) -> anyhow::Result<()> {
             let deliveries = cluster.client().deliveries();
             let seeking = deliveries.seek(&args.name, group_start(args.to));
             let moved = cluster.change(format!("moving `{}`", args.name), LOOK, seeking).await?;
-            show::deliveries(&[moved], args.output.format())
+            show::deliveries(&[moved], None, args.output.format())
         }
         DeliverCommand::Delete(args) => {
             let deletion = Deletion::of_job(LossSubject::Delivery(args.name.clone()), &args.connect);
@@ -377,7 +381,7 @@ async fn change(args: ChangeArgs) -> anyhow::Result<()> {
     }
     let changing = deliveries.update(&args.name, settings, present.version);
     let changed = cluster.change(format!("changing `{}`", args.name), LOOK, changing).await?;
-    show::deliveries(&[changed], args.output.format())
+    show::deliveries(&[changed], None, args.output.format())
 }
 
 /// Delivers the whole error output again.
@@ -413,7 +417,7 @@ async fn pause(args: NameArgs, paused: bool) -> anyhow::Result<()> {
     let deliveries = cluster.client().deliveries();
     let doing = format!("{} `{}`", if paused { "pausing" } else { "resuming" }, args.name);
     let changed = cluster.change(doing, LOOK, deliveries.pause(&args.name, paused)).await?;
-    show::deliveries(&[changed], args.output.format())
+    show::deliveries(&[changed], None, args.output.format())
 }
 
 /// Delivers what has arrived, and waits for it.

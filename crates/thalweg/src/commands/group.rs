@@ -6,6 +6,7 @@ mod show;
 
 use clap::{Args, Subcommand};
 use thalweg_cli::confirm;
+use thalweg_client::readers::ReaderKind;
 use thalweg_client::{CallError, GroupStart, MoveEffect, Reason, SequenceNumber, ShardId, ShardStart, StartPosition};
 use thalweg_types::{Clock, SystemClock};
 
@@ -151,19 +152,22 @@ pub(crate) async fn run(command: GroupCommand) -> anyhow::Result<()> {
             let creating =
                 groups.create_filtered(&stream, &group, group_start(from), filter.as_ref().map_or("", Filter::text));
             let created = cluster.change(format!("creating the consumer group `{group}`"), &look, creating).await?;
-            show::groups(&[created], output.format())
+            show::groups(&[created], None, output.format())
         }
         GroupCommand::Ls(args) => {
             let cluster = args.connect.open_for(&args.stream).await?;
             let doing = format!("listing the consumer groups of `{}`", args.stream);
-            let groups = cluster.wait(doing, cluster.client().groups().list(&args.stream)).await?;
-            show::groups(&groups, args.output.format())?;
+            let stream = &*args.stream;
+            let groups = cluster.wait(doing, cluster.client().groups().list(stream)).await?;
+            let health = |kind| cluster.health(move |all| all.of_kind(kind).of_stream(Some(stream)));
+            show::groups(&groups, Some(&health(ReaderKind::Group).await), args.output.format())?;
             // Scripts read a group from each line of JSON.
             if args.output.format() == Format::Json {
                 return Ok(());
             }
             match cluster.client().kcl_applications(&args.stream).await {
-                Ok(applications) => show::kcl_applications(&applications)?,
+                Ok(applications) if applications.is_empty() => {}
+                Ok(applications) => show::kcl_applications(&applications, &health(ReaderKind::Kcl).await)?,
                 // A node of an earlier version does not know the call.
                 Err(CallError::Refused(error))
                     if matches!(error.reason, Reason::InvalidArgument | Reason::PermissionDenied) => {}
@@ -175,7 +179,10 @@ pub(crate) async fn run(command: GroupCommand) -> anyhow::Result<()> {
             let cluster = args.connect.open_for(&args.stream).await?;
             let doing = format!("describing the consumer group `{}`", args.group);
             let described = cluster.wait(doing, cluster.client().groups().describe(&args.stream, &args.group)).await?;
-            show::group(&described, args.output.format())
+            let health = cluster
+                .health(|all| all.of_kind(ReaderKind::Group).of_stream(Some(&args.stream)).named(&args.group))
+                .await;
+            show::group(&described, health.first(), args.output.format())
         }
         GroupCommand::Seek(args) => seek(args).await,
         GroupCommand::Delete(args) => {
@@ -244,7 +251,7 @@ async fn seek(args: SeekArgs) -> anyhow::Result<()> {
             cluster.change(doing, &look, groups.seek_shard(&stream, &group, shard, start)).await?
         }
     };
-    show::groups(&[moved], output.format())
+    show::groups(&[moved], None, output.format())
 }
 
 fn shown(to: Move) -> String {

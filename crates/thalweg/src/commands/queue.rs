@@ -10,6 +10,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use thalweg_cli::confirm;
 use thalweg_client::queues::{CreateQueueRequest, QueueSettings, UpdateQueueRequest};
+use thalweg_client::readers::ReaderKind;
 use thalweg_client::sizes::LossSubject;
 use thalweg_client::wire;
 use thalweg_input::duration;
@@ -173,11 +174,13 @@ pub(crate) async fn run(command: QueueCommand) -> anyhow::Result<()> {
                 None => connect.open()?,
             };
             let found = cluster.wait("listing the queues", cluster.client().queues().list(stream.as_deref())).await?;
-            show::queues(&found, output.format())
+            let health = cluster.health(|all| all.of_kind(ReaderKind::Queue).of_stream(stream.as_deref())).await;
+            show::queues(&found, Some(&health), output.format())
         }
         QueueCommand::Describe(NameArgs { name, connect, output }) => {
             let (cluster, doing) = (connect.open()?, format!("counting the records of `{name}`"));
-            show::description(&cluster.wait(doing, cluster.client().queues().describe(&name)).await?, output.format())
+            let described = cluster.wait(doing, cluster.client().queues().describe(&name)).await?;
+            show::description(&described, cluster.health_of(ReaderKind::Queue, &name).await.as_ref(), output.format())
         }
         QueueCommand::Change(args) => change(args).await,
         QueueCommand::Pause(args) => pause(args, true).await,
@@ -192,7 +195,7 @@ pub(crate) async fn run(command: QueueCommand) -> anyhow::Result<()> {
             let cluster = args.connect.open()?;
             let (queues, doing) = (cluster.client().queues(), format!("moving `{}`", args.name));
             let moved = cluster.change(doing, LOOK, queues.seek(&args.name, group_start(to))).await?;
-            show::queues(&[moved], args.output.format())
+            show::queues(&[moved], None, args.output.format())
         }
         QueueCommand::Delete(DeleteArgs { name, yes, connect }) => {
             let deletion = Deletion::of_job(LossSubject::Queue(name.clone()), &connect);
@@ -218,14 +221,14 @@ async fn create(CreateArgs { queue: args, stream, from, settings }: CreateArgs) 
         ..CreateQueueRequest::default()
     };
     let (created, _) = cluster.change(doing, LOOK, cluster.client().queues().create_with(request)).await?;
-    show::queues(&[created], args.output.format())
+    show::queues(&[created], None, args.output.format())
 }
 
 async fn pause(NameArgs { name, connect, output }: NameArgs, paused: bool) -> anyhow::Result<()> {
     let cluster = connect.open()?;
     let doing = format!("{} `{name}`", if paused { "pausing" } else { "resuming" });
     let changed = cluster.change(doing, LOOK, cluster.client().queues().pause(&name, paused)).await?;
-    show::queues(&[changed], output.format())
+    show::queues(&[changed], None, output.format())
 }
 
 async fn change(ChangeArgs { queue: args, settings }: ChangeArgs) -> anyhow::Result<()> {
@@ -236,5 +239,5 @@ async fn change(ChangeArgs { queue: args, settings }: ChangeArgs) -> anyhow::Res
     let (cluster, doing) = (args.connect.open()?, format!("changing `{}`", args.name));
     let request = UpdateQueueRequest { queue: args.name, settings, ..UpdateQueueRequest::default() };
     let changed = cluster.change(doing, LOOK, cluster.client().queues().update(request)).await?;
-    show::queues(&[changed], args.output.format())
+    show::queues(&[changed], None, args.output.format())
 }

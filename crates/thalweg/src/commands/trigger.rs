@@ -7,6 +7,7 @@ mod show;
 
 use clap::{Args, Subcommand};
 use thalweg_cli::confirm;
+use thalweg_client::readers::ReaderKind;
 use thalweg_client::sizes::LossSubject;
 use thalweg_client::triggers::{Trigger, TriggerSettings};
 use thalweg_client::{CallError, Reason, StreamName};
@@ -152,13 +153,15 @@ pub(crate) async fn run(command: TriggerCommand) -> anyhow::Result<()> {
             };
             let triggers = cluster.client().triggers();
             let found = cluster.wait("listing the triggers", triggers.list(args.stream.as_deref())).await?;
-            show::triggers(&found, args.output.format())
+            let health = cluster.health(|all| all.of_kind(ReaderKind::Trigger).of_stream(args.stream.as_deref())).await;
+            show::triggers(&found, Some(&health), args.output.format())
         }
         TriggerCommand::Describe(args) => {
             let cluster = args.connect.open()?;
             let described =
                 cluster.wait(describing(&args.name), cluster.client().triggers().describe(&args.name)).await?;
-            show::description(&described, args.output.format())
+            let health = cluster.health_of(ReaderKind::Trigger, &args.name).await;
+            show::description(&described, health.as_ref(), args.output.format())
         }
         TriggerCommand::Change(args) => change(*args).await,
         TriggerCommand::Pause(args) => pause(args, true).await,
@@ -170,7 +173,7 @@ pub(crate) async fn run(command: TriggerCommand) -> anyhow::Result<()> {
             let triggers = cluster.client().triggers();
             let seeking = triggers.seek(&args.name, group_start(to));
             let moved = cluster.change(format!("moving `{}`", args.name), LOOK, seeking).await?;
-            show::triggers(&[moved], args.output.format())
+            show::triggers(&[moved], None, args.output.format())
         }
         TriggerCommand::Delete(args) => {
             let deletion = Deletion::of_job(LossSubject::Trigger(args.name.clone()), &args.connect);
@@ -252,5 +255,5 @@ async fn pause(args: NameArgs, paused: bool) -> anyhow::Result<()> {
     let triggers = cluster.client().triggers();
     let doing = format!("{} `{}`", if paused { "pausing" } else { "resuming" }, args.name);
     let changed = cluster.change(doing, LOOK, triggers.pause(&args.name, paused)).await?;
-    show::triggers(&[changed], args.output.format())
+    show::triggers(&[changed], None, args.output.format())
 }

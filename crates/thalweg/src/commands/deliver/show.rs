@@ -1,7 +1,9 @@
 //! Prints deliveries.
 
 use serde_json::{Value, json};
+use thalweg_cli::health::{self, ReaderListing};
 use thalweg_client::deliveries::{Delivery, DeliveryDescription, DeliveryPreview, DeliverySettings, GroupShard};
+use thalweg_client::readers::{ReaderHealth, ReaderState};
 use thalweg_types::UnixMillis;
 
 use crate::cli::Format;
@@ -38,13 +40,10 @@ fn object(delivery: &Delivery) -> Value {
         "function_retries": settings.function_retries,
         "version": delivery.version,
         "paused": delivery.paused,
+        "created_by": Some(&delivery.created_by).filter(|key| !key.is_empty()),
         "created": human::instant(UnixMillis(delivery.created_ms)),
         "changed": human::instant(UnixMillis(delivery.changed_ms)),
     })
-}
-
-fn state(delivery: &Delivery) -> &'static str {
-    if delivery.paused { "paused" } else { "active" }
 }
 
 fn writes(settings: &DeliverySettings) -> String {
@@ -57,12 +56,16 @@ fn writes(settings: &DeliverySettings) -> String {
     format!("{}, {compression}, every {} or {}", settings.format, seconds(every), human::bytes(size))
 }
 
-pub(super) fn deliveries(deliveries: &[Delivery], format: Format) -> anyhow::Result<()> {
-    let mut listing = Listing::new(&["DELIVERY", "STREAM", "TO", "STATE"]);
+pub(super) fn deliveries(
+    deliveries: &[Delivery],
+    health: Option<&[ReaderHealth]>,
+    format: Format,
+) -> anyhow::Result<()> {
+    let mut listing = ReaderListing::new(&["DELIVERY", "STREAM", "TO"], health);
     for delivery in deliveries {
         let to = delivery.settings.as_ref().map(|settings| settings.to.clone()).unwrap_or_default();
-        let cells = vec![delivery.name.clone(), delivery.stream_name.clone(), to, state(delivery).to_owned()];
-        listing.push(cells, object(delivery));
+        let cells = vec![delivery.name.clone(), delivery.stream_name.clone(), to];
+        listing.push(cells, object(delivery), delivery.paused);
     }
     Ok(listing.print(format)?)
 }
@@ -78,7 +81,11 @@ pub(super) fn preview(preview: &DeliveryPreview, format: Format) -> anyhow::Resu
 }
 
 /// A delivery with what keeps it from its work.
-pub(super) fn delivery(described: &DeliveryDescription, format: Format) -> anyhow::Result<()> {
+pub(super) fn delivery(
+    described: &DeliveryDescription,
+    health: Option<&ReaderHealth>,
+    format: Format,
+) -> anyhow::Result<()> {
     let delivery = described.delivery.clone().unwrap_or_default();
     let settings = delivery.settings.clone().unwrap_or_default();
     let sum = |count: fn(&GroupShard) -> u64| described.shards.iter().map(count).sum::<u64>();
@@ -95,8 +102,6 @@ pub(super) fn delivery(described: &DeliveryDescription, format: Format) -> anyho
         ("stream", delivery.stream_name.clone()),
         ("to", settings.to.clone()),
         ("writes", writes(&settings)),
-        ("state", state(&delivery).to_owned()),
-        ("waits", waits),
     ];
     let table = [
         ("columns", settings.columns.clone()),
@@ -104,8 +109,12 @@ pub(super) fn delivery(described: &DeliveryDescription, format: Format) -> anyho
         ("function", settings.function.clone()),
     ];
     facts.extend(table.into_iter().filter(|(_, text)| !text.is_empty()));
+    facts.extend((!delivery.created_by.is_empty()).then(|| ("created by", delivery.created_by.clone())));
+    facts.extend(health::facts(health, delivery.paused));
+    facts.push(("waits", waits));
     facts.extend(loss.map(|millis| ("expires in", seconds(millis))));
     let mut whole = object(&delivery);
+    whole["health"] = health.map(health::object).into();
     whole["records_waiting"] = records.into();
     whole["has_more_records"] = described.shards.iter().any(|shard| shard.has_more_records).into();
     whole["bytes_waiting"] = bytes.into();
@@ -118,8 +127,27 @@ pub(super) fn delivery(described: &DeliveryDescription, format: Format) -> anyho
         return Ok(());
     }
     for node in &described.nodes {
-        let problem = if node.problem.is_empty() { "works" } else { &node.problem };
+        let problem = if node.problem.is_empty() { "assigned" } else { &node.problem };
         print_text(&format!("{} ({} shards): {problem}\n", node.name, node.shards.len()))?;
     }
     Ok(())
+}
+
+/// What to say when no record waits any more.
+pub(super) fn flushed(name: &str, health: Option<&ReaderHealth>) -> String {
+    let is_counted = |health: &&ReaderHealth| health.conditions.iter().all(|one| one.state() != ReaderState::Unknown);
+    let Some(health) = health.filter(is_counted) else {
+        return format!("`{name}` has written what had arrived; whether it has refused records is unknown");
+    };
+    let records = |count: u64| format!("{count} record{}", if count == 1 { "" } else { "s" });
+    match (health.records_refused.saturating_sub(health.records_retried), health.records_expired) {
+        (0, 0) => format!("`{name}` has delivered everything that had arrived"),
+        (0, expired) => format!("`{name}` has delivered what was left; {} had expired before", records(expired)),
+        (refused, _) => format!(
+            "`{name}` has delivered {} and refused {} so far, which are in its error output: `thalweg deliver describe \
+             {name}` says why",
+            records(health.records_done + health.records_retried),
+            records(refused),
+        ),
+    }
 }

@@ -1,6 +1,8 @@
 //! Prints consumer groups, their members and their positions.
 
 use serde_json::{Value, json};
+use thalweg_cli::health::{self, ReaderListing};
+use thalweg_client::readers::ReaderHealth;
 use thalweg_client::{
     ConsumerGroup, GroupDescription, GroupMember, GroupShard, GroupShardState, GroupStart, KclApplication, Lag,
     MemberState,
@@ -31,22 +33,22 @@ fn object(group: &ConsumerGroup) -> Value {
     })
 }
 
-pub(super) fn groups(groups: &[ConsumerGroup], format: Format) -> anyhow::Result<()> {
-    let mut listing = Listing::new(&["GROUP", "START", "CREATED"]);
+pub(super) fn groups(groups: &[ConsumerGroup], health: Option<&[ReaderHealth]>, format: Format) -> anyhow::Result<()> {
+    let mut listing = ReaderListing::new(&["GROUP", "START", "CREATED"], health);
     for group in groups {
         let cells = vec![group.name.clone(), start(group.start), human::instant(group.created_at)];
-        listing.push(cells, object(group));
+        listing.push(cells, object(group), false);
     }
     Ok(listing.print(format)?)
 }
 
-/// A second table below that of the groups, if there is something to show.
-pub(super) fn kcl_applications(applications: &[KclApplication]) -> std::io::Result<()> {
-    if applications.is_empty() {
-        return Ok(());
-    }
-    let mut listing = Listing::new(&["KCL APPLICATION", "BEHIND", "SHARDS", "RECORDS", "FAILURES", "REPORTED"]);
+/// A second table below that of the groups.
+pub(super) fn kcl_applications(applications: &[KclApplication], health: &[ReaderHealth]) -> std::io::Result<()> {
+    let mut listing =
+        Listing::new(&["KCL APPLICATION", "BEHIND", "SHARDS", "RECORDS", "FAILURES", "REPORTED", "STATE", "REASON"]);
     for application in applications {
+        let health = health.iter().find(|health| health.name == application.name);
+        let [state, _, reason] = health.map(health::cells).unwrap_or_default();
         let cells = vec![
             visible(&application.name).to_string(),
             application.millis_behind.map_or_else(|| "unknown".to_owned(), duration),
@@ -54,6 +56,8 @@ pub(super) fn kcl_applications(applications: &[KclApplication]) -> std::io::Resu
             application.records.to_string(),
             application.failures.to_string(),
             format!("{} ago", duration(application.silent_ms)),
+            state,
+            reason,
         ];
         listing.push(cells, Value::Null);
     }
@@ -84,10 +88,11 @@ fn counted(records: u64, has_more: bool) -> String {
     format!("{least}{records} {}", if records == 1 { "record" } else { "records" })
 }
 
-pub(super) fn group(described: &GroupDescription, format: Format) -> anyhow::Result<()> {
+pub(super) fn group(described: &GroupDescription, health: Option<&ReaderHealth>, format: Format) -> anyhow::Result<()> {
     let GroupDescription { group, members, shards } = described;
     let lag = Lag::of(shards);
     let mut whole = object(group);
+    whole["health"] = health.map(health::object).into();
     whole["seconds_behind"] = json!(lag.millis_behind / 1_000);
     whole["records_behind"] = json!(lag.records);
     whole["has_more_records"] = json!(lag.has_more);
@@ -107,6 +112,7 @@ pub(super) fn group(described: &GroupDescription, format: Format) -> anyhow::Res
         ("first loss in", lag.millis_to_loss.map_or_else(|| "-".to_owned(), duration)),
     ];
     facts.extend(group.filter.as_ref().map(|filter| ("where", thalweg_types::visible(filter).to_string())));
+    facts.extend(health::facts(health, false));
     print_facts(format, &facts, &whole)?;
     print_text("\n")?;
     let mut listing = Listing::new(&["MEMBER", "STATE", "SHARDS", "OLDEST UNACKNOWLEDGED", "NODE"]);

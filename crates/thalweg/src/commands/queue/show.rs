@@ -3,13 +3,15 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use thalweg_cli::health::{self, ReaderListing};
 use thalweg_client::queues::{QueueDescription, QueueSummary};
+use thalweg_client::readers::ReaderHealth;
 use thalweg_input::duration;
 use thalweg_types::UnixMillis;
 
 use crate::cli::Format;
 use crate::human;
-use crate::output::{Listing, print_facts};
+use crate::output::print_facts;
 
 /// Name, stream, visibility and most receives.
 fn cells(queue: &QueueSummary) -> [String; 4] {
@@ -32,17 +34,22 @@ fn object(queue: &QueueSummary) -> Value {
         "paused": queue.paused,
         "visibility_ms": settings.visibility_ms,
         "max_receives": settings.max_receives,
+        "created_by": Some(&queue.created_by).filter(|key| !key.is_empty()),
         "created": human::instant(UnixMillis(queue.created_ms)),
     })
 }
 
-pub(super) fn queues(queues: &[QueueSummary], format: Format) -> anyhow::Result<()> {
-    let mut listing = Listing::new(&["QUEUE", "STREAM", "VISIBILITY", "MAX RECEIVES"]);
-    queues.iter().for_each(|queue| listing.push(cells(queue).into(), object(queue)));
+pub(super) fn queues(queues: &[QueueSummary], health: Option<&[ReaderHealth]>, format: Format) -> anyhow::Result<()> {
+    let mut listing = ReaderListing::new(&["QUEUE", "STREAM", "VISIBILITY", "MAX RECEIVES"], health);
+    queues.iter().for_each(|queue| listing.push(cells(queue).into(), object(queue), queue.paused));
     Ok(listing.print(format)?)
 }
 
-pub(super) fn description(described: &QueueDescription, format: Format) -> anyhow::Result<()> {
+pub(super) fn description(
+    described: &QueueDescription,
+    health: Option<&ReaderHealth>,
+    format: Format,
+) -> anyhow::Result<()> {
     let (queue, counts) = (described.queue.clone().unwrap_or_default(), described.counts.unwrap_or_default());
     let mut facts: Vec<_> = ["queue", "stream", "visibility", "max receives"].into_iter().zip(cells(&queue)).collect();
     let oldest = (counts.oldest_visible_ms > 0).then(|| human::instant(UnixMillis(counts.oldest_visible_ms)));
@@ -50,6 +57,8 @@ pub(super) fn description(described: &QueueDescription, format: Format) -> anyho
     let since = oldest.as_ref().map(|oldest| format!(", the oldest from {oldest}")).unwrap_or_default();
     let (dead, name) = (counts.visible_dead_letters + counts.in_flight_dead_letters, &queue.name);
     let look = if dead > 0 { format!("; `thalweg queue dead-letters {name}` shows them") } else { String::new() };
+    facts.extend((!queue.created_by.is_empty()).then(|| ("created by", queue.created_by.clone())));
+    facts.extend(health::facts(health, queue.paused));
     facts.push(("visible", format!("{}{more}{since}", counts.visible)));
     facts.push(("in flight", counts.in_flight.to_string()));
     facts.push(("dead letters", format!("{dead}{look}")));
@@ -63,6 +72,7 @@ pub(super) fn description(described: &QueueDescription, format: Format) -> anyho
     let problems = problems.into_iter().filter(|(shards, _)| *shards > 0);
     facts.extend(problems.map(|(shards, text)| ("waits", format!("{text}: {shards}"))));
     let mut object = object(&queue);
+    object["health"] = health.map(health::object).into();
     object["visible"] = counts.visible.into();
     object["has_more_visible"] = counts.has_more_visible.into();
     object["oldest_visible"] = oldest.into();

@@ -3,30 +3,27 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use thalweg_cli::health::{self, ReaderListing};
 use thalweg_client::GroupShardState;
+use thalweg_client::readers::ReaderHealth;
 use thalweg_client::triggers::{RETRIES_ENDLESS, Trigger, TriggerDescription, TriggerSettings};
 use thalweg_input::duration;
 use thalweg_types::UnixMillis;
 
 use crate::cli::Format;
 use crate::human;
-use crate::output::{Listing, print_facts, tell};
+use crate::output::{print_facts, tell};
 
 fn time(millis: u64) -> String {
     duration::format(Duration::from_millis(millis))
 }
 
-/// A measured time, in whole seconds or minutes.
 fn about(millis: u64) -> String {
-    time(millis - millis % if millis < 600_000 { 1_000 } else { 60_000 })
+    duration::about(Duration::from_millis(millis))
 }
 
 fn address(settings: &TriggerSettings) -> String {
     format!("{}{}", settings.url, settings.function)
-}
-
-fn state(trigger: &Trigger) -> String {
-    if trigger.paused { "paused" } else { "active" }.to_owned()
 }
 
 fn object(trigger: &Trigger) -> Value {
@@ -50,6 +47,7 @@ fn object(trigger: &Trigger) -> Value {
         "halve": settings.halve,
         "version": trigger.version,
         "paused": trigger.paused,
+        "created_by": Some(&trigger.created_by).filter(|key| !key.is_empty()),
         "created": human::instant(UnixMillis(trigger.created_ms)),
         "changed": human::instant(UnixMillis(trigger.changed_ms)),
     })
@@ -74,15 +72,15 @@ fn facts(trigger: &Trigger) -> Vec<(&'static str, String)> {
     };
     facts.push(("failures", failures));
     facts.extend(settings.max_age_ms.map(|age| ("max age", time(age))));
-    facts.push(("state", state(trigger)));
+    facts.extend((!trigger.created_by.is_empty()).then(|| ("created by", trigger.created_by.clone())));
     facts
 }
 
-pub(super) fn triggers(triggers: &[Trigger], format: Format) -> anyhow::Result<()> {
-    let mut listing = Listing::new(&["TRIGGER", "STREAM", "CALLS", "STATE"]);
+pub(super) fn triggers(triggers: &[Trigger], health: Option<&[ReaderHealth]>, format: Format) -> anyhow::Result<()> {
+    let mut listing = ReaderListing::new(&["TRIGGER", "STREAM", "CALLS"], health);
     for trigger in triggers {
         let address = trigger.settings.as_ref().map(address).unwrap_or_default();
-        listing.push(vec![trigger.name.clone(), trigger.stream_name.clone(), address, state(trigger)], object(trigger));
+        listing.push(vec![trigger.name.clone(), trigger.stream_name.clone(), address], object(trigger), trigger.paused);
     }
     Ok(listing.print(format)?)
 }
@@ -90,6 +88,7 @@ pub(super) fn triggers(triggers: &[Trigger], format: Format) -> anyhow::Result<(
 /// A trigger that was created or changed, with the secret if the command has made one.
 pub(super) fn changed(trigger: &Trigger, secret: Option<&str>, format: Format) -> anyhow::Result<()> {
     let (mut facts, mut object) = (facts(trigger), object(trigger));
+    facts.push(("state", if trigger.paused { "paused" } else { "active" }.to_owned()));
     if let Some(secret) = secret {
         facts.push(("secret", secret.to_owned()));
         object["secret"] = secret.into();
@@ -115,7 +114,11 @@ fn problems(described: &TriggerDescription, is_paused: bool) -> Vec<String> {
     problems
 }
 
-pub(super) fn description(described: &TriggerDescription, format: Format) -> anyhow::Result<()> {
+pub(super) fn description(
+    described: &TriggerDescription,
+    health: Option<&ReaderHealth>,
+    format: Format,
+) -> anyhow::Result<()> {
     let (trigger, shards) = (described.trigger.clone().unwrap_or_default(), &described.shards);
     let records: u64 = shards.iter().map(|shard| shard.records_behind).sum();
     let has_more = shards.iter().any(|shard| shard.has_more_records);
@@ -127,9 +130,11 @@ pub(super) fn description(described: &TriggerDescription, format: Format) -> any
         _ => format!("{records}{} records, the oldest for {}", if has_more { " or more" } else { "" }, about(oldest)),
     };
     let (mut facts, mut object, problems) = (facts(&trigger), object(&trigger), problems(described, trigger.paused));
+    facts.extend(health::facts(health, trigger.paused));
     facts.push(("behind", behind));
     facts.extend(loss.map(|millis| ("expires in", about(millis))));
     facts.extend(problems.iter().map(|problem| ("waits", problem.clone())));
+    object["health"] = health.map(health::object).into();
     object["records_waiting"] = records.into();
     object["has_more_records"] = has_more.into();
     object["millis_behind"] = oldest.into();

@@ -1,0 +1,115 @@
+//! Prints the health of readers in the same way for all commands.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use thalweg_client::readers::{ReaderHealth, ReaderKind, ReaderState, Readers};
+use thalweg_input::duration;
+use thalweg_types::{UnixMillis, visible};
+
+use crate::args::Format;
+use crate::connection::Connection;
+use crate::human;
+use crate::output::{Listing, tell};
+
+impl Connection {
+    /// Measures the readers that `select` leaves. If that fails, it says so and returns none, because the rest of a
+    /// description is still of use.
+    pub async fn health(&self, select: impl FnOnce(Readers) -> Readers) -> Vec<ReaderHealth> {
+        let report = self.wait("measuring", select(self.client().readers()).health()).await;
+        let report = report.inspect_err(|error| tell(&format!("the state is unknown: {error}"))).unwrap_or_default();
+        report.problems.iter().for_each(|problem| tell(problem));
+        report.readers
+    }
+
+    /// As [`Connection::health`], for one job or schedule.
+    pub async fn health_of(&self, kind: ReaderKind, name: &str) -> Option<ReaderHealth> {
+        self.health(|readers| readers.of_kind(kind).named(name)).await.pop()
+    }
+}
+
+/// A listing of readers of one kind, whose names are in its first column.
+pub struct ReaderListing<'a> {
+    listing: Listing,
+    measured: Option<&'a [ReaderHealth]>,
+}
+
+impl<'a> ReaderListing<'a> {
+    /// These columns and those for health. A command that has just changed a reader has `measured` nothing, and shows only
+    /// whether it is paused.
+    pub fn new(header: &[&str], measured: Option<&'a [ReaderHealth]>) -> ReaderListing<'a> {
+        let more: &[&str] = if measured.is_some() { &COLUMNS } else { &COLUMNS[..1] };
+        ReaderListing { listing: Listing::new(&[header, more].concat()), measured }
+    }
+
+    /// Adds a reader.
+    pub fn push(&mut self, mut row: Vec<String>, mut fields: Value, is_paused: bool) {
+        let Some(measured) = self.measured else {
+            row.push(if is_paused { ReaderState::Paused } else { ReaderState::Active }.name().to_owned());
+            return self.listing.push(row, fields);
+        };
+        let health = measured.iter().find(|health| row.first() == Some(&health.name));
+        row.extend(health.map_or_else(|| [unmeasured(is_paused), String::new(), String::new()], cells));
+        fields["health"] = health.map(object).into();
+        self.listing.push(row, fields);
+    }
+
+    /// Prints it to stdout.
+    pub fn print(&self, format: Format) -> std::io::Result<()> {
+        self.listing.print(format)
+    }
+}
+
+/// The columns of [`cells`].
+pub const COLUMNS: [&str; 3] = ["STATE", "BEHIND", "REASON"];
+
+/// The health of a reader in a table.
+pub fn cells(health: &ReaderHealth) -> [String; 3] {
+    let behind = duration::about(Duration::from_millis(health.millis_behind));
+    [health.state().name().to_owned(), behind, visible(health.reason()).to_string()]
+}
+
+fn unmeasured(is_paused: bool) -> String {
+    if is_paused { ReaderState::Paused } else { ReaderState::Unknown }.name().to_owned()
+}
+
+fn instant(millis: u64) -> Option<String> {
+    (millis > 0).then(|| human::instant(UnixMillis(millis)))
+}
+
+/// The health of a reader for programs.
+pub fn object(health: &ReaderHealth) -> Value {
+    let conditions = health.conditions.iter().map(|one| json!({"state": one.state().name(), "reason": one.reason}));
+    json!({
+        "state": health.state().name(),
+        "reason": health.reason(),
+        "conditions": conditions.collect::<Value>(),
+        "millis_behind": health.millis_behind,
+        "millis_to_loss": health.millis_to_loss,
+        "records_done": health.records_done,
+        "records_refused": health.records_refused,
+        "records_retried": health.records_retried,
+        "records_dead": health.records_dead,
+        "records_expired": health.records_expired,
+        "last_success": instant(health.last_success_ms),
+        "last_error": Some(&health.last_error).filter(|text| !text.is_empty()),
+        "last_error_at": instant(health.last_error_ms),
+    })
+}
+
+/// The health of a reader in its description.
+pub fn facts(health: Option<&ReaderHealth>, is_paused: bool) -> Vec<(&'static str, String)> {
+    let Some(health) = health else { return vec![("state", unmeasured(is_paused))] };
+    let conditions = health.conditions.iter().map(|one| format!("{}: {}\n", one.state().name(), visible(&one.reason)));
+    let state = if health.conditions.is_empty() { health.state().name().to_owned() } else { conditions.collect() };
+    let counts: Vec<_> = health.counts().map(|(outcome, records)| format!("{records} {outcome}")).collect();
+    let mut facts = vec![
+        ("state", state),
+        (if health.kind() == ReaderKind::Schedule { "windows so far" } else { "records" }, counts.join(", ")),
+        ("last success", instant(health.last_success_ms).unwrap_or_else(|| "none".to_owned())),
+    ];
+    facts.extend(
+        instant(health.last_error_ms).map(|at| ("last error", format!("{at} {}", visible(&health.last_error)))),
+    );
+    facts
+}

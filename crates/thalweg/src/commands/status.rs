@@ -1,0 +1,117 @@
+//! `thalweg status`: the cluster and all that needs attention, on one screen.
+//!
+//! Holds: the exit code is 0 only if everything that the access key may see was measured, and is well.
+
+use clap::Args;
+use serde_json::{Value, json};
+use thalweg_cli::health;
+use thalweg_client::readers::{ReaderHealth, ReaderState};
+use thalweg_client::{ClusterDescription, NodeDescription, NodeState};
+use thalweg_types::visible;
+
+use crate::cli::{ConnectArgs, Format, OutputArgs};
+use crate::exit::{Exit, Failure};
+use crate::output::{Listing, print_facts, print_text};
+
+/// Most readers in the table.
+const READERS_SHOWN: usize = 20;
+
+/// Arguments of `thalweg status`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Readers are consumer groups, KCL applications, deliveries, triggers, queues and schedules, as far as the access key may
+list them. The exit code is 0 if all is well, 1 if something needs attention, and 6 if no node answers.")]
+pub(crate) struct StatusArgs {
+    /// List all readers, also those that are well
+    #[arg(long)]
+    all: bool,
+    #[command(flatten)]
+    connect: ConnectArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// Runs the command.
+pub(crate) async fn run(args: StatusArgs) -> anyhow::Result<()> {
+    let connection = args.connect.open()?;
+    let cluster = connection.wait("asking the nodes", connection.cluster().describe()).await?;
+    let mut problems = cluster.problems();
+    let report = connection.wait("measuring the readers", connection.client().readers().health()).await;
+    let report =
+        report.inspect_err(|error| problems.push(format!("readers are not listed: {error}"))).unwrap_or_default();
+    problems.extend(report.problems);
+    let mut readers = report.readers;
+    readers.sort_by_key(|reader| (is_well(reader), std::cmp::Reverse(reader.state)));
+    let status = Status { cluster, problems, readers };
+    status.print(args.all, args.output.format())?;
+    match status.problems.len() + status.troubled().len() {
+        0 => Ok(()),
+        1 => Err(Failure::new(Exit::Generic, "1 thing needs attention").into()),
+        things => Err(Failure::new(Exit::Generic, format!("{things} things need attention")).into()),
+    }
+}
+
+fn is_well(reader: &ReaderHealth) -> bool {
+    reader.state() == ReaderState::Active
+}
+
+struct Status {
+    cluster: ClusterDescription,
+    problems: Vec<String>,
+    /// The worst first.
+    readers: Vec<ReaderHealth>,
+}
+
+impl Status {
+    fn troubled(&self) -> &[ReaderHealth] {
+        &self.readers[..self.readers.partition_point(|reader| !is_well(reader))]
+    }
+
+    fn nodes(&self) -> impl Iterator<Item = &NodeDescription> {
+        self.cluster.nodes.iter().filter(|node| node.state != NodeState::Removed)
+    }
+
+    fn print(&self, all: bool, format: Format) -> std::io::Result<()> {
+        let listed = if all { &self.readers } else { self.troubled() };
+        let is_ok = self.problems.is_empty() && self.troubled().is_empty();
+        let nodes = self.nodes().count();
+        let connected = self.nodes().filter(|node| node.connected).count();
+        let active = self.readers.len() - self.troubled().len();
+        let reader = |reader: &ReaderHealth| json!({"kind": reader.kind().name(), "name": reader.name, "stream": reader.stream_name, "health": health::object(reader)});
+        let object = json!({
+            "ok": is_ok,
+            "cluster": self.cluster.cluster_id,
+            "nodes": nodes,
+            "nodes_connected": connected,
+            "problems": self.problems,
+            "readers_active": active,
+            "readers": listed.iter().map(reader).collect::<Value>(),
+        });
+        let mut facts = vec![
+            ("status", if is_ok { "all is well" } else { "needs attention" }.to_owned()),
+            ("cluster", self.cluster.cluster_id.clone()),
+            ("nodes", format!("{connected} of {nodes} in contact")),
+            ("readers", format!("{active} of {} active", self.readers.len())),
+        ];
+        facts.extend(self.problems.iter().map(|problem| ("problem", visible(problem).to_string())));
+        print_facts(format, &facts, &object)?;
+        if format == Format::Json || listed.is_empty() {
+            return Ok(());
+        }
+        print_readers(listed, if all { usize::MAX } else { READERS_SHOWN })
+    }
+}
+
+fn print_readers(readers: &[ReaderHealth], shown: usize) -> std::io::Result<()> {
+    let mut listing = Listing::new(&[["KIND", "NAME", "STREAM"], health::COLUMNS].concat());
+    for reader in readers.iter().take(shown) {
+        let names = [reader.kind().name(), &reader.name, &reader.stream_name].map(|name| visible(name).to_string());
+        listing.push([names, health::cells(reader)].concat(), Value::Null);
+    }
+    print_text("\n")?;
+    listing.print(Format::Table)?;
+    match readers.len().saturating_sub(shown) {
+        0 => Ok(()),
+        more => print_text(&format!("and {more} more: see `thalweg status --all`\n")),
+    }
+}
