@@ -5,11 +5,14 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use thalweg_cli::args::Format;
+use thalweg_cli::connection::Connection;
+use thalweg_cli::health::{self, ReaderListing};
 use thalweg_cli::member::made_up_member;
-use thalweg_cli::output::{Listing, print_facts, tell};
+use thalweg_cli::output::{print_facts, tell};
 use thalweg_cli::signals::Signals;
 use thalweg_cli::sql::schedule::{CreateArgs, LsArgs, NameArgs, ScheduleCommand, WorkerArgs};
 use thalweg_cli::{confirm, human, logging};
+use thalweg_client::readers::ReaderKind;
 use thalweg_input::duration;
 use thalweg_sql::schedule::{Schedule, Schedules, Stored, Timing, WindowProcesses, Worker};
 use thalweg_sql::{Engine, Options, process};
@@ -27,15 +30,14 @@ pub(super) async fn run(command: ScheduleCommand) -> anyhow::Result<()> {
         }
         ScheduleCommand::Ls(LsArgs { connect, output }) => {
             let cluster = connect.open()?;
-            let mut listing = Listing::new(&["SCHEDULE", "EVERY", "INTO", "NEXT WINDOW ENDS", "STATE"]);
-            for stored in cluster.wait("listing the schedules", Schedules::of(&cluster.client()).list()).await? {
+            let listed = cluster.wait("listing the schedules", Schedules::of(&cluster.client()).list()).await?;
+            let health = cluster.health(|all| all.of_kind(ReaderKind::Schedule)).await;
+            let mut listing = ReaderListing::new(&["SCHEDULE", "EVERY", "INTO", "NEXT WINDOW ENDS"], Some(&health));
+            for stored in listed {
                 let Ok(stored) = stored.inspect_err(|error| tell(&error.to_string())) else { continue };
                 let (Schedule { name, into, timing, .. }, end) =
                     (&stored.schedule, human::instant(stored.progress.end));
-                listing.push(
-                    vec![name.clone(), span(timing.every_ms), into.to_string(), end, state(&stored).0.to_owned()],
-                    object(&stored),
-                );
+                listing.push(vec![name.clone(), span(timing.every_ms), into.to_string(), end], object(&stored), false);
             }
             Ok(listing.print(output.format())?)
         }
@@ -43,7 +45,7 @@ pub(super) async fn run(command: ScheduleCommand) -> anyhow::Result<()> {
             let cluster = common.connect.open()?;
             let stored =
                 cluster.wait(format!("describing `{name}`"), Schedules::of(&cluster.client()).get(&name)).await?;
-            describe(&stored, common.output.format())
+            describe(&cluster, &stored, common.output.format()).await
         }
         ScheduleCommand::Delete { args: NameArgs { name, common }, yes } => {
             confirm::by_typing("delete the schedule", &name, "no further window is computed", yes)?;
@@ -72,7 +74,7 @@ async fn create(args: CreateArgs) -> anyhow::Result<()> {
     if let reads @ 2.. = stored.schedule.timing.reads_per_record() {
         tell(&format!("each record is read for {reads} windows"));
     }
-    describe(&stored, args.common.output.format())
+    describe(&cluster, &stored, args.common.output.format()).await
 }
 
 /// Computes windows until a signal. A second one does not wait for the windows that are begun.
@@ -98,7 +100,7 @@ fn behind_ms(stored: &Stored, now: UnixMillis) -> u64 {
     now.0.saturating_sub(stored.schedule.timing.due(stored.progress.end).0)
 }
 
-/// A word, and what it means.
+/// The state of the next window as a word, and what it means.
 fn state(stored: &Stored) -> (&'static str, String) {
     let now = SystemClock.now();
     match (&stored.progress.problem, stored.progress.owner.as_ref().filter(|owner| owner.until > now)) {
@@ -132,7 +134,7 @@ fn object(stored: &Stored) -> Value {
     })
 }
 
-fn describe(stored: &Stored, format: Format) -> anyhow::Result<()> {
+async fn describe(cluster: &Connection, stored: &Stored, format: Format) -> anyhow::Result<()> {
     let (Stored { schedule, progress, .. }, (state, meaning)) = (stored, state(stored));
     let Timing { every_ms, over_ms, by, delay_ms } = &schedule.timing;
     let by = by
@@ -143,12 +145,14 @@ fn describe(stored: &Stored, format: Format) -> anyhow::Result<()> {
         ("query", schedule.query.lines().map(|line| format!("{}\n", visible(line))).collect()),
         ("into", schedule.into.to_string()),
         ("windows", format!("of {}, every {}, by {by}", span(*over_ms), span(*every_ms))),
-        ("state", format!("{state}: {meaning}")),
+        ("next window", format!("{state}: {meaning}")),
         ("next window ends", human::instant(progress.end)),
-        ("done", format!("{} windows, {} rows", progress.windows, progress.rows)),
+        ("rows", progress.rows.to_string()),
     ];
-    let losses =
-        [("windows lost to retention", progress.expired_windows), ("rows that did not fit", progress.unfit_rows)];
-    facts.extend(losses.into_iter().filter(|(_, count)| *count > 0).map(|(what, count)| (what, count.to_string())));
-    Ok(print_facts(format, &facts, &object(stored))?)
+    facts.extend((progress.unfit_rows > 0).then(|| ("rows that did not fit", progress.unfit_rows.to_string())));
+    let health = cluster.health_of(ReaderKind::Schedule, &schedule.name).await;
+    facts.extend(health::facts(health.as_ref(), false));
+    let mut object = object(stored);
+    object["health"] = health.as_ref().map(health::object).into();
+    Ok(print_facts(format, &facts, &object)?)
 }

@@ -1,4 +1,6 @@
 //! How far a schedule is, and the steps from one window to the next. Pure.
+//!
+//! Nodes read the stored form too, for the health of the schedule.
 
 use std::collections::BTreeMap;
 
@@ -32,6 +34,10 @@ pub struct Progress {
     pub rows: u64,
     /// Rows of the streams in which a column was null because the record did not fit.
     pub unfit_rows: u64,
+    /// When a window was last done or passed over, and the last problem with its time.
+    pub(super) done_at: Option<UnixMillis>,
+    pub(super) expired_at: Option<UnixMillis>,
+    pub(super) last_error: Option<(UnixMillis, String)>,
     pub(super) starts: Option<Cuts>,
     pub(super) begun: Option<Begun>,
 }
@@ -64,6 +70,9 @@ impl Progress {
             expired_windows,
             rows,
             unfit_rows,
+            done_at: None,
+            expired_at: None,
+            last_error: None,
             starts: None,
             begun: None,
         }
@@ -78,27 +87,31 @@ impl Progress {
         Progress { owner: Some(Owner { name: worker.to_owned(), until: UnixMillis(now.0 + LEASE_MS) }), ..self }
     }
 
-    /// Passes over the windows that would lack records, because the streams have none from before `oldest`.
-    pub(super) fn without_expired(self, timing: &Timing, oldest: UnixMillis) -> Progress {
-        let end = timing.first_whole_end(oldest);
+    /// Passes over the windows that would lack records, because the streams keep them only for so long.
+    pub(super) fn without_expired(self, timing: &Timing, retention_ms: u64, now: UnixMillis) -> Progress {
+        let end = timing.first_whole_end(now.minus_ms(retention_ms));
         if end <= self.end {
             return self;
         }
         let expired_windows = self.expired_windows + (end.0 - self.end.0) / timing.every_ms;
-        Progress { end, expired_windows, starts: None, begun: None, ..self }
+        Progress { end, expired_windows, expired_at: Some(now), starts: None, begun: None, ..self }
     }
 
     /// The owner stays, so that the window is tried again when its lease has ended.
-    pub(super) fn failed(self, problem: &str) -> Progress {
-        Progress { problem: Some(problem.chars().take(PROBLEM_CHARS_MAX).collect()), ..self }
+    pub(super) fn failed(self, problem: &str, now: UnixMillis) -> Progress {
+        let problem: String = problem.chars().take(PROBLEM_CHARS_MAX).collect();
+        Progress { last_error: Some((now, problem.clone())), problem: Some(problem), ..self }
     }
 
-    pub(super) fn done(self, timing: &Timing, rows: u64, unfit_rows: u64) -> Progress {
+    pub(super) fn done(self, timing: &Timing, rows: u64, unfit_rows: u64, now: UnixMillis) -> Progress {
         Progress {
             windows: self.windows + 1,
             expired_windows: self.expired_windows,
             rows: self.rows + rows,
             unfit_rows: self.unfit_rows + unfit_rows,
+            done_at: Some(now),
+            expired_at: self.expired_at,
+            last_error: self.last_error,
             starts: self.begun.map(|begun| begun.ends).filter(|_| timing.tiles()),
             ..Progress::new(UnixMillis(self.end.0 + timing.every_ms))
         }
@@ -118,18 +131,18 @@ mod tests {
 
     #[test]
     fn only_a_window_that_tiles_begins_at_the_ends_of_the_last_one() {
-        let next = begun().done(&MINUTES, 3, 0);
+        let next = begun().done(&MINUTES, 3, 0, UnixMillis(122_000));
         assert_eq!(
             (next.starts.as_ref(), next.free_at(&MINUTES)),
             (begun().begun.map(|begun| begun.ends).as_ref(), UnixMillis(181_000))
         );
-        assert_eq!(begun().done(&Timing { over_ms: 120_000, ..MINUTES }, 3, 0).starts, None);
+        assert_eq!(begun().done(&Timing { over_ms: 120_000, ..MINUTES }, 3, 0, UnixMillis(122_000)).starts, None);
     }
 
     #[test]
     fn windows_that_have_lost_records_are_counted_and_not_computed() {
-        assert_eq!(begun().without_expired(&MINUTES, UnixMillis(60_000)), begun());
-        let passed = begun().without_expired(&MINUTES, UnixMillis(120_001));
+        assert_eq!(begun().without_expired(&MINUTES, 100_000, UnixMillis(160_000)), begun());
+        let passed = begun().without_expired(&MINUTES, 100_000, UnixMillis(220_001));
         assert_eq!((passed.end, passed.expired_windows, passed.begun), (UnixMillis(240_000), 2, None));
     }
 }

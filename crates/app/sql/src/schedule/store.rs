@@ -3,14 +3,13 @@
 //! Holds: progress is saved only over the version that its worker has read, so of two workers only one succeeds.
 
 use serde_json::{Value, json};
+use thalweg_client::readers::SCHEDULES_TABLE as TABLE;
 use thalweg_client::tables::{Operation, RefusalKind, TableError, Tables};
 use thalweg_client::{Client, UnixMillis};
 use thalweg_types::visible;
 
 use super::{Progress, Schedule};
 use crate::SqlError;
-
-const TABLE: &str = "thalweg-sql-schedules";
 
 /// The schedules of a cluster.
 #[derive(Clone, Debug)]

@@ -126,11 +126,11 @@ impl Worker {
         let progress = match outcome {
             Ok((rows, unfit_rows)) => {
                 tracing::info!(schedule = schedule.name, end, rows, "window is done");
-                held.progress.clone().done(&schedule.timing, rows, unfit_rows)
+                held.progress.clone().done(&schedule.timing, rows, unfit_rows, self.clock.now())
             }
             Err(error) => {
                 tracing::warn!(schedule = schedule.name, end, %error, "window has failed, and is tried again");
-                held.progress.clone().failed(&error.to_string())
+                held.progress.clone().failed(&error.to_string(), self.clock.now())
             }
         };
         schedules.save(&held, progress).await.map(drop)
@@ -142,8 +142,7 @@ impl Worker {
         let logs = try_join_all(stored.schedule.tables.keys().map(|stream| Log::open(&self.client, stream))).await?;
         let retention_ms = logs.iter().map(Log::retention_ms).min().unwrap_or(0);
         window::check_streams(timing, &logs).await?;
-        let mut progress =
-            stored.progress.clone().without_expired(timing, UnixMillis(now.0.saturating_sub(retention_ms)));
+        let mut progress = stored.progress.clone().without_expired(timing, retention_ms, now);
         if timing.due(progress.end) > now {
             return Ok(progress);
         }
