@@ -146,6 +146,80 @@ groups:
           summary: "The consumer group {{ $labels.group }} of {{ $labels.stream }} has records and no workers"
           description: Start its workers, or delete the group if it is not needed.
           runbook_url: docs/operations.md#thalweggroupwithoutworkers
+      # Another node reports a reader when a leader changes. The range bridges that gap, which would restart the wait.
+      - alert: ThalwegRecordsExpired
+        expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{state="lost-records"}[2m])) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Records of {{ $labels.stream }} have expired, unhandled by the {{ $labels.kind }} {{ $labels.reader }}"
+          description: "Lengthen the retention of the stream, and see `thalweg status` for why the reader is behind."
+          runbook_url: docs/operations.md#thalwegrecordsexpired
+      - alert: ThalwegJobFails
+        expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{kind!="delivery",state="failing"}[2m])) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.kind }} {{ $labels.reader }} keeps failing"
+          description: "`thalweg status` says why. Nothing is lost until retention ends."
+          runbook_url: docs/operations.md#thalwegjobfails
+      - alert: ThalwegJobBehind
+        expr: >-
+          max by (kind, stream, reader) (max_over_time(thalweg_reader_state{kind=~"delivery|trigger|queue|kcl",state="late"}[2m])) == 1
+          and max by (kind, stream, reader) (max_over_time(thalweg_reader_lag_seconds[2m])) > 600
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.kind }} {{ $labels.reader }} is more than ten minutes behind"
+          description: "Make its receiver faster, or start more workers."
+          runbook_url: docs/operations.md#thalwegjobbehind
+      - alert: ThalwegJobPaused
+        expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{state="paused"}[2m])) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.kind }} {{ $labels.reader }} has been paused for an hour"
+          description: "Resume it, or delete it. Its records expire with the retention of the stream."
+          runbook_url: docs/operations.md#thalwegjobpaused
+      - alert: ThalwegJobsHeld
+        expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{state="held"}[2m])) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.kind }} {{ $labels.reader }} waits until a move of the cluster is confirmed"
+          description: "If the cluster has moved and is no copy, run `thalweg admin confirm-move`."
+          runbook_url: docs/operations.md#thalwegjobsheld
+      - alert: ThalwegDeliveryRefusesRecords
+        expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{state="refusing"}[2m])) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The delivery {{ $labels.reader }} writes records to its error output"
+          description: "`thalweg deliver describe {{ $labels.reader }}` says why."
+          runbook_url: docs/operations.md#thalwegdeliveryrefusesrecords
+      - alert: ThalwegTriggerHasDeadLetters
+        expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{kind="trigger",state="dead-letters"}[2m])) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The trigger {{ $labels.reader }} has given up records"
+          description: "`thalweg trigger describe {{ $labels.reader }}` names the stream that has them."
+          runbook_url: docs/operations.md#thalwegtriggerhasdeadletters
+      - alert: ThalwegQueueWithoutWorkers
+        expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{kind="queue",state="no-workers"}[2m])) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The queue {{ $labels.reader }} has records and no workers"
+          description: "Start its workers, or delete the queue if it is not needed."
+          runbook_url: docs/operations.md#thalwegqueuewithoutworkers
+      - alert: ThalwegScheduleBehind
+        expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{kind="schedule",state=~"late|no-workers"}[2m])) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The schedule {{ $labels.reader }} is behind"
+          description: "Start `thalweg sql worker`, or more of them."
+          runbook_url: docs/operations.md#thalwegschedulebehind
       - alert: ThalwegDeliveryFails
         expr: sum by (delivery) (increase(thalweg_delivery_failures_total[10m])) > 0
         for: 10m
@@ -170,6 +244,22 @@ groups:
           summary: "The queue {{ $labels.queue }} hands out no new records of {{ $value }} shards"
           description: Too many records are in flight or dead. Mend the workers, then restore or drop the dead letters.
           runbook_url: docs/operations.md#thalwegqueuefull
+      - alert: ThalwegStreamFull
+        expr: max by (stream) (thalweg_stream_full) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The stream {{ $labels.stream }} has reached its limit in bytes, and refuses writes"
+          description: Raise its `--max-size`, or trim it.
+          runbook_url: docs/operations.md#thalwegstreamfull
+      - alert: ThalwegMemoryTakenByState
+        expr: thalweg_memory_replicated_bytes > thalweg_memory_limit_bytes / 4
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Queues and lease tables take more than a quarter of the memory of {{ $labels.instance }}"
+          description: Drop dead letters and unused tables, or give the node more memory.
+          runbook_url: docs/operations.md#thalwegmemorytakenbystate
       - alert: ThalwegConnectionsRefused
         expr: increase(thalweg_connections_refused_total[5m]) > 0
         for: 5m

@@ -260,6 +260,102 @@ spec:
           for: 5m
           labels:
             severity: warning
+        - alert: ThalwegRecordsExpired
+          annotations:
+            description: Lengthen the retention of the stream, and see `thalweg status` for
+              why the reader is behind.
+            runbook_url: https://handbook.example/thalweg#thalwegrecordsexpired
+            summary: Records of {{ $labels.stream }} have expired, unhandled by the {{ $labels.kind
+              }} {{ $labels.reader }}
+          expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{namespace="default",job="streams-thalweg-nodes",state="lost-records"}[2m]))
+            == 1
+          labels:
+            severity: critical
+        - alert: ThalwegJobFails
+          annotations:
+            description: '`thalweg status` says why. Nothing is lost until retention ends.'
+            runbook_url: https://handbook.example/thalweg#thalwegjobfails
+            summary: The {{ $labels.kind }} {{ $labels.reader }} keeps failing
+          expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{namespace="default",job="streams-thalweg-nodes",kind!="delivery",state="failing"}[2m]))
+            == 1
+          for: 10m
+          labels:
+            severity: warning
+        - alert: ThalwegJobBehind
+          annotations:
+            description: Make its receiver faster, or start more workers.
+            runbook_url: https://handbook.example/thalweg#thalwegjobbehind
+            summary: The {{ $labels.kind }} {{ $labels.reader }} is more than ten minutes
+              behind
+          expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{namespace="default",job="streams-thalweg-nodes",kind=~"delivery|trigger|queue|kcl",state="late"}[2m]))
+            == 1 and max by (kind, stream, reader) (max_over_time(thalweg_reader_lag_seconds{namespace="default",job="streams-thalweg-nodes"}[2m]))
+            > 600
+          for: 15m
+          labels:
+            severity: warning
+        - alert: ThalwegJobPaused
+          annotations:
+            description: Resume it, or delete it. Its records expire with the retention of
+              the stream.
+            runbook_url: https://handbook.example/thalweg#thalwegjobpaused
+            summary: The {{ $labels.kind }} {{ $labels.reader }} has been paused for an hour
+          expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{namespace="default",job="streams-thalweg-nodes",state="paused"}[2m]))
+            == 1
+          for: 1h
+          labels:
+            severity: warning
+        - alert: ThalwegJobsHeld
+          annotations:
+            description: If the cluster has moved and is no copy, run `thalweg admin confirm-move`.
+            runbook_url: https://handbook.example/thalweg#thalwegjobsheld
+            summary: The {{ $labels.kind }} {{ $labels.reader }} waits until a move of the
+              cluster is confirmed
+          expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{namespace="default",job="streams-thalweg-nodes",state="held"}[2m]))
+            == 1
+          for: 5m
+          labels:
+            severity: warning
+        - alert: ThalwegDeliveryRefusesRecords
+          annotations:
+            description: '`thalweg deliver describe {{ $labels.reader }}` says why.'
+            runbook_url: https://handbook.example/thalweg#thalwegdeliveryrefusesrecords
+            summary: The delivery {{ $labels.reader }} writes records to its error output
+          expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{namespace="default",job="streams-thalweg-nodes",state="refusing"}[2m]))
+            == 1
+          for: 1m
+          labels:
+            severity: warning
+        - alert: ThalwegTriggerHasDeadLetters
+          annotations:
+            description: '`thalweg trigger describe {{ $labels.reader }}` names the stream
+              that has them.'
+            runbook_url: https://handbook.example/thalweg#thalwegtriggerhasdeadletters
+            summary: The trigger {{ $labels.reader }} has given up records
+          expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{namespace="default",job="streams-thalweg-nodes",kind="trigger",state="dead-letters"}[2m]))
+            == 1
+          for: 5m
+          labels:
+            severity: warning
+        - alert: ThalwegQueueWithoutWorkers
+          annotations:
+            description: Start its workers, or delete the queue if it is not needed.
+            runbook_url: https://handbook.example/thalweg#thalwegqueuewithoutworkers
+            summary: The queue {{ $labels.reader }} has records and no workers
+          expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{namespace="default",job="streams-thalweg-nodes",kind="queue",state="no-workers"}[2m]))
+            == 1
+          for: 10m
+          labels:
+            severity: warning
+        - alert: ThalwegScheduleBehind
+          annotations:
+            description: Start `thalweg sql worker`, or more of them.
+            runbook_url: https://handbook.example/thalweg#thalwegschedulebehind
+            summary: The schedule {{ $labels.reader }} is behind
+          expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{namespace="default",job="streams-thalweg-nodes",kind="schedule",state=~"late|no-workers"}[2m]))
+            == 1
+          for: 10m
+          labels:
+            severity: warning
         - alert: ThalwegDeliveryFails
           annotations:
             description: '`thalweg deliver describe {{ $labels.delivery }}` says why. Nothing
@@ -292,6 +388,29 @@ spec:
           expr: sum by (queue) (thalweg_queue_full_shards{namespace="default",job="streams-thalweg-nodes"})
             > 0
           for: 5m
+          labels:
+            severity: warning
+        - alert: ThalwegStreamFull
+          annotations:
+            description: Raise its `--max-size`, or trim it.
+            runbook_url: https://handbook.example/thalweg#thalwegstreamfull
+            summary: The stream {{ $labels.stream }} has reached its limit in bytes, and refuses
+              writes
+          expr: max by (stream) (thalweg_stream_full{namespace="default",job="streams-thalweg-nodes"})
+            == 1
+          for: 1m
+          labels:
+            severity: critical
+        - alert: ThalwegMemoryTakenByState
+          annotations:
+            description: Drop dead letters and unused tables, or give the node more memory.
+            runbook_url: https://handbook.example/thalweg#thalwegmemorytakenbystate
+            summary: Queues and lease tables take more than a quarter of the memory of {{
+              $labels.pod }}
+          expr: thalweg_memory_replicated_bytes{namespace="default",job="streams-thalweg-nodes"}
+            > thalweg_memory_limit_bytes{namespace="default",job="streams-thalweg-nodes"}
+            / 4
+          for: 15m
           labels:
             severity: warning
         - alert: ThalwegConnectionsRefused

@@ -38,8 +38,14 @@ HEALTHY = {
     "thalweg_consumer_group_lag_seconds": "1x90",
     "thalweg_consumer_group_members": "2x90",
     "thalweg_delivery_failures_total": "3x90",
+    'thalweg_reader_state kind="trigger",state="active"': "1x90",
+    # Lag alone is no trouble: a job may be told to gather its records.
+    'thalweg_reader_lag_seconds kind="trigger"': "700x90",
     "thalweg_queue_dead_letters": "0x90",
     "thalweg_queue_full_shards": "0x90",
+    "thalweg_stream_full": "0x90",
+    "thalweg_memory_limit_bytes": "1000x90",
+    "thalweg_memory_replicated_bytes": "200x90",
     "thalweg_connections_refused_total": "7x90",
     "thalweg_peer_refusals_total": "2x90",
     "thalweg_clock_offset_seconds": "-0.2x90",
@@ -58,6 +64,8 @@ LABELS = {
     "thalweg_consumer_group_lag_seconds": 'stream="orders",group="billing"',
     "thalweg_consumer_group_members": 'stream="orders",group="billing"',
     "thalweg_delivery_failures_total": 'delivery="archive"',
+    "thalweg_reader_state": 'stream="orders",reader="mail",',
+    "thalweg_reader_lag_seconds": 'stream="orders",reader="mail",',
     "thalweg_queue_dead_letters": 'queue="crm"',
     "thalweg_queue_full_shards": 'queue="crm"',
     "thalweg_certificate_expiry_timestamp_seconds": 'file="certificate",subject="CN=node"',
@@ -82,9 +90,20 @@ TROUBLE = {
     "ThalwegGroupLosesRecords": ("thalweg_consumer_group_loses_records_in_seconds", "3500x90", 1),
     "ThalwegGroupWithoutWorkers": ("thalweg_consumer_group_members", "0x90", 5),
     "ThalwegGroupBehind": ("thalweg_consumer_group_lag_seconds", "700x90", 15),
+    "ThalwegRecordsExpired": ('thalweg_reader_state kind="trigger",state="lost-records"', "1x90", 0),
+    "ThalwegJobFails": ('thalweg_reader_state kind="trigger",state="failing"', "1x90", 10),
+    "ThalwegJobBehind": ('thalweg_reader_state kind="trigger",state="late"', "1x90", 15),
+    "ThalwegJobPaused": ('thalweg_reader_state kind="queue",state="paused"', "1x90", 60),
+    "ThalwegJobsHeld": ('thalweg_reader_state kind="delivery",state="held"', "1x90", 5),
+    "ThalwegDeliveryRefusesRecords": ('thalweg_reader_state kind="delivery",state="refusing"', "1x90", 1),
+    "ThalwegTriggerHasDeadLetters": ('thalweg_reader_state kind="trigger",state="dead-letters"', "1x90", 5),
+    "ThalwegQueueWithoutWorkers": ('thalweg_reader_state kind="queue",state="no-workers"', "1x90", 10),
+    "ThalwegScheduleBehind": ('thalweg_reader_state kind="schedule",state="no-workers"', "1x90", 10),
     "ThalwegDeliveryFails": ("thalweg_delivery_failures_total", "0+10x90", 11),
     "ThalwegQueueHasDeadLetters": ("thalweg_queue_dead_letters", "3x90", 5),
     "ThalwegQueueFull": ("thalweg_queue_full_shards", "1x90", 5),
+    "ThalwegStreamFull": ("thalweg_stream_full", "1x90", 1),
+    "ThalwegMemoryTakenByState": ("thalweg_memory_replicated_bytes", "300x90", 15),
     "ThalwegConnectionsRefused": ("thalweg_connections_refused_total", "0+5x90", 6),
     "ThalwegRequestsFail": ("thalweg_kinesis_errors_total", "0+30x90", 11),
     "ThalwegPeersRefused": ("thalweg_peer_refusals_total", "0+10x90", 6),
@@ -111,7 +130,7 @@ def use_every_part(node: Pod) -> Any:
     Some have one only while the returned subscription is open.
     """
     kinesis = connect(node.address)
-    node.run("stream", "create", "orders")
+    node.run("stream", "create", "orders", "--max-size", "1GiB")
     kinesis.put_record(StreamName="orders", Data=b"x", PartitionKey="k")
     stream = kinesis.describe_stream_summary(StreamName="orders")["StreamDescriptionSummary"]["StreamARN"]
     arn = kinesis.register_stream_consumer(StreamARN=stream, ConsumerName="billing")["Consumer"]["ConsumerARN"]
@@ -135,6 +154,7 @@ def use_every_part(node: Pod) -> Any:
         node.run("trigger", "create", "mail", "--stream", "orders", "--url", url, "--from", "latest")
         wait_until("the trigger runs", lambda: "trigger_calls_total{" in node.metrics())
     node.run("queue", "create", "crm", "--stream", "orders")
+    wait_until("the readers are assessed", lambda: "reader_state{" in node.metrics())
     report_as_the_kcl(node)
     create_a_lease_table(node)
     place = {"ConsumerARN": arn, "ShardId": "shardId-000000000000", "StartingPosition": {"Type": "TRIM_HORIZON"}}
@@ -264,9 +284,10 @@ def firing(minute: int, alerts: dict[str, int]) -> dict[str, Any]:
 
 
 def series(metric: str, pod: int) -> str:
-    """The name of a series, with the labels that the service monitor gives it."""
+    """The name of a series, with the labels that the service monitor gives it. More may follow `metric`."""
+    metric, _, more = metric.partition(" ")
     place = f'namespace="default",job="streams-thalweg-nodes",pod="streams-thalweg-{pod}",instance="10.0.0.{pod}:4569"'
-    return f"{metric}{{{place},{LABELS.get(metric, '')}}}"
+    return f"{metric}{{{place},{LABELS.get(metric, '')}{more}}}"
 
 
 def test_the_chart_limits_each_rule_to_its_own_nodes() -> None:
