@@ -146,7 +146,9 @@ type Cursor struct {
 	// Whether the shard is closed and all its records are done.
 	Finished bool `protobuf:"varint,6,opt,name=finished,proto3" json:"finished,omitempty"`
 	// What the owner has written down for the next one.
-	Note          *CursorNote `protobuf:"bytes,7,opt,name=note,proto3" json:"note,omitempty"`
+	Note *CursorNote `protobuf:"bytes,7,opt,name=note,proto3" json:"note,omitempty"`
+	// Only in the answer to a claim. The new owner counts on from these.
+	Counts        *ReaderCounts `protobuf:"bytes,8,opt,name=counts,proto3" json:"counts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -230,6 +232,256 @@ func (x *Cursor) GetNote() *CursorNote {
 	return nil
 }
 
+func (x *Cursor) GetCounts() *ReaderCounts {
+	if x != nil {
+		return x.Counts
+	}
+	return nil
+}
+
+// What has become of the records of a reader. All of it only rises.
+type ReaderCounts struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Done    *Tally                 `protobuf:"bytes,1,opt,name=done,proto3" json:"done,omitempty"`
+	Refused *Tally                 `protobuf:"bytes,2,opt,name=refused,proto3" json:"refused,omitempty"`
+	Retried *Tally                 `protobuf:"bytes,3,opt,name=retried,proto3" json:"retried,omitempty"`
+	Dead    *Tally                 `protobuf:"bytes,4,opt,name=dead,proto3" json:"dead,omitempty"`
+	Expired *Tally                 `protobuf:"bytes,5,opt,name=expired,proto3" json:"expired,omitempty"`
+	// The newest error, and when it happened.
+	Error         *string `protobuf:"bytes,6,opt,name=error,proto3,oneof" json:"error,omitempty"`
+	ErrorMs       uint64  `protobuf:"varint,7,opt,name=error_ms,json=errorMs,proto3" json:"error_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReaderCounts) Reset() {
+	*x = ReaderCounts{}
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReaderCounts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReaderCounts) ProtoMessage() {}
+
+func (x *ReaderCounts) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReaderCounts.ProtoReflect.Descriptor instead.
+func (*ReaderCounts) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ReaderCounts) GetDone() *Tally {
+	if x != nil {
+		return x.Done
+	}
+	return nil
+}
+
+func (x *ReaderCounts) GetRefused() *Tally {
+	if x != nil {
+		return x.Refused
+	}
+	return nil
+}
+
+func (x *ReaderCounts) GetRetried() *Tally {
+	if x != nil {
+		return x.Retried
+	}
+	return nil
+}
+
+func (x *ReaderCounts) GetDead() *Tally {
+	if x != nil {
+		return x.Dead
+	}
+	return nil
+}
+
+func (x *ReaderCounts) GetExpired() *Tally {
+	if x != nil {
+		return x.Expired
+	}
+	return nil
+}
+
+func (x *ReaderCounts) GetError() string {
+	if x != nil && x.Error != nil {
+		return *x.Error
+	}
+	return ""
+}
+
+func (x *ReaderCounts) GetErrorMs() uint64 {
+	if x != nil {
+		return x.ErrorMs
+	}
+	return 0
+}
+
+type Tally struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Records uint64                 `protobuf:"varint,1,opt,name=records,proto3" json:"records,omitempty"`
+	// When the number rose last, in milliseconds since the epoch.
+	LastMs        uint64 `protobuf:"varint,2,opt,name=last_ms,json=lastMs,proto3" json:"last_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Tally) Reset() {
+	*x = Tally{}
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Tally) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Tally) ProtoMessage() {}
+
+func (x *Tally) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Tally.ProtoReflect.Descriptor instead.
+func (*Tally) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Tally) GetRecords() uint64 {
+	if x != nil {
+		return x.Records
+	}
+	return 0
+}
+
+func (x *Tally) GetLastMs() uint64 {
+	if x != nil {
+		return x.LastMs
+	}
+	return 0
+}
+
+type AddCountsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Shard         *ShardRef              `protobuf:"bytes,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	Group         *GroupRef              `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	Counts        *ReaderCounts          `protobuf:"bytes,3,opt,name=counts,proto3" json:"counts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddCountsRequest) Reset() {
+	*x = AddCountsRequest{}
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddCountsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddCountsRequest) ProtoMessage() {}
+
+func (x *AddCountsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddCountsRequest.ProtoReflect.Descriptor instead.
+func (*AddCountsRequest) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *AddCountsRequest) GetShard() *ShardRef {
+	if x != nil {
+		return x.Shard
+	}
+	return nil
+}
+
+func (x *AddCountsRequest) GetGroup() *GroupRef {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
+func (x *AddCountsRequest) GetCounts() *ReaderCounts {
+	if x != nil {
+		return x.Counts
+	}
+	return nil
+}
+
+type AddCountsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddCountsResponse) Reset() {
+	*x = AddCountsResponse{}
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddCountsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddCountsResponse) ProtoMessage() {}
+
+func (x *AddCountsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddCountsResponse.ProtoReflect.Descriptor instead.
+func (*AddCountsResponse) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{5}
+}
+
 type CursorNote struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Rises with each new note. A note without a higher number is ignored, so a request that arrives late undoes nothing.
@@ -242,7 +494,7 @@ type CursorNote struct {
 
 func (x *CursorNote) Reset() {
 	*x = CursorNote{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[2]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -254,7 +506,7 @@ func (x *CursorNote) String() string {
 func (*CursorNote) ProtoMessage() {}
 
 func (x *CursorNote) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[2]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -267,7 +519,7 @@ func (x *CursorNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorNote.ProtoReflect.Descriptor instead.
 func (*CursorNote) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{2}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *CursorNote) GetNumber() uint64 {
@@ -304,7 +556,7 @@ type ClaimCursorRequest struct {
 
 func (x *ClaimCursorRequest) Reset() {
 	*x = ClaimCursorRequest{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[3]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -316,7 +568,7 @@ func (x *ClaimCursorRequest) String() string {
 func (*ClaimCursorRequest) ProtoMessage() {}
 
 func (x *ClaimCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[3]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -329,7 +581,7 @@ func (x *ClaimCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimCursorRequest.ProtoReflect.Descriptor instead.
 func (*ClaimCursorRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{3}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ClaimCursorRequest) GetShard() *ShardRef {
@@ -397,7 +649,7 @@ type ClaimCursorResponse struct {
 
 func (x *ClaimCursorResponse) Reset() {
 	*x = ClaimCursorResponse{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[4]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -409,7 +661,7 @@ func (x *ClaimCursorResponse) String() string {
 func (*ClaimCursorResponse) ProtoMessage() {}
 
 func (x *ClaimCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[4]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -422,7 +674,7 @@ func (x *ClaimCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimCursorResponse.ProtoReflect.Descriptor instead.
 func (*ClaimCursorResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{4}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ClaimCursorResponse) GetCursor() *Cursor {
@@ -444,14 +696,16 @@ type AdvanceCursorRequest struct {
 	// The shard is closed, and `done` is its last record.
 	Finish bool `protobuf:"varint,6,opt,name=finish,proto3" json:"finish,omitempty"`
 	// The new note of the cursor. It is replicated together with `done` before the call is answered.
-	Note          *CursorNote `protobuf:"bytes,7,opt,name=note,proto3" json:"note,omitempty"`
+	Note *CursorNote `protobuf:"bytes,7,opt,name=note,proto3" json:"note,omitempty"`
+	// The totals of the group in this shard. Lower ones are ignored.
+	Counts        *ReaderCounts `protobuf:"bytes,8,opt,name=counts,proto3" json:"counts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AdvanceCursorRequest) Reset() {
 	*x = AdvanceCursorRequest{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[5]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -463,7 +717,7 @@ func (x *AdvanceCursorRequest) String() string {
 func (*AdvanceCursorRequest) ProtoMessage() {}
 
 func (x *AdvanceCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[5]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -476,7 +730,7 @@ func (x *AdvanceCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceCursorRequest.ProtoReflect.Descriptor instead.
 func (*AdvanceCursorRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{5}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AdvanceCursorRequest) GetShard() *ShardRef {
@@ -528,6 +782,13 @@ func (x *AdvanceCursorRequest) GetNote() *CursorNote {
 	return nil
 }
 
+func (x *AdvanceCursorRequest) GetCounts() *ReaderCounts {
+	if x != nil {
+		return x.Counts
+	}
+	return nil
+}
+
 type AdvanceCursorResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// What a majority of the replicas has synced. It follows `done` within seconds.
@@ -538,7 +799,7 @@ type AdvanceCursorResponse struct {
 
 func (x *AdvanceCursorResponse) Reset() {
 	*x = AdvanceCursorResponse{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[6]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -550,7 +811,7 @@ func (x *AdvanceCursorResponse) String() string {
 func (*AdvanceCursorResponse) ProtoMessage() {}
 
 func (x *AdvanceCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[6]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -563,7 +824,7 @@ func (x *AdvanceCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceCursorResponse.ProtoReflect.Descriptor instead.
 func (*AdvanceCursorResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{6}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AdvanceCursorResponse) GetCursor() *Cursor {
@@ -583,7 +844,7 @@ type AdvanceCursorsRequest struct {
 
 func (x *AdvanceCursorsRequest) Reset() {
 	*x = AdvanceCursorsRequest{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[7]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -595,7 +856,7 @@ func (x *AdvanceCursorsRequest) String() string {
 func (*AdvanceCursorsRequest) ProtoMessage() {}
 
 func (x *AdvanceCursorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[7]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -608,7 +869,7 @@ func (x *AdvanceCursorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceCursorsRequest.ProtoReflect.Descriptor instead.
 func (*AdvanceCursorsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{7}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AdvanceCursorsRequest) GetAdvances() []*AdvanceCursorRequest {
@@ -628,7 +889,7 @@ type AdvanceCursorsResponse struct {
 
 func (x *AdvanceCursorsResponse) Reset() {
 	*x = AdvanceCursorsResponse{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[8]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -640,7 +901,7 @@ func (x *AdvanceCursorsResponse) String() string {
 func (*AdvanceCursorsResponse) ProtoMessage() {}
 
 func (x *AdvanceCursorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[8]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -653,7 +914,7 @@ func (x *AdvanceCursorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceCursorsResponse.ProtoReflect.Descriptor instead.
 func (*AdvanceCursorsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{8}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AdvanceCursorsResponse) GetAnswers() []*AdvanceCursorResponse {
@@ -681,7 +942,7 @@ type DescribeCursorRequest struct {
 
 func (x *DescribeCursorRequest) Reset() {
 	*x = DescribeCursorRequest{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[9]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -693,7 +954,7 @@ func (x *DescribeCursorRequest) String() string {
 func (*DescribeCursorRequest) ProtoMessage() {}
 
 func (x *DescribeCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[9]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -706,7 +967,7 @@ func (x *DescribeCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeCursorRequest.ProtoReflect.Descriptor instead.
 func (*DescribeCursorRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{9}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DescribeCursorRequest) GetShard() *ShardRef {
@@ -762,7 +1023,7 @@ type DescribeCursorResponse struct {
 
 func (x *DescribeCursorResponse) Reset() {
 	*x = DescribeCursorResponse{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[10]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -774,7 +1035,7 @@ func (x *DescribeCursorResponse) String() string {
 func (*DescribeCursorResponse) ProtoMessage() {}
 
 func (x *DescribeCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[10]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -787,7 +1048,7 @@ func (x *DescribeCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeCursorResponse.ProtoReflect.Descriptor instead.
 func (*DescribeCursorResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{10}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DescribeCursorResponse) GetCursor() *Cursor {
@@ -821,7 +1082,7 @@ type CursorLag struct {
 
 func (x *CursorLag) Reset() {
 	*x = CursorLag{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[11]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -833,7 +1094,7 @@ func (x *CursorLag) String() string {
 func (*CursorLag) ProtoMessage() {}
 
 func (x *CursorLag) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[11]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -846,7 +1107,7 @@ func (x *CursorLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorLag.ProtoReflect.Descriptor instead.
 func (*CursorLag) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{11}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CursorLag) GetRecords() uint64 {
@@ -909,7 +1170,7 @@ type AdviseRequest struct {
 
 func (x *AdviseRequest) Reset() {
 	*x = AdviseRequest{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[12]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -921,7 +1182,7 @@ func (x *AdviseRequest) String() string {
 func (*AdviseRequest) ProtoMessage() {}
 
 func (x *AdviseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[12]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -934,7 +1195,7 @@ func (x *AdviseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdviseRequest.ProtoReflect.Descriptor instead.
 func (*AdviseRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{12}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *AdviseRequest) GetAdviserShard() *ShardRef {
@@ -1050,7 +1311,7 @@ type AdviseResponse struct {
 
 func (x *AdviseResponse) Reset() {
 	*x = AdviseResponse{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[13]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1062,7 +1323,7 @@ func (x *AdviseResponse) String() string {
 func (*AdviseResponse) ProtoMessage() {}
 
 func (x *AdviseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[13]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1075,7 +1336,7 @@ func (x *AdviseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdviseResponse.ProtoReflect.Descriptor instead.
 func (*AdviseResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{13}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AdviseResponse) GetShards() []uint32 {
@@ -1109,7 +1370,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[14]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1121,7 +1382,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[14]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1134,7 +1395,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{14}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListMembersRequest) GetAdviserShard() *ShardRef {
@@ -1160,7 +1421,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[15]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1172,7 +1433,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[15]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1185,7 +1446,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{15}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListMembersResponse) GetMembers() []*GroupMember {
@@ -1216,7 +1477,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[16]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1228,7 +1489,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[16]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1241,7 +1502,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{16}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GroupMember) GetName() string {
@@ -1303,7 +1564,7 @@ const file_thalweg_v1_cursor_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x02 \x01(\x04R\n" +
-	"generation\"\xcc\x01\n" +
+	"generation\"\xfe\x01\n" +
 	"\x06Cursor\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\x04R\n" +
@@ -1313,7 +1574,25 @@ const file_thalweg_v1_cursor_proto_rawDesc = "" +
 	"\breleased\x18\x04 \x01(\bR\breleased\x12\x12\n" +
 	"\x04done\x18\x05 \x01(\tR\x04done\x12\x1a\n" +
 	"\bfinished\x18\x06 \x01(\bR\bfinished\x12*\n" +
-	"\x04note\x18\a \x01(\v2\x16.thalweg.v1.CursorNoteR\x04note\"8\n" +
+	"\x04note\x18\a \x01(\v2\x16.thalweg.v1.CursorNoteR\x04note\x120\n" +
+	"\x06counts\x18\b \x01(\v2\x18.thalweg.v1.ReaderCountsR\x06counts\"\xa3\x02\n" +
+	"\fReaderCounts\x12%\n" +
+	"\x04done\x18\x01 \x01(\v2\x11.thalweg.v1.TallyR\x04done\x12+\n" +
+	"\arefused\x18\x02 \x01(\v2\x11.thalweg.v1.TallyR\arefused\x12+\n" +
+	"\aretried\x18\x03 \x01(\v2\x11.thalweg.v1.TallyR\aretried\x12%\n" +
+	"\x04dead\x18\x04 \x01(\v2\x11.thalweg.v1.TallyR\x04dead\x12+\n" +
+	"\aexpired\x18\x05 \x01(\v2\x11.thalweg.v1.TallyR\aexpired\x12\x19\n" +
+	"\x05error\x18\x06 \x01(\tH\x00R\x05error\x88\x01\x01\x12\x19\n" +
+	"\berror_ms\x18\a \x01(\x04R\aerrorMsB\b\n" +
+	"\x06_error\":\n" +
+	"\x05Tally\x12\x18\n" +
+	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x17\n" +
+	"\alast_ms\x18\x02 \x01(\x04R\x06lastMs\"\x9c\x01\n" +
+	"\x10AddCountsRequest\x12*\n" +
+	"\x05shard\x18\x01 \x01(\v2\x14.thalweg.v1.ShardRefR\x05shard\x12*\n" +
+	"\x05group\x18\x02 \x01(\v2\x14.thalweg.v1.GroupRefR\x05group\x120\n" +
+	"\x06counts\x18\x03 \x01(\v2\x18.thalweg.v1.ReaderCountsR\x06counts\"\x13\n" +
+	"\x11AddCountsResponse\"8\n" +
 	"\n" +
 	"CursorNote\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
@@ -1330,7 +1609,7 @@ const file_thalweg_v1_cursor_proto_rawDesc = "" +
 	"\vstart_after\x18\b \x01(\tR\n" +
 	"startAfter\"A\n" +
 	"\x13ClaimCursorResponse\x12*\n" +
-	"\x06cursor\x18\x01 \x01(\v2\x12.thalweg.v1.CursorR\x06cursor\"\xf6\x01\n" +
+	"\x06cursor\x18\x01 \x01(\v2\x12.thalweg.v1.CursorR\x06cursor\"\xa8\x02\n" +
 	"\x14AdvanceCursorRequest\x12*\n" +
 	"\x05shard\x18\x01 \x01(\v2\x14.thalweg.v1.ShardRefR\x05shard\x12*\n" +
 	"\x05group\x18\x02 \x01(\v2\x14.thalweg.v1.GroupRefR\x05group\x12\x14\n" +
@@ -1338,7 +1617,8 @@ const file_thalweg_v1_cursor_proto_rawDesc = "" +
 	"\x04done\x18\x04 \x01(\tR\x04done\x12\x18\n" +
 	"\arelease\x18\x05 \x01(\bR\arelease\x12\x16\n" +
 	"\x06finish\x18\x06 \x01(\bR\x06finish\x12*\n" +
-	"\x04note\x18\a \x01(\v2\x16.thalweg.v1.CursorNoteR\x04note\"C\n" +
+	"\x04note\x18\a \x01(\v2\x16.thalweg.v1.CursorNoteR\x04note\x120\n" +
+	"\x06counts\x18\b \x01(\v2\x18.thalweg.v1.ReaderCountsR\x06counts\"C\n" +
 	"\x15AdvanceCursorResponse\x12*\n" +
 	"\x06cursor\x18\x01 \x01(\v2\x12.thalweg.v1.CursorR\x06cursor\"U\n" +
 	"\x15AdvanceCursorsRequest\x12<\n" +
@@ -1401,12 +1681,13 @@ const file_thalweg_v1_cursor_proto_rawDesc = "" +
 	"\x18MEMBER_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14MEMBER_STATE_WORKING\x10\x01\x12\x1d\n" +
 	"\x19MEMBER_STATE_DISCONNECTED\x10\x02\x12\x15\n" +
-	"\x11MEMBER_STATE_LEFT\x10\x032\xe7\x02\n" +
+	"\x11MEMBER_STATE_LEFT\x10\x032\xb1\x03\n" +
 	"\rCursorService\x12N\n" +
 	"\vClaimCursor\x12\x1e.thalweg.v1.ClaimCursorRequest\x1a\x1f.thalweg.v1.ClaimCursorResponse\x12T\n" +
 	"\rAdvanceCursor\x12 .thalweg.v1.AdvanceCursorRequest\x1a!.thalweg.v1.AdvanceCursorResponse\x12W\n" +
 	"\x0eAdvanceCursors\x12!.thalweg.v1.AdvanceCursorsRequest\x1a\".thalweg.v1.AdvanceCursorsResponse\x12W\n" +
-	"\x0eDescribeCursor\x12!.thalweg.v1.DescribeCursorRequest\x1a\".thalweg.v1.DescribeCursorResponse2\xa1\x01\n" +
+	"\x0eDescribeCursor\x12!.thalweg.v1.DescribeCursorRequest\x1a\".thalweg.v1.DescribeCursorResponse\x12H\n" +
+	"\tAddCounts\x12\x1c.thalweg.v1.AddCountsRequest\x1a\x1d.thalweg.v1.AddCountsResponse2\xa1\x01\n" +
 	"\x0eAdviserService\x12?\n" +
 	"\x06Advise\x12\x19.thalweg.v1.AdviseRequest\x1a\x1a.thalweg.v1.AdviseResponse\x12N\n" +
 	"\vListMembers\x12\x1e.thalweg.v1.ListMembersRequest\x1a\x1f.thalweg.v1.ListMembersResponseB:\n" +
@@ -1425,68 +1706,84 @@ func file_thalweg_v1_cursor_proto_rawDescGZIP() []byte {
 }
 
 var file_thalweg_v1_cursor_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_thalweg_v1_cursor_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_thalweg_v1_cursor_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_thalweg_v1_cursor_proto_goTypes = []any{
 	(MemberState)(0),               // 0: thalweg.v1.MemberState
 	(*GroupRef)(nil),               // 1: thalweg.v1.GroupRef
 	(*Cursor)(nil),                 // 2: thalweg.v1.Cursor
-	(*CursorNote)(nil),             // 3: thalweg.v1.CursorNote
-	(*ClaimCursorRequest)(nil),     // 4: thalweg.v1.ClaimCursorRequest
-	(*ClaimCursorResponse)(nil),    // 5: thalweg.v1.ClaimCursorResponse
-	(*AdvanceCursorRequest)(nil),   // 6: thalweg.v1.AdvanceCursorRequest
-	(*AdvanceCursorResponse)(nil),  // 7: thalweg.v1.AdvanceCursorResponse
-	(*AdvanceCursorsRequest)(nil),  // 8: thalweg.v1.AdvanceCursorsRequest
-	(*AdvanceCursorsResponse)(nil), // 9: thalweg.v1.AdvanceCursorsResponse
-	(*DescribeCursorRequest)(nil),  // 10: thalweg.v1.DescribeCursorRequest
-	(*DescribeCursorResponse)(nil), // 11: thalweg.v1.DescribeCursorResponse
-	(*CursorLag)(nil),              // 12: thalweg.v1.CursorLag
-	(*AdviseRequest)(nil),          // 13: thalweg.v1.AdviseRequest
-	(*AdviseResponse)(nil),         // 14: thalweg.v1.AdviseResponse
-	(*ListMembersRequest)(nil),     // 15: thalweg.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),    // 16: thalweg.v1.ListMembersResponse
-	(*GroupMember)(nil),            // 17: thalweg.v1.GroupMember
-	(*ShardRef)(nil),               // 18: thalweg.v1.ShardRef
+	(*ReaderCounts)(nil),           // 3: thalweg.v1.ReaderCounts
+	(*Tally)(nil),                  // 4: thalweg.v1.Tally
+	(*AddCountsRequest)(nil),       // 5: thalweg.v1.AddCountsRequest
+	(*AddCountsResponse)(nil),      // 6: thalweg.v1.AddCountsResponse
+	(*CursorNote)(nil),             // 7: thalweg.v1.CursorNote
+	(*ClaimCursorRequest)(nil),     // 8: thalweg.v1.ClaimCursorRequest
+	(*ClaimCursorResponse)(nil),    // 9: thalweg.v1.ClaimCursorResponse
+	(*AdvanceCursorRequest)(nil),   // 10: thalweg.v1.AdvanceCursorRequest
+	(*AdvanceCursorResponse)(nil),  // 11: thalweg.v1.AdvanceCursorResponse
+	(*AdvanceCursorsRequest)(nil),  // 12: thalweg.v1.AdvanceCursorsRequest
+	(*AdvanceCursorsResponse)(nil), // 13: thalweg.v1.AdvanceCursorsResponse
+	(*DescribeCursorRequest)(nil),  // 14: thalweg.v1.DescribeCursorRequest
+	(*DescribeCursorResponse)(nil), // 15: thalweg.v1.DescribeCursorResponse
+	(*CursorLag)(nil),              // 16: thalweg.v1.CursorLag
+	(*AdviseRequest)(nil),          // 17: thalweg.v1.AdviseRequest
+	(*AdviseResponse)(nil),         // 18: thalweg.v1.AdviseResponse
+	(*ListMembersRequest)(nil),     // 19: thalweg.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),    // 20: thalweg.v1.ListMembersResponse
+	(*GroupMember)(nil),            // 21: thalweg.v1.GroupMember
+	(*ShardRef)(nil),               // 22: thalweg.v1.ShardRef
 }
 var file_thalweg_v1_cursor_proto_depIdxs = []int32{
-	3,  // 0: thalweg.v1.Cursor.note:type_name -> thalweg.v1.CursorNote
-	18, // 1: thalweg.v1.ClaimCursorRequest.shard:type_name -> thalweg.v1.ShardRef
-	1,  // 2: thalweg.v1.ClaimCursorRequest.group:type_name -> thalweg.v1.GroupRef
-	1,  // 3: thalweg.v1.ClaimCursorRequest.known_groups:type_name -> thalweg.v1.GroupRef
-	2,  // 4: thalweg.v1.ClaimCursorResponse.cursor:type_name -> thalweg.v1.Cursor
-	18, // 5: thalweg.v1.AdvanceCursorRequest.shard:type_name -> thalweg.v1.ShardRef
-	1,  // 6: thalweg.v1.AdvanceCursorRequest.group:type_name -> thalweg.v1.GroupRef
-	3,  // 7: thalweg.v1.AdvanceCursorRequest.note:type_name -> thalweg.v1.CursorNote
-	2,  // 8: thalweg.v1.AdvanceCursorResponse.cursor:type_name -> thalweg.v1.Cursor
-	6,  // 9: thalweg.v1.AdvanceCursorsRequest.advances:type_name -> thalweg.v1.AdvanceCursorRequest
-	7,  // 10: thalweg.v1.AdvanceCursorsResponse.answers:type_name -> thalweg.v1.AdvanceCursorResponse
-	18, // 11: thalweg.v1.DescribeCursorRequest.shard:type_name -> thalweg.v1.ShardRef
-	1,  // 12: thalweg.v1.DescribeCursorRequest.group:type_name -> thalweg.v1.GroupRef
-	2,  // 13: thalweg.v1.DescribeCursorResponse.cursor:type_name -> thalweg.v1.Cursor
-	12, // 14: thalweg.v1.DescribeCursorResponse.lag:type_name -> thalweg.v1.CursorLag
-	18, // 15: thalweg.v1.AdviseRequest.adviser_shard:type_name -> thalweg.v1.ShardRef
-	1,  // 16: thalweg.v1.AdviseRequest.group:type_name -> thalweg.v1.GroupRef
-	0,  // 17: thalweg.v1.AdviseRequest.state:type_name -> thalweg.v1.MemberState
-	18, // 18: thalweg.v1.ListMembersRequest.adviser_shard:type_name -> thalweg.v1.ShardRef
-	1,  // 19: thalweg.v1.ListMembersRequest.group:type_name -> thalweg.v1.GroupRef
-	17, // 20: thalweg.v1.ListMembersResponse.members:type_name -> thalweg.v1.GroupMember
-	0,  // 21: thalweg.v1.GroupMember.state:type_name -> thalweg.v1.MemberState
-	4,  // 22: thalweg.v1.CursorService.ClaimCursor:input_type -> thalweg.v1.ClaimCursorRequest
-	6,  // 23: thalweg.v1.CursorService.AdvanceCursor:input_type -> thalweg.v1.AdvanceCursorRequest
-	8,  // 24: thalweg.v1.CursorService.AdvanceCursors:input_type -> thalweg.v1.AdvanceCursorsRequest
-	10, // 25: thalweg.v1.CursorService.DescribeCursor:input_type -> thalweg.v1.DescribeCursorRequest
-	13, // 26: thalweg.v1.AdviserService.Advise:input_type -> thalweg.v1.AdviseRequest
-	15, // 27: thalweg.v1.AdviserService.ListMembers:input_type -> thalweg.v1.ListMembersRequest
-	5,  // 28: thalweg.v1.CursorService.ClaimCursor:output_type -> thalweg.v1.ClaimCursorResponse
-	7,  // 29: thalweg.v1.CursorService.AdvanceCursor:output_type -> thalweg.v1.AdvanceCursorResponse
-	9,  // 30: thalweg.v1.CursorService.AdvanceCursors:output_type -> thalweg.v1.AdvanceCursorsResponse
-	11, // 31: thalweg.v1.CursorService.DescribeCursor:output_type -> thalweg.v1.DescribeCursorResponse
-	14, // 32: thalweg.v1.AdviserService.Advise:output_type -> thalweg.v1.AdviseResponse
-	16, // 33: thalweg.v1.AdviserService.ListMembers:output_type -> thalweg.v1.ListMembersResponse
-	28, // [28:34] is the sub-list for method output_type
-	22, // [22:28] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	7,  // 0: thalweg.v1.Cursor.note:type_name -> thalweg.v1.CursorNote
+	3,  // 1: thalweg.v1.Cursor.counts:type_name -> thalweg.v1.ReaderCounts
+	4,  // 2: thalweg.v1.ReaderCounts.done:type_name -> thalweg.v1.Tally
+	4,  // 3: thalweg.v1.ReaderCounts.refused:type_name -> thalweg.v1.Tally
+	4,  // 4: thalweg.v1.ReaderCounts.retried:type_name -> thalweg.v1.Tally
+	4,  // 5: thalweg.v1.ReaderCounts.dead:type_name -> thalweg.v1.Tally
+	4,  // 6: thalweg.v1.ReaderCounts.expired:type_name -> thalweg.v1.Tally
+	22, // 7: thalweg.v1.AddCountsRequest.shard:type_name -> thalweg.v1.ShardRef
+	1,  // 8: thalweg.v1.AddCountsRequest.group:type_name -> thalweg.v1.GroupRef
+	3,  // 9: thalweg.v1.AddCountsRequest.counts:type_name -> thalweg.v1.ReaderCounts
+	22, // 10: thalweg.v1.ClaimCursorRequest.shard:type_name -> thalweg.v1.ShardRef
+	1,  // 11: thalweg.v1.ClaimCursorRequest.group:type_name -> thalweg.v1.GroupRef
+	1,  // 12: thalweg.v1.ClaimCursorRequest.known_groups:type_name -> thalweg.v1.GroupRef
+	2,  // 13: thalweg.v1.ClaimCursorResponse.cursor:type_name -> thalweg.v1.Cursor
+	22, // 14: thalweg.v1.AdvanceCursorRequest.shard:type_name -> thalweg.v1.ShardRef
+	1,  // 15: thalweg.v1.AdvanceCursorRequest.group:type_name -> thalweg.v1.GroupRef
+	7,  // 16: thalweg.v1.AdvanceCursorRequest.note:type_name -> thalweg.v1.CursorNote
+	3,  // 17: thalweg.v1.AdvanceCursorRequest.counts:type_name -> thalweg.v1.ReaderCounts
+	2,  // 18: thalweg.v1.AdvanceCursorResponse.cursor:type_name -> thalweg.v1.Cursor
+	10, // 19: thalweg.v1.AdvanceCursorsRequest.advances:type_name -> thalweg.v1.AdvanceCursorRequest
+	11, // 20: thalweg.v1.AdvanceCursorsResponse.answers:type_name -> thalweg.v1.AdvanceCursorResponse
+	22, // 21: thalweg.v1.DescribeCursorRequest.shard:type_name -> thalweg.v1.ShardRef
+	1,  // 22: thalweg.v1.DescribeCursorRequest.group:type_name -> thalweg.v1.GroupRef
+	2,  // 23: thalweg.v1.DescribeCursorResponse.cursor:type_name -> thalweg.v1.Cursor
+	16, // 24: thalweg.v1.DescribeCursorResponse.lag:type_name -> thalweg.v1.CursorLag
+	22, // 25: thalweg.v1.AdviseRequest.adviser_shard:type_name -> thalweg.v1.ShardRef
+	1,  // 26: thalweg.v1.AdviseRequest.group:type_name -> thalweg.v1.GroupRef
+	0,  // 27: thalweg.v1.AdviseRequest.state:type_name -> thalweg.v1.MemberState
+	22, // 28: thalweg.v1.ListMembersRequest.adviser_shard:type_name -> thalweg.v1.ShardRef
+	1,  // 29: thalweg.v1.ListMembersRequest.group:type_name -> thalweg.v1.GroupRef
+	21, // 30: thalweg.v1.ListMembersResponse.members:type_name -> thalweg.v1.GroupMember
+	0,  // 31: thalweg.v1.GroupMember.state:type_name -> thalweg.v1.MemberState
+	8,  // 32: thalweg.v1.CursorService.ClaimCursor:input_type -> thalweg.v1.ClaimCursorRequest
+	10, // 33: thalweg.v1.CursorService.AdvanceCursor:input_type -> thalweg.v1.AdvanceCursorRequest
+	12, // 34: thalweg.v1.CursorService.AdvanceCursors:input_type -> thalweg.v1.AdvanceCursorsRequest
+	14, // 35: thalweg.v1.CursorService.DescribeCursor:input_type -> thalweg.v1.DescribeCursorRequest
+	5,  // 36: thalweg.v1.CursorService.AddCounts:input_type -> thalweg.v1.AddCountsRequest
+	17, // 37: thalweg.v1.AdviserService.Advise:input_type -> thalweg.v1.AdviseRequest
+	19, // 38: thalweg.v1.AdviserService.ListMembers:input_type -> thalweg.v1.ListMembersRequest
+	9,  // 39: thalweg.v1.CursorService.ClaimCursor:output_type -> thalweg.v1.ClaimCursorResponse
+	11, // 40: thalweg.v1.CursorService.AdvanceCursor:output_type -> thalweg.v1.AdvanceCursorResponse
+	13, // 41: thalweg.v1.CursorService.AdvanceCursors:output_type -> thalweg.v1.AdvanceCursorsResponse
+	15, // 42: thalweg.v1.CursorService.DescribeCursor:output_type -> thalweg.v1.DescribeCursorResponse
+	6,  // 43: thalweg.v1.CursorService.AddCounts:output_type -> thalweg.v1.AddCountsResponse
+	18, // 44: thalweg.v1.AdviserService.Advise:output_type -> thalweg.v1.AdviseResponse
+	20, // 45: thalweg.v1.AdviserService.ListMembers:output_type -> thalweg.v1.ListMembersResponse
+	39, // [39:46] is the sub-list for method output_type
+	32, // [32:39] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_cursor_proto_init() }
@@ -1495,13 +1792,14 @@ func file_thalweg_v1_cursor_proto_init() {
 		return
 	}
 	file_thalweg_v1_record_proto_init()
+	file_thalweg_v1_cursor_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_cursor_proto_rawDesc), len(file_thalweg_v1_cursor_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   17,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

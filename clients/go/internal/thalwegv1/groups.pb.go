@@ -2345,10 +2345,13 @@ type Queue struct {
 	StreamName string                 `protobuf:"bytes,2,opt,name=stream_name,json=streamName,proto3" json:"stream_name,omitempty"`
 	Settings   *QueueSettings         `protobuf:"bytes,3,opt,name=settings,proto3" json:"settings,omitempty"`
 	// Tells it from an earlier queue of the same name, in the form of a UUID. It is the end of the queue's ARN.
-	Id            string            `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`
-	CreatedMs     uint64            `protobuf:"varint,5,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
+	Id        string `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`
+	CreatedMs uint64 `protobuf:"varint,5,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
+	// The access key that created it, `operator`, or the address of a caller without a key. Empty if that is unknown.
+	CreatedBy     string            `protobuf:"bytes,40,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`
 	Start         *GroupStart       `protobuf:"bytes,6,opt,name=start,proto3" json:"start,omitempty"`
 	Tags          map[string]string `protobuf:"bytes,7,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Paused        bool              `protobuf:"varint,8,opt,name=paused,proto3" json:"paused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2418,6 +2421,13 @@ func (x *Queue) GetCreatedMs() uint64 {
 	return 0
 }
 
+func (x *Queue) GetCreatedBy() string {
+	if x != nil {
+		return x.CreatedBy
+	}
+	return ""
+}
+
 func (x *Queue) GetStart() *GroupStart {
 	if x != nil {
 		return x.Start
@@ -2430,6 +2440,13 @@ func (x *Queue) GetTags() map[string]string {
 		return x.Tags
 	}
 	return nil
+}
+
+func (x *Queue) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
 }
 
 type CreateQueueRequest struct {
@@ -2685,6 +2702,103 @@ func (x *UpdateQueueResponse) GetQueue() *Queue {
 	return nil
 }
 
+type PauseQueueRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Queue string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	// False resumes it.
+	Paused        bool `protobuf:"varint,2,opt,name=paused,proto3" json:"paused,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PauseQueueRequest) Reset() {
+	*x = PauseQueueRequest{}
+	mi := &file_thalweg_v1_groups_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PauseQueueRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PauseQueueRequest) ProtoMessage() {}
+
+func (x *PauseQueueRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_groups_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PauseQueueRequest.ProtoReflect.Descriptor instead.
+func (*PauseQueueRequest) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *PauseQueueRequest) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *PauseQueueRequest) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
+}
+
+type PauseQueueResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Queue         *Queue                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PauseQueueResponse) Reset() {
+	*x = PauseQueueResponse{}
+	mi := &file_thalweg_v1_groups_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PauseQueueResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PauseQueueResponse) ProtoMessage() {}
+
+func (x *PauseQueueResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_groups_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PauseQueueResponse.ProtoReflect.Descriptor instead.
+func (*PauseQueueResponse) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *PauseQueueResponse) GetQueue() *Queue {
+	if x != nil {
+		return x.Queue
+	}
+	return nil
+}
+
 type DescribeQueueRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Queue string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
@@ -2696,7 +2810,7 @@ type DescribeQueueRequest struct {
 
 func (x *DescribeQueueRequest) Reset() {
 	*x = DescribeQueueRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[36]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2708,7 +2822,7 @@ func (x *DescribeQueueRequest) String() string {
 func (*DescribeQueueRequest) ProtoMessage() {}
 
 func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[36]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2721,7 +2835,7 @@ func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueRequest.ProtoReflect.Descriptor instead.
 func (*DescribeQueueRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{36}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *DescribeQueueRequest) GetQueue() string {
@@ -2753,7 +2867,7 @@ type DescribeQueueResponse struct {
 
 func (x *DescribeQueueResponse) Reset() {
 	*x = DescribeQueueResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[37]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2765,7 +2879,7 @@ func (x *DescribeQueueResponse) String() string {
 func (*DescribeQueueResponse) ProtoMessage() {}
 
 func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[37]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2778,7 +2892,7 @@ func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueResponse.ProtoReflect.Descriptor instead.
 func (*DescribeQueueResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{37}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *DescribeQueueResponse) GetQueue() *Queue {
@@ -2829,7 +2943,7 @@ type QueueCounts struct {
 
 func (x *QueueCounts) Reset() {
 	*x = QueueCounts{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[38]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2841,7 +2955,7 @@ func (x *QueueCounts) String() string {
 func (*QueueCounts) ProtoMessage() {}
 
 func (x *QueueCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[38]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2854,7 +2968,7 @@ func (x *QueueCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueCounts.ProtoReflect.Descriptor instead.
 func (*QueueCounts) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{38}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *QueueCounts) GetVisible() uint64 {
@@ -2909,7 +3023,7 @@ type ListQueuesRequest struct {
 
 func (x *ListQueuesRequest) Reset() {
 	*x = ListQueuesRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[39]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2921,7 +3035,7 @@ func (x *ListQueuesRequest) String() string {
 func (*ListQueuesRequest) ProtoMessage() {}
 
 func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[39]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2934,7 +3048,7 @@ func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesRequest.ProtoReflect.Descriptor instead.
 func (*ListQueuesRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{39}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ListQueuesRequest) GetStreamName() string {
@@ -2953,7 +3067,7 @@ type ListQueuesResponse struct {
 
 func (x *ListQueuesResponse) Reset() {
 	*x = ListQueuesResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[40]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2965,7 +3079,7 @@ func (x *ListQueuesResponse) String() string {
 func (*ListQueuesResponse) ProtoMessage() {}
 
 func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[40]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2978,7 +3092,7 @@ func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesResponse.ProtoReflect.Descriptor instead.
 func (*ListQueuesResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{40}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ListQueuesResponse) GetQueues() []*Queue {
@@ -2998,7 +3112,7 @@ type SeekQueueRequest struct {
 
 func (x *SeekQueueRequest) Reset() {
 	*x = SeekQueueRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[41]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3010,7 +3124,7 @@ func (x *SeekQueueRequest) String() string {
 func (*SeekQueueRequest) ProtoMessage() {}
 
 func (x *SeekQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[41]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3023,7 +3137,7 @@ func (x *SeekQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekQueueRequest.ProtoReflect.Descriptor instead.
 func (*SeekQueueRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{41}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SeekQueueRequest) GetQueue() string {
@@ -3049,7 +3163,7 @@ type SeekQueueResponse struct {
 
 func (x *SeekQueueResponse) Reset() {
 	*x = SeekQueueResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[42]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3061,7 +3175,7 @@ func (x *SeekQueueResponse) String() string {
 func (*SeekQueueResponse) ProtoMessage() {}
 
 func (x *SeekQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[42]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3074,7 +3188,7 @@ func (x *SeekQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekQueueResponse.ProtoReflect.Descriptor instead.
 func (*SeekQueueResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{42}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SeekQueueResponse) GetQueue() *Queue {
@@ -3093,7 +3207,7 @@ type DeleteQueueRequest struct {
 
 func (x *DeleteQueueRequest) Reset() {
 	*x = DeleteQueueRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[43]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3105,7 +3219,7 @@ func (x *DeleteQueueRequest) String() string {
 func (*DeleteQueueRequest) ProtoMessage() {}
 
 func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[43]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3118,7 +3232,7 @@ func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueRequest.ProtoReflect.Descriptor instead.
 func (*DeleteQueueRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{43}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *DeleteQueueRequest) GetQueue() string {
@@ -3136,7 +3250,7 @@ type DeleteQueueResponse struct {
 
 func (x *DeleteQueueResponse) Reset() {
 	*x = DeleteQueueResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[44]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3148,7 +3262,7 @@ func (x *DeleteQueueResponse) String() string {
 func (*DeleteQueueResponse) ProtoMessage() {}
 
 func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[44]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3161,7 +3275,7 @@ func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueResponse.ProtoReflect.Descriptor instead.
 func (*DeleteQueueResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{44}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{46}
 }
 
 type ReceiveRequest struct {
@@ -3184,7 +3298,7 @@ type ReceiveRequest struct {
 
 func (x *ReceiveRequest) Reset() {
 	*x = ReceiveRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[45]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3196,7 +3310,7 @@ func (x *ReceiveRequest) String() string {
 func (*ReceiveRequest) ProtoMessage() {}
 
 func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[45]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3209,7 +3323,7 @@ func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveRequest.ProtoReflect.Descriptor instead.
 func (*ReceiveRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{45}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ReceiveRequest) GetQueue() string {
@@ -3268,7 +3382,7 @@ type ReceiveResponse struct {
 
 func (x *ReceiveResponse) Reset() {
 	*x = ReceiveResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[46]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3280,7 +3394,7 @@ func (x *ReceiveResponse) String() string {
 func (*ReceiveResponse) ProtoMessage() {}
 
 func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[46]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3293,7 +3407,7 @@ func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveResponse.ProtoReflect.Descriptor instead.
 func (*ReceiveResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{46}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ReceiveResponse) GetRecords() []*ReceivedRecord {
@@ -3336,7 +3450,7 @@ type ReceivedRecord struct {
 
 func (x *ReceivedRecord) Reset() {
 	*x = ReceivedRecord{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[47]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3348,7 +3462,7 @@ func (x *ReceivedRecord) String() string {
 func (*ReceivedRecord) ProtoMessage() {}
 
 func (x *ReceivedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[47]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3361,7 +3475,7 @@ func (x *ReceivedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceivedRecord.ProtoReflect.Descriptor instead.
 func (*ReceivedRecord) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{47}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ReceivedRecord) GetReceipt() string {
@@ -3419,7 +3533,7 @@ type AckRequest struct {
 
 func (x *AckRequest) Reset() {
 	*x = AckRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[48]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3431,7 +3545,7 @@ func (x *AckRequest) String() string {
 func (*AckRequest) ProtoMessage() {}
 
 func (x *AckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[48]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3444,7 +3558,7 @@ func (x *AckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckRequest.ProtoReflect.Descriptor instead.
 func (*AckRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{48}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *AckRequest) GetQueue() string {
@@ -3481,7 +3595,7 @@ type ExtendRequest struct {
 
 func (x *ExtendRequest) Reset() {
 	*x = ExtendRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[49]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3493,7 +3607,7 @@ func (x *ExtendRequest) String() string {
 func (*ExtendRequest) ProtoMessage() {}
 
 func (x *ExtendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[49]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3506,7 +3620,7 @@ func (x *ExtendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendRequest.ProtoReflect.Descriptor instead.
 func (*ExtendRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{49}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ExtendRequest) GetQueue() string {
@@ -3555,7 +3669,7 @@ type RejectRequest struct {
 
 func (x *RejectRequest) Reset() {
 	*x = RejectRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[50]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3567,7 +3681,7 @@ func (x *RejectRequest) String() string {
 func (*RejectRequest) ProtoMessage() {}
 
 func (x *RejectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[50]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3580,7 +3694,7 @@ func (x *RejectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectRequest.ProtoReflect.Descriptor instead.
 func (*RejectRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{50}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RejectRequest) GetQueue() string {
@@ -3636,7 +3750,7 @@ type RestoreRequest struct {
 
 func (x *RestoreRequest) Reset() {
 	*x = RestoreRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[51]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3648,7 +3762,7 @@ func (x *RestoreRequest) String() string {
 func (*RestoreRequest) ProtoMessage() {}
 
 func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[51]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3661,7 +3775,7 @@ func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRequest.ProtoReflect.Descriptor instead.
 func (*RestoreRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{51}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RestoreRequest) GetQueue() string {
@@ -3688,7 +3802,7 @@ type ReceiptsResponse struct {
 
 func (x *ReceiptsResponse) Reset() {
 	*x = ReceiptsResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[52]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3700,7 +3814,7 @@ func (x *ReceiptsResponse) String() string {
 func (*ReceiptsResponse) ProtoMessage() {}
 
 func (x *ReceiptsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[52]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3713,7 +3827,7 @@ func (x *ReceiptsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiptsResponse.ProtoReflect.Descriptor instead.
 func (*ReceiptsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{52}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ReceiptsResponse) GetFailed() []*FailedReceipt {
@@ -3735,7 +3849,7 @@ type FailedReceipt struct {
 
 func (x *FailedReceipt) Reset() {
 	*x = FailedReceipt{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[53]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3747,7 +3861,7 @@ func (x *FailedReceipt) String() string {
 func (*FailedReceipt) ProtoMessage() {}
 
 func (x *FailedReceipt) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[53]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3760,7 +3874,7 @@ func (x *FailedReceipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailedReceipt.ProtoReflect.Descriptor instead.
 func (*FailedReceipt) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{53}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *FailedReceipt) GetIndex() uint32 {
@@ -3952,7 +4066,7 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"\rvisibility_ms\x18\x01 \x01(\x04H\x00R\fvisibilityMs\x88\x01\x01\x12&\n" +
 	"\fmax_receives\x18\x02 \x01(\rH\x01R\vmaxReceives\x88\x01\x01B\x10\n" +
 	"\x0e_visibility_msB\x0f\n" +
-	"\r_max_receives\"\xba\x02\n" +
+	"\r_max_receives\"\xf1\x02\n" +
 	"\x05Queue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
 	"\vstream_name\x18\x02 \x01(\tR\n" +
@@ -3960,9 +4074,12 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"\bsettings\x18\x03 \x01(\v2\x19.thalweg.v1.QueueSettingsR\bsettings\x12\x0e\n" +
 	"\x02id\x18\x04 \x01(\tR\x02id\x12\x1d\n" +
 	"\n" +
-	"created_ms\x18\x05 \x01(\x04R\tcreatedMs\x12,\n" +
+	"created_ms\x18\x05 \x01(\x04R\tcreatedMs\x12\x1d\n" +
+	"\n" +
+	"created_by\x18( \x01(\tR\tcreatedBy\x12,\n" +
 	"\x05start\x18\x06 \x01(\v2\x16.thalweg.v1.GroupStartR\x05start\x12/\n" +
-	"\x04tags\x18\a \x03(\v2\x1b.thalweg.v1.Queue.TagsEntryR\x04tags\x1a7\n" +
+	"\x04tags\x18\a \x03(\v2\x1b.thalweg.v1.Queue.TagsEntryR\x04tags\x12\x16\n" +
+	"\x06paused\x18\b \x01(\bR\x06paused\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc6\x02\n" +
@@ -3991,6 +4108,11 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\">\n" +
 	"\x13UpdateQueueResponse\x12'\n" +
+	"\x05queue\x18\x01 \x01(\v2\x11.thalweg.v1.QueueR\x05queue\"A\n" +
+	"\x11PauseQueueRequest\x12\x14\n" +
+	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x16\n" +
+	"\x06paused\x18\x02 \x01(\bR\x06paused\"=\n" +
+	"\x12PauseQueueResponse\x12'\n" +
 	"\x05queue\x18\x01 \x01(\v2\x11.thalweg.v1.QueueR\x05queue\"S\n" +
 	"\x14DescribeQueueRequest\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12%\n" +
@@ -4086,10 +4208,12 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"ListGroups\x12\x1d.thalweg.v1.ListGroupsRequest\x1a\x1e.thalweg.v1.ListGroupsResponse\x12H\n" +
 	"\tSeekGroup\x12\x1c.thalweg.v1.SeekGroupRequest\x1a\x1d.thalweg.v1.SeekGroupResponse\x12N\n" +
 	"\vDeleteGroup\x12\x1e.thalweg.v1.DeleteGroupRequest\x1a\x1f.thalweg.v1.DeleteGroupResponse\x12=\n" +
-	"\x04Work\x12\x17.thalweg.v1.WorkRequest\x1a\x18.thalweg.v1.WorkResponse(\x010\x012\x93\a\n" +
+	"\x04Work\x12\x17.thalweg.v1.WorkRequest\x1a\x18.thalweg.v1.WorkResponse(\x010\x012\xe0\a\n" +
 	"\fQueueService\x12N\n" +
 	"\vCreateQueue\x12\x1e.thalweg.v1.CreateQueueRequest\x1a\x1f.thalweg.v1.CreateQueueResponse\x12N\n" +
-	"\vUpdateQueue\x12\x1e.thalweg.v1.UpdateQueueRequest\x1a\x1f.thalweg.v1.UpdateQueueResponse\x12T\n" +
+	"\vUpdateQueue\x12\x1e.thalweg.v1.UpdateQueueRequest\x1a\x1f.thalweg.v1.UpdateQueueResponse\x12K\n" +
+	"\n" +
+	"PauseQueue\x12\x1d.thalweg.v1.PauseQueueRequest\x1a\x1e.thalweg.v1.PauseQueueResponse\x12T\n" +
 	"\rDescribeQueue\x12 .thalweg.v1.DescribeQueueRequest\x1a!.thalweg.v1.DescribeQueueResponse\x12K\n" +
 	"\n" +
 	"ListQueues\x12\x1d.thalweg.v1.ListQueuesRequest\x1a\x1e.thalweg.v1.ListQueuesResponse\x12H\n" +
@@ -4116,7 +4240,7 @@ func file_thalweg_v1_groups_proto_rawDescGZIP() []byte {
 }
 
 var file_thalweg_v1_groups_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_thalweg_v1_groups_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
+var file_thalweg_v1_groups_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
 var file_thalweg_v1_groups_proto_goTypes = []any{
 	(GroupShardState)(0),            // 0: thalweg.v1.GroupShardState
 	(ReceiptFailure)(0),             // 1: thalweg.v1.ReceiptFailure
@@ -4156,28 +4280,30 @@ var file_thalweg_v1_groups_proto_goTypes = []any{
 	(*CreateQueueResponse)(nil),     // 35: thalweg.v1.CreateQueueResponse
 	(*UpdateQueueRequest)(nil),      // 36: thalweg.v1.UpdateQueueRequest
 	(*UpdateQueueResponse)(nil),     // 37: thalweg.v1.UpdateQueueResponse
-	(*DescribeQueueRequest)(nil),    // 38: thalweg.v1.DescribeQueueRequest
-	(*DescribeQueueResponse)(nil),   // 39: thalweg.v1.DescribeQueueResponse
-	(*QueueCounts)(nil),             // 40: thalweg.v1.QueueCounts
-	(*ListQueuesRequest)(nil),       // 41: thalweg.v1.ListQueuesRequest
-	(*ListQueuesResponse)(nil),      // 42: thalweg.v1.ListQueuesResponse
-	(*SeekQueueRequest)(nil),        // 43: thalweg.v1.SeekQueueRequest
-	(*SeekQueueResponse)(nil),       // 44: thalweg.v1.SeekQueueResponse
-	(*DeleteQueueRequest)(nil),      // 45: thalweg.v1.DeleteQueueRequest
-	(*DeleteQueueResponse)(nil),     // 46: thalweg.v1.DeleteQueueResponse
-	(*ReceiveRequest)(nil),          // 47: thalweg.v1.ReceiveRequest
-	(*ReceiveResponse)(nil),         // 48: thalweg.v1.ReceiveResponse
-	(*ReceivedRecord)(nil),          // 49: thalweg.v1.ReceivedRecord
-	(*AckRequest)(nil),              // 50: thalweg.v1.AckRequest
-	(*ExtendRequest)(nil),           // 51: thalweg.v1.ExtendRequest
-	(*RejectRequest)(nil),           // 52: thalweg.v1.RejectRequest
-	(*RestoreRequest)(nil),          // 53: thalweg.v1.RestoreRequest
-	(*ReceiptsResponse)(nil),        // 54: thalweg.v1.ReceiptsResponse
-	(*FailedReceipt)(nil),           // 55: thalweg.v1.FailedReceipt
-	nil,                             // 56: thalweg.v1.Queue.TagsEntry
-	nil,                             // 57: thalweg.v1.CreateQueueRequest.TagsEntry
-	nil,                             // 58: thalweg.v1.UpdateQueueRequest.SetTagsEntry
-	(*GroupMember)(nil),             // 59: thalweg.v1.GroupMember
+	(*PauseQueueRequest)(nil),       // 38: thalweg.v1.PauseQueueRequest
+	(*PauseQueueResponse)(nil),      // 39: thalweg.v1.PauseQueueResponse
+	(*DescribeQueueRequest)(nil),    // 40: thalweg.v1.DescribeQueueRequest
+	(*DescribeQueueResponse)(nil),   // 41: thalweg.v1.DescribeQueueResponse
+	(*QueueCounts)(nil),             // 42: thalweg.v1.QueueCounts
+	(*ListQueuesRequest)(nil),       // 43: thalweg.v1.ListQueuesRequest
+	(*ListQueuesResponse)(nil),      // 44: thalweg.v1.ListQueuesResponse
+	(*SeekQueueRequest)(nil),        // 45: thalweg.v1.SeekQueueRequest
+	(*SeekQueueResponse)(nil),       // 46: thalweg.v1.SeekQueueResponse
+	(*DeleteQueueRequest)(nil),      // 47: thalweg.v1.DeleteQueueRequest
+	(*DeleteQueueResponse)(nil),     // 48: thalweg.v1.DeleteQueueResponse
+	(*ReceiveRequest)(nil),          // 49: thalweg.v1.ReceiveRequest
+	(*ReceiveResponse)(nil),         // 50: thalweg.v1.ReceiveResponse
+	(*ReceivedRecord)(nil),          // 51: thalweg.v1.ReceivedRecord
+	(*AckRequest)(nil),              // 52: thalweg.v1.AckRequest
+	(*ExtendRequest)(nil),           // 53: thalweg.v1.ExtendRequest
+	(*RejectRequest)(nil),           // 54: thalweg.v1.RejectRequest
+	(*RestoreRequest)(nil),          // 55: thalweg.v1.RestoreRequest
+	(*ReceiptsResponse)(nil),        // 56: thalweg.v1.ReceiptsResponse
+	(*FailedReceipt)(nil),           // 57: thalweg.v1.FailedReceipt
+	nil,                             // 58: thalweg.v1.Queue.TagsEntry
+	nil,                             // 59: thalweg.v1.CreateQueueRequest.TagsEntry
+	nil,                             // 60: thalweg.v1.UpdateQueueRequest.SetTagsEntry
+	(*GroupMember)(nil),             // 61: thalweg.v1.GroupMember
 }
 var file_thalweg_v1_groups_proto_depIdxs = []int32{
 	2,  // 0: thalweg.v1.Group.start:type_name -> thalweg.v1.GroupStart
@@ -4192,7 +4318,7 @@ var file_thalweg_v1_groups_proto_depIdxs = []int32{
 	2,  // 9: thalweg.v1.DescribeGroupRequest.if_moved_to:type_name -> thalweg.v1.GroupStart
 	8,  // 10: thalweg.v1.DescribeGroupRequest.if_shard_moved_to:type_name -> thalweg.v1.ShardStart
 	3,  // 11: thalweg.v1.DescribeGroupResponse.group:type_name -> thalweg.v1.Group
-	59, // 12: thalweg.v1.DescribeGroupResponse.members:type_name -> thalweg.v1.GroupMember
+	61, // 12: thalweg.v1.DescribeGroupResponse.members:type_name -> thalweg.v1.GroupMember
 	15, // 13: thalweg.v1.DescribeGroupResponse.shards:type_name -> thalweg.v1.GroupShard
 	0,  // 14: thalweg.v1.GroupShard.state:type_name -> thalweg.v1.GroupShardState
 	17, // 15: thalweg.v1.WorkRequest.join:type_name -> thalweg.v1.Join
@@ -4209,64 +4335,67 @@ var file_thalweg_v1_groups_proto_depIdxs = []int32{
 	31, // 26: thalweg.v1.PeekDeadLettersResponse.letters:type_name -> thalweg.v1.PeekedDeadLetter
 	32, // 27: thalweg.v1.Queue.settings:type_name -> thalweg.v1.QueueSettings
 	2,  // 28: thalweg.v1.Queue.start:type_name -> thalweg.v1.GroupStart
-	56, // 29: thalweg.v1.Queue.tags:type_name -> thalweg.v1.Queue.TagsEntry
+	58, // 29: thalweg.v1.Queue.tags:type_name -> thalweg.v1.Queue.TagsEntry
 	32, // 30: thalweg.v1.CreateQueueRequest.settings:type_name -> thalweg.v1.QueueSettings
 	2,  // 31: thalweg.v1.CreateQueueRequest.start:type_name -> thalweg.v1.GroupStart
-	57, // 32: thalweg.v1.CreateQueueRequest.tags:type_name -> thalweg.v1.CreateQueueRequest.TagsEntry
+	59, // 32: thalweg.v1.CreateQueueRequest.tags:type_name -> thalweg.v1.CreateQueueRequest.TagsEntry
 	33, // 33: thalweg.v1.CreateQueueResponse.queue:type_name -> thalweg.v1.Queue
 	32, // 34: thalweg.v1.UpdateQueueRequest.settings:type_name -> thalweg.v1.QueueSettings
-	58, // 35: thalweg.v1.UpdateQueueRequest.set_tags:type_name -> thalweg.v1.UpdateQueueRequest.SetTagsEntry
+	60, // 35: thalweg.v1.UpdateQueueRequest.set_tags:type_name -> thalweg.v1.UpdateQueueRequest.SetTagsEntry
 	33, // 36: thalweg.v1.UpdateQueueResponse.queue:type_name -> thalweg.v1.Queue
-	33, // 37: thalweg.v1.DescribeQueueResponse.queue:type_name -> thalweg.v1.Queue
-	40, // 38: thalweg.v1.DescribeQueueResponse.counts:type_name -> thalweg.v1.QueueCounts
-	33, // 39: thalweg.v1.ListQueuesResponse.queues:type_name -> thalweg.v1.Queue
-	2,  // 40: thalweg.v1.SeekQueueRequest.start:type_name -> thalweg.v1.GroupStart
-	33, // 41: thalweg.v1.SeekQueueResponse.queue:type_name -> thalweg.v1.Queue
-	49, // 42: thalweg.v1.ReceiveResponse.records:type_name -> thalweg.v1.ReceivedRecord
-	24, // 43: thalweg.v1.ReceivedRecord.records:type_name -> thalweg.v1.WorkRecord
-	55, // 44: thalweg.v1.ReceiptsResponse.failed:type_name -> thalweg.v1.FailedReceipt
-	1,  // 45: thalweg.v1.FailedReceipt.failure:type_name -> thalweg.v1.ReceiptFailure
-	4,  // 46: thalweg.v1.GroupService.CreateGroup:input_type -> thalweg.v1.CreateGroupRequest
-	13, // 47: thalweg.v1.GroupService.DescribeGroup:input_type -> thalweg.v1.DescribeGroupRequest
-	6,  // 48: thalweg.v1.GroupService.ListGroups:input_type -> thalweg.v1.ListGroupsRequest
-	9,  // 49: thalweg.v1.GroupService.SeekGroup:input_type -> thalweg.v1.SeekGroupRequest
-	11, // 50: thalweg.v1.GroupService.DeleteGroup:input_type -> thalweg.v1.DeleteGroupRequest
-	16, // 51: thalweg.v1.GroupService.Work:input_type -> thalweg.v1.WorkRequest
-	34, // 52: thalweg.v1.QueueService.CreateQueue:input_type -> thalweg.v1.CreateQueueRequest
-	36, // 53: thalweg.v1.QueueService.UpdateQueue:input_type -> thalweg.v1.UpdateQueueRequest
-	38, // 54: thalweg.v1.QueueService.DescribeQueue:input_type -> thalweg.v1.DescribeQueueRequest
-	41, // 55: thalweg.v1.QueueService.ListQueues:input_type -> thalweg.v1.ListQueuesRequest
-	43, // 56: thalweg.v1.QueueService.SeekQueue:input_type -> thalweg.v1.SeekQueueRequest
-	45, // 57: thalweg.v1.QueueService.DeleteQueue:input_type -> thalweg.v1.DeleteQueueRequest
-	47, // 58: thalweg.v1.QueueService.Receive:input_type -> thalweg.v1.ReceiveRequest
-	50, // 59: thalweg.v1.QueueService.Ack:input_type -> thalweg.v1.AckRequest
-	51, // 60: thalweg.v1.QueueService.Extend:input_type -> thalweg.v1.ExtendRequest
-	52, // 61: thalweg.v1.QueueService.Reject:input_type -> thalweg.v1.RejectRequest
-	53, // 62: thalweg.v1.QueueService.Restore:input_type -> thalweg.v1.RestoreRequest
-	29, // 63: thalweg.v1.QueueService.PeekDeadLetters:input_type -> thalweg.v1.PeekDeadLettersRequest
-	5,  // 64: thalweg.v1.GroupService.CreateGroup:output_type -> thalweg.v1.CreateGroupResponse
-	14, // 65: thalweg.v1.GroupService.DescribeGroup:output_type -> thalweg.v1.DescribeGroupResponse
-	7,  // 66: thalweg.v1.GroupService.ListGroups:output_type -> thalweg.v1.ListGroupsResponse
-	10, // 67: thalweg.v1.GroupService.SeekGroup:output_type -> thalweg.v1.SeekGroupResponse
-	12, // 68: thalweg.v1.GroupService.DeleteGroup:output_type -> thalweg.v1.DeleteGroupResponse
-	20, // 69: thalweg.v1.GroupService.Work:output_type -> thalweg.v1.WorkResponse
-	35, // 70: thalweg.v1.QueueService.CreateQueue:output_type -> thalweg.v1.CreateQueueResponse
-	37, // 71: thalweg.v1.QueueService.UpdateQueue:output_type -> thalweg.v1.UpdateQueueResponse
-	39, // 72: thalweg.v1.QueueService.DescribeQueue:output_type -> thalweg.v1.DescribeQueueResponse
-	42, // 73: thalweg.v1.QueueService.ListQueues:output_type -> thalweg.v1.ListQueuesResponse
-	44, // 74: thalweg.v1.QueueService.SeekQueue:output_type -> thalweg.v1.SeekQueueResponse
-	46, // 75: thalweg.v1.QueueService.DeleteQueue:output_type -> thalweg.v1.DeleteQueueResponse
-	48, // 76: thalweg.v1.QueueService.Receive:output_type -> thalweg.v1.ReceiveResponse
-	54, // 77: thalweg.v1.QueueService.Ack:output_type -> thalweg.v1.ReceiptsResponse
-	54, // 78: thalweg.v1.QueueService.Extend:output_type -> thalweg.v1.ReceiptsResponse
-	54, // 79: thalweg.v1.QueueService.Reject:output_type -> thalweg.v1.ReceiptsResponse
-	54, // 80: thalweg.v1.QueueService.Restore:output_type -> thalweg.v1.ReceiptsResponse
-	30, // 81: thalweg.v1.QueueService.PeekDeadLetters:output_type -> thalweg.v1.PeekDeadLettersResponse
-	64, // [64:82] is the sub-list for method output_type
-	46, // [46:64] is the sub-list for method input_type
-	46, // [46:46] is the sub-list for extension type_name
-	46, // [46:46] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	33, // 37: thalweg.v1.PauseQueueResponse.queue:type_name -> thalweg.v1.Queue
+	33, // 38: thalweg.v1.DescribeQueueResponse.queue:type_name -> thalweg.v1.Queue
+	42, // 39: thalweg.v1.DescribeQueueResponse.counts:type_name -> thalweg.v1.QueueCounts
+	33, // 40: thalweg.v1.ListQueuesResponse.queues:type_name -> thalweg.v1.Queue
+	2,  // 41: thalweg.v1.SeekQueueRequest.start:type_name -> thalweg.v1.GroupStart
+	33, // 42: thalweg.v1.SeekQueueResponse.queue:type_name -> thalweg.v1.Queue
+	51, // 43: thalweg.v1.ReceiveResponse.records:type_name -> thalweg.v1.ReceivedRecord
+	24, // 44: thalweg.v1.ReceivedRecord.records:type_name -> thalweg.v1.WorkRecord
+	57, // 45: thalweg.v1.ReceiptsResponse.failed:type_name -> thalweg.v1.FailedReceipt
+	1,  // 46: thalweg.v1.FailedReceipt.failure:type_name -> thalweg.v1.ReceiptFailure
+	4,  // 47: thalweg.v1.GroupService.CreateGroup:input_type -> thalweg.v1.CreateGroupRequest
+	13, // 48: thalweg.v1.GroupService.DescribeGroup:input_type -> thalweg.v1.DescribeGroupRequest
+	6,  // 49: thalweg.v1.GroupService.ListGroups:input_type -> thalweg.v1.ListGroupsRequest
+	9,  // 50: thalweg.v1.GroupService.SeekGroup:input_type -> thalweg.v1.SeekGroupRequest
+	11, // 51: thalweg.v1.GroupService.DeleteGroup:input_type -> thalweg.v1.DeleteGroupRequest
+	16, // 52: thalweg.v1.GroupService.Work:input_type -> thalweg.v1.WorkRequest
+	34, // 53: thalweg.v1.QueueService.CreateQueue:input_type -> thalweg.v1.CreateQueueRequest
+	36, // 54: thalweg.v1.QueueService.UpdateQueue:input_type -> thalweg.v1.UpdateQueueRequest
+	38, // 55: thalweg.v1.QueueService.PauseQueue:input_type -> thalweg.v1.PauseQueueRequest
+	40, // 56: thalweg.v1.QueueService.DescribeQueue:input_type -> thalweg.v1.DescribeQueueRequest
+	43, // 57: thalweg.v1.QueueService.ListQueues:input_type -> thalweg.v1.ListQueuesRequest
+	45, // 58: thalweg.v1.QueueService.SeekQueue:input_type -> thalweg.v1.SeekQueueRequest
+	47, // 59: thalweg.v1.QueueService.DeleteQueue:input_type -> thalweg.v1.DeleteQueueRequest
+	49, // 60: thalweg.v1.QueueService.Receive:input_type -> thalweg.v1.ReceiveRequest
+	52, // 61: thalweg.v1.QueueService.Ack:input_type -> thalweg.v1.AckRequest
+	53, // 62: thalweg.v1.QueueService.Extend:input_type -> thalweg.v1.ExtendRequest
+	54, // 63: thalweg.v1.QueueService.Reject:input_type -> thalweg.v1.RejectRequest
+	55, // 64: thalweg.v1.QueueService.Restore:input_type -> thalweg.v1.RestoreRequest
+	29, // 65: thalweg.v1.QueueService.PeekDeadLetters:input_type -> thalweg.v1.PeekDeadLettersRequest
+	5,  // 66: thalweg.v1.GroupService.CreateGroup:output_type -> thalweg.v1.CreateGroupResponse
+	14, // 67: thalweg.v1.GroupService.DescribeGroup:output_type -> thalweg.v1.DescribeGroupResponse
+	7,  // 68: thalweg.v1.GroupService.ListGroups:output_type -> thalweg.v1.ListGroupsResponse
+	10, // 69: thalweg.v1.GroupService.SeekGroup:output_type -> thalweg.v1.SeekGroupResponse
+	12, // 70: thalweg.v1.GroupService.DeleteGroup:output_type -> thalweg.v1.DeleteGroupResponse
+	20, // 71: thalweg.v1.GroupService.Work:output_type -> thalweg.v1.WorkResponse
+	35, // 72: thalweg.v1.QueueService.CreateQueue:output_type -> thalweg.v1.CreateQueueResponse
+	37, // 73: thalweg.v1.QueueService.UpdateQueue:output_type -> thalweg.v1.UpdateQueueResponse
+	39, // 74: thalweg.v1.QueueService.PauseQueue:output_type -> thalweg.v1.PauseQueueResponse
+	41, // 75: thalweg.v1.QueueService.DescribeQueue:output_type -> thalweg.v1.DescribeQueueResponse
+	44, // 76: thalweg.v1.QueueService.ListQueues:output_type -> thalweg.v1.ListQueuesResponse
+	46, // 77: thalweg.v1.QueueService.SeekQueue:output_type -> thalweg.v1.SeekQueueResponse
+	48, // 78: thalweg.v1.QueueService.DeleteQueue:output_type -> thalweg.v1.DeleteQueueResponse
+	50, // 79: thalweg.v1.QueueService.Receive:output_type -> thalweg.v1.ReceiveResponse
+	56, // 80: thalweg.v1.QueueService.Ack:output_type -> thalweg.v1.ReceiptsResponse
+	56, // 81: thalweg.v1.QueueService.Extend:output_type -> thalweg.v1.ReceiptsResponse
+	56, // 82: thalweg.v1.QueueService.Reject:output_type -> thalweg.v1.ReceiptsResponse
+	56, // 83: thalweg.v1.QueueService.Restore:output_type -> thalweg.v1.ReceiptsResponse
+	30, // 84: thalweg.v1.QueueService.PeekDeadLetters:output_type -> thalweg.v1.PeekDeadLettersResponse
+	66, // [66:85] is the sub-list for method output_type
+	47, // [47:66] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_groups_proto_init() }
@@ -4301,15 +4430,15 @@ func file_thalweg_v1_groups_proto_init() {
 	}
 	file_thalweg_v1_groups_proto_msgTypes[22].OneofWrappers = []any{}
 	file_thalweg_v1_groups_proto_msgTypes[30].OneofWrappers = []any{}
-	file_thalweg_v1_groups_proto_msgTypes[45].OneofWrappers = []any{}
-	file_thalweg_v1_groups_proto_msgTypes[50].OneofWrappers = []any{}
+	file_thalweg_v1_groups_proto_msgTypes[47].OneofWrappers = []any{}
+	file_thalweg_v1_groups_proto_msgTypes[52].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_groups_proto_rawDesc), len(file_thalweg_v1_groups_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   57,
+			NumMessages:   59,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

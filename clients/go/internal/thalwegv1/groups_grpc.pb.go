@@ -351,6 +351,7 @@ var GroupService_ServiceDesc = grpc.ServiceDesc{
 const (
 	QueueService_CreateQueue_FullMethodName     = "/thalweg.v1.QueueService/CreateQueue"
 	QueueService_UpdateQueue_FullMethodName     = "/thalweg.v1.QueueService/UpdateQueue"
+	QueueService_PauseQueue_FullMethodName      = "/thalweg.v1.QueueService/PauseQueue"
 	QueueService_DescribeQueue_FullMethodName   = "/thalweg.v1.QueueService/DescribeQueue"
 	QueueService_ListQueues_FullMethodName      = "/thalweg.v1.QueueService/ListQueues"
 	QueueService_SeekQueue_FullMethodName       = "/thalweg.v1.QueueService/SeekQueue"
@@ -388,6 +389,8 @@ type QueueServiceClient interface {
 	CreateQueue(ctx context.Context, in *CreateQueueRequest, opts ...grpc.CallOption) (*CreateQueueResponse, error)
 	// Changes a queue. New settings count for later receives.
 	UpdateQueue(ctx context.Context, in *UpdateQueueRequest, opts ...grpc.CallOption) (*UpdateQueueResponse, error)
+	// Pauses a queue, or resumes it. A paused queue hands out no records but its dead letters, and takes all receipts.
+	PauseQueue(ctx context.Context, in *PauseQueueRequest, opts ...grpc.CallOption) (*PauseQueueResponse, error)
 	// Describes a queue, and counts its records.
 	DescribeQueue(ctx context.Context, in *DescribeQueueRequest, opts ...grpc.CallOption) (*DescribeQueueResponse, error)
 	// Lists all queues, or those of one stream, ordered by name.
@@ -432,6 +435,16 @@ func (c *queueServiceClient) UpdateQueue(ctx context.Context, in *UpdateQueueReq
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(UpdateQueueResponse)
 	err := c.cc.Invoke(ctx, QueueService_UpdateQueue_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *queueServiceClient) PauseQueue(ctx context.Context, in *PauseQueueRequest, opts ...grpc.CallOption) (*PauseQueueResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PauseQueueResponse)
+	err := c.cc.Invoke(ctx, QueueService_PauseQueue_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -563,6 +576,8 @@ type QueueServiceServer interface {
 	CreateQueue(context.Context, *CreateQueueRequest) (*CreateQueueResponse, error)
 	// Changes a queue. New settings count for later receives.
 	UpdateQueue(context.Context, *UpdateQueueRequest) (*UpdateQueueResponse, error)
+	// Pauses a queue, or resumes it. A paused queue hands out no records but its dead letters, and takes all receipts.
+	PauseQueue(context.Context, *PauseQueueRequest) (*PauseQueueResponse, error)
 	// Describes a queue, and counts its records.
 	DescribeQueue(context.Context, *DescribeQueueRequest) (*DescribeQueueResponse, error)
 	// Lists all queues, or those of one stream, ordered by name.
@@ -598,6 +613,9 @@ func (UnimplementedQueueServiceServer) CreateQueue(context.Context, *CreateQueue
 }
 func (UnimplementedQueueServiceServer) UpdateQueue(context.Context, *UpdateQueueRequest) (*UpdateQueueResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method UpdateQueue not implemented")
+}
+func (UnimplementedQueueServiceServer) PauseQueue(context.Context, *PauseQueueRequest) (*PauseQueueResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PauseQueue not implemented")
 }
 func (UnimplementedQueueServiceServer) DescribeQueue(context.Context, *DescribeQueueRequest) (*DescribeQueueResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DescribeQueue not implemented")
@@ -682,6 +700,24 @@ func _QueueService_UpdateQueue_Handler(srv interface{}, ctx context.Context, dec
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(QueueServiceServer).UpdateQueue(ctx, req.(*UpdateQueueRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _QueueService_PauseQueue_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PauseQueueRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueueServiceServer).PauseQueue(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: QueueService_PauseQueue_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueueServiceServer).PauseQueue(ctx, req.(*PauseQueueRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -880,6 +916,10 @@ var QueueService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "UpdateQueue",
 			Handler:    _QueueService_UpdateQueue_Handler,
+		},
+		{
+			MethodName: "PauseQueue",
+			Handler:    _QueueService_PauseQueue_Handler,
 		},
 		{
 			MethodName: "DescribeQueue",

@@ -360,6 +360,58 @@ func (LimitsKind) EnumDescriptor() ([]byte, []int) {
 	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{5}
 }
 
+// What a stream does at its size limit.
+type WhenFull int32
+
+const (
+	WhenFull_WHEN_FULL_UNSPECIFIED WhenFull = 0
+	// It refuses writes with LIMIT_EXCEEDED. The default.
+	WhenFull_WHEN_FULL_REFUSE WhenFull = 1
+	// It deletes its oldest records, handled or not.
+	WhenFull_WHEN_FULL_DROP_OLDEST WhenFull = 2
+)
+
+// Enum value maps for WhenFull.
+var (
+	WhenFull_name = map[int32]string{
+		0: "WHEN_FULL_UNSPECIFIED",
+		1: "WHEN_FULL_REFUSE",
+		2: "WHEN_FULL_DROP_OLDEST",
+	}
+	WhenFull_value = map[string]int32{
+		"WHEN_FULL_UNSPECIFIED": 0,
+		"WHEN_FULL_REFUSE":      1,
+		"WHEN_FULL_DROP_OLDEST": 2,
+	}
+)
+
+func (x WhenFull) Enum() *WhenFull {
+	p := new(WhenFull)
+	*p = x
+	return p
+}
+
+func (x WhenFull) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (WhenFull) Descriptor() protoreflect.EnumDescriptor {
+	return file_thalweg_v1_stream_proto_enumTypes[6].Descriptor()
+}
+
+func (WhenFull) Type() protoreflect.EnumType {
+	return &file_thalweg_v1_stream_proto_enumTypes[6]
+}
+
+func (x WhenFull) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use WhenFull.Descriptor instead.
+func (WhenFull) EnumDescriptor() ([]byte, []int) {
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{6}
+}
+
 type ShardFilter int32
 
 const (
@@ -407,11 +459,11 @@ func (x ShardFilter) String() string {
 }
 
 func (ShardFilter) Descriptor() protoreflect.EnumDescriptor {
-	return file_thalweg_v1_stream_proto_enumTypes[6].Descriptor()
+	return file_thalweg_v1_stream_proto_enumTypes[7].Descriptor()
 }
 
 func (ShardFilter) Type() protoreflect.EnumType {
-	return &file_thalweg_v1_stream_proto_enumTypes[6]
+	return &file_thalweg_v1_stream_proto_enumTypes[7]
 }
 
 func (x ShardFilter) Number() protoreflect.EnumNumber {
@@ -420,7 +472,7 @@ func (x ShardFilter) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ShardFilter.Descriptor instead.
 func (ShardFilter) EnumDescriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{6}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{7}
 }
 
 type RetentionChange int32
@@ -459,11 +511,11 @@ func (x RetentionChange) String() string {
 }
 
 func (RetentionChange) Descriptor() protoreflect.EnumDescriptor {
-	return file_thalweg_v1_stream_proto_enumTypes[7].Descriptor()
+	return file_thalweg_v1_stream_proto_enumTypes[8].Descriptor()
 }
 
 func (RetentionChange) Type() protoreflect.EnumType {
-	return &file_thalweg_v1_stream_proto_enumTypes[7]
+	return &file_thalweg_v1_stream_proto_enumTypes[8]
 }
 
 func (x RetentionChange) Number() protoreflect.EnumNumber {
@@ -472,7 +524,7 @@ func (x RetentionChange) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RetentionChange.Descriptor instead.
 func (RetentionChange) EnumDescriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{7}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{8}
 }
 
 // Limits of one shard per second. An absent field means no limit; 0 is not allowed.
@@ -597,6 +649,60 @@ func (x *Limits) GetCustom() *ShardLimits {
 	return nil
 }
 
+// How many bytes a stream may hold: those of its batches as they are stored, in one replica.
+type SizeLimit struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At least 1 KiB; 0 for no limit.
+	Bytes         uint64   `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	WhenFull      WhenFull `protobuf:"varint,2,opt,name=when_full,json=whenFull,proto3,enum=thalweg.v1.WhenFull" json:"when_full,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SizeLimit) Reset() {
+	*x = SizeLimit{}
+	mi := &file_thalweg_v1_stream_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SizeLimit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SizeLimit) ProtoMessage() {}
+
+func (x *SizeLimit) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_stream_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SizeLimit.ProtoReflect.Descriptor instead.
+func (*SizeLimit) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *SizeLimit) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *SizeLimit) GetWhenFull() WhenFull {
+	if x != nil {
+		return x.WhenFull
+	}
+	return WhenFull_WHEN_FULL_UNSPECIFIED
+}
+
 // Settings of a stream besides its shards.
 type StreamSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -614,14 +720,15 @@ type StreamSettings struct {
 	Policy string  `protobuf:"bytes,7,opt,name=policy,proto3" json:"policy,omitempty"`
 	Limits *Limits `protobuf:"bytes,8,opt,name=limits,proto3" json:"limits,omitempty"`
 	// Times of the latest changes of the mode, in milliseconds since the epoch. Ignored in requests.
-	ModeChangesMs []uint64 `protobuf:"varint,9,rep,packed,name=mode_changes_ms,json=modeChangesMs,proto3" json:"mode_changes_ms,omitempty"`
+	ModeChangesMs []uint64   `protobuf:"varint,9,rep,packed,name=mode_changes_ms,json=modeChangesMs,proto3" json:"mode_changes_ms,omitempty"`
+	SizeLimit     *SizeLimit `protobuf:"bytes,10,opt,name=size_limit,json=sizeLimit,proto3" json:"size_limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StreamSettings) Reset() {
 	*x = StreamSettings{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[2]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -633,7 +740,7 @@ func (x *StreamSettings) String() string {
 func (*StreamSettings) ProtoMessage() {}
 
 func (x *StreamSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[2]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -646,7 +753,7 @@ func (x *StreamSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamSettings.ProtoReflect.Descriptor instead.
 func (*StreamSettings) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{2}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *StreamSettings) GetMode() StreamMode {
@@ -712,6 +819,13 @@ func (x *StreamSettings) GetModeChangesMs() []uint64 {
 	return nil
 }
 
+func (x *StreamSettings) GetSizeLimit() *SizeLimit {
+	if x != nil {
+		return x.SizeLimit
+	}
+	return nil
+}
+
 // Changes to the settings of a stream. Absent fields are not changed.
 type StreamPatch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -731,14 +845,16 @@ type StreamPatch struct {
 	// Largest record, data and partition key together: 1 KiB to 10 MiB.
 	RecordBytesMax *uint32 `protobuf:"varint,9,opt,name=record_bytes_max,json=recordBytesMax,proto3,oneof" json:"record_bytes_max,omitempty"`
 	// Replicas of each shard. They are added and released after the response.
-	Replication   *uint32 `protobuf:"varint,10,opt,name=replication,proto3,oneof" json:"replication,omitempty"`
+	Replication *uint32 `protobuf:"varint,10,opt,name=replication,proto3,oneof" json:"replication,omitempty"`
+	// 0 bytes remove the limit.
+	SizeLimit     *SizeLimit `protobuf:"bytes,11,opt,name=size_limit,json=sizeLimit,proto3" json:"size_limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StreamPatch) Reset() {
 	*x = StreamPatch{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[3]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -750,7 +866,7 @@ func (x *StreamPatch) String() string {
 func (*StreamPatch) ProtoMessage() {}
 
 func (x *StreamPatch) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[3]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -763,7 +879,7 @@ func (x *StreamPatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamPatch.ProtoReflect.Descriptor instead.
 func (*StreamPatch) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{3}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *StreamPatch) GetMode() StreamMode {
@@ -836,6 +952,13 @@ func (x *StreamPatch) GetReplication() uint32 {
 	return 0
 }
 
+func (x *StreamPatch) GetSizeLimit() *SizeLimit {
+	if x != nil {
+		return x.SizeLimit
+	}
+	return nil
+}
+
 // A registered consumer of enhanced fan-out, to which records are pushed.
 type FanOutConsumer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -851,7 +974,7 @@ type FanOutConsumer struct {
 
 func (x *FanOutConsumer) Reset() {
 	*x = FanOutConsumer{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[4]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -863,7 +986,7 @@ func (x *FanOutConsumer) String() string {
 func (*FanOutConsumer) ProtoMessage() {}
 
 func (x *FanOutConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[4]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -876,7 +999,7 @@ func (x *FanOutConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FanOutConsumer.ProtoReflect.Descriptor instead.
 func (*FanOutConsumer) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{4}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *FanOutConsumer) GetName() string {
@@ -929,7 +1052,7 @@ type StreamSummary struct {
 
 func (x *StreamSummary) Reset() {
 	*x = StreamSummary{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[5]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -941,7 +1064,7 @@ func (x *StreamSummary) String() string {
 func (*StreamSummary) ProtoMessage() {}
 
 func (x *StreamSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[5]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -954,7 +1077,7 @@ func (x *StreamSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamSummary.ProtoReflect.Descriptor instead.
 func (*StreamSummary) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{5}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *StreamSummary) GetName() string {
@@ -1056,7 +1179,7 @@ type ReplicaCounts struct {
 
 func (x *ReplicaCounts) Reset() {
 	*x = ReplicaCounts{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[6]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1068,7 +1191,7 @@ func (x *ReplicaCounts) String() string {
 func (*ReplicaCounts) ProtoMessage() {}
 
 func (x *ReplicaCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[6]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1081,7 +1204,7 @@ func (x *ReplicaCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaCounts.ProtoReflect.Descriptor instead.
 func (*ReplicaCounts) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{6}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ReplicaCounts) GetPlaced() uint32 {
@@ -1138,7 +1261,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[7]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1150,7 +1273,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[7]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1163,7 +1286,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{7}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Shard) GetShardId() string {
@@ -1286,7 +1409,7 @@ type CreateStreamRequest struct {
 
 func (x *CreateStreamRequest) Reset() {
 	*x = CreateStreamRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[8]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1298,7 +1421,7 @@ func (x *CreateStreamRequest) String() string {
 func (*CreateStreamRequest) ProtoMessage() {}
 
 func (x *CreateStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[8]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1311,7 +1434,7 @@ func (x *CreateStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStreamRequest.ProtoReflect.Descriptor instead.
 func (*CreateStreamRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{8}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *CreateStreamRequest) GetName() string {
@@ -1379,7 +1502,7 @@ type CreateStreamResponse struct {
 
 func (x *CreateStreamResponse) Reset() {
 	*x = CreateStreamResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[9]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1391,7 +1514,7 @@ func (x *CreateStreamResponse) String() string {
 func (*CreateStreamResponse) ProtoMessage() {}
 
 func (x *CreateStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[9]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1404,7 +1527,7 @@ func (x *CreateStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStreamResponse.ProtoReflect.Descriptor instead.
 func (*CreateStreamResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{9}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CreateStreamResponse) GetStream() *StreamSummary {
@@ -1427,7 +1550,7 @@ type DeleteStreamRequest struct {
 
 func (x *DeleteStreamRequest) Reset() {
 	*x = DeleteStreamRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[10]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1439,7 +1562,7 @@ func (x *DeleteStreamRequest) String() string {
 func (*DeleteStreamRequest) ProtoMessage() {}
 
 func (x *DeleteStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[10]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1452,7 +1575,7 @@ func (x *DeleteStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteStreamRequest.ProtoReflect.Descriptor instead.
 func (*DeleteStreamRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{10}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DeleteStreamRequest) GetName() string {
@@ -1484,7 +1607,7 @@ type DeleteStreamResponse struct {
 
 func (x *DeleteStreamResponse) Reset() {
 	*x = DeleteStreamResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[11]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1496,7 +1619,7 @@ func (x *DeleteStreamResponse) String() string {
 func (*DeleteStreamResponse) ProtoMessage() {}
 
 func (x *DeleteStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[11]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1509,7 +1632,7 @@ func (x *DeleteStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteStreamResponse.ProtoReflect.Descriptor instead.
 func (*DeleteStreamResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{11}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{12}
 }
 
 type DescribeStreamRequest struct {
@@ -1521,7 +1644,7 @@ type DescribeStreamRequest struct {
 
 func (x *DescribeStreamRequest) Reset() {
 	*x = DescribeStreamRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[12]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1533,7 +1656,7 @@ func (x *DescribeStreamRequest) String() string {
 func (*DescribeStreamRequest) ProtoMessage() {}
 
 func (x *DescribeStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[12]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1546,7 +1669,7 @@ func (x *DescribeStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeStreamRequest.ProtoReflect.Descriptor instead.
 func (*DescribeStreamRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{12}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DescribeStreamRequest) GetName() string {
@@ -1565,7 +1688,7 @@ type DescribeStreamResponse struct {
 
 func (x *DescribeStreamResponse) Reset() {
 	*x = DescribeStreamResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[13]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1577,7 +1700,7 @@ func (x *DescribeStreamResponse) String() string {
 func (*DescribeStreamResponse) ProtoMessage() {}
 
 func (x *DescribeStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[13]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1590,7 +1713,7 @@ func (x *DescribeStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeStreamResponse.ProtoReflect.Descriptor instead.
 func (*DescribeStreamResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{13}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DescribeStreamResponse) GetStream() *StreamSummary {
@@ -1612,7 +1735,7 @@ type ListStreamsRequest struct {
 
 func (x *ListStreamsRequest) Reset() {
 	*x = ListStreamsRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[14]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1624,7 +1747,7 @@ func (x *ListStreamsRequest) String() string {
 func (*ListStreamsRequest) ProtoMessage() {}
 
 func (x *ListStreamsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[14]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1637,7 +1760,7 @@ func (x *ListStreamsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStreamsRequest.ProtoReflect.Descriptor instead.
 func (*ListStreamsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{14}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListStreamsRequest) GetPageSize() uint32 {
@@ -1665,7 +1788,7 @@ type ListStreamsResponse struct {
 
 func (x *ListStreamsResponse) Reset() {
 	*x = ListStreamsResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[15]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1677,7 +1800,7 @@ func (x *ListStreamsResponse) String() string {
 func (*ListStreamsResponse) ProtoMessage() {}
 
 func (x *ListStreamsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[15]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1690,7 +1813,7 @@ func (x *ListStreamsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStreamsResponse.ProtoReflect.Descriptor instead.
 func (*ListStreamsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{15}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListStreamsResponse) GetStreams() []*StreamSummary {
@@ -1723,7 +1846,7 @@ type ListShardsRequest struct {
 
 func (x *ListShardsRequest) Reset() {
 	*x = ListShardsRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[16]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1735,7 +1858,7 @@ func (x *ListShardsRequest) String() string {
 func (*ListShardsRequest) ProtoMessage() {}
 
 func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[16]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1748,7 +1871,7 @@ func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsRequest.ProtoReflect.Descriptor instead.
 func (*ListShardsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{16}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListShardsRequest) GetName() string {
@@ -1797,7 +1920,7 @@ type ListShardsResponse struct {
 
 func (x *ListShardsResponse) Reset() {
 	*x = ListShardsResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[17]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1809,7 +1932,7 @@ func (x *ListShardsResponse) String() string {
 func (*ListShardsResponse) ProtoMessage() {}
 
 func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[17]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1822,7 +1945,7 @@ func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsResponse.ProtoReflect.Descriptor instead.
 func (*ListShardsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{17}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListShardsResponse) GetShards() []*Shard {
@@ -1855,7 +1978,7 @@ type SplitShardRequest struct {
 
 func (x *SplitShardRequest) Reset() {
 	*x = SplitShardRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[18]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1867,7 +1990,7 @@ func (x *SplitShardRequest) String() string {
 func (*SplitShardRequest) ProtoMessage() {}
 
 func (x *SplitShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[18]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1880,7 +2003,7 @@ func (x *SplitShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitShardRequest.ProtoReflect.Descriptor instead.
 func (*SplitShardRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{18}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SplitShardRequest) GetName() string {
@@ -1927,7 +2050,7 @@ type SplitShardResponse struct {
 
 func (x *SplitShardResponse) Reset() {
 	*x = SplitShardResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[19]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1939,7 +2062,7 @@ func (x *SplitShardResponse) String() string {
 func (*SplitShardResponse) ProtoMessage() {}
 
 func (x *SplitShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[19]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1952,7 +2075,7 @@ func (x *SplitShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitShardResponse.ProtoReflect.Descriptor instead.
 func (*SplitShardResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{19}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SplitShardResponse) GetChildren() []*Shard {
@@ -1979,7 +2102,7 @@ type MergeShardsRequest struct {
 
 func (x *MergeShardsRequest) Reset() {
 	*x = MergeShardsRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[20]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1991,7 +2114,7 @@ func (x *MergeShardsRequest) String() string {
 func (*MergeShardsRequest) ProtoMessage() {}
 
 func (x *MergeShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[20]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2004,7 +2127,7 @@ func (x *MergeShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeShardsRequest.ProtoReflect.Descriptor instead.
 func (*MergeShardsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{20}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *MergeShardsRequest) GetName() string {
@@ -2051,7 +2174,7 @@ type MergeShardsResponse struct {
 
 func (x *MergeShardsResponse) Reset() {
 	*x = MergeShardsResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[21]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2063,7 +2186,7 @@ func (x *MergeShardsResponse) String() string {
 func (*MergeShardsResponse) ProtoMessage() {}
 
 func (x *MergeShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[21]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2076,7 +2199,7 @@ func (x *MergeShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeShardsResponse.ProtoReflect.Descriptor instead.
 func (*MergeShardsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{21}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *MergeShardsResponse) GetChild() *Shard {
@@ -2101,7 +2224,7 @@ type UpdateShardCountRequest struct {
 
 func (x *UpdateShardCountRequest) Reset() {
 	*x = UpdateShardCountRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[22]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2113,7 +2236,7 @@ func (x *UpdateShardCountRequest) String() string {
 func (*UpdateShardCountRequest) ProtoMessage() {}
 
 func (x *UpdateShardCountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[22]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2126,7 +2249,7 @@ func (x *UpdateShardCountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateShardCountRequest.ProtoReflect.Descriptor instead.
 func (*UpdateShardCountRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{22}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *UpdateShardCountRequest) GetName() string {
@@ -2167,7 +2290,7 @@ type UpdateShardCountResponse struct {
 
 func (x *UpdateShardCountResponse) Reset() {
 	*x = UpdateShardCountResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[23]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2179,7 +2302,7 @@ func (x *UpdateShardCountResponse) String() string {
 func (*UpdateShardCountResponse) ProtoMessage() {}
 
 func (x *UpdateShardCountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[23]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2192,7 +2315,7 @@ func (x *UpdateShardCountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateShardCountResponse.ProtoReflect.Descriptor instead.
 func (*UpdateShardCountResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{23}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *UpdateShardCountResponse) GetCurrentShardCount() uint32 {
@@ -2223,7 +2346,7 @@ type UpdateRetentionRequest struct {
 
 func (x *UpdateRetentionRequest) Reset() {
 	*x = UpdateRetentionRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[24]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2235,7 +2358,7 @@ func (x *UpdateRetentionRequest) String() string {
 func (*UpdateRetentionRequest) ProtoMessage() {}
 
 func (x *UpdateRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[24]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2248,7 +2371,7 @@ func (x *UpdateRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRetentionRequest.ProtoReflect.Descriptor instead.
 func (*UpdateRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{24}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *UpdateRetentionRequest) GetName() string {
@@ -2288,7 +2411,7 @@ type UpdateRetentionResponse struct {
 
 func (x *UpdateRetentionResponse) Reset() {
 	*x = UpdateRetentionResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[25]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2300,7 +2423,7 @@ func (x *UpdateRetentionResponse) String() string {
 func (*UpdateRetentionResponse) ProtoMessage() {}
 
 func (x *UpdateRetentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[25]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2313,7 +2436,7 @@ func (x *UpdateRetentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRetentionResponse.ProtoReflect.Descriptor instead.
 func (*UpdateRetentionResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{25}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *UpdateRetentionResponse) GetStream() *StreamSummary {
@@ -2337,7 +2460,7 @@ type UpdateStreamRequest struct {
 
 func (x *UpdateStreamRequest) Reset() {
 	*x = UpdateStreamRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[26]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2349,7 +2472,7 @@ func (x *UpdateStreamRequest) String() string {
 func (*UpdateStreamRequest) ProtoMessage() {}
 
 func (x *UpdateStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[26]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2362,7 +2485,7 @@ func (x *UpdateStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStreamRequest.ProtoReflect.Descriptor instead.
 func (*UpdateStreamRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{26}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *UpdateStreamRequest) GetName() string {
@@ -2402,7 +2525,7 @@ type UpdateStreamResponse struct {
 
 func (x *UpdateStreamResponse) Reset() {
 	*x = UpdateStreamResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[27]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2414,7 +2537,7 @@ func (x *UpdateStreamResponse) String() string {
 func (*UpdateStreamResponse) ProtoMessage() {}
 
 func (x *UpdateStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[27]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2427,7 +2550,7 @@ func (x *UpdateStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStreamResponse.ProtoReflect.Descriptor instead.
 func (*UpdateStreamResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{27}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *UpdateStreamResponse) GetStream() *StreamSummary {
@@ -2451,7 +2574,7 @@ type TagStreamRequest struct {
 
 func (x *TagStreamRequest) Reset() {
 	*x = TagStreamRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[28]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2463,7 +2586,7 @@ func (x *TagStreamRequest) String() string {
 func (*TagStreamRequest) ProtoMessage() {}
 
 func (x *TagStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[28]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2476,7 +2599,7 @@ func (x *TagStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TagStreamRequest.ProtoReflect.Descriptor instead.
 func (*TagStreamRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{28}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TagStreamRequest) GetName() string {
@@ -2516,7 +2639,7 @@ type TagStreamResponse struct {
 
 func (x *TagStreamResponse) Reset() {
 	*x = TagStreamResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[29]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2528,7 +2651,7 @@ func (x *TagStreamResponse) String() string {
 func (*TagStreamResponse) ProtoMessage() {}
 
 func (x *TagStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[29]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2541,7 +2664,7 @@ func (x *TagStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TagStreamResponse.ProtoReflect.Descriptor instead.
 func (*TagStreamResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{29}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TagStreamResponse) GetStream() *StreamSummary {
@@ -2565,7 +2688,7 @@ type RegisterConsumerRequest struct {
 
 func (x *RegisterConsumerRequest) Reset() {
 	*x = RegisterConsumerRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[30]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2577,7 +2700,7 @@ func (x *RegisterConsumerRequest) String() string {
 func (*RegisterConsumerRequest) ProtoMessage() {}
 
 func (x *RegisterConsumerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[30]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2590,7 +2713,7 @@ func (x *RegisterConsumerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterConsumerRequest.ProtoReflect.Descriptor instead.
 func (*RegisterConsumerRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{30}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RegisterConsumerRequest) GetStreamName() string {
@@ -2630,7 +2753,7 @@ type RegisterConsumerResponse struct {
 
 func (x *RegisterConsumerResponse) Reset() {
 	*x = RegisterConsumerResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[31]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2642,7 +2765,7 @@ func (x *RegisterConsumerResponse) String() string {
 func (*RegisterConsumerResponse) ProtoMessage() {}
 
 func (x *RegisterConsumerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[31]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2655,7 +2778,7 @@ func (x *RegisterConsumerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterConsumerResponse.ProtoReflect.Descriptor instead.
 func (*RegisterConsumerResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{31}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RegisterConsumerResponse) GetConsumer() *FanOutConsumer {
@@ -2679,7 +2802,7 @@ type DeregisterConsumerRequest struct {
 
 func (x *DeregisterConsumerRequest) Reset() {
 	*x = DeregisterConsumerRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[32]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2691,7 +2814,7 @@ func (x *DeregisterConsumerRequest) String() string {
 func (*DeregisterConsumerRequest) ProtoMessage() {}
 
 func (x *DeregisterConsumerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[32]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2704,7 +2827,7 @@ func (x *DeregisterConsumerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeregisterConsumerRequest.ProtoReflect.Descriptor instead.
 func (*DeregisterConsumerRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{32}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *DeregisterConsumerRequest) GetStreamName() string {
@@ -2743,7 +2866,7 @@ type DeregisterConsumerResponse struct {
 
 func (x *DeregisterConsumerResponse) Reset() {
 	*x = DeregisterConsumerResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[33]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2755,7 +2878,7 @@ func (x *DeregisterConsumerResponse) String() string {
 func (*DeregisterConsumerResponse) ProtoMessage() {}
 
 func (x *DeregisterConsumerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[33]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2768,7 +2891,7 @@ func (x *DeregisterConsumerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeregisterConsumerResponse.ProtoReflect.Descriptor instead.
 func (*DeregisterConsumerResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{33}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{34}
 }
 
 type ListConsumersRequest struct {
@@ -2780,7 +2903,7 @@ type ListConsumersRequest struct {
 
 func (x *ListConsumersRequest) Reset() {
 	*x = ListConsumersRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[34]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2792,7 +2915,7 @@ func (x *ListConsumersRequest) String() string {
 func (*ListConsumersRequest) ProtoMessage() {}
 
 func (x *ListConsumersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[34]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2805,7 +2928,7 @@ func (x *ListConsumersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConsumersRequest.ProtoReflect.Descriptor instead.
 func (*ListConsumersRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{34}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ListConsumersRequest) GetStreamName() string {
@@ -2825,7 +2948,7 @@ type ListConsumersResponse struct {
 
 func (x *ListConsumersResponse) Reset() {
 	*x = ListConsumersResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[35]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2837,7 +2960,7 @@ func (x *ListConsumersResponse) String() string {
 func (*ListConsumersResponse) ProtoMessage() {}
 
 func (x *ListConsumersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[35]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2850,7 +2973,7 @@ func (x *ListConsumersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConsumersResponse.ProtoReflect.Descriptor instead.
 func (*ListConsumersResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{35}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ListConsumersResponse) GetConsumers() []*FanOutConsumer {
@@ -2879,7 +3002,7 @@ type UpdateConsumerRequest struct {
 
 func (x *UpdateConsumerRequest) Reset() {
 	*x = UpdateConsumerRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[36]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2891,7 +3014,7 @@ func (x *UpdateConsumerRequest) String() string {
 func (*UpdateConsumerRequest) ProtoMessage() {}
 
 func (x *UpdateConsumerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[36]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2904,7 +3027,7 @@ func (x *UpdateConsumerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConsumerRequest.ProtoReflect.Descriptor instead.
 func (*UpdateConsumerRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{36}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *UpdateConsumerRequest) GetStreamName() string {
@@ -2965,7 +3088,7 @@ type UpdateConsumerResponse struct {
 
 func (x *UpdateConsumerResponse) Reset() {
 	*x = UpdateConsumerResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[37]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2977,7 +3100,7 @@ func (x *UpdateConsumerResponse) String() string {
 func (*UpdateConsumerResponse) ProtoMessage() {}
 
 func (x *UpdateConsumerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[37]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2990,7 +3113,7 @@ func (x *UpdateConsumerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConsumerResponse.ProtoReflect.Descriptor instead.
 func (*UpdateConsumerResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{37}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *UpdateConsumerResponse) GetConsumer() *FanOutConsumer {
@@ -3017,7 +3140,10 @@ const file_thalweg_v1_stream_proto_rawDesc = "" +
 	"\x16_read_calls_per_second\"e\n" +
 	"\x06Limits\x12*\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x16.thalweg.v1.LimitsKindR\x04kind\x12/\n" +
-	"\x06custom\x18\x02 \x01(\v2\x17.thalweg.v1.ShardLimitsR\x06custom\"\xd2\x03\n" +
+	"\x06custom\x18\x02 \x01(\v2\x17.thalweg.v1.ShardLimitsR\x06custom\"T\n" +
+	"\tSizeLimit\x12\x14\n" +
+	"\x05bytes\x18\x01 \x01(\x04R\x05bytes\x121\n" +
+	"\twhen_full\x18\x02 \x01(\x0e2\x14.thalweg.v1.WhenFullR\bwhenFull\"\x88\x04\n" +
 	"\x0eStreamSettings\x12*\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\x16.thalweg.v1.StreamModeR\x04mode\x128\n" +
 	"\x04tags\x18\x02 \x03(\v2$.thalweg.v1.StreamSettings.TagsEntryR\x04tags\x12%\n" +
@@ -3028,10 +3154,13 @@ const file_thalweg_v1_stream_proto_rawDesc = "" +
 	"\fdistribution\x18\x06 \x01(\x0e2\x18.thalweg.v1.DistributionR\fdistribution\x12\x16\n" +
 	"\x06policy\x18\a \x01(\tR\x06policy\x12*\n" +
 	"\x06limits\x18\b \x01(\v2\x12.thalweg.v1.LimitsR\x06limits\x12&\n" +
-	"\x0fmode_changes_ms\x18\t \x03(\x04R\rmodeChangesMs\x1a7\n" +
+	"\x0fmode_changes_ms\x18\t \x03(\x04R\rmodeChangesMs\x124\n" +
+	"\n" +
+	"size_limit\x18\n" +
+	" \x01(\v2\x15.thalweg.v1.SizeLimitR\tsizeLimit\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xba\x04\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf0\x04\n" +
 	"\vStreamPatch\x12*\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\x16.thalweg.v1.StreamModeR\x04mode\x12*\n" +
 	"\x0eencryption_key\x18\x02 \x01(\tH\x00R\rencryptionKey\x88\x01\x01\x12>\n" +
@@ -3044,7 +3173,9 @@ const file_thalweg_v1_stream_proto_rawDesc = "" +
 	"\x06limits\x18\b \x01(\v2\x12.thalweg.v1.LimitsR\x06limits\x12-\n" +
 	"\x10record_bytes_max\x18\t \x01(\rH\x03R\x0erecordBytesMax\x88\x01\x01\x12%\n" +
 	"\vreplication\x18\n" +
-	" \x01(\rH\x04R\vreplication\x88\x01\x01B\x11\n" +
+	" \x01(\rH\x04R\vreplication\x88\x01\x01\x124\n" +
+	"\n" +
+	"size_limit\x18\v \x01(\v2\x15.thalweg.v1.SizeLimitR\tsizeLimitB\x11\n" +
 	"\x0f_encryption_keyB\r\n" +
 	"\v_warm_mibpsB\t\n" +
 	"\a_policyB\x13\n" +
@@ -3258,7 +3389,11 @@ const file_thalweg_v1_stream_proto_rawDesc = "" +
 	"\x17LIMITS_KIND_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15LIMITS_KIND_UNLIMITED\x10\x01\x12\x17\n" +
 	"\x13LIMITS_KIND_KINESIS\x10\x02\x12\x16\n" +
-	"\x12LIMITS_KIND_CUSTOM\x10\x03*\xcd\x01\n" +
+	"\x12LIMITS_KIND_CUSTOM\x10\x03*V\n" +
+	"\bWhenFull\x12\x19\n" +
+	"\x15WHEN_FULL_UNSPECIFIED\x10\x00\x12\x14\n" +
+	"\x10WHEN_FULL_REFUSE\x10\x01\x12\x19\n" +
+	"\x15WHEN_FULL_DROP_OLDEST\x10\x02*\xcd\x01\n" +
 	"\vShardFilter\x12\x1c\n" +
 	"\x18SHARD_FILTER_UNSPECIFIED\x10\x00\x12\"\n" +
 	"\x1eSHARD_FILTER_FROM_TRIM_HORIZON\x10\x01\x12\x1a\n" +
@@ -3303,8 +3438,8 @@ func file_thalweg_v1_stream_proto_rawDescGZIP() []byte {
 	return file_thalweg_v1_stream_proto_rawDescData
 }
 
-var file_thalweg_v1_stream_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_thalweg_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
+var file_thalweg_v1_stream_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
+var file_thalweg_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
 var file_thalweg_v1_stream_proto_goTypes = []any{
 	(Durability)(0),                    // 0: thalweg.v1.Durability
 	(StreamStatus)(0),                  // 1: thalweg.v1.StreamStatus
@@ -3312,125 +3447,130 @@ var file_thalweg_v1_stream_proto_goTypes = []any{
 	(Distribution)(0),                  // 3: thalweg.v1.Distribution
 	(ShardMetric)(0),                   // 4: thalweg.v1.ShardMetric
 	(LimitsKind)(0),                    // 5: thalweg.v1.LimitsKind
-	(ShardFilter)(0),                   // 6: thalweg.v1.ShardFilter
-	(RetentionChange)(0),               // 7: thalweg.v1.RetentionChange
-	(*ShardLimits)(nil),                // 8: thalweg.v1.ShardLimits
-	(*Limits)(nil),                     // 9: thalweg.v1.Limits
-	(*StreamSettings)(nil),             // 10: thalweg.v1.StreamSettings
-	(*StreamPatch)(nil),                // 11: thalweg.v1.StreamPatch
-	(*FanOutConsumer)(nil),             // 12: thalweg.v1.FanOutConsumer
-	(*StreamSummary)(nil),              // 13: thalweg.v1.StreamSummary
-	(*ReplicaCounts)(nil),              // 14: thalweg.v1.ReplicaCounts
-	(*Shard)(nil),                      // 15: thalweg.v1.Shard
-	(*CreateStreamRequest)(nil),        // 16: thalweg.v1.CreateStreamRequest
-	(*CreateStreamResponse)(nil),       // 17: thalweg.v1.CreateStreamResponse
-	(*DeleteStreamRequest)(nil),        // 18: thalweg.v1.DeleteStreamRequest
-	(*DeleteStreamResponse)(nil),       // 19: thalweg.v1.DeleteStreamResponse
-	(*DescribeStreamRequest)(nil),      // 20: thalweg.v1.DescribeStreamRequest
-	(*DescribeStreamResponse)(nil),     // 21: thalweg.v1.DescribeStreamResponse
-	(*ListStreamsRequest)(nil),         // 22: thalweg.v1.ListStreamsRequest
-	(*ListStreamsResponse)(nil),        // 23: thalweg.v1.ListStreamsResponse
-	(*ListShardsRequest)(nil),          // 24: thalweg.v1.ListShardsRequest
-	(*ListShardsResponse)(nil),         // 25: thalweg.v1.ListShardsResponse
-	(*SplitShardRequest)(nil),          // 26: thalweg.v1.SplitShardRequest
-	(*SplitShardResponse)(nil),         // 27: thalweg.v1.SplitShardResponse
-	(*MergeShardsRequest)(nil),         // 28: thalweg.v1.MergeShardsRequest
-	(*MergeShardsResponse)(nil),        // 29: thalweg.v1.MergeShardsResponse
-	(*UpdateShardCountRequest)(nil),    // 30: thalweg.v1.UpdateShardCountRequest
-	(*UpdateShardCountResponse)(nil),   // 31: thalweg.v1.UpdateShardCountResponse
-	(*UpdateRetentionRequest)(nil),     // 32: thalweg.v1.UpdateRetentionRequest
-	(*UpdateRetentionResponse)(nil),    // 33: thalweg.v1.UpdateRetentionResponse
-	(*UpdateStreamRequest)(nil),        // 34: thalweg.v1.UpdateStreamRequest
-	(*UpdateStreamResponse)(nil),       // 35: thalweg.v1.UpdateStreamResponse
-	(*TagStreamRequest)(nil),           // 36: thalweg.v1.TagStreamRequest
-	(*TagStreamResponse)(nil),          // 37: thalweg.v1.TagStreamResponse
-	(*RegisterConsumerRequest)(nil),    // 38: thalweg.v1.RegisterConsumerRequest
-	(*RegisterConsumerResponse)(nil),   // 39: thalweg.v1.RegisterConsumerResponse
-	(*DeregisterConsumerRequest)(nil),  // 40: thalweg.v1.DeregisterConsumerRequest
-	(*DeregisterConsumerResponse)(nil), // 41: thalweg.v1.DeregisterConsumerResponse
-	(*ListConsumersRequest)(nil),       // 42: thalweg.v1.ListConsumersRequest
-	(*ListConsumersResponse)(nil),      // 43: thalweg.v1.ListConsumersResponse
-	(*UpdateConsumerRequest)(nil),      // 44: thalweg.v1.UpdateConsumerRequest
-	(*UpdateConsumerResponse)(nil),     // 45: thalweg.v1.UpdateConsumerResponse
-	nil,                                // 46: thalweg.v1.StreamSettings.TagsEntry
-	nil,                                // 47: thalweg.v1.FanOutConsumer.TagsEntry
-	nil,                                // 48: thalweg.v1.TagStreamRequest.SetEntry
-	nil,                                // 49: thalweg.v1.RegisterConsumerRequest.TagsEntry
-	nil,                                // 50: thalweg.v1.UpdateConsumerRequest.SetTagsEntry
+	(WhenFull)(0),                      // 6: thalweg.v1.WhenFull
+	(ShardFilter)(0),                   // 7: thalweg.v1.ShardFilter
+	(RetentionChange)(0),               // 8: thalweg.v1.RetentionChange
+	(*ShardLimits)(nil),                // 9: thalweg.v1.ShardLimits
+	(*Limits)(nil),                     // 10: thalweg.v1.Limits
+	(*SizeLimit)(nil),                  // 11: thalweg.v1.SizeLimit
+	(*StreamSettings)(nil),             // 12: thalweg.v1.StreamSettings
+	(*StreamPatch)(nil),                // 13: thalweg.v1.StreamPatch
+	(*FanOutConsumer)(nil),             // 14: thalweg.v1.FanOutConsumer
+	(*StreamSummary)(nil),              // 15: thalweg.v1.StreamSummary
+	(*ReplicaCounts)(nil),              // 16: thalweg.v1.ReplicaCounts
+	(*Shard)(nil),                      // 17: thalweg.v1.Shard
+	(*CreateStreamRequest)(nil),        // 18: thalweg.v1.CreateStreamRequest
+	(*CreateStreamResponse)(nil),       // 19: thalweg.v1.CreateStreamResponse
+	(*DeleteStreamRequest)(nil),        // 20: thalweg.v1.DeleteStreamRequest
+	(*DeleteStreamResponse)(nil),       // 21: thalweg.v1.DeleteStreamResponse
+	(*DescribeStreamRequest)(nil),      // 22: thalweg.v1.DescribeStreamRequest
+	(*DescribeStreamResponse)(nil),     // 23: thalweg.v1.DescribeStreamResponse
+	(*ListStreamsRequest)(nil),         // 24: thalweg.v1.ListStreamsRequest
+	(*ListStreamsResponse)(nil),        // 25: thalweg.v1.ListStreamsResponse
+	(*ListShardsRequest)(nil),          // 26: thalweg.v1.ListShardsRequest
+	(*ListShardsResponse)(nil),         // 27: thalweg.v1.ListShardsResponse
+	(*SplitShardRequest)(nil),          // 28: thalweg.v1.SplitShardRequest
+	(*SplitShardResponse)(nil),         // 29: thalweg.v1.SplitShardResponse
+	(*MergeShardsRequest)(nil),         // 30: thalweg.v1.MergeShardsRequest
+	(*MergeShardsResponse)(nil),        // 31: thalweg.v1.MergeShardsResponse
+	(*UpdateShardCountRequest)(nil),    // 32: thalweg.v1.UpdateShardCountRequest
+	(*UpdateShardCountResponse)(nil),   // 33: thalweg.v1.UpdateShardCountResponse
+	(*UpdateRetentionRequest)(nil),     // 34: thalweg.v1.UpdateRetentionRequest
+	(*UpdateRetentionResponse)(nil),    // 35: thalweg.v1.UpdateRetentionResponse
+	(*UpdateStreamRequest)(nil),        // 36: thalweg.v1.UpdateStreamRequest
+	(*UpdateStreamResponse)(nil),       // 37: thalweg.v1.UpdateStreamResponse
+	(*TagStreamRequest)(nil),           // 38: thalweg.v1.TagStreamRequest
+	(*TagStreamResponse)(nil),          // 39: thalweg.v1.TagStreamResponse
+	(*RegisterConsumerRequest)(nil),    // 40: thalweg.v1.RegisterConsumerRequest
+	(*RegisterConsumerResponse)(nil),   // 41: thalweg.v1.RegisterConsumerResponse
+	(*DeregisterConsumerRequest)(nil),  // 42: thalweg.v1.DeregisterConsumerRequest
+	(*DeregisterConsumerResponse)(nil), // 43: thalweg.v1.DeregisterConsumerResponse
+	(*ListConsumersRequest)(nil),       // 44: thalweg.v1.ListConsumersRequest
+	(*ListConsumersResponse)(nil),      // 45: thalweg.v1.ListConsumersResponse
+	(*UpdateConsumerRequest)(nil),      // 46: thalweg.v1.UpdateConsumerRequest
+	(*UpdateConsumerResponse)(nil),     // 47: thalweg.v1.UpdateConsumerResponse
+	nil,                                // 48: thalweg.v1.StreamSettings.TagsEntry
+	nil,                                // 49: thalweg.v1.FanOutConsumer.TagsEntry
+	nil,                                // 50: thalweg.v1.TagStreamRequest.SetEntry
+	nil,                                // 51: thalweg.v1.RegisterConsumerRequest.TagsEntry
+	nil,                                // 52: thalweg.v1.UpdateConsumerRequest.SetTagsEntry
 }
 var file_thalweg_v1_stream_proto_depIdxs = []int32{
 	5,  // 0: thalweg.v1.Limits.kind:type_name -> thalweg.v1.LimitsKind
-	8,  // 1: thalweg.v1.Limits.custom:type_name -> thalweg.v1.ShardLimits
-	2,  // 2: thalweg.v1.StreamSettings.mode:type_name -> thalweg.v1.StreamMode
-	46, // 3: thalweg.v1.StreamSettings.tags:type_name -> thalweg.v1.StreamSettings.TagsEntry
-	4,  // 4: thalweg.v1.StreamSettings.metrics:type_name -> thalweg.v1.ShardMetric
-	3,  // 5: thalweg.v1.StreamSettings.distribution:type_name -> thalweg.v1.Distribution
-	9,  // 6: thalweg.v1.StreamSettings.limits:type_name -> thalweg.v1.Limits
-	2,  // 7: thalweg.v1.StreamPatch.mode:type_name -> thalweg.v1.StreamMode
-	4,  // 8: thalweg.v1.StreamPatch.enable_metrics:type_name -> thalweg.v1.ShardMetric
-	4,  // 9: thalweg.v1.StreamPatch.disable_metrics:type_name -> thalweg.v1.ShardMetric
-	3,  // 10: thalweg.v1.StreamPatch.distribution:type_name -> thalweg.v1.Distribution
-	9,  // 11: thalweg.v1.StreamPatch.limits:type_name -> thalweg.v1.Limits
-	47, // 12: thalweg.v1.FanOutConsumer.tags:type_name -> thalweg.v1.FanOutConsumer.TagsEntry
-	1,  // 13: thalweg.v1.StreamSummary.status:type_name -> thalweg.v1.StreamStatus
-	0,  // 14: thalweg.v1.StreamSummary.durability:type_name -> thalweg.v1.Durability
-	10, // 15: thalweg.v1.StreamSummary.settings:type_name -> thalweg.v1.StreamSettings
-	14, // 16: thalweg.v1.StreamSummary.replicas:type_name -> thalweg.v1.ReplicaCounts
-	0,  // 17: thalweg.v1.CreateStreamRequest.durability:type_name -> thalweg.v1.Durability
-	10, // 18: thalweg.v1.CreateStreamRequest.settings:type_name -> thalweg.v1.StreamSettings
-	13, // 19: thalweg.v1.CreateStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
-	13, // 20: thalweg.v1.DescribeStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
-	13, // 21: thalweg.v1.ListStreamsResponse.streams:type_name -> thalweg.v1.StreamSummary
-	6,  // 22: thalweg.v1.ListShardsRequest.filter:type_name -> thalweg.v1.ShardFilter
-	15, // 23: thalweg.v1.ListShardsResponse.shards:type_name -> thalweg.v1.Shard
-	15, // 24: thalweg.v1.SplitShardResponse.children:type_name -> thalweg.v1.Shard
-	15, // 25: thalweg.v1.MergeShardsResponse.child:type_name -> thalweg.v1.Shard
-	7,  // 26: thalweg.v1.UpdateRetentionRequest.change:type_name -> thalweg.v1.RetentionChange
-	13, // 27: thalweg.v1.UpdateRetentionResponse.stream:type_name -> thalweg.v1.StreamSummary
-	11, // 28: thalweg.v1.UpdateStreamRequest.patch:type_name -> thalweg.v1.StreamPatch
-	13, // 29: thalweg.v1.UpdateStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
-	48, // 30: thalweg.v1.TagStreamRequest.set:type_name -> thalweg.v1.TagStreamRequest.SetEntry
-	13, // 31: thalweg.v1.TagStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
-	49, // 32: thalweg.v1.RegisterConsumerRequest.tags:type_name -> thalweg.v1.RegisterConsumerRequest.TagsEntry
-	12, // 33: thalweg.v1.RegisterConsumerResponse.consumer:type_name -> thalweg.v1.FanOutConsumer
-	12, // 34: thalweg.v1.ListConsumersResponse.consumers:type_name -> thalweg.v1.FanOutConsumer
-	50, // 35: thalweg.v1.UpdateConsumerRequest.set_tags:type_name -> thalweg.v1.UpdateConsumerRequest.SetTagsEntry
-	12, // 36: thalweg.v1.UpdateConsumerResponse.consumer:type_name -> thalweg.v1.FanOutConsumer
-	16, // 37: thalweg.v1.StreamService.CreateStream:input_type -> thalweg.v1.CreateStreamRequest
-	18, // 38: thalweg.v1.StreamService.DeleteStream:input_type -> thalweg.v1.DeleteStreamRequest
-	20, // 39: thalweg.v1.StreamService.DescribeStream:input_type -> thalweg.v1.DescribeStreamRequest
-	22, // 40: thalweg.v1.StreamService.ListStreams:input_type -> thalweg.v1.ListStreamsRequest
-	24, // 41: thalweg.v1.StreamService.ListShards:input_type -> thalweg.v1.ListShardsRequest
-	26, // 42: thalweg.v1.StreamService.SplitShard:input_type -> thalweg.v1.SplitShardRequest
-	28, // 43: thalweg.v1.StreamService.MergeShards:input_type -> thalweg.v1.MergeShardsRequest
-	30, // 44: thalweg.v1.StreamService.UpdateShardCount:input_type -> thalweg.v1.UpdateShardCountRequest
-	32, // 45: thalweg.v1.StreamService.UpdateRetention:input_type -> thalweg.v1.UpdateRetentionRequest
-	34, // 46: thalweg.v1.StreamService.UpdateStream:input_type -> thalweg.v1.UpdateStreamRequest
-	36, // 47: thalweg.v1.StreamService.TagStream:input_type -> thalweg.v1.TagStreamRequest
-	38, // 48: thalweg.v1.StreamService.RegisterConsumer:input_type -> thalweg.v1.RegisterConsumerRequest
-	40, // 49: thalweg.v1.StreamService.DeregisterConsumer:input_type -> thalweg.v1.DeregisterConsumerRequest
-	42, // 50: thalweg.v1.StreamService.ListConsumers:input_type -> thalweg.v1.ListConsumersRequest
-	44, // 51: thalweg.v1.StreamService.UpdateConsumer:input_type -> thalweg.v1.UpdateConsumerRequest
-	17, // 52: thalweg.v1.StreamService.CreateStream:output_type -> thalweg.v1.CreateStreamResponse
-	19, // 53: thalweg.v1.StreamService.DeleteStream:output_type -> thalweg.v1.DeleteStreamResponse
-	21, // 54: thalweg.v1.StreamService.DescribeStream:output_type -> thalweg.v1.DescribeStreamResponse
-	23, // 55: thalweg.v1.StreamService.ListStreams:output_type -> thalweg.v1.ListStreamsResponse
-	25, // 56: thalweg.v1.StreamService.ListShards:output_type -> thalweg.v1.ListShardsResponse
-	27, // 57: thalweg.v1.StreamService.SplitShard:output_type -> thalweg.v1.SplitShardResponse
-	29, // 58: thalweg.v1.StreamService.MergeShards:output_type -> thalweg.v1.MergeShardsResponse
-	31, // 59: thalweg.v1.StreamService.UpdateShardCount:output_type -> thalweg.v1.UpdateShardCountResponse
-	33, // 60: thalweg.v1.StreamService.UpdateRetention:output_type -> thalweg.v1.UpdateRetentionResponse
-	35, // 61: thalweg.v1.StreamService.UpdateStream:output_type -> thalweg.v1.UpdateStreamResponse
-	37, // 62: thalweg.v1.StreamService.TagStream:output_type -> thalweg.v1.TagStreamResponse
-	39, // 63: thalweg.v1.StreamService.RegisterConsumer:output_type -> thalweg.v1.RegisterConsumerResponse
-	41, // 64: thalweg.v1.StreamService.DeregisterConsumer:output_type -> thalweg.v1.DeregisterConsumerResponse
-	43, // 65: thalweg.v1.StreamService.ListConsumers:output_type -> thalweg.v1.ListConsumersResponse
-	45, // 66: thalweg.v1.StreamService.UpdateConsumer:output_type -> thalweg.v1.UpdateConsumerResponse
-	52, // [52:67] is the sub-list for method output_type
-	37, // [37:52] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	9,  // 1: thalweg.v1.Limits.custom:type_name -> thalweg.v1.ShardLimits
+	6,  // 2: thalweg.v1.SizeLimit.when_full:type_name -> thalweg.v1.WhenFull
+	2,  // 3: thalweg.v1.StreamSettings.mode:type_name -> thalweg.v1.StreamMode
+	48, // 4: thalweg.v1.StreamSettings.tags:type_name -> thalweg.v1.StreamSettings.TagsEntry
+	4,  // 5: thalweg.v1.StreamSettings.metrics:type_name -> thalweg.v1.ShardMetric
+	3,  // 6: thalweg.v1.StreamSettings.distribution:type_name -> thalweg.v1.Distribution
+	10, // 7: thalweg.v1.StreamSettings.limits:type_name -> thalweg.v1.Limits
+	11, // 8: thalweg.v1.StreamSettings.size_limit:type_name -> thalweg.v1.SizeLimit
+	2,  // 9: thalweg.v1.StreamPatch.mode:type_name -> thalweg.v1.StreamMode
+	4,  // 10: thalweg.v1.StreamPatch.enable_metrics:type_name -> thalweg.v1.ShardMetric
+	4,  // 11: thalweg.v1.StreamPatch.disable_metrics:type_name -> thalweg.v1.ShardMetric
+	3,  // 12: thalweg.v1.StreamPatch.distribution:type_name -> thalweg.v1.Distribution
+	10, // 13: thalweg.v1.StreamPatch.limits:type_name -> thalweg.v1.Limits
+	11, // 14: thalweg.v1.StreamPatch.size_limit:type_name -> thalweg.v1.SizeLimit
+	49, // 15: thalweg.v1.FanOutConsumer.tags:type_name -> thalweg.v1.FanOutConsumer.TagsEntry
+	1,  // 16: thalweg.v1.StreamSummary.status:type_name -> thalweg.v1.StreamStatus
+	0,  // 17: thalweg.v1.StreamSummary.durability:type_name -> thalweg.v1.Durability
+	12, // 18: thalweg.v1.StreamSummary.settings:type_name -> thalweg.v1.StreamSettings
+	16, // 19: thalweg.v1.StreamSummary.replicas:type_name -> thalweg.v1.ReplicaCounts
+	0,  // 20: thalweg.v1.CreateStreamRequest.durability:type_name -> thalweg.v1.Durability
+	12, // 21: thalweg.v1.CreateStreamRequest.settings:type_name -> thalweg.v1.StreamSettings
+	15, // 22: thalweg.v1.CreateStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
+	15, // 23: thalweg.v1.DescribeStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
+	15, // 24: thalweg.v1.ListStreamsResponse.streams:type_name -> thalweg.v1.StreamSummary
+	7,  // 25: thalweg.v1.ListShardsRequest.filter:type_name -> thalweg.v1.ShardFilter
+	17, // 26: thalweg.v1.ListShardsResponse.shards:type_name -> thalweg.v1.Shard
+	17, // 27: thalweg.v1.SplitShardResponse.children:type_name -> thalweg.v1.Shard
+	17, // 28: thalweg.v1.MergeShardsResponse.child:type_name -> thalweg.v1.Shard
+	8,  // 29: thalweg.v1.UpdateRetentionRequest.change:type_name -> thalweg.v1.RetentionChange
+	15, // 30: thalweg.v1.UpdateRetentionResponse.stream:type_name -> thalweg.v1.StreamSummary
+	13, // 31: thalweg.v1.UpdateStreamRequest.patch:type_name -> thalweg.v1.StreamPatch
+	15, // 32: thalweg.v1.UpdateStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
+	50, // 33: thalweg.v1.TagStreamRequest.set:type_name -> thalweg.v1.TagStreamRequest.SetEntry
+	15, // 34: thalweg.v1.TagStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
+	51, // 35: thalweg.v1.RegisterConsumerRequest.tags:type_name -> thalweg.v1.RegisterConsumerRequest.TagsEntry
+	14, // 36: thalweg.v1.RegisterConsumerResponse.consumer:type_name -> thalweg.v1.FanOutConsumer
+	14, // 37: thalweg.v1.ListConsumersResponse.consumers:type_name -> thalweg.v1.FanOutConsumer
+	52, // 38: thalweg.v1.UpdateConsumerRequest.set_tags:type_name -> thalweg.v1.UpdateConsumerRequest.SetTagsEntry
+	14, // 39: thalweg.v1.UpdateConsumerResponse.consumer:type_name -> thalweg.v1.FanOutConsumer
+	18, // 40: thalweg.v1.StreamService.CreateStream:input_type -> thalweg.v1.CreateStreamRequest
+	20, // 41: thalweg.v1.StreamService.DeleteStream:input_type -> thalweg.v1.DeleteStreamRequest
+	22, // 42: thalweg.v1.StreamService.DescribeStream:input_type -> thalweg.v1.DescribeStreamRequest
+	24, // 43: thalweg.v1.StreamService.ListStreams:input_type -> thalweg.v1.ListStreamsRequest
+	26, // 44: thalweg.v1.StreamService.ListShards:input_type -> thalweg.v1.ListShardsRequest
+	28, // 45: thalweg.v1.StreamService.SplitShard:input_type -> thalweg.v1.SplitShardRequest
+	30, // 46: thalweg.v1.StreamService.MergeShards:input_type -> thalweg.v1.MergeShardsRequest
+	32, // 47: thalweg.v1.StreamService.UpdateShardCount:input_type -> thalweg.v1.UpdateShardCountRequest
+	34, // 48: thalweg.v1.StreamService.UpdateRetention:input_type -> thalweg.v1.UpdateRetentionRequest
+	36, // 49: thalweg.v1.StreamService.UpdateStream:input_type -> thalweg.v1.UpdateStreamRequest
+	38, // 50: thalweg.v1.StreamService.TagStream:input_type -> thalweg.v1.TagStreamRequest
+	40, // 51: thalweg.v1.StreamService.RegisterConsumer:input_type -> thalweg.v1.RegisterConsumerRequest
+	42, // 52: thalweg.v1.StreamService.DeregisterConsumer:input_type -> thalweg.v1.DeregisterConsumerRequest
+	44, // 53: thalweg.v1.StreamService.ListConsumers:input_type -> thalweg.v1.ListConsumersRequest
+	46, // 54: thalweg.v1.StreamService.UpdateConsumer:input_type -> thalweg.v1.UpdateConsumerRequest
+	19, // 55: thalweg.v1.StreamService.CreateStream:output_type -> thalweg.v1.CreateStreamResponse
+	21, // 56: thalweg.v1.StreamService.DeleteStream:output_type -> thalweg.v1.DeleteStreamResponse
+	23, // 57: thalweg.v1.StreamService.DescribeStream:output_type -> thalweg.v1.DescribeStreamResponse
+	25, // 58: thalweg.v1.StreamService.ListStreams:output_type -> thalweg.v1.ListStreamsResponse
+	27, // 59: thalweg.v1.StreamService.ListShards:output_type -> thalweg.v1.ListShardsResponse
+	29, // 60: thalweg.v1.StreamService.SplitShard:output_type -> thalweg.v1.SplitShardResponse
+	31, // 61: thalweg.v1.StreamService.MergeShards:output_type -> thalweg.v1.MergeShardsResponse
+	33, // 62: thalweg.v1.StreamService.UpdateShardCount:output_type -> thalweg.v1.UpdateShardCountResponse
+	35, // 63: thalweg.v1.StreamService.UpdateRetention:output_type -> thalweg.v1.UpdateRetentionResponse
+	37, // 64: thalweg.v1.StreamService.UpdateStream:output_type -> thalweg.v1.UpdateStreamResponse
+	39, // 65: thalweg.v1.StreamService.TagStream:output_type -> thalweg.v1.TagStreamResponse
+	41, // 66: thalweg.v1.StreamService.RegisterConsumer:output_type -> thalweg.v1.RegisterConsumerResponse
+	43, // 67: thalweg.v1.StreamService.DeregisterConsumer:output_type -> thalweg.v1.DeregisterConsumerResponse
+	45, // 68: thalweg.v1.StreamService.ListConsumers:output_type -> thalweg.v1.ListConsumersResponse
+	47, // 69: thalweg.v1.StreamService.UpdateConsumer:output_type -> thalweg.v1.UpdateConsumerResponse
+	55, // [55:70] is the sub-list for method output_type
+	40, // [40:55] is the sub-list for method input_type
+	40, // [40:40] is the sub-list for extension type_name
+	40, // [40:40] is the sub-list for extension extendee
+	0,  // [0:40] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_stream_proto_init() }
@@ -3439,15 +3579,15 @@ func file_thalweg_v1_stream_proto_init() {
 		return
 	}
 	file_thalweg_v1_stream_proto_msgTypes[0].OneofWrappers = []any{}
-	file_thalweg_v1_stream_proto_msgTypes[3].OneofWrappers = []any{}
-	file_thalweg_v1_stream_proto_msgTypes[36].OneofWrappers = []any{}
+	file_thalweg_v1_stream_proto_msgTypes[4].OneofWrappers = []any{}
+	file_thalweg_v1_stream_proto_msgTypes[37].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_stream_proto_rawDesc), len(file_thalweg_v1_stream_proto_rawDesc)),
-			NumEnums:      8,
-			NumMessages:   43,
+			NumEnums:      9,
+			NumMessages:   44,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -27,7 +27,7 @@ class GroupRef(_message.Message):
     def __init__(self, group: _Optional[str] = ..., generation: _Optional[int] = ...) -> None: ...
 
 class Cursor(_message.Message):
-    __slots__ = ("generation", "token", "owner", "released", "done", "finished", "note")
+    __slots__ = ("generation", "token", "owner", "released", "done", "finished", "note", "counts")
     GENERATION_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
     OWNER_FIELD_NUMBER: _ClassVar[int]
@@ -35,6 +35,7 @@ class Cursor(_message.Message):
     DONE_FIELD_NUMBER: _ClassVar[int]
     FINISHED_FIELD_NUMBER: _ClassVar[int]
     NOTE_FIELD_NUMBER: _ClassVar[int]
+    COUNTS_FIELD_NUMBER: _ClassVar[int]
     generation: int
     token: int
     owner: str
@@ -42,7 +43,48 @@ class Cursor(_message.Message):
     done: str
     finished: bool
     note: CursorNote
-    def __init__(self, generation: _Optional[int] = ..., token: _Optional[int] = ..., owner: _Optional[str] = ..., released: bool = ..., done: _Optional[str] = ..., finished: bool = ..., note: _Optional[_Union[CursorNote, _Mapping]] = ...) -> None: ...
+    counts: ReaderCounts
+    def __init__(self, generation: _Optional[int] = ..., token: _Optional[int] = ..., owner: _Optional[str] = ..., released: bool = ..., done: _Optional[str] = ..., finished: bool = ..., note: _Optional[_Union[CursorNote, _Mapping]] = ..., counts: _Optional[_Union[ReaderCounts, _Mapping]] = ...) -> None: ...
+
+class ReaderCounts(_message.Message):
+    __slots__ = ("done", "refused", "retried", "dead", "expired", "error", "error_ms")
+    DONE_FIELD_NUMBER: _ClassVar[int]
+    REFUSED_FIELD_NUMBER: _ClassVar[int]
+    RETRIED_FIELD_NUMBER: _ClassVar[int]
+    DEAD_FIELD_NUMBER: _ClassVar[int]
+    EXPIRED_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    ERROR_MS_FIELD_NUMBER: _ClassVar[int]
+    done: Tally
+    refused: Tally
+    retried: Tally
+    dead: Tally
+    expired: Tally
+    error: str
+    error_ms: int
+    def __init__(self, done: _Optional[_Union[Tally, _Mapping]] = ..., refused: _Optional[_Union[Tally, _Mapping]] = ..., retried: _Optional[_Union[Tally, _Mapping]] = ..., dead: _Optional[_Union[Tally, _Mapping]] = ..., expired: _Optional[_Union[Tally, _Mapping]] = ..., error: _Optional[str] = ..., error_ms: _Optional[int] = ...) -> None: ...
+
+class Tally(_message.Message):
+    __slots__ = ("records", "last_ms")
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    LAST_MS_FIELD_NUMBER: _ClassVar[int]
+    records: int
+    last_ms: int
+    def __init__(self, records: _Optional[int] = ..., last_ms: _Optional[int] = ...) -> None: ...
+
+class AddCountsRequest(_message.Message):
+    __slots__ = ("shard", "group", "counts")
+    SHARD_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    COUNTS_FIELD_NUMBER: _ClassVar[int]
+    shard: _record_pb2.ShardRef
+    group: GroupRef
+    counts: ReaderCounts
+    def __init__(self, shard: _Optional[_Union[_record_pb2.ShardRef, _Mapping]] = ..., group: _Optional[_Union[GroupRef, _Mapping]] = ..., counts: _Optional[_Union[ReaderCounts, _Mapping]] = ...) -> None: ...
+
+class AddCountsResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
 
 class CursorNote(_message.Message):
     __slots__ = ("number", "text")
@@ -79,7 +121,7 @@ class ClaimCursorResponse(_message.Message):
     def __init__(self, cursor: _Optional[_Union[Cursor, _Mapping]] = ...) -> None: ...
 
 class AdvanceCursorRequest(_message.Message):
-    __slots__ = ("shard", "group", "token", "done", "release", "finish", "note")
+    __slots__ = ("shard", "group", "token", "done", "release", "finish", "note", "counts")
     SHARD_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
@@ -87,6 +129,7 @@ class AdvanceCursorRequest(_message.Message):
     RELEASE_FIELD_NUMBER: _ClassVar[int]
     FINISH_FIELD_NUMBER: _ClassVar[int]
     NOTE_FIELD_NUMBER: _ClassVar[int]
+    COUNTS_FIELD_NUMBER: _ClassVar[int]
     shard: _record_pb2.ShardRef
     group: GroupRef
     token: int
@@ -94,7 +137,8 @@ class AdvanceCursorRequest(_message.Message):
     release: bool
     finish: bool
     note: CursorNote
-    def __init__(self, shard: _Optional[_Union[_record_pb2.ShardRef, _Mapping]] = ..., group: _Optional[_Union[GroupRef, _Mapping]] = ..., token: _Optional[int] = ..., done: _Optional[str] = ..., release: bool = ..., finish: bool = ..., note: _Optional[_Union[CursorNote, _Mapping]] = ...) -> None: ...
+    counts: ReaderCounts
+    def __init__(self, shard: _Optional[_Union[_record_pb2.ShardRef, _Mapping]] = ..., group: _Optional[_Union[GroupRef, _Mapping]] = ..., token: _Optional[int] = ..., done: _Optional[str] = ..., release: bool = ..., finish: bool = ..., note: _Optional[_Union[CursorNote, _Mapping]] = ..., counts: _Optional[_Union[ReaderCounts, _Mapping]] = ...) -> None: ...
 
 class AdvanceCursorResponse(_message.Message):
     __slots__ = ("cursor",)

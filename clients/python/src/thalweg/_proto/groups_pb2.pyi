@@ -360,7 +360,7 @@ class QueueSettings(_message.Message):
     def __init__(self, visibility_ms: _Optional[int] = ..., max_receives: _Optional[int] = ...) -> None: ...
 
 class Queue(_message.Message):
-    __slots__ = ("name", "stream_name", "settings", "id", "created_ms", "start", "tags")
+    __slots__ = ("name", "stream_name", "settings", "id", "created_ms", "created_by", "start", "tags", "paused")
     class TagsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -373,16 +373,20 @@ class Queue(_message.Message):
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     CREATED_MS_FIELD_NUMBER: _ClassVar[int]
+    CREATED_BY_FIELD_NUMBER: _ClassVar[int]
     START_FIELD_NUMBER: _ClassVar[int]
     TAGS_FIELD_NUMBER: _ClassVar[int]
+    PAUSED_FIELD_NUMBER: _ClassVar[int]
     name: str
     stream_name: str
     settings: QueueSettings
     id: str
     created_ms: int
+    created_by: str
     start: GroupStart
     tags: _containers.ScalarMap[str, str]
-    def __init__(self, name: _Optional[str] = ..., stream_name: _Optional[str] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., id: _Optional[str] = ..., created_ms: _Optional[int] = ..., start: _Optional[_Union[GroupStart, _Mapping]] = ..., tags: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    paused: bool
+    def __init__(self, name: _Optional[str] = ..., stream_name: _Optional[str] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., id: _Optional[str] = ..., created_ms: _Optional[int] = ..., created_by: _Optional[str] = ..., start: _Optional[_Union[GroupStart, _Mapping]] = ..., tags: _Optional[_Mapping[str, str]] = ..., paused: bool = ...) -> None: ...
 
 class CreateQueueRequest(_message.Message):
     __slots__ = ("queue", "stream_name", "settings", "start", "tags", "if_missing")
@@ -435,6 +439,20 @@ class UpdateQueueRequest(_message.Message):
     def __init__(self, queue: _Optional[str] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., set_tags: _Optional[_Mapping[str, str]] = ..., remove_tags: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class UpdateQueueResponse(_message.Message):
+    __slots__ = ("queue",)
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    queue: Queue
+    def __init__(self, queue: _Optional[_Union[Queue, _Mapping]] = ...) -> None: ...
+
+class PauseQueueRequest(_message.Message):
+    __slots__ = ("queue", "paused")
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    PAUSED_FIELD_NUMBER: _ClassVar[int]
+    queue: str
+    paused: bool
+    def __init__(self, queue: _Optional[str] = ..., paused: bool = ...) -> None: ...
+
+class PauseQueueResponse(_message.Message):
     __slots__ = ("queue",)
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     queue: Queue

@@ -50,6 +50,12 @@ class LimitsKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     LIMITS_KIND_KINESIS: _ClassVar[LimitsKind]
     LIMITS_KIND_CUSTOM: _ClassVar[LimitsKind]
 
+class WhenFull(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    WHEN_FULL_UNSPECIFIED: _ClassVar[WhenFull]
+    WHEN_FULL_REFUSE: _ClassVar[WhenFull]
+    WHEN_FULL_DROP_OLDEST: _ClassVar[WhenFull]
+
 class ShardFilter(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     SHARD_FILTER_UNSPECIFIED: _ClassVar[ShardFilter]
@@ -90,6 +96,9 @@ LIMITS_KIND_UNSPECIFIED: LimitsKind
 LIMITS_KIND_UNLIMITED: LimitsKind
 LIMITS_KIND_KINESIS: LimitsKind
 LIMITS_KIND_CUSTOM: LimitsKind
+WHEN_FULL_UNSPECIFIED: WhenFull
+WHEN_FULL_REFUSE: WhenFull
+WHEN_FULL_DROP_OLDEST: WhenFull
 SHARD_FILTER_UNSPECIFIED: ShardFilter
 SHARD_FILTER_FROM_TRIM_HORIZON: ShardFilter
 SHARD_FILTER_AT_LATEST: ShardFilter
@@ -120,8 +129,16 @@ class Limits(_message.Message):
     custom: ShardLimits
     def __init__(self, kind: _Optional[_Union[LimitsKind, str]] = ..., custom: _Optional[_Union[ShardLimits, _Mapping]] = ...) -> None: ...
 
+class SizeLimit(_message.Message):
+    __slots__ = ("bytes", "when_full")
+    BYTES_FIELD_NUMBER: _ClassVar[int]
+    WHEN_FULL_FIELD_NUMBER: _ClassVar[int]
+    bytes: int
+    when_full: WhenFull
+    def __init__(self, bytes: _Optional[int] = ..., when_full: _Optional[_Union[WhenFull, str]] = ...) -> None: ...
+
 class StreamSettings(_message.Message):
-    __slots__ = ("mode", "tags", "encryption_key", "metrics", "warm_mibps", "distribution", "policy", "limits", "mode_changes_ms")
+    __slots__ = ("mode", "tags", "encryption_key", "metrics", "warm_mibps", "distribution", "policy", "limits", "mode_changes_ms", "size_limit")
     class TagsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -138,6 +155,7 @@ class StreamSettings(_message.Message):
     POLICY_FIELD_NUMBER: _ClassVar[int]
     LIMITS_FIELD_NUMBER: _ClassVar[int]
     MODE_CHANGES_MS_FIELD_NUMBER: _ClassVar[int]
+    SIZE_LIMIT_FIELD_NUMBER: _ClassVar[int]
     mode: StreamMode
     tags: _containers.ScalarMap[str, str]
     encryption_key: str
@@ -147,10 +165,11 @@ class StreamSettings(_message.Message):
     policy: str
     limits: Limits
     mode_changes_ms: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, mode: _Optional[_Union[StreamMode, str]] = ..., tags: _Optional[_Mapping[str, str]] = ..., encryption_key: _Optional[str] = ..., metrics: _Optional[_Iterable[_Union[ShardMetric, str]]] = ..., warm_mibps: _Optional[int] = ..., distribution: _Optional[_Union[Distribution, str]] = ..., policy: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., mode_changes_ms: _Optional[_Iterable[int]] = ...) -> None: ...
+    size_limit: SizeLimit
+    def __init__(self, mode: _Optional[_Union[StreamMode, str]] = ..., tags: _Optional[_Mapping[str, str]] = ..., encryption_key: _Optional[str] = ..., metrics: _Optional[_Iterable[_Union[ShardMetric, str]]] = ..., warm_mibps: _Optional[int] = ..., distribution: _Optional[_Union[Distribution, str]] = ..., policy: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., mode_changes_ms: _Optional[_Iterable[int]] = ..., size_limit: _Optional[_Union[SizeLimit, _Mapping]] = ...) -> None: ...
 
 class StreamPatch(_message.Message):
-    __slots__ = ("mode", "encryption_key", "enable_metrics", "disable_metrics", "warm_mibps", "distribution", "policy", "limits", "record_bytes_max", "replication")
+    __slots__ = ("mode", "encryption_key", "enable_metrics", "disable_metrics", "warm_mibps", "distribution", "policy", "limits", "record_bytes_max", "replication", "size_limit")
     MODE_FIELD_NUMBER: _ClassVar[int]
     ENCRYPTION_KEY_FIELD_NUMBER: _ClassVar[int]
     ENABLE_METRICS_FIELD_NUMBER: _ClassVar[int]
@@ -161,6 +180,7 @@ class StreamPatch(_message.Message):
     LIMITS_FIELD_NUMBER: _ClassVar[int]
     RECORD_BYTES_MAX_FIELD_NUMBER: _ClassVar[int]
     REPLICATION_FIELD_NUMBER: _ClassVar[int]
+    SIZE_LIMIT_FIELD_NUMBER: _ClassVar[int]
     mode: StreamMode
     encryption_key: str
     enable_metrics: _containers.RepeatedScalarFieldContainer[ShardMetric]
@@ -171,7 +191,8 @@ class StreamPatch(_message.Message):
     limits: Limits
     record_bytes_max: int
     replication: int
-    def __init__(self, mode: _Optional[_Union[StreamMode, str]] = ..., encryption_key: _Optional[str] = ..., enable_metrics: _Optional[_Iterable[_Union[ShardMetric, str]]] = ..., disable_metrics: _Optional[_Iterable[_Union[ShardMetric, str]]] = ..., warm_mibps: _Optional[int] = ..., distribution: _Optional[_Union[Distribution, str]] = ..., policy: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., record_bytes_max: _Optional[int] = ..., replication: _Optional[int] = ...) -> None: ...
+    size_limit: SizeLimit
+    def __init__(self, mode: _Optional[_Union[StreamMode, str]] = ..., encryption_key: _Optional[str] = ..., enable_metrics: _Optional[_Iterable[_Union[ShardMetric, str]]] = ..., disable_metrics: _Optional[_Iterable[_Union[ShardMetric, str]]] = ..., warm_mibps: _Optional[int] = ..., distribution: _Optional[_Union[Distribution, str]] = ..., policy: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., record_bytes_max: _Optional[int] = ..., replication: _Optional[int] = ..., size_limit: _Optional[_Union[SizeLimit, _Mapping]] = ...) -> None: ...
 
 class FanOutConsumer(_message.Message):
     __slots__ = ("name", "created_ms", "tags", "policy")

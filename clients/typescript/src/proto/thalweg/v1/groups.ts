@@ -232,8 +232,10 @@ export interface Queue {
   settings: QueueSettings | undefined;
   id: string;
   createdMs: bigint;
+  createdBy: string;
   start: GroupStart | undefined;
   tags: { [key: string]: string };
+  paused: boolean;
 }
 
 export interface Queue_TagsEntry {
@@ -2895,7 +2897,17 @@ export const QueueSettings: MessageFns<QueueSettings> = {
 };
 
 function createBaseQueue(): Queue {
-  return { name: "", streamName: "", settings: undefined, id: "", createdMs: 0n, start: undefined, tags: {} };
+  return {
+    name: "",
+    streamName: "",
+    settings: undefined,
+    id: "",
+    createdMs: 0n,
+    createdBy: "",
+    start: undefined,
+    tags: {},
+    paused: false,
+  };
 }
 
 export const Queue: MessageFns<Queue> = {
@@ -2918,12 +2930,18 @@ export const Queue: MessageFns<Queue> = {
       }
       writer.uint32(40).uint64(message.createdMs);
     }
+    if (message.createdBy !== "") {
+      writer.uint32(322).string(message.createdBy);
+    }
     if (message.start !== undefined) {
       GroupStart.encode(message.start, writer.uint32(50).fork()).join();
     }
     globalThis.Object.entries(message.tags).forEach(([key, value]: [string, string]) => {
       Queue_TagsEntry.encode({ key: key as any, value }, writer.uint32(58).fork()).join();
     });
+    if (message.paused !== false) {
+      writer.uint32(64).bool(message.paused);
+    }
     return writer;
   },
 
@@ -2980,6 +2998,14 @@ export const Queue: MessageFns<Queue> = {
             message.createdMs = reader.uint64() as bigint;
             continue;
           }
+          case 40: {
+            if (tag !== 322) {
+              break;
+            }
+
+            message.createdBy = reader.string();
+            continue;
+          }
           case 6: {
             if (tag !== 50) {
               break;
@@ -2997,6 +3023,14 @@ export const Queue: MessageFns<Queue> = {
             if (entry7.value !== undefined) {
               message.tags[entry7.key] = entry7.value;
             }
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.paused = reader.bool();
             continue;
           }
         }
@@ -3023,6 +3057,7 @@ export const Queue: MessageFns<Queue> = {
       : undefined;
     message.id = object.id ?? "";
     message.createdMs = (object.createdMs !== undefined && object.createdMs !== null) ? BigInt(object.createdMs) : 0n;
+    message.createdBy = object.createdBy ?? "";
     message.start = (object.start !== undefined && object.start !== null)
       ? GroupStart.fromPartial(object.start)
       : undefined;
@@ -3035,6 +3070,7 @@ export const Queue: MessageFns<Queue> = {
       },
       {},
     );
+    message.paused = object.paused ?? false;
     return message;
   },
 };

@@ -67,6 +67,12 @@ export enum LimitsKind {
   LIMITS_KIND_CUSTOM = 3,
 }
 
+export enum WhenFull {
+  WHEN_FULL_UNSPECIFIED = 0,
+  WHEN_FULL_REFUSE = 1,
+  WHEN_FULL_DROP_OLDEST = 2,
+}
+
 export interface ShardLimits {
   writeBytesPerSecond?: bigint | undefined;
   writeRecordsPerSecond?: number | undefined;
@@ -79,6 +85,11 @@ export interface Limits {
   custom: ShardLimits | undefined;
 }
 
+export interface SizeLimit {
+  bytes: bigint;
+  whenFull: WhenFull;
+}
+
 export interface StreamSettings {
   mode: StreamMode;
   tags: { [key: string]: string };
@@ -89,6 +100,7 @@ export interface StreamSettings {
   policy: string;
   limits: Limits | undefined;
   modeChangesMs: bigint[];
+  sizeLimit: SizeLimit | undefined;
 }
 
 export interface StreamSettings_TagsEntry {
@@ -346,6 +358,76 @@ export const Limits: MessageFns<Limits> = {
   },
 };
 
+function createBaseSizeLimit(): SizeLimit {
+  return { bytes: 0n, whenFull: 0 };
+}
+
+export const SizeLimit: MessageFns<SizeLimit> = {
+  encode(message: SizeLimit, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.bytes !== 0n) {
+      if (BigInt.asUintN(64, message.bytes) !== message.bytes) {
+        throw new globalThis.Error("value provided for field message.bytes of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.bytes);
+    }
+    if (message.whenFull !== 0) {
+      writer.uint32(16).int32(message.whenFull);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SizeLimit {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSizeLimit();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.bytes = reader.uint64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.whenFull = reader.int32() as any;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SizeLimit>): SizeLimit {
+    return SizeLimit.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SizeLimit>): SizeLimit {
+    const message = createBaseSizeLimit();
+    message.bytes = (object.bytes !== undefined && object.bytes !== null) ? BigInt(object.bytes) : 0n;
+    message.whenFull = object.whenFull ?? 0;
+    return message;
+  },
+};
+
 function createBaseStreamSettings(): StreamSettings {
   return {
     mode: 0,
@@ -357,6 +439,7 @@ function createBaseStreamSettings(): StreamSettings {
     policy: "",
     limits: undefined,
     modeChangesMs: [],
+    sizeLimit: undefined,
   };
 }
 
@@ -399,6 +482,9 @@ export const StreamSettings: MessageFns<StreamSettings> = {
         writer.uint64(v);
       }
       writer.join();
+    }
+    if (message.sizeLimit !== undefined) {
+      SizeLimit.encode(message.sizeLimit, writer.uint32(82).fork()).join();
     }
     return writer;
   },
@@ -511,6 +597,14 @@ export const StreamSettings: MessageFns<StreamSettings> = {
 
             break;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.sizeLimit = SizeLimit.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -547,6 +641,9 @@ export const StreamSettings: MessageFns<StreamSettings> = {
       ? Limits.fromPartial(object.limits)
       : undefined;
     message.modeChangesMs = object.modeChangesMs?.map((e) => BigInt(e)) || [];
+    message.sizeLimit = (object.sizeLimit !== undefined && object.sizeLimit !== null)
+      ? SizeLimit.fromPartial(object.sizeLimit)
+      : undefined;
     return message;
   },
 };
