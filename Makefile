@@ -113,6 +113,7 @@ simulate-new:
 	$(BUILD_SIMULATE)
 	$(SIMULATE) sweep --seeds 100 --twice 3 --from $$((7000000 + $(NEW_SEED)))
 	$(SIMULATE) sweep --seeds 100 --twice 3 --from $$((8000000 + $(NEW_SEED)))
+	$(SIMULATE) sweep --seeds 20 --twice 1 --from $$((9000000 + $(NEW_SEED)))
 
 simulate-seed: ## simulate one seed, or shrink it (ARGS="--seed 17 --trace trace.txt", ARGS="shrink --seed 17")
 	$(BUILD_SIMULATE)
