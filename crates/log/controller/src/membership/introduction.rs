@@ -92,9 +92,10 @@ struct Answers {
 
 /// Asks the other nodes. Returns once this node may open its replicas.
 pub(crate) async fn introduce(node: &Node) -> Result<(), Refused> {
-    let Some(belonging) = node.keeper.get().cluster.filter(|belonging| belonging.formed) else { return Ok(()) };
-    let (began, others) = (Instant::now(), others(node));
+    let began = Instant::now();
     loop {
+        let Some(belonging) = node.keeper.get().cluster.filter(|belonging| belonging.formed) else { return Ok(()) };
+        let others = others(node);
         let answers = ask_all(node, &belonging.cluster_id).await;
         match answers.copy {
             Some(why) if began.elapsed() >= COPY_TIMEOUT => {
@@ -106,7 +107,11 @@ pub(crate) async fn introduce(node: &Node) -> Result<(), Refused> {
                 uncounted.map_err(|error| Refused(error.to_string()))?;
                 return Err(copied(node, &why));
             }
-            Some(why) => warn!(why, "another process runs as this node; waiting for it to end"),
+            Some(why) => {
+                // The cluster may have been recovered since this node asked, with this node among the survivors.
+                recovery::before_groups_open(node).await?;
+                warn!(why, "another process runs as this node; waiting for it to end");
+            }
             None if others.is_subset(&answers.heard) || began.elapsed() >= ANSWERS_TIMEOUT => {
                 fence_if_behind(node, &answers).await?;
                 note_place(node);
