@@ -133,3 +133,25 @@ async fn encryption_is_recorded_and_changes_no_version() {
         assert_eq!(described["VersionId"], "1");
     }
 }
+
+#[tokio::test]
+async fn a_password_is_described_masked_and_stays_if_that_is_sent_back() {
+    use super::store::DeliveryStreams;
+    let store = MemoryStore::default();
+    let s3 = json!({"RoleARN": ROLE, "BucketARN": "arn:aws:s3:::archive"});
+    let endpoint = json!({"EndpointConfiguration": {"Url": "https://ann:hush@logs.test/in"}, "S3Configuration": s3});
+    let request = json!({"DeliveryStreamName": "clicks", "HttpEndpointDestinationConfiguration": endpoint});
+    call(&store, FirehoseOperation::CreateDeliveryStream, request).await.unwrap();
+    let described =
+        call(&store, FirehoseOperation::DescribeDeliveryStream, json!({"DeliveryStreamName": "clicks"})).await;
+    let destination = &described.unwrap()["DeliveryStreamDescription"]["Destinations"][0];
+    let shown = &destination["HttpEndpointDestinationDescription"]["EndpointConfiguration"];
+    assert_eq!(shown["Url"], "https://ann:***@logs.test/in");
+    let change = json!({
+        "DeliveryStreamName": "clicks", "CurrentDeliveryStreamVersionId": "1",
+        "DestinationId": destination["DestinationId"], "HttpEndpointDestinationUpdate": {"EndpointConfiguration": shown},
+    });
+    call(&store, FirehoseOperation::UpdateDestination, change).await.unwrap();
+    let stored = store.find("clicks").await.unwrap().unwrap();
+    assert_eq!(stored.destination.address(), Some("https://ann:hush@logs.test/in"));
+}

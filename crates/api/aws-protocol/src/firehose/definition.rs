@@ -150,6 +150,22 @@ impl Destination {
         self.configuration.structure("EndpointConfiguration")?.text("Url")
     }
 
+    /// The address of an HTTP endpoint or of a search cluster.
+    pub fn address(&self) -> Option<&str> {
+        self.endpoint_url().or_else(|| self.configuration.text("ClusterEndpoint"))
+    }
+
+    /// Replaces its [address](Destination::address).
+    pub fn set_address(&mut self, address: &str) {
+        match self.configuration.take_structure("EndpointConfiguration") {
+            Some(mut endpoint) => {
+                endpoint.set("Url", address);
+                self.configuration.set("EndpointConfiguration", endpoint);
+            }
+            None => self.configuration.set("ClusterEndpoint", address),
+        }
+    }
+
     /// Takes the access key of an HTTP endpoint out, so that it can be kept where secrets are. `None` if it has none.
     pub fn take_access_key(&mut self) -> Option<String> {
         let mut endpoint = self.configuration.take_structure("EndpointConfiguration")?;

@@ -1,6 +1,7 @@
 //! UpdateDestination: what a change gives replaces what was given before, and the rest stays.
 
 use thalweg_types::UnixMillis;
+use thalweg_types::secrets::{is_masked, unmasked_address};
 
 use super::description::DESTINATION_ID;
 use super::texts::{self, invalid};
@@ -49,6 +50,10 @@ impl Destination {
         let gives_key =
             change.structure("EndpointConfiguration").is_some_and(|endpoint| endpoint.get("AccessKey").is_some());
         let mut changed = Destination { kind, configuration: merged(current, change) };
+        if let Some(masked) = changed.address().filter(|address| is_masked(address)) {
+            let address = unmasked_address(masked.to_owned(), self.address().unwrap_or_default());
+            changed.set_address(&address.map_err(|error| invalid(error.to_string()))?);
+        }
         if !gives_key && changed.endpoint_url() != self.endpoint_url() {
             // A secret goes only where its owner has sent it.
             changed.take_access_key();
