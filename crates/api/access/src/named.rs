@@ -8,9 +8,10 @@
 //! ```
 //! Holds: no pattern of actions lets a key run a function that a job calls with the records of a stream beyond the key's.
 
-use thalweg_catalog::{AccessKey, Catalog, Function};
+use thalweg_catalog::{AccessKey, Catalog, Function, JobKind};
 use thalweg_proto::grant::Granted;
 use thalweg_proto::v1::DeliverySettings;
+use thalweg_types::trim_invisible;
 
 use crate::policy::matches;
 use crate::rule::{self, INVOKE_FUNCTION, LIST_FUNCTIONS, RUN_FUNCTION, USE_PLACE};
@@ -41,16 +42,20 @@ impl NamedUse {
         Function::is_name(function).then(|| NamedUse::new(INVOKE_FUNCTION, function))
     }
 
-    /// The places and the function of a delivery. The place for the key of its own endpoint is a part of it.
-    pub fn of_delivery(delivery: &str, settings: &DeliverySettings) -> Vec<NamedUse> {
+    /// The places and the function of a delivery. The folder of the nodes counts as the default place.
+    pub fn of_delivery(settings: &DeliverySettings) -> Vec<NamedUse> {
         let is_service =
             settings.to.split_once("://").is_some_and(|(scheme, _)| scheme.to_ascii_lowercase().contains("http"));
         let places =
             [(&settings.place, !is_service), (&settings.errors_place, is_service && !settings.errors.is_empty())];
         let places = places.into_iter().filter_map(|(place, is_storage)| match place.is_empty() {
             true => is_storage.then_some(DEFAULT_PLACE),
-            false => Some(place.as_str()).filter(|place| delivery_of_place(place) != Some(delivery)),
+            false => Some(place.as_str()),
         });
+        let is_folder = |to: &&String| {
+            trim_invisible(to).split_once("://").is_some_and(|(scheme, _)| scheme.eq_ignore_ascii_case("file"))
+        };
+        let places = places.chain([&settings.to, &settings.errors].iter().any(is_folder).then_some(DEFAULT_PLACE));
         places.map(|place| NamedUse::new(USE_PLACE, place)).chain(NamedUse::of_function(&settings.function)).collect()
     }
 
@@ -66,6 +71,20 @@ fn delivery_of_place(place: &str) -> Option<&str> {
     (hash.len() == 32 && hash.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(delivery)
 }
 
+/// Whether a place has the key for the endpoint that a delivery stream of the key's streams calls now. The name alone does
+/// not tell, because a deleted delivery stream may have left its place behind.
+fn is_own_endpoint(place: &str, key: &AccessKey, catalog: &Catalog) -> bool {
+    let found = delivery_of_place(place).and_then(|name| catalog.find_job(JobKind::Deliver, name));
+    found.is_some_and(|(stream, group)| {
+        rule::has_stream(key, &stream.name) && group.job.as_ref().is_some_and(|job| job.settings()["place"] == place)
+    })
+}
+
+/// Whether a function has one of the names to which a key is limited. A key for all names claims none.
+fn is_named_for(key: &AccessKey, function: &str) -> bool {
+    rule::has_name(key, function) && !rule::has_name(key, "")
+}
+
 /// Whose jobs call a function, as a key sees it.
 #[derive(Clone, Copy, Debug, Default)]
 struct CalledBy {
@@ -75,6 +94,10 @@ struct CalledBy {
 
 impl CalledBy {
     fn of(function: &str, key: &AccessKey, catalog: &Catalog) -> CalledBy {
+        // Otherwise a key could take another team's idle function over, by giving it a job.
+        if !rule::has_name(key, function) && catalog.access_keys().any(|other| is_named_for(other, function)) {
+            return CalledBy { own_streams: false, other_streams: true };
+        }
         let calls = |definition: &str| {
             definition.contains(function)
                 && serde_json::from_str::<serde_json::Value>(definition).is_ok_and(|job| job["function"] == function)
@@ -126,7 +149,11 @@ impl Access {
     /// Checks that a caller, which [may perform](Access::authorize) an action, may do so with this function or place.
     pub fn authorize_named(&self, caller: &Caller, NamedUse { action, name }: &NamedUse) -> Result<(), NotAuthorized> {
         let catalog = self.catalog.borrow().clone();
-        if self.has_key_that(caller, |key| allows(key, action, name, || CalledBy::of(name, key, &catalog))) {
+        let is_allowed = |key: &AccessKey| {
+            (*action == USE_PLACE && is_own_endpoint(name, key, &catalog))
+                || allows(key, action, name, || CalledBy::of(name, key, &catalog))
+        };
+        if self.has_key_that(caller, is_allowed) {
             return Ok(());
         }
         let action = format!("{action}:{}", thalweg_types::visible(crate::cut_for_log(name)));
@@ -168,16 +195,31 @@ mod tests {
     }
 
     #[test]
+    fn a_key_gives_no_job_to_the_idle_function_of_another_team() {
+        let mut catalog = serde_json::to_value(Catalog::new()).unwrap();
+        for (id, names) in [("b", "b-*"), ("all", "*")] {
+            catalog["access_keys"][id] = json!({ "id": id, "secret": "s", "created_at": 1, "streams": [names] });
+        }
+        let catalog = serde_json::from_value(catalog).unwrap();
+        let a = key(&["*"]);
+        let invokes = |name| allows(&a, INVOKE_FUNCTION, name, || CalledBy::of(name, &a, &catalog));
+        assert_eq!(["a-mail", "mail", "b-mail"].map(invokes), [true, true, false]);
+    }
+
+    #[test]
     fn a_delivery_uses_every_place_whose_credentials_it_gets() {
         let places = |[to, place, errors, errors_place]: [&str; 4]| {
             let [to, place, errors, errors_place] = [to, place, errors, errors_place].map(str::to_owned);
             let settings = DeliverySettings { to, place, errors, errors_place, ..DeliverySettings::default() };
-            Vec::from_iter(NamedUse::of_delivery("mine", &settings).into_iter().map(|used| used.name))
+            Vec::from_iter(NamedUse::of_delivery(&settings).into_iter().map(|used| used.name))
         };
         let [own, other] = ["mine", "other"].map(|name| format!("firehose.{name}.{:032x}", 1));
         assert_eq!(places([" S3://http://", "", "", ""]), ["default"]);
         assert_eq!(places(["s3://lake/", "a", "s3://errors/", ""]), ["a"]);
-        assert_eq!(places(["https://host", &own, "s3://errors/", ""]), ["default"]);
+        assert_eq!(places(["https://host", &own, "s3://errors/", ""]), [&own, "default"]);
+        assert_eq!(places([" File:///b/", "a", "", ""]), ["a", "default"]);
+        assert_eq!(places(["s3://lake/", "a", "file:///b/", ""]), ["a", "default"]);
+        assert!(!is_own_endpoint(&own, &key(&["*"]), &Catalog::new()), "a deleted namesake has left it behind");
         assert_eq!(places(["https://host", &other, "s3://errors/", "b"]), [&other, "b"]);
         assert!(!allows(&key(&["UsePlace"]), USE_PLACE, &other, CalledBy::default));
     }

@@ -41,11 +41,13 @@ impl Access {
                 return Revoked::KeyDeleted(id);
             }
             while catalog.changed().await.is_ok() {
+                // The check comes first, because it also fails for a key that is deleted in between.
+                let checked = check();
                 // Another key may have got the same id.
-                if catalog.borrow_and_update().access_key(&id) != key.as_ref() {
+                if catalog.borrow().access_key(&id) != key.as_ref() {
                     return Revoked::KeyDeleted(id);
                 }
-                if let Err(why) = check() {
+                if let Err(why) = checked {
                     return Revoked::Refused(why);
                 }
             }

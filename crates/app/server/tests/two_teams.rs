@@ -137,5 +137,7 @@ async fn a_limited_key_retries_its_own_error_objects_and_not_those_of_a_deleted_
         next = Some(retried.next).filter(|next| !next.is_empty());
     }
     assert_eq!(counts, (1, 1));
+    let by_operator = all.retry("archive", "").await.unwrap();
+    assert_eq!((by_operator.records, by_operator.skipped_objects), (0, 1), "the team would get them all the same");
     world.cluster.shutdown().await;
 }

@@ -402,8 +402,8 @@ async fn retry(args: NameArgs) -> anyhow::Result<()> {
     }
     if skipped > 0 {
         tell(&format!(
-            "objects left alone: {skipped}. They may be those of a former delivery of this name; a key that may read \
-             all streams delivers them too"
+            "objects left alone: {skipped}. They may be those of a former delivery of this name. They are \
+             delivered only if a key for all streams has created the delivery, and asks for the retry"
         ));
     }
     let object =

@@ -53,7 +53,7 @@ pub(crate) async fn create(gateway: &Gateway, call: &Call, input: Struct) -> Res
     check_tags(&channel.tags())?;
     let (catalog, stream) = (gateway.catalog(), target::stream_named(gateway, call, &name)?);
     let (settings, delivery) = (settings(&catalog, &name, &channel)?, delivery_name(channel.name()));
-    permit_uses(gateway, call, &name, &NamedUse::of_delivery(&delivery, &settings), &[])?;
+    permit_uses(gateway, call, &name, &NamedUse::of_delivery(&settings), &[])?;
     let exists = || {
         let text = format!("Channel {} under account {} already exists.", channel.name(), call.account);
         ApiError::new(ErrorKind::ResourceInUse, text)
@@ -139,7 +139,7 @@ async fn replace(gateway: &Gateway, call: &Call, found: &Found, changed: &Channe
     let mut settings = settings(&gateway.catalog(), &found.stream.name, changed)?;
     (settings.place, settings.hold_ms) = (found.place.clone(), found.hold_ms);
     let delivery = delivery_name(changed.name());
-    permit_uses(gateway, call, &found.stream.name, &NamedUse::of_delivery(&delivery, &settings), &found.uses)?;
+    permit_uses(gateway, call, &found.stream.name, &NamedUse::of_delivery(&settings), &found.uses)?;
     let replaced = gateway.client().deliveries().update(&delivery, settings, found.revision).await;
     replaced.map(drop).map_err(|error| failure::of_call(call, &error))
 }

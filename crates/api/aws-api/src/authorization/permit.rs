@@ -81,7 +81,7 @@ pub(crate) fn permit_uses(
 }
 
 /// The places and the function in the stored definition of a delivery.
-pub(crate) fn uses_of(delivery: &str, definition: &serde_json::Value) -> Vec<NamedUse> {
+pub(crate) fn uses_of(definition: &serde_json::Value) -> Vec<NamedUse> {
     let text = |name: &str| definition[name].as_str().unwrap_or_default().to_owned();
     let settings = DeliverySettings {
         to: text("to"),
@@ -91,7 +91,7 @@ pub(crate) fn uses_of(delivery: &str, definition: &serde_json::Value) -> Vec<Nam
         function: text("function"),
         ..DeliverySettings::default()
     };
-    NamedUse::of_delivery(delivery, &settings)
+    NamedUse::of_delivery(&settings)
 }
 
 /// Whether the list that needs `action` shows a stream, or what belongs to it, to the caller.

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use thalweg_access::NamedUse;
+use thalweg_access::{NamedUse, USE_PLACE};
 use thalweg_aws_protocol::firehose::{DeliverySource, DeliveryStream, texts};
 use thalweg_aws_protocol::{ApiError, ErrorKind, FirehoseOperation};
 use thalweg_catalog::{Catalog, ConsumerGroup, Job, JobKind, Stream};
@@ -68,7 +68,7 @@ impl<'a> ClusterStore<'a> {
             ["place", "errors_place"].map(|name| definition[name].as_str().unwrap_or("").to_owned());
         Some(Found {
             stream: stream.clone(),
-            uses: uses_of(&delivery.name, &definition),
+            uses: uses_of(&definition),
             delivery,
             revision: job.version,
             place,
@@ -201,7 +201,9 @@ impl DeliveryStreams for ClusterStore<'_> {
             });
         }
         let (settings, key) = self.settings(stream, "")?;
-        permit_uses(self.gateway, self.call, &source, &NamedUse::of_delivery(&stream.name, &settings), &[])?;
+        // The place for a key that the caller gives is a part of the delivery stream.
+        let own = key.as_ref().map(|_| NamedUse::new(USE_PLACE, &settings.place));
+        permit_uses(self.gateway, self.call, &source, &NamedUse::of_delivery(&settings), own.as_slice())?;
         let place = settings.place.clone();
         self.put_key(&place, &settings.to, key.as_deref()).await?;
         let (start, has_new_stream) = match stream.source {
@@ -240,8 +242,11 @@ impl DeliveryStreams for ClusterStore<'_> {
             // Tags and encryption do not choose a place, which would need another permission.
             (settings.place, settings.errors_place) = (former.clone(), errors_place);
         }
-        let kept = if after.version == before.version { uses } else { Vec::new() };
-        permit_uses(self.gateway, self.call, &stream.name, &NamedUse::of_delivery(&after.name, &settings), &kept)?;
+        let mut kept = if after.version == before.version { uses } else { Vec::new() };
+        let is_own =
+            key.is_some() || (settings.place == former && endpoint_keys::place(after).as_ref() == Some(&former));
+        kept.extend(is_own.then(|| NamedUse::new(USE_PLACE, &settings.place)));
+        permit_uses(self.gateway, self.call, &stream.name, &NamedUse::of_delivery(&settings), &kept)?;
         let (place, url) = (settings.place.clone(), settings.to.clone());
         // A delivery needs its place, and a key that is in use is replaced only by a change that is accepted.
         let (new_key, replacing_key) = if place == former { (None, key) } else { (key, None) };

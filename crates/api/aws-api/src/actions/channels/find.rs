@@ -59,7 +59,7 @@ fn found(stream: &Arc<Stream>, group: &ConsumerGroup) -> Option<Found> {
         stream: stream.clone(),
         channel: Channel::from_json(definition.get("aws")?, group.created_at)
             .filter(|channel| delivery_name(channel.name()) == name)?,
-        uses: uses_of(name, &definition),
+        uses: uses_of(&definition),
         place: definition["place"].as_str().unwrap_or_default().to_owned(),
         hold_ms: job.hold_ms,
         revision: job.version,

@@ -91,6 +91,10 @@ fn check(
     required: &RequiredPermission,
     stream: Option<&StreamName>,
 ) -> Result<(), NotAuthorized> {
-    access.authorize(caller, &required.actions, &access.resources(stream, required.consumer.as_deref()))?;
+    let authorized =
+        access.authorize(caller, &required.actions, &access.resources(stream, required.consumer.as_deref()));
+    // A caller that has named only a job does not learn which stream of another team it reads.
+    let is_known = |stream: &StreamName| required.job.is_none() || access.lists_stream(caller, "ListStreams", stream);
+    authorized.map_err(|refusal| NotAuthorized { stream: refusal.stream.filter(is_known), ..refusal })?;
     required.named.iter().try_for_each(|used| access.authorize_named(caller, used))
 }

@@ -258,8 +258,8 @@ const METHODS: &[Method] = &[
         "thalweg.v1.DeliveryService/CreateDelivery",
         Rule::Message(|message| {
             let actions: Vec<OneOf> = vec![&["CreateDelivery"], USE_PLACE];
-            let CreateDeliveryRequest { name, stream_name, settings, .. } = decode(message)?;
-            Ok(RequiredPermission::of_stream(actions, stream_name).delivering(&name, settings))
+            let CreateDeliveryRequest { stream_name, settings, .. } = decode(message)?;
+            Ok(RequiredPermission::of_stream(actions, stream_name).delivering(settings))
         }),
     ),
     change(
@@ -268,8 +268,7 @@ const METHODS: &[Method] = &[
             let request: UpdateDeliveryRequest = decode(message)?;
             let update: OneOf = &["UpdateDelivery"];
             let actions = [update].into_iter().chain(request.settings.is_some().then_some(USE_PLACE)).collect();
-            Ok(RequiredPermission::of_delivery(actions, request.name.clone())
-                .delivering(&request.name, request.settings))
+            Ok(RequiredPermission::of_delivery(actions, request.name).delivering(request.settings))
         }),
     ),
     question("thalweg.v1.DeliveryService/DescribeDelivery", of_delivery!(DescribeDeliveryRequest, "DescribeDelivery")),

@@ -48,8 +48,8 @@ impl RequiredPermission {
     }
 
     /// With the places and the function in the settings of a delivery.
-    pub(super) fn delivering(self, delivery: &str, settings: Option<DeliverySettings>) -> RequiredPermission {
-        self.using(settings.map(|settings| NamedUse::of_delivery(delivery, &settings)).unwrap_or_default())
+    pub(super) fn delivering(self, settings: Option<DeliverySettings>) -> RequiredPermission {
+        self.using(settings.map(|settings| NamedUse::of_delivery(&settings)).unwrap_or_default())
     }
 
     fn using(mut self, named: Vec<NamedUse>) -> RequiredPermission {
