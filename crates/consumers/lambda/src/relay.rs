@@ -18,7 +18,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use thalweg_access::is_from_page;
 use thalweg_client::functions::{Functions, Taken};
-use thalweg_proto::errors::WireError;
+use thalweg_proto::errors::{Reason, WireError};
 use thalweg_types::Clock;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -143,8 +143,11 @@ impl State {
             let taken = self.functions.take(&self.name).await;
             let trouble = taken.as_ref().err().cloned();
             let reason = |trouble: &Option<WireError>| trouble.as_ref().map(|error| error.reason);
-            self.trouble
-                .send_if_modified(|known| reason(&trouble) != reason(&std::mem::replace(known, trouble.clone())));
+            // Each refusal is news, so that the supervisor sees whether it lasts.
+            let is_refusal = matches!(reason(&trouble), Some(Reason::PermissionDenied | Reason::Unauthenticated));
+            self.trouble.send_if_modified(|known| {
+                reason(&trouble) != reason(&std::mem::replace(known, trouble.clone())) || is_refusal
+            });
             match taken {
                 Ok(Some(Taken { invocation, over })) => {
                     let deadline = Instant::now() + Duration::from_millis(invocation.timeout_ms);

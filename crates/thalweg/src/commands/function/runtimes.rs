@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::Args;
 use rustix::process::{Pid, Signal, kill_process_group};
-use thalweg_client::functions::{Finish, Functions};
+use thalweg_client::functions::Functions;
 use thalweg_client::{CallError, Reason, WireError};
 use thalweg_lambda::Relay;
 use thalweg_types::SystemClock;
@@ -111,8 +111,9 @@ impl Supervisor {
                 Reason::InvalidArgument => return error,
                 Reason::PermissionDenied | Reason::Unauthenticated => {
                     tokio::time::sleep(REFUSAL_PATIENCE).await;
-                    // An answer to no invocation needs the same right, and has no effect.
-                    if self.functions.finish(Finish::default()).await.is_err_and(|again| again.reason == error.reason) {
+                    trouble.mark_unchanged();
+                    let is_repeated = tokio::time::timeout(REFUSAL_PATIENCE, trouble.changed()).await.is_ok();
+                    if is_repeated && trouble.borrow().as_ref().is_some_and(|again| again.reason == error.reason) {
                         return error;
                     }
                 }
