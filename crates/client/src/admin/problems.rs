@@ -17,7 +17,8 @@ impl ClusterDescription {
         }
         let mut problems: Vec<_> =
             nodes().flat_map(|node| absence(node).into_iter().chain(reported_by(node))).collect();
-        problems.extend(self.under_replicated_shards.filter(|shards| *shards > 0).map(|shards| {
+        // On one node, no shard can have the three replicas that streams get by default.
+        problems.extend(self.under_replicated_shards.filter(|shards| *shards > 0 && nodes().count() > 1).map(|shards| {
             format!(
                 "replicas are missing in {shards} shard{}. They catch up by themselves on nodes that run; `thalweg stream \
                  check` says which node is needed",

@@ -87,11 +87,15 @@ impl Status {
             "readers_active": active,
             "readers": listed.iter().map(reader).collect::<Value>(),
         });
+        let readers = match self.readers.len() {
+            0 => "none that the access key may list".to_owned(),
+            all => format!("{active} of {all} active"),
+        };
         let mut facts = vec![
             ("status", if is_ok { "all is well" } else { "needs attention" }.to_owned()),
             ("cluster", self.cluster.cluster_id.clone()),
             ("nodes", format!("{connected} of {nodes} in contact")),
-            ("readers", format!("{active} of {} active", self.readers.len())),
+            ("readers", readers),
         ];
         facts.extend(self.problems.iter().map(|problem| ("problem", visible(problem).to_string())));
         print_facts(format, &facts, &object)?;
