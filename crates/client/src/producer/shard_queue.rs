@@ -91,7 +91,7 @@ impl ShardQueue {
             failing: false,
             backoff: Backoff::seeded(seed),
             resume_at: now,
-            last_error: "none".to_owned(),
+            last_error: "no answer has come".to_owned(),
             disk_full: None,
         }
     }
