@@ -148,11 +148,14 @@ def test_a_schedule_that_catches_up_starves_no_other(nodes):
     for name, since in (("late", "-20h"), ("punctual", "-1s")):
         create = ["sql", "schedule", "create", name, "--every", "1s", "--from", since, "--into", "turns"]
         nodes.run(*create, "SELECT count(*) FROM ready")
+    assert describe(nodes, "late")["health"]["state"] == "no-workers"
     worker = nodes.start("sql", "worker", "--concurrency", "1")
     eventually(lambda: describe(nodes, "punctual")["windows"] >= 2)
     worker.terminate()
     worker.wait()
-    assert describe(nodes, "late")["windows"] >= 1
+    late = describe(nodes, "late")
+    assert late["health"]["records_done"] == late["windows"] >= 1
+    assert "late" in [condition["state"] for condition in late["health"]["conditions"]]
     for name in ("late", "punctual"):
         nodes.run("sql", "schedule", "delete", name, "--yes")
 

@@ -20,7 +20,7 @@ fn a_delivery_that_sends_all_to_its_error_output_is_nowhere_called_well() {
     assert!(flushed.status.success() && said.contains("refused 3 records") && !said.contains("everything"), "{said}");
     let health = &object(&["deliver", "describe", "lake"])["health"];
     assert!(health["state"] == "refusing" && health["records_refused"] == 3 && health["records_done"] == 0, "{health}");
-    assert!(health["last_error"].as_str().unwrap().contains("region"), "{health}");
+    assert!(health["last_error"].as_str().unwrap().contains("no partition key `r`"), "{health}");
     assert_eq!(&object(&["deliver", "ls"])["health"], health);
     for command in [&["deliver", "ls", "-o", "table"][..], &["deliver", "describe", "lake", "-o", "table"]] {
         let shown = dev.ok(command);

@@ -132,6 +132,8 @@ async fn shards_have_series_of_their_own_only_if_a_setting_asks_for_them() {
         let metrics = answer(&admin, "GET /metrics HTTP/1.1", b"").await;
         assert!(metrics.contains("# TYPE thalweg_appends_total counter\nthalweg_appends_total 1\n"), "{metrics}");
         let of_shards = metrics.lines().filter(|line| line.contains(r#"stream="orders""#));
+        // A stream has one series for its size, however many shards it has.
+        let of_shards = of_shards.filter(|line| !line.starts_with(r#"thalweg_stream_size_bytes{stream="orders"}"#));
         of_shards.map(|line| line.split('{').next().unwrap().to_owned()).collect::<Vec<_>>()
     };
     assert_eq!(series().await, [""; 0]);
