@@ -110,7 +110,9 @@ async fn a_stream_whose_only_node_is_down_leaves_a_partial_backup_of_the_rest() 
     client.streams().create(&cache, CreateStream { replication: Some(1), ..CreateStream::default() }).await.unwrap();
     let down = client.streams().list_shards(&cache, ListShards::default()).await.unwrap()[0].replicas[0];
     let endpoint = cluster.node(NodeId(down.0 % 3 + 1)).public_address();
-    let object = |output: &Output| serde_json::from_slice::<serde_json::Value>(&output.stdout).expect(stderr(output));
+    let object = |output: &Output| {
+        serde_json::from_slice::<serde_json::Value>(&output.stdout).unwrap_or_else(|_| panic!("{}", stderr(output)))
+    };
     assert!(typed(&endpoint, &["backup", "create", place]).status.success());
     cluster.node(down).kill().unwrap();
     client.append(&orders, vec![Record::new("k", "new")]).await.unwrap();

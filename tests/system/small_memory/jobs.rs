@@ -124,7 +124,8 @@ async fn destinations_that_hang_fail_no_write_and_delay_no_healthy_job() {
     let have_all = async || (arrivals.lock().unwrap().len() == 2 * written.len()).then_some(());
     eventually("both healthy jobs have all records", PATIENCE, have_all).await.unwrap();
     let mut lateness = BTreeMap::<String, Duration>::new();
-    for ((job, number), arrived) in std::mem::take(&mut *arrivals.lock().unwrap()) {
+    let arrivals = std::mem::take(&mut *arrivals.lock().unwrap());
+    for ((job, number), arrived) in arrivals {
         let most = lateness.entry(job).or_default();
         *most = (arrived - written[usize::from(number)]).max(*most);
     }

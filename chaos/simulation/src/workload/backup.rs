@@ -175,7 +175,8 @@ async fn check_queue(
     owed: &BTreeSet<RecordPlace>,
 ) -> anyhow::Result<()> {
     let mut handled = BTreeSet::new();
-    for queue in [client.queue(queue::NAME), client.queue(queue::NAME).dead_letters()] {
+    let queues = [client.queue(queue::NAME), client.queue(queue::NAME).dead_letters()];
+    for queue in &queues {
         loop {
             let received = queue.receive(500, WAIT).await?.records;
             if received.is_empty() {

@@ -18,6 +18,9 @@ const READS_MAX: usize = 8;
 /// How far a shard reads ahead at most: two of the largest calls.
 const SHARD_BYTES_MAX: usize = 8 * 1024 * 1024;
 
+/// Each with the number of its readers.
+type ShardEnds = BTreeMap<(StreamId, ShardId), (usize, Arc<ShardEnd>)>;
+
 pub(crate) struct ReadAhead {
     /// For pages. While one waits, the shards drop the records that they cannot hand out.
     pub(crate) memory: Share,
@@ -28,7 +31,7 @@ pub(crate) struct ReadAhead {
     /// Fewer than those of the node, so that one trigger cannot take all turns.
     pub(crate) trigger_reads_max: usize,
     readers: AtomicUsize,
-    ends: Mutex<BTreeMap<(StreamId, ShardId), (usize, Arc<ShardEnd>)>>,
+    ends: Mutex<ShardEnds>,
 }
 
 /// Where triggers wait for the next records of a shard.

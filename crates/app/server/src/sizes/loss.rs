@@ -56,6 +56,7 @@ impl Sizes {
     }
 
     /// For the service that deletes streams.
+    #[expect(clippy::async_yields_async, reason = "the service awaits the inner future after the deletion")]
     pub(crate) fn before_deletion(&self) -> BeforeDeletion {
         let sizes = self.clone();
         Arc::new(move |stream| {
