@@ -25,6 +25,10 @@ fn a_trigger_shows_its_secret_once_and_a_mistake_leaves_nothing() {
             .any(|shown| dev.ok(shown).contains("whsec_"))
     );
 
+    // As after a restore, the trigger has not counted what waits in its dead-letter stream.
+    dev.ok(&["put", "mail.dead", "a letter"]);
+    assert_eq!(object(&["trigger", "ls"])["health"]["state"], "dead-letters");
+
     let changed = object(&["trigger", "change", "mail", "--lanes", "2", "--new-secret"]);
     assert!(changed["lanes"] == 2 && changed["batch_size"] == 7 && changed["secret"] != created["secret"], "{changed}");
     let reset = object(&["trigger", "change", "mail", "--reset"]);

@@ -167,7 +167,7 @@ fn late(seen: &Observation, _: UnixMillis) -> Option<String> {
 
 fn dead_letters(seen: &Observation, _: UnixMillis) -> Option<String> {
     let command = seen.dead_letters_command.as_ref()?;
-    Some(format!("{} could not be handled: `{command}` says why", counted(seen.counts.dead.records, "record")))
+    Some(format!("records could not be handled, and wait: `{command}` says why"))
 }
 
 pub(crate) fn counted(count: u64, noun: &str) -> String {

@@ -1,6 +1,6 @@
 //! Finds the readers of a stream, and brings what is known of each kind into one form.
 
-use thalweg_catalog::{Catalog, ConsumerGroup, FeatureLevel, JobKind, Stream};
+use thalweg_catalog::{Catalog, ConsumerGroup, FeatureLevel, Job, JobKind, Stream};
 use thalweg_client::dead_letters::PUT_BACK_GROUP;
 use thalweg_proto::permit::CallerPermit;
 use thalweg_proto::readers::reader_counts;
@@ -78,14 +78,19 @@ impl Health {
 
     /// Whether some of the letters that a trigger has `written` have neither expired nor been put back.
     async fn letters_wait(&self, catalog: &Catalog, letters: &StreamName, written: Tally) -> bool {
-        let Some(letters) = catalog.stream(letters).filter(|_| written.records > 0) else { return false };
+        // The count begins anew after a seek or a restore. It only has to tell triggers apart that share a stream.
+        let names_it = |job: &Job| {
+            job.definition.contains(letters.as_str()) && (self.settings_of)(job).dead_letters.as_ref() == Some(letters)
+        };
+        let is_shared = catalog.jobs().filter(|(_, _, job)| names_it(job)).nth(1).is_some();
+        let written_until_ms = if is_shared { written.last.0 + CLOCKS_DIFFER_MS } else { u64::MAX };
+        let Some(letters) = catalog.stream(letters) else { return false };
         // The group begins with the first letters that are put back. Until then, all wait.
         let unmoved = ConsumerGroup::unregistered(PUT_BACK_GROUP);
         let measured =
             self.measure(catalog, letters, &[letters.groups.get(PUT_BACK_GROUP).unwrap_or(&unmoved)], 0).await;
-        let is_of_trigger =
-            |facts: &ReaderFacts| (1..written.last.0 + CLOCKS_DIFFER_MS).contains(&facts.oldest_undone_ms);
-        !measured.missing.is_empty() || measured.facts.iter().any(is_of_trigger)
+        let is_of_trigger = |facts: &ReaderFacts| (1..written_until_ms).contains(&facts.oldest_undone_ms);
+        (written.records > 0 && !measured.missing.is_empty()) || measured.facts.iter().any(is_of_trigger)
     }
 }
 

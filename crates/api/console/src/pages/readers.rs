@@ -77,12 +77,14 @@ pub(super) async fn troubled(visit: &Visit) -> Markup {
     else {
         return html! { div { p.caption { "Not measured for this page: " a href="readers" { "the readers" } "." } } };
     };
-    let shown = readers.iter().take(FIRST_READERS_SHOWN).filter(|reader| reader.state() != ReaderState::Active).count();
+    let troubled = readers.iter().filter(|reader| reader.state() != ReaderState::Active).count();
+    let shown = troubled.min(FIRST_READERS_SHOWN);
     html! {
         div {
             (notes(&problems))
             @if shown > 0 {
                 section { div.heading { h2 { "Readers that need attention" } a href="readers" { "All readers" } } (rows(&readers[..shown], true)) }
+                @if troubled > shown { p.caption { "And " a href="readers" { (troubled - shown) " more" } "." } }
             } @else if problems.is_empty() && !readers.is_empty() {
                 p.health { (Tone::Good.label("readers active")) " " a href="readers" { (units::count(readers.len(), "reader")) } ", and none needs attention." }
             }
