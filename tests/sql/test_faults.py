@@ -160,6 +160,21 @@ def test_a_schedule_that_catches_up_starves_no_other(nodes):
         nodes.run("sql", "schedule", "delete", name, "--yes")
 
 
+def test_a_window_whose_records_were_trimmed_is_counted_as_lost_and_gives_no_row(nodes):
+    for stream in ("cut", "cut-counts"):
+        nodes.run("stream", "create", stream)
+    nodes.put("cut", [("k", {"n": 1})])
+    create = ["sql", "schedule", "create", "cut", "--every", "1h", "--from", "-3h", "--into", "cut-counts"]
+    nodes.run(*create, "SELECT count(*) AS n FROM cut")
+    nodes.run("stream", "trim", "cut", "--before", "now", "--yes")
+    worker = nodes.start("sql", "worker")
+    eventually(lambda: describe(nodes, "cut")["expired_windows"] >= 3)
+    worker.terminate()
+    worker.wait()
+    assert (describe(nodes, "cut")["health"]["state"], rows(nodes, "cut-counts")) == ("lost-records", [])
+    nodes.run("sql", "schedule", "delete", "cut", "--yes")
+
+
 def test_windows_slide_and_wait_for_late_records(nodes):
     for stream in ("events", "slid", "timed"):
         nodes.run("stream", "create", stream)

@@ -87,9 +87,9 @@ impl Progress {
         Progress { owner: Some(Owner { name: worker.to_owned(), until: UnixMillis(now.0 + LEASE_MS) }), ..self }
     }
 
-    /// Passes over the windows that would lack records, because the streams keep them only for so long.
-    pub(super) fn without_expired(self, timing: &Timing, retention_ms: u64, now: UnixMillis) -> Progress {
-        let end = timing.first_whole_end(now.minus_ms(retention_ms));
+    /// Passes over the windows that would lack records, because the streams have none from before `oldest`.
+    pub(super) fn without_expired(self, timing: &Timing, oldest: UnixMillis, now: UnixMillis) -> Progress {
+        let end = timing.first_whole_end(oldest);
         if end <= self.end {
             return self;
         }
@@ -141,8 +141,8 @@ mod tests {
 
     #[test]
     fn windows_that_have_lost_records_are_counted_and_not_computed() {
-        assert_eq!(begun().without_expired(&MINUTES, 100_000, UnixMillis(160_000)), begun());
-        let passed = begun().without_expired(&MINUTES, 100_000, UnixMillis(220_001));
+        assert_eq!(begun().without_expired(&MINUTES, UnixMillis(60_000), UnixMillis(160_000)), begun());
+        let passed = begun().without_expired(&MINUTES, UnixMillis(120_001), UnixMillis(220_001));
         assert_eq!((passed.end, passed.expired_windows, passed.begun), (UnixMillis(240_000), 2, None));
     }
 }

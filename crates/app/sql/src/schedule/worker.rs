@@ -142,7 +142,8 @@ impl Worker {
         let logs = try_join_all(stored.schedule.tables.keys().map(|stream| Log::open(&self.client, stream))).await?;
         let retention_ms = logs.iter().map(Log::retention_ms).min().unwrap_or(0);
         window::check_streams(timing, &logs).await?;
-        let mut progress = stored.progress.clone().without_expired(timing, retention_ms, now);
+        let oldest = now.minus_ms(retention_ms).max(self.trimmed_until(stored).await?);
+        let mut progress = stored.progress.clone().without_expired(timing, oldest, now);
         if timing.due(progress.end) > now {
             return Ok(progress);
         }
@@ -156,12 +157,22 @@ impl Worker {
         Ok(progress)
     }
 
+    /// The time before which a trim or a limit in bytes has deleted records of the schedule's streams.
+    async fn trimmed_until(&self, stored: &Stored) -> Result<UnixMillis, SqlError> {
+        let backups = self.client.backups();
+        let sources = try_join_all(stored.schedule.tables.keys().map(|stream| backups.source(stream))).await?;
+        Ok(sources.iter().map(|source| source.definition.trimmed_until).max().unwrap_or_default())
+    }
+
     /// Returns the number of rows that the window has, and of those in its streams that did not fit.
     async fn compute(&self, claimed: &Stored, earlier: Option<UnixMillis>) -> Result<(u64, u64), SqlError> {
         let Progress { end, starts, begun, .. } = claimed.progress.clone();
         let cuts = (starts.unwrap_or_default(), begun.map(|begun| begun.ends).unwrap_or_default());
         let request = WindowRequest { schedule: claimed.schedule.clone(), end, cuts };
         let (rows, unfit_rows) = self.processes.compute(&request, &self.client).await?;
+        if self.trimmed_until(claimed).await? > claimed.schedule.timing.arrivals(end).start {
+            return Err(SqlError::Failed("records of the window were trimmed while it was read".to_owned()));
+        }
         results::write(&self.client, &claimed.schedule, (end, earlier), &rows).await?;
         Ok((rows.len() as u64, unfit_rows))
     }
