@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
 use thalweg_cli::confirm;
+use thalweg_client::sizes::StreamSize;
 use thalweg_client::{Durability, HashKey, ListShards, ShardFilter, ShardId, StreamDescription, StreamName};
 use thalweg_input::duration;
 use thalweg_types::limits::SHARDS_PER_STREAM_MAX;
@@ -260,8 +261,21 @@ async fn described(cluster: &Connection, stream: &StreamName) -> anyhow::Result<
 
 /// Prints a stream. Its size is shown as unknown if the node or the access key does not give it.
 async fn show_with_size(cluster: &Connection, stream: &StreamDescription, format: Format) -> anyhow::Result<()> {
-    let size = cluster.wait(format!("measuring `{}`", stream.name), cluster.streams().size(&stream.name)).await;
-    show::stream(stream, size.ok().as_ref(), format)
+    let size = cluster.wait(format!("measuring `{}`", stream.name), whole_size(cluster, &stream.name)).await;
+    show::stream(stream, size.as_ref(), format)
+}
+
+/// The size of a stream. It waits a moment for shards that elect their leader, as after a start, whose bytes would be missing.
+async fn whole_size(cluster: &Connection, stream: &StreamName) -> Option<StreamSize> {
+    const PATIENCE: Duration = Duration::from_secs(5);
+    const INTERVAL: Duration = Duration::from_millis(100);
+    let deadline = tokio::time::Instant::now() + PATIENCE.min(cluster.client().request_timeout() / 2);
+    let mut size = cluster.streams().size(stream).await.ok()?;
+    while size.unknown_shards > 0 && tokio::time::Instant::now() < deadline {
+        tokio::time::sleep(INTERVAL).await;
+        size = cluster.streams().size(stream).await.unwrap_or(size);
+    }
+    Some(size)
 }
 
 /// The command that shows the outcome of a change, for error messages.
