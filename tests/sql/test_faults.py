@@ -155,7 +155,9 @@ def test_a_schedule_that_catches_up_starves_no_other(nodes):
     worker.wait()
     late = describe(nodes, "late")
     assert late["health"]["records_done"] == late["windows"] >= 1
-    assert "late" in [condition["state"] for condition in late["health"]["conditions"]]
+    listed = json.loads(nodes.attempt("status").stdout)["readers"]
+    (conditions,) = [reader["health"]["conditions"] for reader in listed if reader["name"] == "late"]
+    assert "late" in [condition["state"] for condition in conditions]
     for name in ("late", "punctual"):
         nodes.run("sql", "schedule", "delete", name, "--yes")
 

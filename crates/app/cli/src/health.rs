@@ -50,7 +50,7 @@ impl<'a> ReaderListing<'a> {
         };
         let health = measured.iter().find(|health| row.first() == Some(&health.name));
         row.extend(health.map_or_else(|| [unmeasured(is_paused), String::new(), String::new()], cells));
-        fields["health"] = health.map(object).into();
+        fields["health"] = health.map(member).into();
         self.listing.push(row, fields);
     }
 
@@ -95,6 +95,16 @@ pub fn object(health: &ReaderHealth) -> Value {
         "last_error": Some(&health.last_error).filter(|text| !text.is_empty()),
         "last_error_at": instant(health.last_error_ms),
     })
+}
+
+/// The health as a member of a reader's own object. That of a schedule has its lag and its problem already, and released
+/// programs rely on its other members not changing with the clock.
+pub fn member(health: &ReaderHealth) -> Value {
+    let mut member = object(health);
+    if let Some(fields) = member.as_object_mut().filter(|_| health.kind() == ReaderKind::Schedule) {
+        fields.retain(|name, _| !["reason", "conditions", "millis_behind", "millis_to_loss"].contains(&name.as_str()));
+    }
+    member
 }
 
 /// The health of a reader in its description.

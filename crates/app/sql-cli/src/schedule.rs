@@ -153,6 +153,6 @@ async fn describe(cluster: &Connection, stored: &Stored, format: Format) -> anyh
     let health = cluster.health_of(ReaderKind::Schedule, &schedule.name).await;
     facts.extend(health::facts(health.as_ref(), false));
     let mut object = object(stored);
-    object["health"] = health.as_ref().map(health::object).into();
+    object["health"] = health.as_ref().map(health::member).into();
     Ok(print_facts(format, &facts, &object)?)
 }
