@@ -6,6 +6,8 @@
 //! Holds: no position depends on a count. Until all nodes know counts, the leader drops them.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use thalweg_catalog::{ConsumerGroup, FeatureLevel};
 use thalweg_types::{ReaderCounts, ShardId};
@@ -13,6 +15,9 @@ use thalweg_types::{ReaderCounts, ShardId};
 use super::{CursorChange, ReaderKey};
 use crate::append::AppendError;
 use crate::replica::Replica;
+
+/// How long the leader collects its own counts. It is short, because no other node would report them again.
+const COLLECT: Duration = Duration::from_millis(500);
 
 impl ReaderKey {
     /// Names a reader of the catalog in one of its shards.
@@ -52,12 +57,23 @@ impl Replica {
         }
     }
 
-    /// Adds to the counts of a reader, and replicates them within seconds.
+    /// Adds to the counts of a reader, and replicates them soon.
     pub(crate) fn count_soon(self: &Arc<Self>, reader: &ReaderKey, more: &ReaderCounts) {
-        if *more != ReaderCounts::default() {
-            self.change_counts(reader, |counts| counts.add(more));
-            self.collect();
+        if *more == ReaderCounts::default() {
+            return;
         }
+        self.change_counts(reader, |counts| counts.add(more));
+        if self.cursor_keeper().is_counting.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        let replica = self.clone();
+        tokio::spawn(async move {
+            tokio::time::sleep(COLLECT).await;
+            replica.cursor_keeper().is_counting.store(false, Ordering::Release);
+            if let Err(error) = replica.save_counts().await {
+                tracing::debug!(%error, "counts were not replicated");
+            }
+        });
     }
 
     /// Replicates the collected counts now.

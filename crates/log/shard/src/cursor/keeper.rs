@@ -36,6 +36,7 @@ pub(crate) struct CursorKeeper {
     /// One claim at a time gets a token.
     claims: tokio::sync::Mutex<()>,
     is_collecting: AtomicBool,
+    pub(super) is_counting: AtomicBool,
     /// Made when a group is behind.
     pub(super) log_bytes: Mutex<Option<Box<LogBytes>>>,
 }
@@ -181,7 +182,7 @@ impl Replica {
     }
 
     /// Writes the collected acknowledgements into the log after a while. An idle shard has no such task.
-    pub(super) fn collect(self: &Arc<Self>) {
+    fn collect(self: &Arc<Self>) {
         if self.cursor_keeper().is_collecting.swap(true, Ordering::AcqRel) {
             return;
         }
