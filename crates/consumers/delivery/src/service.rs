@@ -14,7 +14,6 @@ use thalweg_jobs::JobAdmin;
 use thalweg_lambda::Dispatcher;
 use thalweg_node_handles::ChangeCatalog;
 use thalweg_proto::convert::stream_name;
-use thalweg_proto::credentials::is_derived;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::{CallerPermit, Shown};
 use thalweg_proto::v1::delivery_service_server::{DeliveryService, DeliveryServiceServer};
@@ -153,8 +152,7 @@ impl DeliveryApi {
         let function = Transformer::of(&definition, (name, &found.stream.name), &self.functions);
         let source = Source { client: &self.client, stream: &found.stream, created_at: found.group.created_at };
         // The creator of the delivery gets the records, whichever key asks for the retry.
-        let is_limited =
-            |id: &str| self.catalog.borrow().access_key(id).map_or(!is_derived(id), |key| key.streams.is_some());
+        let is_limited = |id: &str| self.catalog.borrow().access_key(id).is_some_and(|key| key.streams.is_some());
         let is_of_team = found.job.created_by.as_deref().is_some_and(is_limited);
         let only = (is_of_team || !permit.covers(Shown::AnyRecords)).then_some(&source);
         let retried =
