@@ -31,6 +31,8 @@ use crate::shard::ShardWork;
 
 /// How often a node looks whether its shards or the settings have changed. Records do not wait for this.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+/// A new webhook gets its secret by a second change. For this long, the lack of it is not reported as a failure.
+const SECRET_DELAY: Duration = Duration::from_secs(1);
 /// Most writes of dead letters of one trigger at a time.
 const LETTER_WRITES_MAX: usize = 8;
 
@@ -110,6 +112,9 @@ impl Work for Trigger {
         Box::pin(async move {
             while let (_, Some(job)) = member.image() {
                 let setup = Setup::new(&node, &member, &job).map(Arc::new);
+                if setup.is_err() && job.secret.is_none() {
+                    tokio::time::sleep(SECRET_DELAY).await;
+                }
                 Supervisor { member: &member, job, setup, tasks: BTreeMap::new(), problem: String::new() }.run().await;
             }
         })
