@@ -75,7 +75,8 @@ impl Listener {
                 "the secret would travel in clear text: use TLS, for which the listener needs --certificate",
             ));
         }
-        if let Some(client) = self.accepted(Credentials::from_source(|| None, Arc::new(SystemClock))).await? {
+        let without_key = self.accepted(Credentials::from_source(|| None, Arc::new(SystemClock))).await?;
+        if let Some(client) = without_key {
             let why =
                 "the cluster demands no access key, so other machines may ask only if the listener has --insecure";
             return if is_trusted { Ok(client) } else { Err(refusal(why)) };
