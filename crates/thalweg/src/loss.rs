@@ -45,7 +45,7 @@ impl<'a> Deletion<'a> {
         Deletion { subject: LossSubject::StreamName(stream.to_string()), before, connect }
     }
 
-    /// Shows what is at stake to a user who is about to be asked.
+    /// The command names the unhandled records before it asks for confirmation on a terminal.
     pub(crate) async fn warn_unless(&self, is_confirmed: bool) {
         if !is_confirmed
             && std::io::stdin().is_terminal()
