@@ -10,6 +10,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use thalweg_types::Backoff;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -73,7 +74,7 @@ impl FailedSignatures {
 fn delay_after(failures: u32) -> Duration {
     match failures.checked_sub(FREE_FAILURES + 1) {
         None => Duration::ZERO,
-        Some(more) => FIRST_DELAY.saturating_mul(1 << more.min(10)).min(DELAY_MAX),
+        Some(more) => Backoff::new(FIRST_DELAY, DELAY_MAX).pause(more),
     }
 }
 

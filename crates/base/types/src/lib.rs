@@ -7,6 +7,7 @@
 //! record belongs to), [`SequenceNumber`] (the position of a record), [`RecordBatch`] (the encoding of
 //! records), [`Clock`] (the only source of time).
 
+mod backoff;
 mod batch;
 mod bucket;
 mod clock;
@@ -22,6 +23,7 @@ mod shard_id;
 mod stream_name;
 mod visible;
 
+pub use backoff::Backoff;
 pub use batch::compression;
 pub use batch::{
     BatchBuilder, BatchError, BatchSummary, PACKED_MAGIC, Record, RecordBatch, Records, crc32c, looks_packed,

@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
-use thalweg_types::{GroupId, NodeId};
+use thalweg_types::{Backoff, GroupId, NodeId};
 use tokio::time::Instant;
 
 use crate::GroupStatus;
@@ -43,8 +43,8 @@ const STATUS_LAG: Duration = Duration::from_millis(200);
 const SKIPPED_QUEUE_PAUSE: Duration = Duration::from_millis(50);
 /// If openraft has sent no vote request within this time, the election has not started.
 const ASK_TIMEOUT: Duration = Duration::from_millis(500);
-/// The pause after a lost election doubles this many times at most.
-const PAUSE_DOUBLINGS_MAX: u32 = 3;
+/// The pause after a lost election grows to this multiple of the first one.
+const PAUSE_FACTOR_MAX: u32 = 8;
 
 /// Campaigns when it is this replica's turn, until the group has a leader other than `dead`. If a task
 /// already campaigns for this replica, it goes on, and without a further pause if `at_once`.
@@ -136,7 +136,8 @@ async fn campaign_until_led(elections: &Arc<Elections>, dead: Option<NodeId>, at
         if ended == ElectionResult::Led {
             return;
         }
-        wait = if skips_queue { SKIPPED_QUEUE_PAUSE } else { pause * (1 << lost.min(PAUSE_DOUBLINGS_MAX)) };
+        wait =
+            if skips_queue { SKIPPED_QUEUE_PAUSE } else { Backoff::new(pause, pause * PAUSE_FACTOR_MAX).pause(lost) };
         lost += 1;
     }
 }

@@ -12,13 +12,13 @@ use thalweg_catalog::Secret;
 use thalweg_client::{Client, NewAccessKey};
 use thalweg_controller::ClusterImage;
 use thalweg_input::access_key;
+use thalweg_types::Backoff;
 use tokio::sync::watch;
 
 use crate::{Config, StartError};
 
-/// The pause after the first failed try to create the key. It doubles with each further one.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// The pauses between attempts to create the key.
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
 
 /// Id and secret of the key.
 #[derive(Debug)]
@@ -49,11 +49,11 @@ impl GivenKey {
         if image.clone().wait_for(|image| image.catalog.cluster().is_some()).await.is_err() {
             return;
         }
-        let mut pause = PAUSE_MIN;
+        let mut failures = 0;
         while let Err(error) = self.create(&client, &image).await {
             tracing::warn!(%error, key = self.id, "cannot create the access key of `access_key_file` yet");
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+            tokio::time::sleep(PAUSES.pause(failures)).await;
+            failures += 1;
         }
         created.send_replace(true);
     }

@@ -21,7 +21,7 @@ use std::time::Duration;
 use thalweg_catalog::ReplicaReports;
 use thalweg_proto::peer::join_response;
 use thalweg_raft::RaftGroups;
-use thalweg_types::NodeId;
+use thalweg_types::{Backoff, NodeId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::Code;
@@ -34,7 +34,7 @@ use crate::node::Node;
 use attach::Ended;
 
 /// Shortest and longest pause between two attempts.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(100));
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(100));
 /// A registration without an answer for this long is tried again.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the controller is out of contact before the node asks whether the cluster was recovered without it.
@@ -68,7 +68,7 @@ pub(crate) fn refuse(node: NodeId, membership: &watch::Sender<Membership>, reaso
 async fn belong_and_follow(agent: &Agent) -> Result<(), Refused> {
     let Agent { node, membership, .. } = agent;
     let cluster_id = bootstrap::wait_for_cluster(node, membership).await?;
-    let (mut contact, mut hint, mut pause) = (Contact::new(&node.groups), None, PAUSE.0);
+    let (mut contact, mut hint, mut failures) = (Contact::new(&node.groups), None, 0_u32);
     let mut avoid: Option<String> = None;
     loop {
         let began = Instant::now();
@@ -90,8 +90,8 @@ async fn belong_and_follow(agent: &Agent) -> Result<(), Refused> {
             contact.mark_lost(&node.groups);
         }
         avoid = leader;
-        pause = if began.elapsed() > Duration::from_secs(1) { PAUSE.0 } else { (pause * 2).min(PAUSE.1) };
-        tokio::time::sleep(pause).await;
+        failures = if began.elapsed() > Duration::from_secs(1) { 0 } else { failures.saturating_add(1) };
+        tokio::time::sleep(PAUSES.pause(failures)).await;
     }
 }
 

@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use thalweg_storage::{GroupLog, LogEntry, ReadError, StorageError};
-use thalweg_types::{GroupId, NodeId};
+use thalweg_types::{Backoff, GroupId, NodeId};
 use tokio::sync::watch;
 
 use crate::DamagedEntry;
@@ -39,8 +39,7 @@ use crate::transport::{Peers, Reply, Request, StreamKind};
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after the first failed rounds, and the longest one after later rounds. A peer that comes up
 /// ends the pause.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(15);
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(15));
 
 /// Counts of a node's repairs since it started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -251,7 +250,7 @@ impl Repairer {
     /// this goes on until it succeeds or the group is closed.
     pub(crate) async fn repair(&self, index: u64, need: Need) -> Result<(), DamagedEntry> {
         let opens = matches!(need, Need::Verify | Need::Open);
-        let mut pause = PAUSE_MIN;
+        let mut failures = 0;
         let mut _missing = None;
         loop {
             let mut up = self.peers.up();
@@ -268,7 +267,7 @@ impl Repairer {
             _missing.get_or_insert_with(|| MissingEntryGuard::new(self, need));
             let mut closed = self.closed.subscribe();
             tokio::select! {
-                () = tokio::time::sleep(pause) => pause = (pause * 2).min(PAUSE_MAX),
+                () = tokio::time::sleep(PAUSES.pause(failures)) => failures += 1,
                 _ = up.changed() => {}
                 _ = closed.wait_for(|closed| *closed) => return Err(damaged),
             }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use imbl::ordmap::DiffItem;
 use thalweg_catalog::{Durability, ReplicaSpec};
 use thalweg_raft::GroupOptions;
-use thalweg_types::GroupId;
+use thalweg_types::{Backoff, GroupId};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
@@ -20,10 +20,9 @@ use super::{Desired, Host, supervisor};
 use crate::replica::Replica;
 use crate::replica::machine::ShardMachine;
 
-/// After a failure the group pauses this long, and twice as long after each further one, up to the
-/// maximum. The pause also ends when a peer comes up or goes down, because the missing node may be back.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
-const RETRY_PAUSE_MAX: Duration = Duration::from_secs(15);
+/// The pauses of a group after failures.
+/// A pause also ends when a peer comes up or goes down, because the missing node may be back.
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(15));
 
 pub(super) async fn run(host: Arc<Host>) {
     let mut desired = host.desired.subscribe();
@@ -118,7 +117,7 @@ async fn act(host: Arc<Host>, action: Action, slots: Arc<Semaphore>, failures: u
         if (failures + 1).is_power_of_two() {
             tracing::error!(%group, why, failures, "cannot open or remove a replica; trying again");
         }
-        let pause = (RETRY_PAUSE * (1 << failures.min(16))).min(RETRY_PAUSE_MAX);
+        let pause = PAUSES.pause(failures);
         let _ = tokio::time::timeout(pause, peers_up.changed()).await.is_ok();
     }
     (group, done)

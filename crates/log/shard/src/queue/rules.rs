@@ -1,8 +1,10 @@
 //! What the leader decides about the records of a queue: what a receipt does, and how many may be handed out. Pure.
 
+use std::time::Duration;
+
 use thalweg_catalog::VISIBILITY_MS_MAX;
 use thalweg_proto::receipt::Receipt;
-use thalweg_types::UnixMillis;
+use thalweg_types::{Backoff, UnixMillis};
 
 use super::change::{Action, REASON_BYTES_MAX};
 use super::state::{OpenRecord, QueueState, QueueTable};
@@ -17,8 +19,7 @@ const SHARE_MIN: usize = 1_000;
 /// Most open records of all queues of a shard, beyond their least shares. A snapshot must fit into a message.
 const SHARD_OPEN_MAX: usize = 500_000;
 /// The pause after the first failure of a record, and the longest one to which it doubles.
-const RETRY_MS_MIN: u64 = 1_000;
-const RETRY_MS_MAX: u64 = 60_000;
+const RETRY_PAUSES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
 /// What a receiver says about a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,7 +96,7 @@ fn set_aside(reason: &str) -> Action {
 }
 
 fn retry_ms(receives: u32) -> u64 {
-    RETRY_MS_MIN.saturating_mul(2u64.saturating_pow(receives.saturating_sub(1))).min(RETRY_MS_MAX)
+    RETRY_PAUSES.pause(receives.saturating_sub(1)).as_millis() as u64
 }
 
 /// How many fresh records a queue may hand out now. With 0 it is full: they wait in the log, where they cost no memory.

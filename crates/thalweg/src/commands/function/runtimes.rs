@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use thalweg_client::functions::Functions;
 use thalweg_client::{CallError, Reason, WireError};
 use thalweg_lambda::Relay;
-use thalweg_types::SystemClock;
+use thalweg_types::{Backoff, SystemClock};
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -25,8 +25,7 @@ use crate::exit::Failure;
 use crate::output::tell;
 
 /// The pauses before a runtime is started again. They grow while runtimes end sooner than the longest one.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 /// How long a new access key may be unknown to a node.
 const REFUSAL_PATIENCE: Duration = Duration::from_secs(2);
 
@@ -127,7 +126,8 @@ impl Supervisor {
     }
 
     async fn keep_running(&self) -> anyhow::Result<()> {
-        let (mut pause, mut has_ever_asked) = (PAUSE_MIN, false);
+        let mut failures = 0;
+        let mut has_ever_asked = false;
         while !*self.is_ending.borrow() {
             let relay = Relay::listen(self.functions.clone(), &self.name, Arc::new(SystemClock), self.trouble.clone());
             let relay = relay.await.context("cannot listen for the runtime")?;
@@ -145,8 +145,8 @@ impl Supervisor {
                 "the runtime {how} before it asked for an invocation: see its output above"
             );
             tell(&format!("the runtime {how}"));
-            pause = if began.elapsed() > PAUSE_MAX { PAUSE_MIN } else { (pause * 2).min(PAUSE_MAX) };
-            let _ = tokio::time::timeout(pause, self.ending()).await;
+            failures = if began.elapsed() > PAUSES.longest { 0 } else { failures + 1 };
+            let _ = tokio::time::timeout(PAUSES.pause(failures), self.ending()).await;
         }
         Ok(())
     }
