@@ -16,6 +16,7 @@ use thalweg_client::{
     Client, DeadLetter, GroupShardState, GroupStart, ListShards, NodeId, Record, ShardFilter, ShardId, StreamName,
 };
 use thalweg_test_cluster::{ClusterOptions, TestCluster, eventually};
+use thalweg_types::{Clock, SystemClock};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -263,12 +264,7 @@ async fn a_function_that_is_down_loses_nothing_and_only_its_failing_records_are_
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backlog_that_is_larger_than_the_room_of_a_trigger_is_called_whole() {
     let (seen, (_cluster, client, [orders, _])) = (Shared::default(), cluster(1, 8).await);
-    let take = async |State(seen): State<Shared>, body: String| {
-        let body: Value = serde_json::from_str(&body).unwrap();
-        let keys = body["records"].as_array().unwrap().iter().map(|record| (record["partition_key"].to_string(), 0));
-        seen.lock().unwrap().taken.extend(keys);
-    };
-    let router = Router::new().fallback(take).layer(axum::extract::DefaultBodyLimit::disable());
+    let router = Router::new().fallback(take_keys).layer(axum::extract::DefaultBodyLimit::disable());
     let settings = TriggerSettings { url: serve(router.with_state(seen.clone())).await, ..TriggerSettings::default() };
     // With its overhead, each of these records takes more than 512 bytes of the 16 MiB.
     let records = (0..40_000).map(|key| Record::new(key.to_string(), "x"));
@@ -276,4 +272,54 @@ async fn a_backlog_that_is_larger_than_the_room_of_a_trigger_is_called_whole() {
     client.triggers().create("mail", &orders, settings, SECRET, GroupStart::TrimHorizon).await.unwrap();
     all_done(&client).await;
     assert_eq!(seen.lock().unwrap().taken.len(), 40_000);
+}
+
+/// Takes records by their keys.
+async fn take_keys(State(seen): State<Shared>, body: String) -> StatusCode {
+    let body: Value = serde_json::from_str(&body).unwrap();
+    let key = |record: &Value| (record["partition_key"].as_str().unwrap().to_owned(), 0);
+    seen.lock().unwrap().taken.extend(body["records"].as_array().unwrap().iter().map(key));
+    StatusCode::OK
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_receiver_that_limits_its_bodies_gets_smaller_calls_and_makes_no_dead_letters() {
+    let (_cluster, client, [orders, dead]) = cluster(1, 1).await;
+    let seen = Shared::default();
+    let router = Router::new().fallback(take_keys).layer(axum::extract::DefaultBodyLimit::max(100_000));
+    let settings = TriggerSettings {
+        url: serve(router.with_state(seen.clone())).await,
+        dead_letters: dead.to_string(),
+        retries: Some(0),
+        ..TriggerSettings::default()
+    };
+    client
+        .append(&orders, (0..250).map(|key| Record::new(key.to_string(), "x".repeat(1_000))).collect())
+        .await
+        .unwrap();
+    client.triggers().create("mail", &orders, settings, SECRET, GroupStart::TrimHorizon).await.unwrap();
+    all_done(&client).await;
+    assert_eq!(letters(&client, &dead).await, []);
+    assert_eq!(seen.lock().unwrap().taken.len(), 250);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_record_that_a_trim_has_deleted_is_not_tried_any_more() {
+    let (_cluster, client, [orders, _]) = cluster(1, 1).await;
+    let (called, mut last_call) = watch::channel(String::new());
+    let fail = async |State(called): State<watch::Sender<String>>, body: String| {
+        called.send_replace(body);
+        StatusCode::INTERNAL_SERVER_ERROR
+    };
+    let settings = TriggerSettings {
+        url: serve(Router::new().fallback(fail).with_state(called)).await,
+        ..TriggerSettings::default()
+    };
+    client.append(&orders, vec![Record::new("k", "deleted")]).await.unwrap();
+    client.triggers().create("mail", &orders, settings, SECRET, GroupStart::TrimHorizon).await.unwrap();
+    tokio::time::timeout(PATIENCE, last_call.changed()).await.unwrap().unwrap();
+    client.streams().trim(&orders, SystemClock.now()).await.unwrap();
+    client.append(&orders, vec![Record::new("k", "following")]).await.unwrap();
+    let goes_on = last_call.wait_for(|body| body.contains("following") && !body.contains("deleted"));
+    tokio::time::timeout(PATIENCE, goes_on).await.unwrap().unwrap();
 }

@@ -169,11 +169,9 @@ impl<S: Clone + PartialEq, R: Clone> Lane<S, R> {
             }
             // With other batches out, the handler may have failed at one of those.
             Answer::Failed(reason) if !was_alone => self.note_reason(count, reason),
-            Answer::Failed(reason) if rules.halves && count > 1 => {
-                self.note_reason(count, reason);
-                self.entries[count / 2 - 1].ends_batch = true;
-            }
-            Answer::Failed(reason) => self.fail(count, reason, rules, now),
+            Answer::Failed(reason) if rules.halves && count > 1 => self.halve(count, reason),
+            Answer::TooLarge(reason) if count > 1 => self.halve(count, reason),
+            Answer::Failed(reason) | Answer::TooLarge(reason) => self.fail(count, reason, rules, now),
             Answer::FailedAt(index, reason) => {
                 let index = index.min(count - 1);
                 self.waiting_bytes -= self.bytes_of(0..index);
@@ -201,6 +199,11 @@ impl<S: Clone + PartialEq, R: Clone> Lane<S, R> {
             self.entries[last].ends_batch = true;
             self.take_back();
         }
+    }
+
+    fn halve(&mut self, count: usize, reason: String) {
+        self.note_reason(count, reason);
+        self.entries[count / 2 - 1].ends_batch = true;
     }
 
     fn note_reason(&mut self, count: usize, reason: String) {

@@ -85,6 +85,8 @@ pub enum Answer {
         /// The shortest pause.
         pause: Duration,
     },
+    /// The batch is too large for the handler. It is halved, and no retry is used up. A single record has failed.
+    TooLarge(String),
     /// The batch has failed, and it is unknown at which record.
     Failed(String),
     /// The record at this index has failed, and those before it are done. Only that record uses up a retry.

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use reqwest::Url;
 use serde_json::Value;
 use thalweg_client::functions::Outcome;
-use thalweg_egress::{Outgoing, SentSecrets, upload};
+use thalweg_egress::{Api, CallLimits, CallOutcome, Caller, Meaning, NoReply, Outgoing, Reply, Request, SentSecrets};
 
 use crate::payload::{self, ANSWER_BYTES_MAX, error_text};
 
@@ -27,81 +27,51 @@ pub fn call_url(given: &str) -> String {
     }
 }
 
-/// Whether a status says that the function has not got the event. The emulator answers 400 while it has another call, and
-/// 502 or 504 if the function has died.
-pub fn is_refusal(status: u16) -> bool {
-    matches!(status, 300..=401 | 403..=405 | 407 | 408 | 410 | 429 | 503)
+/// A call that waits for the answer of the function.
+pub fn request(event: Bytes) -> Request {
+    let request = Request::new("application/json", event);
+    request.header("X-Amz-Invocation-Type", "RequestResponse").header("X-Amz-Log-Type", "None")
 }
 
-/// Whether the body is that of a function that has thrown or timed out. The emulator answers 200 then, without a header.
-pub fn is_error(body: &[u8]) -> bool {
+/// Whether the function has thrown or timed out. The emulator answers 200 then, without Lambda's header.
+pub fn has_failed(reply: &Reply) -> bool {
     let is_thrown = |body: Value| body.get("errorMessage").is_some() && body.get("errorType").is_some();
-    body.starts_with(b"Task timed out") || serde_json::from_slice(body).is_ok_and(is_thrown)
-}
-
-/// The innermost cause of an error, without the address, whose path may be a token.
-pub fn cause_of(error: reqwest::Error) -> String {
-    let error = error.without_url();
-    let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |cause| cause.source());
-    causes.last().map(ToString::to_string).unwrap_or_default()
+    reply.headers.contains_key("x-amz-function-error")
+        || reply.body.starts_with(b"Task timed out")
+        || serde_json::from_slice(&reply.body).is_ok_and(is_thrown)
 }
 
 /// One address.
-pub(crate) struct Emulator {
-    client: reqwest::Client,
-    url: String,
-    secrets: SentSecrets,
-}
+pub(crate) struct Emulator(Caller);
 
 impl Emulator {
     /// The error is a text for operators.
     pub(crate) fn new(given: &str, timeout: Duration, outgoing: &Outgoing) -> Result<Emulator, String> {
-        let url = call_url(given);
-        outgoing.check(&url).map_err(|refused| refused.to_string())?;
-        Ok(Emulator {
-            client: outgoing.http_client(&url, timeout).map_err(cause_of)?,
-            url,
-            secrets: SentSecrets::new(given, None, None),
-        })
+        let limits = CallLimits { timeout, reply_bytes: ANSWER_BYTES_MAX };
+        let caller = Caller::new(outgoing, call_url(given), limits, SentSecrets::new(given, None, None));
+        caller.map(Emulator).map_err(|error| error.to_string())
     }
 
     pub(crate) async fn call(&self, event: Bytes, timeout: Duration) -> Outcome {
-        match self.exchange(event, timeout).await {
-            Ok(outcome) => outcome,
-            Err(error) if error.is_connect() => {
-                Outcome::NotStarted(format!("cannot reach the function: {}", cause_of(error)))
-            }
-            Err(error) if error.is_timeout() => Outcome::Error(payload::timed_out(timeout)),
-            Err(error) => Outcome::Lost(format!("the connection to the function is lost: {}", cause_of(error))),
+        match self.0.post(request(event).timeout(timeout)).await {
+            Ok(reply) => outcome(reply),
+            Err(NoReply::TimedOut(_)) => Outcome::Error(payload::timed_out(timeout)),
+            Err(error @ NoReply::Unreachable(_)) => Outcome::NotStarted(error.told_of("the function")),
+            Err(error @ NoReply::Dropped(_)) => Outcome::Lost(error.told_of("the function")),
         }
-    }
-
-    async fn exchange(&self, event: Bytes, timeout: Duration) -> reqwest::Result<Outcome> {
-        let request = self.client.post(&self.url).timeout(timeout).header("Content-Type", "application/json");
-        let mut answer = upload(request.header("X-Amz-Invocation-Type", "RequestResponse"), event).await?;
-        let mut body = Vec::new();
-        while body.len() <= ANSWER_BYTES_MAX
-            && let Some(chunk) = answer.chunk().await?
-        {
-            body.extend_from_slice(&chunk);
-        }
-        let has_error_header = answer.headers().contains_key("x-amz-function-error");
-        if !answer.status().is_success() || has_error_header || is_error(&body) {
-            body = self.secrets.mask(&String::from_utf8_lossy(&body)).into_bytes();
-        }
-        Ok(outcome(answer.status().as_u16(), has_error_header, body.into()))
     }
 }
 
-fn outcome(status: u16, has_error_header: bool, body: Bytes) -> Outcome {
-    let said = || format!("the function's address answers {status}: {}", error_text(&body));
-    match status {
-        200..=299 if body.len() > ANSWER_BYTES_MAX => Outcome::Error(payload::too_large()),
-        200..=299 if !has_error_header && !is_error(&body) => Outcome::Answer(body),
-        200..=299 if body.starts_with(b"{") => Outcome::Error(body),
-        200..=299 => Outcome::Error(payload::error("Runtime.Unknown", &error_text(&body))),
-        _ if is_refusal(status) => Outcome::NotStarted(said()),
-        _ => Outcome::Error(payload::error("Runtime.Unknown", &said())),
+fn outcome(reply: Reply) -> Outcome {
+    let text = || error_text(reply.masked().as_bytes());
+    let said = || format!("the function's address answers {}: {}", reply.status, text());
+    match Api::Function.meaning(CallOutcome::Status(reply.status)) {
+        Meaning::Done if reply.is_cut => Outcome::Error(payload::too_large()),
+        Meaning::Done if !has_failed(&reply) => Outcome::Answer(reply.body),
+        Meaning::Done if reply.body.starts_with(b"{") => Outcome::Error(reply.masked().into()),
+        Meaning::Done => Outcome::Error(payload::error("Runtime.Unknown", &text())),
+        Meaning::Destination => Outcome::NotStarted(said()),
+        Meaning::TooLarge | Meaning::Record => Outcome::Error(payload::error("Runtime.Unknown", &said())),
     }
 }
 
@@ -111,11 +81,12 @@ mod tests {
 
     #[test]
     fn only_what_the_function_did_is_its_error() {
-        let meaning = |status, body: &'static str| match outcome(status, false, body.into()) {
-            Outcome::Answer(_) => "answer".to_owned(),
-            Outcome::Error(error) => error_text(&error),
-            Outcome::NotStarted(_) | Outcome::Lost(_) => "not started".to_owned(),
-        };
+        let meaning =
+            |status, body: &'static str| match outcome(Reply { status, body: body.into(), ..Reply::default() }) {
+                Outcome::Answer(_) => "answer".to_owned(),
+                Outcome::Error(error) => error_text(&error),
+                Outcome::NotStarted(_) | Outcome::Lost(_) => "not started".to_owned(),
+            };
         assert_eq!(meaning(200, r#"{"errorMessage":"only a member"}"#), "answer");
         assert_eq!(meaning(200, r#"{"errorMessage":"no","errorType":"ValueError"}"#), "ValueError: no");
         assert_eq!(meaning(200, "Task timed out after 3.00 s"), "Runtime.Unknown: Task timed out after 3.00 s");

@@ -9,91 +9,67 @@ use std::time::Duration;
 use serde_json::Value;
 use thalweg_client::UserRecord;
 use thalweg_client::functions::Outcome;
-use thalweg_egress::SentSecrets;
+use thalweg_egress::{Api, CallOutcome, Meaning, NoReply, Reply};
+use thalweg_input::duration;
 use thalweg_lambda::{emulator, error_text};
 use thalweg_lanes::Answer;
-use thalweg_types::visible;
 
 use crate::definition::Protocol;
 use crate::event::record_id;
 
 /// Most bytes of a response that are read. Enough to name each record of the largest batch.
 pub(crate) const BODY_BYTES_MAX: usize = 1024 * 1024;
-/// Most bytes of a response that operators see.
-const SHOWN_BYTES_MAX: usize = 300;
-/// The longest pause that a receiver can ask for.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
 
-/// What a receiver has answered.
-#[derive(Debug, Default)]
-pub(crate) struct Response {
-    pub(crate) status: u16,
-    /// The header `Retry-After`, if it has seconds.
-    pub(crate) retry_after_secs: Option<u64>,
-    /// Whether it has the header `X-Amz-Function-Error`.
-    pub(crate) has_function_error: bool,
-    /// Longer than [`BODY_BYTES_MAX`] if the rest was not read.
-    pub(crate) body: Vec<u8>,
-    /// What it may repeat, and operators must not see.
-    pub(crate) secrets: SentSecrets,
+/// What the result of an HTTP call means for its records.
+pub(crate) fn meaning_of_call(protocol: Protocol, result: &Result<Reply, NoReply>, records: &[&UserRecord]) -> Answer {
+    let api = match protocol {
+        Protocol::Webhook => Api::Webhook,
+        Protocol::Function => Api::Function,
+    };
+    let reason = || match result {
+        Ok(reply) => reply.told_of("the receiver"),
+        Err(NoReply::TimedOut(waited)) => format!("the receiver has not answered within {}", duration::format(*waited)),
+        Err(error) => error.told_of("the receiver"),
+    };
+    match (api.meaning(CallOutcome::of(result)), result) {
+        (Meaning::Done, Ok(reply)) => meaning_of_body(protocol, reply, records),
+        (Meaning::TooLarge, _) => Answer::TooLarge(reason()),
+        (Meaning::Record, _) => Answer::Failed(reason()),
+        (Meaning::Destination, Ok(reply)) => Answer::Later { reason: reason(), pause: reply.retry_after() },
+        (_, Err(_)) => Answer::Later { reason: reason(), pause: Duration::ZERO },
+    }
 }
 
-impl Response {
-    pub(crate) fn meaning(&self, protocol: Protocol, records: &[&UserRecord]) -> Answer {
-        let said = || format!("the receiver answers {}: {}", self.status, self.shown());
-        let is_refused = match protocol {
-            Protocol::Webhook => matches!(self.status, 300..=399 | 401 | 403..=405 | 407 | 408 | 410 | 429 | 502..=504),
-            Protocol::Function => emulator::is_refusal(self.status),
-        };
-        match self.status {
-            200..=299 => self.meaning_of_body(protocol, records),
-            _ if is_refused => {
-                let pause = Duration::from_secs(self.retry_after_secs.unwrap_or(0)).min(RETRY_AFTER_MAX);
-                Answer::Later { reason: said(), pause }
-            }
-            _ => Answer::Failed(said()),
-        }
+fn meaning_of_body(protocol: Protocol, reply: &Reply, records: &[&UserRecord]) -> Answer {
+    if reply.is_cut {
+        return Answer::Failed(format!(
+            "the answer has more than {BODY_BYTES_MAX} bytes: let the receiver answer less"
+        ));
     }
-
-    fn meaning_of_body(&self, protocol: Protocol, records: &[&UserRecord]) -> Answer {
-        if self.body.len() > BODY_BYTES_MAX {
-            return Answer::Failed(format!(
-                "the answer has more than {BODY_BYTES_MAX} bytes: let the receiver answer less"
-            ));
-        }
-        if protocol == Protocol::Function && (self.has_function_error || emulator::is_error(&self.body)) {
-            return Answer::Failed(format!("the function has failed: {}", self.shown()));
-        }
-        self.meaning_of_items(records)
+    if protocol == Protocol::Function && emulator::has_failed(reply) {
+        return Answer::Failed(format!("the function has failed: {}", reply.shown()));
     }
+    meaning_of_items(reply, records)
+}
 
-    fn meaning_of_items(&self, records: &[&UserRecord]) -> Answer {
-        let body: Value = serde_json::from_slice(&self.body).unwrap_or_default();
-        let first = match &body["batchItemFailures"] {
-            Value::Null => return Answer::Done,
-            Value::Array(items) if items.is_empty() => return Answer::Done,
-            Value::Array(items) => first_named(items, records),
-            _ => None,
-        };
-        match first {
-            Some(index) => Answer::FailedAt(index, "the receiver names the record in `batchItemFailures`".to_owned()),
-            None => {
-                Answer::Failed(format!("`batchItemFailures` names what is no record of the call: {}", self.shown()))
-            }
-        }
-    }
-
-    fn shown(&self) -> String {
-        let text = self.secrets.mask(&String::from_utf8_lossy(&self.body));
-        let start = &text[..text.floor_char_boundary(SHOWN_BYTES_MAX)];
-        if start.trim().is_empty() { "no text".to_owned() } else { visible(start.trim()).to_string() }
+fn meaning_of_items(reply: &Reply, records: &[&UserRecord]) -> Answer {
+    let body: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
+    let first = match &body["batchItemFailures"] {
+        Value::Null => return Answer::Done,
+        Value::Array(items) if items.is_empty() => return Answer::Done,
+        Value::Array(items) => first_named(items, records),
+        _ => None,
+    };
+    match first {
+        Some(index) => Answer::FailedAt(index, "the receiver names the record in `batchItemFailures`".to_owned()),
+        None => Answer::Failed(format!("`batchItemFailures` names what is no record of the call: {}", reply.shown())),
     }
 }
 
 /// What the outcome of an invocation means for its records.
 pub(crate) fn meaning_of_outcome(outcome: Outcome, records: &[&UserRecord]) -> Answer {
     match outcome {
-        Outcome::Answer(body) => Response { body: body.into(), ..Response::default() }.meaning_of_items(records),
+        Outcome::Answer(body) => meaning_of_items(&Reply { body, ..Reply::default() }, records),
         Outcome::Error(error) => Answer::Failed(format!("the function has failed: {}", error_text(&error))),
         Outcome::NotStarted(reason) | Outcome::Lost(reason) => Answer::Later { reason, pause: Duration::ZERO },
     }
@@ -117,7 +93,9 @@ mod tests {
     fn meaning(protocol: Protocol, status: u16, body: &str) -> &'static str {
         let records = [1, 2, 3].map(|index| record(index, b""));
         let body = body.replace("SECOND", &record_id(&records[1])).replace("THIRD", &record_id(&records[2]));
-        match (Response { status, body: body.into(), ..Response::default() }).meaning(protocol, &records.each_ref()) {
+        let reply = Reply { status, is_cut: body.len() > BODY_BYTES_MAX, body: body.into(), ..Reply::default() };
+        match meaning_of_call(protocol, &Ok(reply), &records.each_ref()) {
+            Answer::TooLarge(_) => "halved",
             Answer::Done => "done",
             Answer::Later { .. } => "later",
             Answer::Failed(_) => "failed",
@@ -153,6 +131,7 @@ mod tests {
             (302, "", "later", "later"),
             (400, "", "failed", "later"),
             (404, "", "later", "later"),
+            (413, "", "halved", "halved"),
             (429, "", "later", "later"),
             (500, "", "failed", "failed"),
             (502, "", "later", "failed"),
@@ -164,7 +143,9 @@ mod tests {
 
     #[test]
     fn a_receiver_cannot_ask_for_a_pause_without_end() {
-        let response = Response { status: 429, retry_after_secs: Some(u64::MAX), ..Response::default() };
-        assert!(matches!(response.meaning(Protocol::Webhook, &[]), Answer::Later { pause: RETRY_AFTER_MAX, .. }));
+        let mut reply = Reply { status: 429, ..Reply::default() };
+        reply.headers.insert("retry-after", u64::MAX.into());
+        let answer = meaning_of_call(Protocol::Webhook, &Ok(reply), &[]);
+        assert!(matches!(answer, Answer::Later { pause, .. } if pause == Duration::from_secs(300)));
     }
 }

@@ -8,14 +8,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use thalweg_catalog::Secret;
 use thalweg_client::UserRecord;
-use thalweg_egress::{Outgoing, Refused, SentSecrets, upload};
-use thalweg_input::duration;
+use thalweg_egress::{CallLimits, Caller, CallerError, Outgoing, Request, SentSecrets};
 use thalweg_lambda::{ADMISSION_WAIT, Dispatcher, emulator};
 use thalweg_lanes::Answer;
 use thalweg_memory::Loan;
 use thalweg_types::Clock;
 
-use crate::answer::{BODY_BYTES_MAX, Response, meaning_of_outcome};
+use crate::answer::{BODY_BYTES_MAX, meaning_of_call, meaning_of_outcome};
 use crate::definition::{Definition, Protocol};
 use crate::event::Origin;
 use crate::signature::Signer;
@@ -24,11 +23,9 @@ use crate::signature::Signer;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReceiverError {
     #[error(transparent)]
-    Refused(#[from] Refused),
+    Caller(#[from] CallerError),
     #[error("the webhook has no secret: give it one with `thalweg trigger change --new-secret`")]
     NoSecret,
-    #[error("cannot make an HTTP client: {0}")]
-    Client(#[from] reqwest::Error),
 }
 
 pub(crate) enum Receiver {
@@ -89,13 +86,10 @@ impl Receiver {
 
 /// A receiver that this node calls by HTTP.
 pub(crate) struct Address {
-    client: reqwest::Client,
+    caller: Caller,
     protocol: Protocol,
-    url: String,
-    timeout: Duration,
     /// `None` for a function.
     signer: Option<Signer>,
-    secrets: SentSecrets,
     origin: Origin,
     clock: Arc<dyn Clock>,
 }
@@ -107,66 +101,29 @@ impl Address {
         outgoing: &Outgoing,
         clock: Arc<dyn Clock>,
     ) -> Result<Address, ReceiverError> {
-        let (protocol, url) = (definition.protocol, definition.call_url());
-        outgoing.check(&url)?;
-        let signer = secret.and_then(|secret| Signer::new(secret.reveal()).ok());
-        if protocol == Protocol::Webhook && signer.is_none() {
-            return Err(ReceiverError::NoSecret);
-        }
-        let timeout = Duration::from_millis(definition.timeout_ms);
+        let limits = CallLimits { timeout: Duration::from_millis(definition.timeout_ms), reply_bytes: BODY_BYTES_MAX };
         let secrets =
             SentSecrets::new(&definition.url, None, secret.map(|secret| secret.reveal().trim_start_matches("whsec_")));
-        Ok(Address {
-            client: outgoing.http_client(&url, timeout)?,
-            protocol,
-            url,
-            timeout,
-            signer,
-            secrets,
-            origin,
-            clock,
-        })
+        let caller = Caller::new(outgoing, definition.call_url(), limits, secrets)?;
+        let signer = secret.and_then(|secret| Signer::new(secret.reveal()).ok());
+        if definition.protocol == Protocol::Webhook && signer.is_none() {
+            return Err(ReceiverError::NoSecret);
+        }
+        Ok(Address { caller, protocol: definition.protocol, signer, origin, clock })
     }
 
     async fn call(&self, records: &[&UserRecord], body: Bytes) -> Answer {
-        match self.exchange(records, body).await {
-            Ok(response) => response.meaning(self.protocol, records),
-            Err(error) if error.is_timeout() && !error.is_connect() => {
-                Answer::Failed(format!("the receiver has not answered within {}", duration::format(self.timeout)))
-            }
-            Err(error) => {
-                let cause = emulator::cause_of(error);
-                Answer::Later { reason: format!("cannot reach the receiver: {cause}"), pause: Duration::ZERO }
-            }
-        }
+        meaning_of_call(self.protocol, &self.caller.post(self.request(records, body)).await, records)
     }
 
-    fn request(&self, records: &[&UserRecord], body: &[u8]) -> reqwest::RequestBuilder {
-        let request = self.client.post(&self.url).header("Content-Type", "application/json");
-        let request = request.header("User-Agent", concat!("thalweg/", env!("CARGO_PKG_VERSION")));
-        let Some(signer) = &self.signer else {
-            return request.header("X-Amz-Invocation-Type", "RequestResponse").header("X-Amz-Log-Type", "None");
-        };
+    fn request(&self, records: &[&UserRecord], body: Bytes) -> Request {
+        let Some(signer) = &self.signer else { return emulator::request(body) };
         let id = self.origin.call_id(records);
         let seconds = self.clock.now().secs();
-        let request = request.header("webhook-signature", signer.sign(&id, seconds, body));
-        request.header("webhook-id", id).header("webhook-timestamp", seconds)
-    }
-
-    async fn exchange(&self, records: &[&UserRecord], body: Bytes) -> reqwest::Result<Response> {
-        let mut answer = upload(self.request(records, &body), body).await?;
-        let mut response = Response {
-            status: answer.status().as_u16(),
-            retry_after_secs: answer.headers().get("retry-after").and_then(|value| value.to_str().ok()?.parse().ok()),
-            has_function_error: answer.headers().contains_key("x-amz-function-error"),
-            body: Vec::new(),
-            secrets: self.secrets.clone(),
-        };
-        while response.body.len() <= BODY_BYTES_MAX
-            && let Some(chunk) = answer.chunk().await?
-        {
-            response.body.extend_from_slice(&chunk);
-        }
-        Ok(response)
+        let signature = signer.sign(&id, seconds, &body);
+        Request::new("application/json", body)
+            .header("webhook-signature", &signature)
+            .header("webhook-id", &id)
+            .header("webhook-timestamp", &seconds.to_string())
     }
 }

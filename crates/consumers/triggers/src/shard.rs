@@ -152,7 +152,10 @@ impl ShardWork {
         };
         let mut records: Vec<_> = held.into_iter().map(Held::get).collect();
         feed.read_again(&mut records).await?;
-        Ok((records.into_iter().map(|(_, record)| record).collect(), turn, loan))
+        // A record that a trim has deleted may still be in memory.
+        let dropped_until = self.setup.member.image().0.dropped_until.unwrap_or_default();
+        let kept = records.into_iter().map(|(_, record)| record.filter(|record| record.arrived >= dropped_until));
+        Ok((kept.collect(), turn, loan))
     }
 
     async fn handle(&self, feed: Feed<'_>, held: &[Held]) -> Result<Answer, String> {
@@ -213,8 +216,11 @@ impl ShardWork {
 }
 
 fn problem_of(answer: &Answer) -> Option<String> {
-    let (Answer::Later { reason, .. } | Answer::Failed(reason) | Answer::FailedAt(_, reason) | Answer::Refused(reason)) =
-        answer
+    let (Answer::Later { reason, .. }
+    | Answer::TooLarge(reason)
+    | Answer::Failed(reason)
+    | Answer::FailedAt(_, reason)
+    | Answer::Refused(reason)) = answer
     else {
         return None;
     };

@@ -8,14 +8,18 @@
 //! Holds: credentials come only from the caller, so no metadata service of a cloud is asked.
 
 pub mod bucket;
+mod caller;
 mod echoes;
 mod error;
 pub mod folder;
+mod meaning;
 mod outgoing;
 mod upload;
 
 pub use bucket::S3Access;
+pub use caller::{CallLimits, Caller, CallerError, NoReply, Reply, Request, origin};
 pub use echoes::SentSecrets;
 pub use error::{NoAnswer, PlaceError};
+pub use meaning::{Api, CallOutcome, Meaning};
 pub use outgoing::{HostRule, HostRuleError, Outgoing, Refused};
 pub use upload::upload;

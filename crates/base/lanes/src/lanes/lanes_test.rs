@@ -149,3 +149,15 @@ fn records_of_a_lost_lease_are_left_out_and_come_again_with_the_next() {
     assert_eq!(lanes.finish(&1, Answer::Done, secs(0)).position, Some((2, 2)));
     assert_eq!(lanes.positions.entries(), 0);
 }
+
+#[test]
+fn a_batch_that_is_too_large_is_halved_at_once_and_without_a_retry() {
+    let mut lanes = with(Rules { retries: Some(0), ..rules(4) }, 4);
+    for records in [&[1, 2, 3, 4][..], &[1, 2], &[1]] {
+        assert_eq!(batch(&mut lanes, 0), records);
+        finish(&mut lanes, Answer::TooLarge("413".to_owned()), 0);
+    }
+    assert_eq!(letters(&mut lanes, 0), [(1, Cause::Failed, 1)]);
+    finish(&mut lanes, Answer::Done, 0);
+    assert_eq!(batch(&mut lanes, 0), [2]);
+}
