@@ -64,6 +64,11 @@ async fn an_http_endpoint_gets_its_key_and_attributes() {
 }
 
 #[tokio::test]
+async fn services_that_refuse_throttle_or_hang_cost_no_good_record() {
+    checks_itself(Program { run: "exec $OUT/venv/bin/python -B services.py", ..BOTO3 }, "services").await;
+}
+
+#[tokio::test]
 async fn a_channel_fills_its_bucket() {
     checks_itself(Program { run: "exec $OUT/venv/bin/python -B channel.py", ..BOTO3 }, "channel").await;
 }

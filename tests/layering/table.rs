@@ -20,7 +20,7 @@ pub(crate) const TABLE: &[Row] = &[
     Row { name: "proto", floor: 1, uses: &["types", "catalog"] },
     Row { name: "aws-protocol", floor: 1, uses: &["types"] },
     Row { name: "memory", floor: 1, uses: &[] },
-    Row { name: "lanes", floor: 1, uses: &[] },
+    Row { name: "lanes", floor: 1, uses: &["types"] },
     Row { name: "lease-tables", floor: 1, uses: &["types"] },
     Row { name: "wal", floor: 1, uses: &["types"] },
     Row { name: "sealing", floor: 1, uses: &["types", "input"] },
@@ -197,7 +197,7 @@ pub(crate) const FENCES: &[Fence] = &[
         packages: &["axum", "axum-*", "hyper", "hyper-*", "reqwest", "tower-http"],
         only: &[
             // An error of the connection says whether a request was sent.
-            "proto", "tls", "egress", "aws-api", "lambda", "delivery", "triggers", "console", "server", "thalweg",
+            "proto", "tls", "egress", "aws-api", "lambda", "triggers", "console", "server", "thalweg",
         ],
         tests_too: false,
     },

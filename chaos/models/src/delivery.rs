@@ -5,12 +5,13 @@
 //! |---|---|
 //! | `Claim`, [`Cursor`] | `shard/src/cursor/keeper.rs`: `claim_cursor`, `advance_cursor`, which refuses an old token |
 //! | `Begin`, `Step` | `delivery/src/commit.rs`: `write`, `move_past` |
-//! | `Complete` | `delivery/src/commit.rs`: `complete`, `plan_at` |
+//! | `Complete` | `delivery/src/commit.rs`: `complete`; both decide with [`completion`] |
 //!
 //! Two nodes deliver two shards. The adviser may be wrong at any time, so each node may claim each shard at any time. A node
 //! that has lost a shard goes on until a save fails, and its upload may come late.
 
 use stateright::{Model, Property};
+use thalweg_delivery::completion::{self, Completion, Noted, PartFacts};
 
 use crate::explore::Protocol;
 
@@ -205,6 +206,14 @@ impl Plan {
     }
 }
 
+fn noted(note: Option<Note>) -> Noted<Plan> {
+    match note {
+        Some(Note::Plan(plan)) => Noted::Plan(plan.object.into(), plan),
+        Some(Note::Part { object, .. }) => Noted::Part(object.into()),
+        None => Noted::Nothing,
+    }
+}
+
 impl State {
     fn claim(&mut self, node: usize, shard: usize) {
         self.cursors[shard].token += 1;
@@ -265,28 +274,27 @@ impl State {
                         self.cursors[home].note
                     }
                 };
-                match found {
-                    Some(Note::Plan(plan)) if plan.object == object => plan,
-                    _ => {
-                        self.save(node, shard, held.done, None);
-                        return;
-                    }
-                }
+                let Some(plan) = completion::plan_of(object.into(), noted(found)) else {
+                    self.save(node, shard, held.done, None);
+                    return;
+                };
+                plan
             }
         };
         let other = plan.other();
-        let mut next = Next::Put;
-        if plan.is_shared() {
-            let part = Note::Part { object: plan.object, home: plan.home };
-            let is_known = self.nodes[node].held[other].is_some_and(|held| held.note == Some(part));
-            let relies_on_it = is_known || (model.has(Bug::OldPart) && self.nodes[node].held[other].is_some());
-            if !relies_on_it {
+        let facts = plan.is_shared().then(|| {
+            let known = self.nodes[node].held[other];
+            let must_claim = completion::must_claim(plan.object.into(), &noted(known.and_then(|held| held.note)));
+            if must_claim && !(model.has(Bug::OldPart) && known.is_some()) {
                 self.claim(node, other);
             }
-            if self.nodes[node].held[other].is_some_and(|held| held.done >= plan.last[other]) {
-                next = Next::MoveHome;
-            }
-        }
+            let done = self.nodes[node].held[other].map(|held| held.done);
+            PartFacts { last: Some(plan.last[other]), done, is_refused: false, still_exists: true }
+        });
+        let next = match completion::decide(facts.as_slice()) {
+            Completion::Write => Next::Put,
+            Completion::Move => Next::MoveHome,
+        };
         self.was_completed = true;
         let began = self.nodes[node].held;
         self.nodes[node].writes = Some(Write { plan, next, began });

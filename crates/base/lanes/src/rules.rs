@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use thalweg_types::Backoff;
+
 /// How records are handed out. The default hands them out one by one, and retries without end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rules {
@@ -45,6 +47,6 @@ impl Default for Rules {
 impl Rules {
     /// The pause that follows a failure, when so many came right before it.
     pub(crate) fn pause(&self, failures_before: u32) -> Duration {
-        self.pause_min.saturating_mul(1 << failures_before.min(31)).min(self.pause_max)
+        Backoff::new(self.pause_min, self.pause_max).pause(failures_before)
     }
 }

@@ -12,9 +12,11 @@
 //! object of a plan: it reads the same records, writes the same object under the same name, and goes on with step 4. If it
 //! finds a part, it first takes the home shard from its owner. After that, either the plan stands there, or it can never
 //! be written, and the part is void. The answers of a [function](crate::function) are stored before step 1, and deleted after
-//! step 5.
+//! step 5. This file gathers the facts and acts; [`completion`] decides.
 //!
 //! Holds: a shard moves past records only when their object is written. If one shard has moved, the object is complete.
+
+pub mod completion;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,6 +41,7 @@ use crate::note::{Note, ObjectPlan, Part};
 use crate::read::{Reader, Until};
 use crate::storage::Existing;
 use crate::target::{Target, TargetError};
+use completion::{Completion, Noted, PartFacts};
 
 /// Calls to shards and to the storage at the same time.
 const CALLS_MAX: usize = 32;
@@ -86,7 +89,7 @@ pub(crate) struct Committer<'a> {
     pub(crate) counts: &'a DeliveryCounts,
     pub(crate) memory: &'a Borrower,
     pub(crate) functions: &'a Dispatcher,
-    /// Whether records that the destination has refused for a long time go to the error output.
+    /// Whether the destination has failed for so long that a plan no longer insists on its settings and its first object.
     pub(crate) gives_up: bool,
 }
 
@@ -127,47 +130,27 @@ impl Committer<'_> {
         note: Note,
         open: impl Fn(&ObjectPlan) -> Result<Target, TargetError>,
     ) -> Result<(), CommitError> {
-        if let Note::Part { home, .. } = note {
-            self.must_know(ShardId(home))?;
-        }
-        let mut plan = match note {
-            Note::Object(plan) => plan,
-            Note::Part { object, home } => match self.plan_at(ShardId(home), object).await? {
-                Some(plan) => plan,
-                None => {
-                    let void = |_: &Part, held: &HeldShard| Progress { done: held.done, ..Progress::default() };
-                    return Ok(self.save_each(&self.member.held(), &[Part::of(shard)], void).await?);
-                }
-            },
+        let object = note.object();
+        let Some(mut plan) = self.gather_plan(note).await? else {
+            let void = |_: &Part, held: &HeldShard| Progress { done: held.done, ..Progress::default() };
+            return Ok(self.save_each(&self.member.held(), &[Part::of(shard)], void).await?);
         };
-        plan.parts.iter().try_for_each(|part| self.must_know(part.shard()))?;
-        tracing::info!(delivery = plan.delivery, object = plan.id, "completes an object that was begun");
+        let completion = completion::decide(&self.gather_parts(&plan).await?);
+        tracing::info!(delivery = plan.delivery, object, ?completion, "completes an object that was begun");
         let (version, definition) = self.newest;
         if self.gives_up && version > plan.version {
             // The place may be gone for good, and the settings were changed because of that.
             (plan.version, plan.definition) = (version, definition.clone());
         }
-        let mut is_written = false;
-        for part in &plan.parts[1..] {
-            // A shard that has expired tells nothing.
-            let Some(last) = part.last(self.stream) else { continue };
-            let noted = Note::Part { object: plan.id, home: plan.parts[0].shard().0 };
-            // What this node knew of the shard may be old, unless it knows of the object.
-            let is_current = |held: &HeldShard| Note::decode(&held.note).as_ref() == Some(&noted);
-            let is_current = self.member.held().get(&part.shard()).is_some_and(is_current);
-            let is_refused = !is_current && !self.member.take(part.shard(), false).await?;
-            // The shard may have expired since this round began.
-            let is_finished = is_refused && self.member.image().0.visible_shard(part.shard()).is_some();
-            let done = self.member.held().get(&part.shard()).and_then(|held| held.done);
-            is_written |= is_finished || done >= Some(last);
-        }
         let held = self.member.held();
-        // Only the attempt that wrote the object knew what was refused, so an object that is written is not counted.
-        let mut written = Written::default();
-        if !is_written {
-            let target = open(&plan)?;
-            written = self.put(&plan, self.make_again(&held, &plan, &target).await?, &target).await?;
-        }
+        let written = match completion {
+            Completion::Write => {
+                let target = open(&plan)?;
+                self.put(&plan, self.make_again(&held, &plan, &target).await?, &target).await?
+            }
+            // Only the attempt that wrote the object knew what was refused, so it is not counted.
+            Completion::Move => Written::default(),
+        };
         self.move_past(&held, &plan, written).await?;
         if let Ok(target) = open(&plan) {
             delete_verdicts(&plan, &target).await;
@@ -185,17 +168,42 @@ impl Committer<'_> {
         }
     }
 
-    /// The plan of an object, if its home shard has it. This node owns the home shard then, so no other can write the plan.
-    async fn plan_at(&self, home: ShardId, object: u64) -> Result<Option<Box<ObjectPlan>>, CommitError> {
-        let is_known = self.stream.visible_shard(home).is_some();
-        if !is_known || !self.member.take(home, false).await? {
-            return Ok(None);
+    /// The plan that a note means, if its home shard has it. This node owns the home shard then, so no other can note it.
+    async fn gather_plan(&self, note: Note) -> Result<Option<Box<ObjectPlan>>, CommitError> {
+        let (object, home) = match note {
+            Note::Object(plan) => return Ok(Some(plan)),
+            Note::Part { object, home } => (object, ShardId(home)),
+        };
+        self.must_know(home)?;
+        let is_claimed = self.stream.visible_shard(home).is_some() && self.member.take(home, false).await?;
+        Ok(completion::plan_of(object, if is_claimed { self.noted_in(home) } else { Noted::Nothing }))
+    }
+
+    /// How far the shards of a plan are, but for its home.
+    async fn gather_parts(&self, plan: &ObjectPlan) -> Result<Vec<PartFacts<SequenceNumber>>, CommitError> {
+        plan.parts.iter().try_for_each(|part| self.must_know(part.shard()))?;
+        let mut facts = Vec::new();
+        for part in &plan.parts[1..] {
+            let shard = part.shard();
+            let last = part.last(self.stream);
+            let claims = last.is_some() && completion::must_claim(plan.id, &self.noted_in(shard));
+            let is_refused = claims && !self.member.take(shard, false).await?;
+            facts.push(PartFacts {
+                last,
+                done: self.member.held().get(&shard).and_then(|held| held.done),
+                is_refused,
+                still_exists: self.member.image().0.visible_shard(shard).is_some(),
+            });
         }
-        let note = self.member.held().get(&home).and_then(|held| Note::decode(&held.note));
-        Ok(match note {
-            Some(Note::Object(plan)) if plan.id == object => Some(plan),
-            _ => None,
-        })
+        Ok(facts)
+    }
+
+    fn noted_in(&self, shard: ShardId) -> Noted<Box<ObjectPlan>> {
+        match self.member.held().get(&shard).and_then(|held| Note::decode(&held.note)) {
+            Some(Note::Object(plan)) => Noted::Plan(plan.id, plan),
+            Some(Note::Part { object, .. }) => Noted::Part(object),
+            None => Noted::Nothing,
+        }
     }
 
     async fn make_again(&self, held: &Held, plan: &ObjectPlan, target: &Target) -> Result<Contents, CommitError> {
@@ -247,7 +255,7 @@ impl Committer<'_> {
         // If records have expired since the plan was made, the storage may have their last copy. Storage that cannot keep
         // an object refuses the request, and must not stop the delivery for ever.
         let existing = if records < plan.records && !self.gives_up { Existing::Keep } else { Existing::Replace };
-        let written = target.put(naming, contents, existing, self.gives_up).await?;
+        let written = target.put(naming, contents, existing).await?;
         self.counts.count(&plan.delivery, |delivered| {
             delivered.records += records;
             delivered.bytes += bytes;

@@ -28,6 +28,7 @@ use crate::definition::Definition;
 use crate::failed::Cause;
 use crate::naming::Values;
 use crate::read::{ReadPart, Reader, Until};
+use crate::sending::ledger::RequestLimits;
 use crate::target::TargetError;
 use exchange::Source;
 
@@ -36,8 +37,7 @@ const RETRIES_DEFAULT: u32 = 3;
 /// The pause before such a call.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// Most records of a call, and most bytes of them. The answer may be four times as large.
-const CALL_RECORDS_MAX: usize = 500;
-const CALL_BYTES_MAX: usize = 1024 * 1024;
+const CALL_LIMITS: RequestLimits = RequestLimits { records: 500, bytes: 1024 * 1024 };
 
 /// What the function has made of a record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,7 +100,7 @@ impl Transformer {
     ) -> Result<(Contents, ReadPart), CommitError> {
         let mut last = None;
         loop {
-            let piece = bytes_max.saturating_sub(contents.bytes()).clamp(1, CALL_BYTES_MAX as u64);
+            let piece = bytes_max.saturating_sub(contents.bytes()).clamp(1, CALL_LIMITS.bytes as u64);
             let (mut read, part) = reader.read(shard, position, Until::Full(piece), contents.for_function()).await?;
             let has_more = read.is_full(piece) && !part.is_end;
             let records = read.take_records().unwrap_or_default();
@@ -119,16 +119,10 @@ impl Transformer {
     pub(crate) async fn judge(&self, records: &[UserRecord], verdicts: &mut Verdicts) -> Result<(), TargetError> {
         let new: Vec<&UserRecord> =
             records.iter().filter(|record| !verdicts.contains_key(&record_id(record))).collect();
-        let mut rest = new.as_slice();
-        while !rest.is_empty() {
-            let mut bytes = 0;
-            let fitting = rest.iter().take(CALL_RECORDS_MAX).take_while(|record| {
-                bytes += record.data.len();
-                bytes <= CALL_BYTES_MAX
-            });
-            let (called, others) = rest.split_at(fitting.count().max(1));
-            verdicts.extend(called.iter().map(|record| record_id(record)).zip(self.call(called).await?));
-            rest = others;
+        for indexes in CALL_LIMITS.divide(new.iter().map(|record| record.data.len())) {
+            let called: Vec<&UserRecord> = indexes.into_iter().map(|index| new[index]).collect();
+            let judged = self.call(&called).await?;
+            verdicts.extend(called.into_iter().map(record_id).zip(judged));
         }
         Ok(())
     }

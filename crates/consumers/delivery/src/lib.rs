@@ -9,7 +9,7 @@
 //! name, and only then moves the position: see [`commit`].
 //!
 //! Read in this order: [`definition`], [`plan`], [`read`], [`contents`], [`naming`], [`commit`], [`work`], [`service`].
-//! [`function`] lets a Lambda function change the records on their way.
+//! [`function`] lets a Lambda function change the records on their way, and [`sending`] brings them to services.
 
 mod commit;
 mod compute;
@@ -26,13 +26,18 @@ mod plan;
 mod read;
 mod retry;
 mod search;
+mod sending;
 mod service;
+mod silence;
 mod storage;
 mod target;
 #[cfg(test)]
 mod testing;
+mod unfinished;
+mod uploads;
 mod work;
 
+pub use commit::completion;
 pub use counts::{Delivered, DeliveryCounts};
 pub use definition::{Definition, DefinitionError, Destination};
 pub use http_endpoint::RequestOptions;

@@ -91,7 +91,7 @@ pub(crate) async fn retry(
             let naming =
                 Naming { names: definition.names(delivery)?, delivery: delivery.to_owned(), version, number, time };
             retried.records += contents.records();
-            let refused = target.send(Arc::new(naming), contents, Existing::Replace, true).await?;
+            let refused = target.send_again(Arc::new(naming), contents).await?;
             retried.refused += refused.len() as u64;
             keep_only(&**errors, name.clone(), &refused).await?;
             if function.is_some() {

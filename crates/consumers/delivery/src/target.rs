@@ -2,12 +2,10 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures::{StreamExt, TryStreamExt};
 use thalweg_catalog::{Catalog, OutgoingSettings, Place};
-use thalweg_egress::{Outgoing, PlaceError, Refused, S3Access};
+use thalweg_egress::{CallerError, Outgoing, PlaceError, S3Access, origin};
 use thalweg_memory::{Loan, Recalled};
 
 use crate::compute::compute;
@@ -16,15 +14,15 @@ use crate::counts::Written;
 use crate::definition::{DEFAULT_PLACE, Definition, DefinitionError, Destination};
 use crate::failed::Failed;
 use crate::function::record_id;
-use crate::http_endpoint::{HttpEndpoint, origin};
+use crate::http_endpoint::HttpEndpoint;
 use crate::naming::Naming;
 use crate::search::Search;
+use crate::sending::ledger::GiveUp;
+use crate::sending::{Attempt, Protocol, Service};
+use crate::silence::Silence;
 use crate::storage::{self, Existing, Object, Storage};
-
-/// How long a service may take for a request.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(180);
-/// Objects that are uploaded at the same time for one plan.
-const PUTS_MAX: usize = 16;
+use crate::unfinished::Unfinished;
+use crate::uploads::Uploaded;
 
 /// What a node may use outside the cluster.
 #[derive(Clone, Debug, Default)]
@@ -66,7 +64,10 @@ pub(crate) enum TargetError {
     )]
     OtherAddress { place: String, origin: String },
     #[error("{0}")]
-    Refused(#[from] Refused),
+    Caller(#[from] CallerError),
+    /// A service has not taken all records. It may have asked for a pause, and may have taken some in this attempt.
+    #[error("{reason}")]
+    Waits { reason: Arc<str>, pause: Duration, has_advanced: bool },
     #[error("{0}")]
     Service(String),
     #[error("records are refused, and there is no place for them: set `errors` to s3://BUCKET/PREFIX. {0}")]
@@ -90,24 +91,17 @@ enum Meaning {
     Service { destination: Destination, place: Option<Arc<Place>> },
 }
 
-#[derive(Clone)]
-enum Service {
-    Endpoint(Arc<HttpEndpoint>),
-    Search(Arc<Search>),
-}
-
 /// An open destination. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Target {
     meanings: (Meaning, Option<Meaning>),
     /// For the records themselves; `None` if they go to a service.
     pub(crate) storage: Option<Arc<dyn Storage>>,
-    service: Option<Service>,
+    service: Option<Arc<Service>>,
     /// For records that cannot be delivered.
     pub(crate) errors: Option<Arc<dyn Storage>>,
-    /// Whether the service has taken records of the last plan. Then the settings are right, and a record that it refuses is
-    /// at fault itself.
-    has_taken: Arc<AtomicBool>,
+    uploaded: Arc<Unfinished<Uploaded>>,
+    silence: Silence,
 }
 
 impl Meaning {
@@ -194,28 +188,23 @@ impl Meaning {
         }))
     }
 
-    fn service(&self, outside: &Outside) -> Result<Option<Service>, TargetError> {
+    fn service(&self, outside: &Outside) -> Result<Option<Arc<Service>>, TargetError> {
         let Meaning::Service { destination, place } = self else { return Ok(None) };
-        let (Destination::Endpoint { url } | Destination::Search { url, .. }) = destination else { return Ok(None) };
-        outside.outgoing.check(url)?;
-        let client = outside.outgoing.http_client(url, REQUEST_TIMEOUT);
-        let client = client.map_err(|error| PlaceError::Storage(error.to_string()))?;
-        let (url, secret) = (url.clone(), place.as_deref().and_then(secret));
-        let user = place.as_ref().and_then(|place| Some((place.key_id.clone()?, secret.clone()?)));
-        Ok(Some(match destination {
-            Destination::Search { .. } => Service::Search(Arc::new(Search { client, url, user })),
-            _ => Service::Endpoint(Arc::new(HttpEndpoint { client, url, access_key: secret })),
-        }))
+        let user = place.as_ref().and_then(|place| place.key_id.as_deref());
+        let secret = place.as_deref().and_then(secret);
+        let protocol = match destination {
+            Destination::Endpoint { url } => Protocol::Endpoint(HttpEndpoint::new(&outside.outgoing, url, secret)?),
+            Destination::Search { url, .. } => {
+                Protocol::Search(Search::new(&outside.outgoing, url, user, secret.as_deref())?)
+            }
+            Destination::Bucket { .. } | Destination::Folder { .. } => return Ok(None),
+        };
+        Ok(Some(Arc::new(Service::new(protocol))))
     }
 }
 
 fn secret(place: &Place) -> Option<String> {
     place.secret.as_ref().map(|secret| secret.reveal().to_owned())
-}
-
-async fn put_all(storage: &dyn Storage, objects: Vec<Object>, existing: Existing) -> Result<(), PlaceError> {
-    let puts: Vec<_> = objects.into_iter().map(|object| storage.put(object, existing)).collect();
-    futures::stream::iter(puts).buffer_unordered(PUTS_MAX).try_collect().await
 }
 
 impl Target {
@@ -244,7 +233,12 @@ impl Target {
             Some(errors) => errors.storage(outside)?,
             None => None,
         };
-        Ok(Target { meanings, storage, service, errors, has_taken: Arc::default() })
+        Ok(Target { meanings, storage, service, errors, uploaded: Arc::default(), silence: Silence::default() })
+    }
+
+    /// Lets `silence` count its overdue calls.
+    pub(crate) fn watched_by(self, silence: &Silence) -> Target {
+        Target { silence: silence.clone(), ..self }
     }
 
     /// Awaits a write to the storage. A write to a folder goes on after a recall, because its thread keeps the memory anyway.
@@ -263,27 +257,44 @@ impl Target {
         naming: Arc<Naming>,
         contents: Contents,
         existing: Existing,
-        give_up: bool,
     ) -> Result<Written, TargetError> {
         let loan = contents.loan();
         let records = contents.records();
+        let give_up = if self.errors.is_some() { GiveUp::ByEvidence } else { GiveUp::Never };
         let failed = self.send(naming.clone(), contents, existing, give_up).await?;
-        let Some(first) = failed.first() else { return Ok(Written { records, ..Written::default() }) };
-        let written = Written { records, refused: failed.len() as u64, reason: Some(first.message.clone()) };
-        let errors = self.errors.as_deref().ok_or_else(|| TargetError::NoErrors(first.message.clone()))?;
-        let objects = compute(move || naming.errors(failed)).await;
-        self.lending(&loan, put_all(errors, objects, existing)).await??;
+        let reason = failed.first().map(|first| first.message.clone());
+        let written = Written { records, refused: failed.len() as u64, reason };
+        if let Some(reason) = &written.reason {
+            let errors = self.errors.as_deref().ok_or_else(|| TargetError::NoErrors(reason.clone()))?;
+            let names = naming.clone();
+            let objects = compute(move || names.errors(failed)).await;
+            self.upload(errors, objects, existing, &naming, &loan).await?;
+        }
+        self.forget(&naming);
         Ok(written)
     }
 
-    /// Delivers records, and returns those that cannot be delivered. If a service takes none of them, and none of the plan
-    /// before, they count as refused for good only if it must `give_up`.
-    pub(crate) async fn send(
+    /// Delivers records of the error output, and returns those that are refused again.
+    pub(crate) async fn send_again(&self, naming: Arc<Naming>, contents: Contents) -> Result<Vec<Failed>, TargetError> {
+        let failed = self.send(naming.clone(), contents, Existing::Replace, GiveUp::AtOnce).await;
+        self.forget(&naming);
+        failed
+    }
+
+    fn forget(&self, plan: &Naming) {
+        self.uploaded.take(plan);
+        if let Some(service) = &self.service {
+            service.forget(plan);
+        }
+    }
+
+    /// Delivers records, and returns those that cannot be delivered.
+    async fn send(
         &self,
         naming: Arc<Naming>,
         mut contents: Contents,
         existing: Existing,
-        give_up: bool,
+        give_up: GiveUp,
     ) -> Result<Vec<Failed>, TargetError> {
         let originals = contents.take_originals();
         let mut failed = self.send_changed(naming, contents, existing, give_up).await?;
@@ -301,24 +312,33 @@ impl Target {
         naming: Arc<Naming>,
         mut contents: Contents,
         existing: Existing,
-        give_up: bool,
+        give_up: GiveUp,
     ) -> Result<Vec<Failed>, TargetError> {
         let loan = contents.loan();
         let Some(service) = &self.service else {
-            let (objects, failed) = compute(move || contents.into_objects(&naming)).await;
+            let names = naming.clone();
+            let (objects, failed) = compute(move || contents.into_objects(&names)).await;
             let storage = self.storage.as_deref().ok_or(TargetError::NoFolder)?;
-            self.lending(&loan, put_all(storage, objects, existing)).await??;
+            self.upload(storage, objects, existing, &naming, &loan).await?;
             return Ok(failed);
         };
-        let records = contents.take_records().unwrap_or_default();
-        let (count, give_up) = (records.len(), give_up || self.has_taken.load(Ordering::Relaxed));
-        let failed = match service {
-            Service::Endpoint(endpoint) => loan.during(endpoint.send(&naming, records, give_up)).await?,
-            Service::Search(search) => loan.during(search.send(&naming, records)).await?,
-        };
-        let mut failed = failed.map_err(TargetError::Service)?;
-        self.has_taken.store(failed.len() < count, Ordering::Relaxed);
+        let attempt = Attempt { naming: &naming, give_up, loan: &loan, silence: &self.silence };
+        let mut failed = service.send(contents.take_records().unwrap_or_default(), attempt).await?;
         failed.extend(contents.into_failed());
         Ok(failed)
+    }
+
+    async fn upload(
+        &self,
+        storage: &dyn Storage,
+        objects: Vec<Object>,
+        existing: Existing,
+        plan: &Naming,
+        loan: &Loan,
+    ) -> Result<(), TargetError> {
+        let mut uploaded = self.uploaded.take(plan).unwrap_or_default();
+        let result = self.lending(loan, uploaded.put_all(storage, objects, existing, &self.silence)).await;
+        self.uploaded.keep(plan, uploaded);
+        Ok(result??)
     }
 }

@@ -16,7 +16,7 @@ use thalweg_consumer_groups::{HeldShard, NodeMember, Progress, WaitingRecords};
 use thalweg_jobs::Work;
 use thalweg_lambda::Dispatcher;
 use thalweg_memory::{Borrower, Lender, Share};
-use thalweg_types::{Clock, ShardId, UnixMillis};
+use thalweg_types::{Backoff, Clock, ShardId, UnixMillis};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -28,19 +28,19 @@ use crate::function::Transformer;
 use crate::note::{Note, ObjectPlan, Part};
 use crate::plan::{self, Due, Noticed, Rules};
 use crate::read::{Reader, Until};
+use crate::silence::Silence;
 use crate::target::{Outside, Target, TargetError};
 
 /// Objects of one delivery that are made at the same time.
 const OBJECTS_MAX: usize = 4;
 /// Bytes of records that go to a service together. They are in memory as they are.
 const SERVICE_BYTES_MAX: u64 = 8 * 1024 * 1024;
-/// How long a service may refuse all records before they go to the error output.
+/// How long a destination may fail before a plan that was begun takes newer settings.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(300);
 /// How often a node looks whether it has got another shard.
 const LOOK_INTERVAL: Duration = Duration::from_millis(300);
 /// The pauses after a failure.
-const PAUSE_MIN: Duration = Duration::from_millis(500);
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+const PAUSES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 /// The pause after the failure of a shard, for which all other shards wait.
 const SHARD_PAUSE: Duration = Duration::from_secs(1);
 
@@ -91,7 +91,14 @@ impl Work for Deliver {
     fn run(&self, member: Arc<NodeMember>) -> BoxFuture<'static, ()> {
         let parts = self.0.clone();
         let memory = parts.memory.borrower();
-        let delivering = Delivering { parts, member, memory, target: Mutex::default(), fails_since: Mutex::default() };
+        let delivering = Delivering {
+            parts,
+            member,
+            memory,
+            target: Mutex::default(),
+            fails_since: Mutex::default(),
+            silence: Silence::default(),
+        };
         Box::pin(async move { delivering.run().await })
     }
 }
@@ -103,6 +110,7 @@ struct Delivering {
     target: Mutex<Option<Target>>,
     /// When the destination began to refuse everything.
     fails_since: Mutex<Option<Instant>>,
+    silence: Silence,
 }
 
 /// What to do in one round.
@@ -117,12 +125,19 @@ struct Round {
 #[derive(Default)]
 struct Outcome {
     has_written: bool,
+    /// Whether a service has taken a part of a plan, and the longest pause that it has asked for.
+    has_advanced: bool,
+    asked_pause: Duration,
     /// The worst failure. One of the destination ends the round; one of a shard leaves the other shards to go on.
     failure: Option<CommitError>,
 }
 
 impl Outcome {
     fn note<T>(&mut self, result: Result<T, CommitError>) -> Option<T> {
+        if let Err(CommitError::Target(TargetError::Waits { pause, has_advanced, .. })) = &result {
+            self.has_advanced |= has_advanced;
+            self.asked_pause = self.asked_pause.max(*pause);
+        }
         let keep = |error| {
             if !self.ends_round() {
                 self.failure = Some(error);
@@ -146,17 +161,23 @@ struct Memory {
 
 impl Delivering {
     async fn run(&self) {
-        let (mut catalog, mut memory, mut failure_pause) = (self.parts.catalog.clone(), Memory::default(), PAUSE_MIN);
+        let mut catalog = self.parts.catalog.clone();
+        let mut memory = Memory::default();
+        let mut failures = 0;
         memory.flush = self.member.image().1.and_then(|job| job.flush_until);
         loop {
             catalog.borrow_and_update();
             let mut outcome = Outcome::default();
-            let pause = self.round(&mut memory, &mut outcome).await;
+            let pause = tokio::select! {
+                biased;
+                pause = self.round(&mut memory, &mut outcome) => pause,
+                never = self.silence.report(|problem| self.member.set_problem(problem)) => match never {},
+            };
             let mut pause = outcome.note(pause).unwrap_or_default();
-            // A destination that takes some objects is not down.
-            if outcome.has_written || outcome.failure.is_none() {
+            // A destination that takes some objects or requests is not down.
+            if outcome.has_written || outcome.has_advanced || outcome.failure.is_none() {
                 *self.fails_since.lock() = None;
-                failure_pause = PAUSE_MIN;
+                failures = 0;
             }
             self.member.set_problem(outcome.failure.as_ref().map(ToString::to_string).unwrap_or_default());
             if let Some(error) = outcome.failure {
@@ -165,11 +186,11 @@ impl Delivering {
                 pause = SHARD_PAUSE;
                 if error.is_of_destination() {
                     self.fails_since.lock().get_or_insert_with(Instant::now);
-                    failure_pause = (failure_pause * 2).min(PAUSE_MAX);
-                    pause = failure_pause;
+                    pause = PAUSES.pause(failures);
+                    failures += 1;
                 }
                 // Two nodes that complete the same object must not disturb each other again and again.
-                pause = pause.mul_f64(self.parts.random.lock().random_range(0.5..1.0));
+                pause = pause.mul_f64(self.parts.random.lock().random_range(0.5..1.0)).max(outcome.asked_pause);
             }
             let held = self.member.held().into_keys().collect();
             tokio::select! {
@@ -204,7 +225,7 @@ impl Delivering {
     /// Writes the objects that are due, and returns how long to wait for the next ones.
     async fn round(&self, memory: &mut Memory, outcome: &mut Outcome) -> Result<Duration, CommitError> {
         let (stream, job) = self.member.image();
-        let Some(job) = job else { return Ok(PAUSE_MAX) };
+        let Some(job) = job else { return Ok(PAUSES.longest) };
         let definition = serde_json::from_str(&job.definition)
             .map_err(|error| TargetError::Unreadable(error.to_string()))
             .map(|definition: Definition| Definition { aws: None, ..definition })?;
@@ -259,7 +280,7 @@ impl Delivering {
 
     fn target_of(&self, definition: &Definition) -> Result<Target, TargetError> {
         let (catalog, open) = (self.parts.catalog.borrow().clone(), self.target.lock().take());
-        let target = Target::of(definition, &catalog, &self.parts.outside, open)?;
+        let target = Target::of(definition, &catalog, &self.parts.outside, open)?.watched_by(&self.silence);
         *self.target.lock() = Some(target.clone());
         Ok(target)
     }

@@ -33,7 +33,7 @@ impl Lake {
         let mut contents = Contents::new(&by(".a"));
         contents.add(texts.iter().map(|text| record(1, 0, text)).collect(), &HashRange::FULL, None);
         let naming = Naming { delivery: delivery.to_owned(), number, ..naming(&by(".a")) };
-        self.target.put(Arc::new(naming), contents, Existing::Replace, false).await.unwrap();
+        self.target.put(Arc::new(naming), contents, Existing::Replace).await.unwrap();
     }
 
     /// Reads the whole error output, as the command does. Returns how many records it had, and how many it still has.
