@@ -5,6 +5,8 @@ use thalweg_types::trim_invisible;
 
 const ID: &str = "AWS_ACCESS_KEY_ID";
 const SECRET: &str = "AWS_SECRET_ACCESS_KEY";
+const TOKEN: &str = "AWS_SESSION_TOKEN";
+const DEFAULT_PROFILE: &str = "default";
 /// What a file with an access key has to contain, for error messages.
 pub const FORM: &str = "the file has no access key: it needs the lines `aws_access_key_id = ID` and \
     `aws_secret_access_key = SECRET`, in the section [default] if it has sections";
@@ -22,10 +24,26 @@ pub fn parse(text: &str) -> Option<(String, String)> {
         let member = |name: &str| object.get(name)?.as_str().map(str::to_owned);
         return member("id").zip(member("secret"));
     }
-    let (mut id, mut secret, mut is_ours) = (None, None, true);
+    of_profile(text, DEFAULT_PROFILE).map(|key| (key.id, key.secret))
+}
+
+/// A key in a file of AWS credentials.
+pub struct ProfileKey {
+    /// Its id.
+    pub id: String,
+    /// Its secret.
+    pub secret: String,
+    /// The token of a temporary key.
+    pub token: Option<String>,
+}
+
+/// The key in one section of such a file. Lines before all sections belong to `default`.
+pub fn of_profile(text: &str, profile: &str) -> Option<ProfileKey> {
+    let (mut id, mut secret, mut token) = (None, None, None);
+    let mut is_ours = profile == DEFAULT_PROFILE;
     for line in text.lines().map(trim_invisible) {
         if let Some(section) = line.strip_prefix('[') {
-            is_ours = section.trim_end_matches(']').trim() == "default";
+            is_ours = section.trim_end_matches(']').trim() == profile;
             continue;
         }
         let line = ["export ", "set ", "$env:"].iter().find_map(|word| line.strip_prefix(word)).unwrap_or(line);
@@ -36,11 +54,12 @@ pub fn parse(text: &str) -> Option<(String, String)> {
         let slot = match name.trim() {
             name if name.eq_ignore_ascii_case(ID) => &mut id,
             name if name.eq_ignore_ascii_case(SECRET) => &mut secret,
+            name if name.eq_ignore_ascii_case(TOKEN) => &mut token,
             _ => continue,
         };
         *slot = Some(value.to_owned()).filter(|value| !value.is_empty());
     }
-    id.zip(secret)
+    Some(ProfileKey { id: id?, secret: secret?, token })
 }
 
 #[cfg(test)]
