@@ -24,7 +24,10 @@ mod rows;
 mod schema;
 
 pub use choice::ChoiceError;
-pub use content::{Compression, DecodeError, Format, ObjectRecord, ObjectWriter, decompress, gzip};
+pub use content::{
+    Compression, DecodeError, Decompress, Extract, Format, ObjectRecord, ObjectWriter, Split, Unpack, UnpackError,
+    decompress, gzip,
+};
 pub use failed::{FailedRecord, FailedRecordError};
 pub use names::{NameFacts, Prefix, PrefixError, PrefixKind, TimeZoneError, object_name, short_object_name, time_zone};
 pub use parquet_writer::{ParquetCompression, ParquetOptions, ParquetWriter};

@@ -38,6 +38,15 @@ impl Compression {
         Compression::Zip,
     ];
 
+    /// Gzip or Zstandard, if a record begins like one of them.
+    pub(super) fn of_record(record: &[u8]) -> Option<Compression> {
+        match record {
+            [0x1f, 0x8b, 0x08, ..] => Some(Compression::Gzip),
+            [0x28, 0xb5, 0x2f, 0xfd, ..] => Some(Compression::Zstd),
+            _ => None,
+        }
+    }
+
     /// The word for it in settings.
     pub fn name(self) -> &'static str {
         match self {

@@ -14,7 +14,7 @@ use crate::choice;
 pub enum Format {
     /// Record after record, with nothing in between.
     Raw,
-    /// A line break after each record that does not end with one.
+    /// A line break after each record that does not end with one. It is compressed if the record is.
     #[default]
     Lines,
     /// One JSON object a record, on a line of its own, with the members that `thalweg tail -o json` prints: `shard`,

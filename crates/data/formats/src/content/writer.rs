@@ -6,7 +6,7 @@ use bytes::Bytes;
 use thalweg_types::{ShardId, UnixMillis};
 
 use super::encoder::Encoder;
-use super::{Compression, Format, json_line};
+use super::{Compression, Format, json_line, line_break};
 
 /// Why writes cannot fail.
 pub(super) const IN_MEMORY: &str = "a compressor that writes to memory does not fail";
@@ -54,9 +54,7 @@ impl ObjectWriter {
             Format::Raw => self.write(record.data),
             Format::Lines => {
                 self.write(record.data);
-                if !record.data.ends_with(b"\n") {
-                    self.write(b"\n");
-                }
+                self.write(line_break::after(record.data));
             }
             Format::JsonLines => {
                 let mut line = std::mem::take(&mut self.line);
