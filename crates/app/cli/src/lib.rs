@@ -25,3 +25,4 @@ pub mod s3;
 pub mod signals;
 pub mod sql;
 pub mod text_file;
+pub mod unread;

@@ -84,7 +84,9 @@ async fn ask(args: SqlArgs) -> anyhow::Result<ExitCode> {
         }
         (None, file) => text_file::read(file.as_deref().unwrap_or(Path::new("-")))?,
     };
-    interruptible(runner.run(&text)).await
+    let exit = interruptible(runner.run(&text)).await;
+    thalweg_cli::unread::warn("it is taken for statements only without a query and without --file");
+    exit
 }
 
 async fn listen(args: SqlArgs) -> anyhow::Result<ExitCode> {

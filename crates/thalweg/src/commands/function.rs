@@ -9,6 +9,7 @@ use rand::SeedableRng;
 use rand::distr::{Alphanumeric, SampleString};
 use rand::rngs::StdRng;
 use serde_json::{Value, json};
+use thalweg_cli::unread;
 use thalweg_client::CallError;
 use thalweg_client::functions::{Function, FunctionDescription, Outcome};
 use thalweg_input::duration;
@@ -164,6 +165,7 @@ async fn put(args: PutArgs) -> anyhow::Result<()> {
     let (functions, given) =
         (cluster.client().functions(), Function { name, url, concurrency, timeout_ms, ..Default::default() });
     let function = cluster.change(doing, LOOK, functions.put(given, secret.as_deref().unwrap_or_default())).await?;
+    unread::warn("only --new-secret gives a function a secret");
     let (mut facts, mut object) = (facts(&function), object(&function));
     if let Some(secret) = secret {
         let name = &function.name;
@@ -177,6 +179,7 @@ async fn put(args: PutArgs) -> anyhow::Result<()> {
 async fn invoke(InvokeArgs { function: NameArgs { name, connect }, event }: InvokeArgs) -> anyhow::Result<()> {
     let cluster = connect.open()?;
     let outcome = cluster.client().functions().invoke(&name, event.into(), None).await;
+    unread::warn("give the event as an argument, such as \"$(cat event.json)\"");
     let print = |payload: &[u8]| print_text(&format!("{}\n", String::from_utf8_lossy(payload).trim_end()));
     match outcome.map_err(CallError::Refused)? {
         Outcome::Answer(answer) => Ok(print(&answer)?),

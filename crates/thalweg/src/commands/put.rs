@@ -21,6 +21,7 @@ use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
+use thalweg_cli::unread;
 use thalweg_client::{Client, Delivery, HashKey, ProduceError, Producer, Record, Routing};
 use thalweg_input::duration;
 use thalweg_input::lines::SavedAs;
@@ -47,6 +48,8 @@ const DEADLINE_DEFAULT: Duration = Duration::from_secs(30);
 
 /// No stream has a lower limit for its records.
 const RECORD_BYTES_MAX_LEAST: usize = 1024;
+/// What stands between key and data.
+const SEPARATOR_DEFAULT: &str = ":";
 
 /// Arguments of `thalweg put`.
 #[derive(Args, Debug)]
@@ -89,7 +92,7 @@ pub(crate) struct PutArgs {
     #[arg(long, value_enum, default_value_t = KeyFrom::Random)]
     key_from: KeyFrom,
     /// Separator between key and data for `--key-from prefix`; `\t` is a tab
-    #[arg(long, value_name = "TEXT", default_value = ":")]
+    #[arg(long, value_name = "TEXT", default_value = SEPARATOR_DEFAULT)]
     separator: String,
     /// Explicit hash key that selects the shard, instead of the hash of the partition key
     #[arg(long, value_name = "HASH_KEY", value_parser = names::hash_key)]
@@ -121,13 +124,18 @@ pub(crate) async fn run(args: PutArgs) -> anyhow::Result<()> {
     if args.input == InputForm::Json && args.key_from != KeyFrom::Random {
         return Err(Failure::usage("--input json has the keys: leave out --key-from").into());
     }
+    if args.key_from != KeyFrom::Prefix && args.separator != SEPARATOR_DEFAULT {
+        tell("warning: --separator has no effect without --key-from prefix");
+    }
     let mut signals = Signals::listen();
     let connection = tokio::select! {
         connection = args.connect.open_for(&args.stream) => connection?,
         () = signals.next() => return Err(Failure::new(Exit::Interrupted, "interrupted; nothing was sent").into()),
     };
     let doing = format!("writing to `{}`", args.stream);
-    connection.attend(doing, write(connection.watcher(), args, &mut signals)).await
+    connection.attend(doing, write(connection.watcher(), args, &mut signals)).await?;
+    unread::warn("the records came from arguments or files; `--file -` takes its lines");
+    Ok(())
 }
 
 async fn write(client: &Client, args: PutArgs, signals: &mut Signals) -> anyhow::Result<()> {

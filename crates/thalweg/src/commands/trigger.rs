@@ -7,6 +7,7 @@ mod show;
 
 use clap::{Args, Subcommand};
 use thalweg_cli::confirm;
+use thalweg_cli::unread;
 use thalweg_client::readers::ReaderKind;
 use thalweg_client::sizes::LossSubject;
 use thalweg_client::triggers::{Trigger, TriggerSettings};
@@ -25,6 +26,9 @@ use crate::start::{Start, for_all_shards};
 
 /// The command that lists the triggers, for error messages.
 const LOOK: &str = "thalweg trigger ls";
+
+/// The remedy for input that was not read.
+const SECRET_FROM_INPUT: &str = "if it is the secret, give it with `--secret-file -`";
 
 /// What to do with triggers.
 #[derive(Debug, Subcommand)]
@@ -145,7 +149,7 @@ pub(crate) struct DeleteArgs {
 /// Runs the command.
 pub(crate) async fn run(command: TriggerCommand) -> anyhow::Result<()> {
     match command {
-        TriggerCommand::Create(args) => create(*args).await,
+        TriggerCommand::Create(args) => create(*args).await.inspect(|()| unread::warn(SECRET_FROM_INPUT)),
         TriggerCommand::Ls(args) => {
             let cluster = match &args.stream {
                 Some(stream) => args.connect.open_for(stream).await?,
@@ -163,7 +167,7 @@ pub(crate) async fn run(command: TriggerCommand) -> anyhow::Result<()> {
             let health = cluster.health_of(ReaderKind::Trigger, &args.name).await;
             show::description(&described, health.as_ref(), args.output.format())
         }
-        TriggerCommand::Change(args) => change(*args).await,
+        TriggerCommand::Change(args) => change(*args).await.inspect(|()| unread::warn(SECRET_FROM_INPUT)),
         TriggerCommand::Pause(args) => pause(args, true).await,
         TriggerCommand::Resume(args) => pause(args, false).await,
         TriggerCommand::Seek(SeekArgs { trigger: args, to, yes }) => {

@@ -29,7 +29,7 @@ pub(super) struct SettingsArgs {
     /// `http://mail:8080`
     #[arg(long, value_name = "NAME|URL", value_parser = names::plain)]
     function: Option<String>,
-    /// File with the secret that signs the calls of a webhook [default: a new secret, which is printed]
+    /// File with the secret that signs the calls of a webhook; `-` is standard input [default: a new secret, which is printed]
     #[arg(long, value_name = "FILE", conflicts_with = "function")]
     secret_file: Option<PathBuf>,
     /// Most records of a call, up to 10000 [default: 100]
@@ -102,7 +102,12 @@ impl SettingsArgs {
         let Some(path) = &self.secret_file else { return Ok(None) };
         let unread = |why: String| Failure::usage(format!("cannot read the secret in `{}`: {why}", path.display()));
         let mut bytes = Vec::new();
-        let read = std::fs::File::open(path).and_then(|file| file.take(SECRET_FILE_BYTES_MAX).read_to_end(&mut bytes));
+        let read = match path.as_os_str() == "-" {
+            true => std::io::stdin().take(SECRET_FILE_BYTES_MAX).read_to_end(&mut bytes),
+            false => {
+                std::fs::File::open(path).and_then(|file| file.take(SECRET_FILE_BYTES_MAX).read_to_end(&mut bytes))
+            }
+        };
         read.map_err(|error| unread(error.to_string()))?;
         let secret = text::decode(&bytes).map_err(|error| unread(error.to_string()))?;
         match trim_invisible(&secret) {
