@@ -183,6 +183,7 @@ priorityClassName: ""
 runAsUser: 65532
 
 # Of nodes and backups, for example for access to a cloud's storage. Default: that of the namespace.
+# Deliveries use its role if config.outgoing_token_file names its token: see docs/operating/kubernetes.md.
 serviceAccount:
   name: ""
   # Makes it, by default under the name of the other objects.

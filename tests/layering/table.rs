@@ -25,7 +25,7 @@ pub(crate) const TABLE: &[Row] = &[
     Row { name: "wal", floor: 1, uses: &["types"] },
     Row { name: "sealing", floor: 1, uses: &["types", "input"] },
     Row { name: "storage", floor: 1, uses: &["types", "wal", "sealing"] },
-    Row { name: "egress", floor: 1, uses: &["types"] },
+    Row { name: "egress", floor: 1, uses: &["types", "input"] },
     Row { name: "formats", floor: 1, uses: &["types"] },
     Row { name: "tls", floor: 1, uses: &["types", "input"] },
     Row { name: "raft", floor: 2, uses: &["types", "storage"] },

@@ -95,8 +95,9 @@ async fn answer(State(bucket): State<Arc<Bucket>>, request: Request) -> Response
         bucket.checked.lock().unwrap().insert(key.clone());
     }
     match method {
-        Method::POST if uri.query().is_some_and(|query| query.starts_with("delete")) => {
-            delete(&bucket, &axum::body::to_bytes(request.into_body(), usize::MAX).await.unwrap())
+        Method::DELETE => {
+            bucket.objects.lock().unwrap().remove(&key);
+            StatusCode::NO_CONTENT.into_response()
         }
         Method::PUT => upload(&bucket, key, request.into_body()).await,
         Method::GET if key.is_empty() => list(&bucket, uri.query().unwrap_or_default()),
@@ -143,16 +144,6 @@ fn copy(bucket: &Bucket, from: &str, to: String) -> Response {
     let Some(content) = objects.get(from).cloned() else { return refusal(StatusCode::NOT_FOUND, "NoSuchKey") };
     objects.insert(to, content);
     "<CopyObjectResult><ETag>1</ETag></CopyObjectResult>".into_response()
-}
-
-fn delete(bucket: &Bucket, request: &Bytes) -> Response {
-    let request = std::str::from_utf8(request).unwrap();
-    let keys = request.split("<Key>").skip(1).filter_map(|rest| rest.split("</Key>").next());
-    let deleted = |key| {
-        bucket.objects.lock().unwrap().remove(key);
-        format!("<Deleted><Key>{key}</Key></Deleted>")
-    };
-    format!("<DeleteResult>{}</DeleteResult>", keys.map(deleted).collect::<String>()).into_response()
 }
 
 fn list(bucket: &Bucket, query: &str) -> Response {

@@ -16,7 +16,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::put;
 use futures::TryStreamExt;
 use thalweg_delivery::{Existing, Object, open_bucket};
-use thalweg_egress::{Outgoing, S3Access};
+use thalweg_egress::{Outgoing, S3Access, StorageApi};
 use thalweg_test_cluster::eventually;
 
 pub(crate) const KEY: &str = "key";
@@ -130,10 +130,14 @@ impl SeaweedFs {
         let url = format!("http://127.0.0.1:{}", ports[0]);
         let (key_id, secret, endpoint) = (Some(KEY.to_owned()), Some(SECRET.to_owned()), Some(url.clone()));
         let outgoing = Outgoing::new(vec!["127.0.0.1".parse().unwrap()], Vec::new());
-        let bucket =
-            open_bucket("lake", S3Access { key_id, secret, endpoint, ..S3Access::default() }, &outgoing).unwrap();
+        let bucket = open_bucket(
+            &StorageApi::S3.bucket("lake"),
+            S3Access { key_id, secret, endpoint, ..S3Access::default() },
+            &outgoing,
+        )
+        .unwrap();
         // The first object creates the bucket.
-        let first = Object { name: "first".to_owned(), content: vec!["x".into()] };
+        let first = Object::plain("first".to_owned(), "x");
         let takes_objects = async || bucket.put(first.clone(), Existing::Replace).await.ok();
         eventually("SeaweedFS takes objects", Duration::from_secs(120), takes_objects).await.unwrap();
         bucket.delete(&first.name).await.unwrap();

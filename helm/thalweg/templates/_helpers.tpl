@@ -64,11 +64,11 @@ change with the number of replicas, and scaling up restarts none.
 
 {{/*
 The file of settings. Helm reads whole numbers as floating-point ones, which toToml would write as 1e+08,
-and `off` as false. The values have `outgoing_hosts` as a text with commas, and the file needs a list.
+and `off` as false. The values have hosts as a text with commas, and the file needs a list.
 */}}
 {{- define "thalweg.toml" -}}
 {{- range $key, $value := .Values.config }}
-{{ $key }} = {{ if kindIs "float64" $value }}{{ int64 $value }}{{ else if and (has $key (list "auth" "console")) (not $value) }}"off"{{ else if eq $key "outgoing_hosts" }}{{ nospace $value | splitList "," | compact | toJson }}{{ else }}{{ toJson $value }}{{ end }}
+{{ $key }} = {{ if kindIs "float64" $value }}{{ int64 $value }}{{ else if and (has $key (list "auth" "console")) (not $value) }}"off"{{ else if has $key (list "outgoing_hosts" "outgoing_no_proxy") }}{{ nospace $value | splitList "," | compact | toJson }}{{ else }}{{ toJson $value }}{{ end }}
 {{- end }}
 {{- end }}
 

@@ -8,7 +8,7 @@
 //! ```
 //! Holds: no pattern of actions lets a key run a function that a job calls with the records of a stream beyond the key's.
 
-use thalweg_catalog::{AccessKey, Catalog, Function, JobKind};
+use thalweg_catalog::{AccessKey, Catalog, Function, JobKind, Place};
 use thalweg_proto::grant::Granted;
 use thalweg_proto::v1::DeliverySettings;
 use thalweg_types::trim_invisible;
@@ -19,8 +19,6 @@ use crate::{Access, Caller, Denial, NotAuthorized};
 
 /// How the names of streams and places begin that belong to a delivery stream of the Firehose API.
 pub const FIREHOSE_PREFIX: &str = "firehose.";
-/// The place of storage for which settings name none.
-const DEFAULT_PLACE: &str = "default";
 
 /// An action with one function or one place.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,13 +47,13 @@ impl NamedUse {
         let places =
             [(&settings.place, !is_service), (&settings.errors_place, is_service && !settings.errors.is_empty())];
         let places = places.into_iter().filter_map(|(place, is_storage)| match place.is_empty() {
-            true => is_storage.then_some(DEFAULT_PLACE),
+            true => is_storage.then_some(Place::DEFAULT),
             false => Some(place.as_str()),
         });
         let is_folder = |to: &&String| {
             trim_invisible(to).split_once("://").is_some_and(|(scheme, _)| scheme.eq_ignore_ascii_case("file"))
         };
-        let places = places.chain([&settings.to, &settings.errors].iter().any(is_folder).then_some(DEFAULT_PLACE));
+        let places = places.chain([&settings.to, &settings.errors].iter().any(is_folder).then_some(Place::DEFAULT));
         places.map(|place| NamedUse::new(USE_PLACE, place)).chain(NamedUse::of_function(&settings.function)).collect()
     }
 

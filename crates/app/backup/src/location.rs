@@ -1,9 +1,10 @@
-//! Where backups are: a folder, or a bucket of S3-compatible storage.
+//! Where backups are: a folder, a bucket of S3-compatible storage, or a container of Azure.
 
 use std::path::PathBuf;
 use std::str::FromStr;
 
 pub use thalweg_egress::S3Access;
+use thalweg_egress::{BucketName, StorageApi};
 use thalweg_types::{trim_invisible, visible};
 
 pub use crate::store::{Store, StoreError};
@@ -16,7 +17,7 @@ pub enum Location {
     /// A bucket, and the beginning of the names of all objects in it.
     Bucket {
         /// The name of the bucket.
-        bucket: String,
+        bucket: BucketName,
         /// May be empty.
         prefix: String,
     },
@@ -40,18 +41,17 @@ impl FromStr for Location {
             return Err(error("name a folder or s3://BUCKET/PREFIX"));
         }
         let Some((scheme, rest)) = text.split_once("://") else { return Ok(Location::Folder(text.into())) };
-        match scheme.to_ascii_lowercase().as_str() {
-            "file" => Ok(Location::Folder(rest.into())),
-            "s3" => {
-                let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-                let (bucket, prefix) = (bucket.to_owned(), prefix.trim_matches('/').to_owned());
-                if bucket.is_empty() {
-                    Err(error("the bucket is missing"))
-                } else {
-                    Ok(Location::Bucket { bucket, prefix })
-                }
+        if scheme.eq_ignore_ascii_case("file") {
+            return Ok(Location::Folder(rest.into()));
+        }
+        let known =
+            "use a folder, s3://BUCKET/PREFIX or az://CONTAINER/PREFIX; other storage needs an S3-compatible endpoint";
+        let api = StorageApi::of_scheme(scheme).ok_or_else(|| error(known))?;
+        match rest.split_once('/').unwrap_or((rest, "")) {
+            ("", _) => Err(error("the bucket is missing")),
+            (bucket, prefix) => {
+                Ok(Location::Bucket { bucket: api.bucket(bucket), prefix: prefix.trim_matches('/').to_owned() })
             }
-            _ => Err(error("use a folder or s3://BUCKET/PREFIX; other storage needs an S3-compatible endpoint")),
         }
     }
 }
@@ -81,7 +81,10 @@ mod tests {
 
     #[test]
     fn a_location_is_taken_as_people_write_it() {
-        let bucket = |bucket: &str, prefix: &str| Location::Bucket { bucket: bucket.into(), prefix: prefix.into() };
+        let bucket = |bucket: &str, prefix: &str| Location::Bucket {
+            bucket: StorageApi::S3.bucket(bucket),
+            prefix: prefix.into(),
+        };
         for (given, location) in [
             ("/var/backups\n", Location::Folder("/var/backups".into())),
             ("file:///var/backups", Location::Folder("/var/backups".into())),

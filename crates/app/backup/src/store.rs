@@ -18,7 +18,7 @@ use object_store::list::PaginatedListStore;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload};
-use thalweg_egress::{self as places, PlaceError};
+use thalweg_egress::{self as places, BucketName, PlaceError};
 use thalweg_types::UnixMillis;
 use tokio::sync::OnceCell;
 
@@ -30,10 +30,10 @@ use crate::records::OBJECT_BYTES_MAX;
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     /// There is no key for the bucket.
-    #[error("no credentials for s3://{bucket}: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")]
+    #[error("no credentials for {bucket}: set {}", .bucket.api.key_variables())]
     NoCredentials {
         /// The bucket.
-        bucket: String,
+        bucket: BucketName,
     },
     /// A folder to read from does not exist.
     #[error("there is no folder `{}`", .folder.display())]
@@ -138,11 +138,11 @@ impl Store {
     }
 
     /// The objects of a bucket whose names begin with `prefix`.
-    pub(crate) fn bucket(bucket: &str, prefix: &str, access: &S3Access) -> Result<Store, StoreError> {
+    pub(crate) fn bucket(bucket: &BucketName, prefix: &str, access: &S3Access) -> Result<Store, StoreError> {
         let objects = Arc::new(places::bucket::open(bucket, access, None)?);
         let prefix =
             Prefix { typed: places::bucket::as_typed(prefix), encoded: Path::from(prefix), chosen: OnceCell::new() };
-        Ok(Store::new(objects.clone(), Listing::Bucket(objects), prefix, access.timeout))
+        Ok(Store::new(objects.clone(), Listing::Bucket(objects.pages()), prefix, access.timeout))
     }
 
     fn new(objects: Arc<dyn ObjectStore>, listing: Listing, prefix: Prefix, patience: Option<Duration>) -> Store {
@@ -198,7 +198,8 @@ impl Store {
         let (full, payload) = (self.full(name).await?, PutPayload::from_iter(content));
         let transfer = places::bucket::transfer_time(payload.content_length());
         let put = self.in_time(transfer, self.objects.put(&full, payload)).await;
-        put.map_err(|error| bucket::with_remedy(error.into()))?;
+        let remedy = "set AWS_REQUEST_CHECKSUM_CALCULATION=when_required";
+        put.map_err(|error| PlaceError::from(error).with_checksum_remedy(remedy))?;
         if let Listing::Folder(folder) = &self.listing {
             let file = name.parts().fold(folder.to_path_buf(), |path, part| path.join(part.as_ref()));
             let synced = tokio::task::spawn_blocking({

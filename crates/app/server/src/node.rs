@@ -57,6 +57,7 @@ impl Node {
         data::check_writable(config)?;
         load_tls(config)?;
         metrics_token(config)?;
+        options::proxy(config)?;
         GivenKey::read(config)?;
         check_sealing(config)?;
         data::check_sizes(config)?;

@@ -21,7 +21,7 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use thalweg_client::deliveries::Delivery;
 use thalweg_client::{Client, GroupShardState, Reason, SequenceNumber, ShardDescription, ShardId};
-use thalweg_egress::{S3Access, bucket};
+use thalweg_egress::{S3Access, StorageApi, bucket};
 use thalweg_formats::Column;
 use thalweg_types::visible;
 
@@ -87,15 +87,17 @@ impl Archive {
         let settings = delivery.settings.clone().unwrap_or_default();
         let (scheme, place) = settings.to.split_once("://").unwrap_or_default();
         let (bucket, prefix) = place.split_once('/').unwrap_or((place, ""));
+        let api = StorageApi::of_scheme(scheme.trim()).unwrap_or(StorageApi::S3);
         let store: Arc<dyn ObjectStore> = match &access.folder {
             Some(folder) => Arc::new(LocalFileSystem::new_with_prefix(folder.join(bucket)).map_err(|_| {
                 refuse(&format!("are not in {}: there is no such folder", folder.join(bucket).display()))
             })?),
             None if scheme == "file" => return Err(refuse("are in a folder of the nodes: name it with --archive-dir")),
-            None => Arc::new(bucket::open(bucket, &access.s3, None).map_err(|error| {
+            None => Arc::new(bucket::open(&api.bucket(bucket), &access.s3, None).map_err(|error| {
                 refuse(&format!(
-                    "cannot be read: {error}; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or for \
-                     `thalweg dev` add --archive-dir DATA_DIR/delivered"
+                    "cannot be read: {error}; set {}, or for \
+                     `thalweg dev` add --archive-dir DATA_DIR/delivered",
+                    api.key_variables()
                 ))
             })?),
         };
@@ -153,6 +155,8 @@ fn unusable(delivery: &Delivery) -> Option<&'static str> {
         Some("do not say which records they have: `thalweg deliver create --format parquet` writes some that do")
     } else if !settings.function.is_empty() {
         Some("have what a function made of the records")
+    } else if !settings.decompress.is_empty() || !settings.split.is_empty() {
+        Some("have the unpacked parts of the records")
     } else {
         None
     }

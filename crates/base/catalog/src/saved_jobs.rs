@@ -14,8 +14,6 @@ use crate::{Catalog, CatalogOperation, ConsumerGroup, Function, Job, JobKind, Pl
 
 /// The members with addresses in the definitions of jobs, and in what they keep of a request to Firehose.
 const ADDRESS_MEMBERS: [&str; 4] = ["to", "url", "Url", "ClusterEndpoint"];
-/// The place of buckets for which a delivery names none.
-const DEFAULT_PLACE: &str = "default";
 
 /// A delivery, a trigger or a queue without its secrets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -173,13 +171,14 @@ impl JobResource {
     fn is_named_in(&self, settings: &Json) -> bool {
         let text = |member: &str| settings[member].as_str().unwrap_or_default();
         let JobResource::Place { place, .. } = self else { return text(self.noun()) == self.name() };
-        let is_bucket = |member| text(member).to_ascii_lowercase().contains("s3://");
+        let is_bucket =
+            |member| ["s3://", "az://"].iter().any(|scheme| text(member).to_ascii_lowercase().contains(scheme));
         let is_default_for_errors = text("to").split("://").next().is_some_and(|scheme| scheme.contains("http"))
             && is_bucket("errors")
             && text("errors_place").is_empty();
         let uses_default =
             is_default_for_errors || text("place").is_empty() && (is_bucket("to") || is_bucket("errors"));
-        [text("place"), text("errors_place")].contains(&self.name()) || uses_default && place.name == DEFAULT_PLACE
+        [text("place"), text("errors_place")].contains(&self.name()) || uses_default && place.name == Place::DEFAULT
     }
 }
 

@@ -23,7 +23,7 @@ fn secret_ranges(address: &str) -> Vec<Range<usize>> {
         ranges.push(start + user..start + login.len());
     }
     // In the prefix of objects, a question mark is an ordinary character.
-    let has_query = !["s3", "file"].iter().any(|storage| scheme.trim().eq_ignore_ascii_case(storage));
+    let has_query = !["s3", "az", "file"].iter().any(|storage| scheme.trim().eq_ignore_ascii_case(storage));
     if let Some((_, query)) = rest.split_once('?').filter(|_| has_query) {
         let mut end = address.len() - query.len();
         for parameter in query.split('&') {

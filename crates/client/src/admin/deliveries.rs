@@ -1,5 +1,6 @@
 //! Deliveries, the places outside the cluster to which they go, and the schemas of their tables.
 
+use thalweg_catalog::FeatureLevel;
 use thalweg_proto::v1;
 pub use thalweg_proto::v1::{
     Delivery, DeliveryNode, DeliverySettings, DescribeDeliveryResponse as DeliveryDescription, GroupShard,
@@ -12,6 +13,7 @@ use crate::GroupStart;
 use crate::client::Client;
 use crate::transport::retry::{CallError, Idempotency};
 use crate::transport::stub;
+use crate::transport::version::{self, Needs};
 
 /// Creates, changes, describes and deletes deliveries. Made by [`Client::deliveries`].
 #[derive(Clone, Debug)]
@@ -26,14 +28,23 @@ impl Client {
 
 /// Calls one method of the delivery service. The request is cloned for each attempt.
 macro_rules! call {
-    ($self:ident, $repeat:ident, $method:ident, $request:expr) => {{
+    ($self:ident, $repeat:ident, $method:ident, $request:expr) => {
+        call!($self, $repeat, $method, $request, None)
+    };
+    ($self:ident, $repeat:ident, $method:ident, $request:expr, $needs:expr) => {{
+        let needs: Needs = $needs;
         let request = $request;
         let call = |line: crate::transport::retry::CallChannel| {
             let request = request.clone();
-            async move { stub::deliveries(line).$method(request).await }
+            async move { stub::deliveries(version::checked(line, needs).await?).$method(request).await }
         };
         $self.0.call(Idempotency::$repeat, call).await
     }};
+}
+
+fn needs_of(settings: &DeliverySettings) -> Needs {
+    let unpacks = [&settings.decompress, &settings.extract, &settings.split].iter().any(|step| !step.is_empty());
+    unpacks.then_some((FeatureLevel::MANAGED_JOBS, "deliveries that unpack records"))
 }
 
 fn known(delivery: Option<Delivery>) -> Result<Delivery, CallError> {
@@ -49,20 +60,22 @@ impl Deliveries {
         settings: DeliverySettings,
         start: GroupStart,
     ) -> Result<Delivery, CallError> {
+        let needs = needs_of(&settings);
         let request = v1::CreateDeliveryRequest {
             name: name.to_owned(),
             stream_name: stream.to_string(),
             settings: Some(settings),
             start: Some(thalweg_proto::wire::to_group_start(start)),
         };
-        known(call!(self, Idempotent, create_delivery, request)?.delivery)
+        known(call!(self, Idempotent, create_delivery, request, needs)?.delivery)
     }
 
     /// Replaces the settings of a delivery, if it still has the version that the caller has seen.
     pub async fn update(&self, name: &str, settings: DeliverySettings, version: u64) -> Result<Delivery, CallError> {
+        let needs = needs_of(&settings);
         let request =
             v1::UpdateDeliveryRequest { name: name.to_owned(), settings: Some(settings), version, paused: None };
-        known(call!(self, NotIdempotent, update_delivery, request)?.delivery)
+        known(call!(self, NotIdempotent, update_delivery, request, needs)?.delivery)
     }
 
     /// Pauses a delivery, or lets it go on.
@@ -111,8 +124,9 @@ impl Deliveries {
         settings: DeliverySettings,
     ) -> Result<DeliveryPreview, CallError> {
         let (stream_name, name) = (stream.to_string(), name.to_owned());
+        let needs = needs_of(&settings);
         let request = v1::PreviewDeliveryRequest { stream_name, name, settings: Some(settings) };
-        call!(self, Idempotent, preview_delivery, request)
+        call!(self, Idempotent, preview_delivery, request, needs)
     }
 
     /// Deletes a delivery. What it has written stays.
@@ -123,8 +137,11 @@ impl Deliveries {
 
     /// Creates a place outside the cluster, or replaces the one of the same name.
     pub async fn put_place(&self, place: Place, secret: &str) -> Result<Place, CallError> {
+        let has_options = !place.role.is_empty() || !place.profile.is_empty() || place.no_checksums;
+        let needs =
+            has_options.then_some((FeatureLevel::MANAGED_JOBS, "places with a role, a profile or no checksums"));
         let request = v1::PutPlaceRequest { place: Some(place), secret: secret.to_owned() };
-        Ok(call!(self, Idempotent, put_place, request)?.place.unwrap_or_default())
+        Ok(call!(self, Idempotent, put_place, request, needs)?.place.unwrap_or_default())
     }
 
     /// All places by name, without their secrets.

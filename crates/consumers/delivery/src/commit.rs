@@ -208,12 +208,13 @@ impl Committer<'_> {
 
     async fn make_again(&self, held: &Held, plan: &ObjectPlan, target: &Target) -> Result<Contents, CommitError> {
         let loan = self.memory.borrow(plan.memory_bytes as usize).await;
-        let contents = Contents::new(&plan.definition).within(loan.clone());
+        let mut contents = Contents::new(&plan.definition).within(loan.clone());
         let Some(function) = Transformer::of(&plan.definition, (&plan.delivery, &self.stream.name), self.functions)
         else {
             return self.read_again(held, plan, contents).await;
         };
-        let records = self.read_again(held, plan, contents.for_function()).await?.take_records().unwrap_or_default();
+        let read = self.read_again(held, plan, contents.for_function()).await?;
+        let records = contents.take_for_function(read);
         let kept = KeptVerdicts::of(target, &plan.delivery, plan.id);
         let mut verdicts = loan.during(kept.get()).await??.unwrap_or_default();
         let known = verdicts.len();

@@ -6,6 +6,8 @@
 //! Holds: the same records and settings make the same objects under the same names. Each record is in the folder that the
 //! prefix gives for its own time and values, however long it has waited.
 
+mod parts;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -20,6 +22,7 @@ use crate::function::{Verdict, Verdicts, record_id};
 use crate::layout;
 use crate::naming::{Naming, Values};
 use crate::storage::Object;
+use parts::Parts;
 
 /// A plan ends when it has so many objects. The next plan takes the following records.
 const OBJECTS_MAX: usize = 5_000;
@@ -96,7 +99,7 @@ impl Contents {
         }
     }
 
-    /// Empty contents that keep records as they are, for [`Contents::take_records`].
+    /// Empty contents that keep records as they are, for [`Contents::take_for_function`].
     pub(crate) fn for_function(&self) -> Contents {
         Contents { folders: None, ..Contents::new(&self.definition) }
     }
@@ -153,11 +156,44 @@ impl Contents {
             last = Some(record.sequence_number);
             self.oldest = Some(self.oldest.map_or(record.arrived, |oldest| oldest.min(record.arrived)));
             match UserRecord::packed_in(&record, range) {
+                packed if !self.definition.unpack.is_none() => {
+                    let records = packed.map_or_else(|| vec![record.into()], |packed| packed.records);
+                    let parts = Parts::of(records, &self.definition.unpack);
+                    self.add_failed(parts.failed);
+                    parts.records.into_iter().for_each(|record| self.add_one(record));
+                }
                 Some(packed) => packed.records.into_iter().for_each(|record| self.add_one(record)),
                 None => self.add_one(record.into()),
             }
         }
         last
+    }
+
+    /// Unpacks records of the error output, and returns the parts. The contents keep the records that fail.
+    pub(crate) fn unpack_retried(&mut self, records: Vec<UserRecord>, causes: Vec<Option<Cause>>) -> Vec<UserRecord> {
+        if self.definition.unpack.is_none() {
+            return records;
+        }
+        let parts = Parts::of_retried(records.into_iter().zip(causes).collect(), &self.definition.unpack);
+        self.add_failed(parts.failed);
+        parts.records
+    }
+
+    /// Returns the records that were `read` [for the function](Self::for_function). The contents keep those that could not
+    /// be unpacked.
+    pub(crate) fn take_for_function(&mut self, read: Contents) -> Vec<UserRecord> {
+        self.oldest = self.oldest.into_iter().chain(read.oldest).min();
+        self.add_failed(read.failed);
+        read.unsorted
+    }
+
+    fn add_failed(&mut self, failed: Vec<Failed>) {
+        for Failed { record, .. } in &failed {
+            self.bytes += record.data.len() as u64;
+            self.records += 1;
+            self.memory_bytes += kept_bytes(record);
+        }
+        self.failed.extend(failed);
     }
 
     /// Adds a record as it is.
@@ -215,8 +251,7 @@ impl Contents {
 
     /// Puts a record into its object. `keys` are the partition keys that a function has given.
     fn sort_in(&mut self, record: UserRecord, keys: &Values) {
-        // The record itself, and what is made of it: a row, a request or a line of the error output.
-        let kept_bytes = RECORD_BYTES + 2 * (record.data.len() + record.partition_key.len()) as u64;
+        let kept_bytes = kept_bytes(&record);
         let Some(folders) = &mut self.folders else {
             self.memory_bytes += kept_bytes;
             return self.unsorted.push(record);
@@ -249,7 +284,7 @@ impl Contents {
         }
     }
 
-    /// The records, if they are for a service or a function.
+    /// The records, if they are for a service.
     pub(crate) fn take_records(&mut self) -> Option<Vec<UserRecord>> {
         self.folders.is_none().then(|| std::mem::take(&mut self.unsorted))
     }
@@ -277,7 +312,9 @@ impl Contents {
                         content
                     }
                 };
-                objects.push(Object { name: naming.object(&period, &values, oldest), content });
+                // Parquet compresses inside the file.
+                let encoding = definition.format.format().and(definition.compression.content_encoding());
+                objects.push(Object { name: naming.object(&period, &values, oldest), content, encoding });
             }
         }
         (objects, failed)
@@ -314,6 +351,11 @@ impl Folders {
         }
         Ok(objects.entry(values).or_insert_with(|| Filling { oldest: record.arrived, writer: None, kept: Vec::new() }))
     }
+}
+
+/// The memory of a record, and of what is made of it: a row, a request or a line of the error output.
+fn kept_bytes(record: &UserRecord) -> u64 {
+    RECORD_BYTES + 2 * (record.data.len() + record.partition_key.len()) as u64
 }
 
 /// Returns by how many bytes the object has grown, before compression.

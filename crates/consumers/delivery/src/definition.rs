@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
+use thalweg_catalog::FeatureLevel;
+use thalweg_egress::{BucketName, StorageApi};
 use thalweg_formats::{
-    Column, Compression, ParquetWriter, Prefix, PrefixError, PrefixKind, SchemaError, Selector, SelectorError,
+    Column, Compression, ParquetWriter, Prefix, PrefixError, PrefixKind, SchemaError, Selector, SelectorError, Unpack,
 };
 use thalweg_types::{trim_invisible, visible};
 
@@ -28,8 +30,6 @@ const SIZE_BYTES_MIN: u64 = 1024;
 const FUNCTION_RETRIES_MAX: u64 = 300;
 /// Most bytes of the JSON without `aws`, because it is part of the note of each object.
 const TEXT_BYTES_MAX: usize = 7 * 1024;
-/// The place of deliveries that name none.
-pub(crate) const DEFAULT_PLACE: &str = "default";
 
 /// What a delivery does.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,6 +61,9 @@ pub struct Definition {
     /// The place for `errors`, if the destination is a service.
     #[serde(skip_serializing_if = "is_default")]
     pub errors_place: String,
+    /// How records are taken apart before anything else looks at them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub unpack: Unpack,
     /// The function that transforms, drops and routes the records; empty for none.
     #[serde(skip_serializing_if = "is_default")]
     pub function: String,
@@ -105,6 +108,7 @@ impl Default for Definition {
             accepts: Accepts::default(),
             short_names: false,
             errors_place: String::new(),
+            unpack: Unpack::default(),
             function: String::new(),
             function_retries: None,
             compression: Compression::default(),
@@ -126,7 +130,7 @@ pub enum Destination {
     /// A bucket, and the template for the beginning of names.
     Bucket {
         /// Its name.
-        bucket: String,
+        bucket: BucketName,
         /// The template.
         prefix: String,
     },
@@ -160,15 +164,15 @@ impl Destination {
         let unknown = || DefinitionError::Destination(without_secrets(given));
         let (scheme, rest) = text.split_once("://").ok_or_else(unknown)?;
         let scheme = scheme.to_ascii_lowercase();
-        match scheme.as_str() {
-            "s3" => {
-                let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-                let is_name = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_');
-                if bucket.is_empty() || !bucket.bytes().all(is_name) || bucket.bytes().all(|b| b == b'.') {
-                    return Err(unknown());
-                }
-                Ok(Destination::Bucket { bucket: bucket.to_owned(), prefix: prefix.to_owned() })
+        if let Some(api) = StorageApi::of_scheme(&scheme) {
+            let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+            let is_name = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_');
+            if bucket.is_empty() || !bucket.bytes().all(is_name) || bucket.bytes().all(|b| b == b'.') {
+                return Err(unknown());
             }
+            return Ok(Destination::Bucket { bucket: api.bucket(bucket), prefix: prefix.to_owned() });
+        }
+        match scheme.as_str() {
             "file" => Ok(Destination::Folder { prefix: rest.trim_start_matches('/').to_owned() }),
             "http" | "https" if !rest.is_empty() => Ok(Destination::Endpoint { url: text.to_owned() }),
             _ => {
@@ -189,8 +193,8 @@ impl Destination {
 pub enum DefinitionError {
     /// The destination is missing or of an unknown kind.
     #[error(
-        "`{}` is no destination: use s3://BUCKET/PREFIX, file:///PREFIX for the folder of the nodes, https://HOST/PATH for a \
-         service that takes Firehose's requests, or opensearch+https://HOST/INDEX",
+        "`{}` is no destination: use s3://BUCKET/PREFIX, az://CONTAINER/PREFIX, file:///PREFIX for the folder of the nodes, \
+         https://HOST/PATH for a service that takes Firehose's requests, or opensearch+https://HOST/INDEX",
         visible(.0)
     )]
     Destination(String),
@@ -312,6 +316,15 @@ impl Definition {
         self.names("x").map(drop)
     }
 
+    /// The level from which on all nodes deliver as these settings say.
+    pub(crate) fn feature_level(&self) -> FeatureLevel {
+        let is_azure = |to: &str| matches!(Destination::parse(to), Ok(Destination::Bucket { bucket, .. }) if bucket.api == StorageApi::Azure);
+        match !self.unpack.is_none() || is_azure(&self.to) || is_azure(&self.errors) {
+            true => FeatureLevel::MANAGED_JOBS,
+            false => FeatureLevel::JOBS,
+        }
+    }
+
     /// Refuses settings that would be ignored. Amazon's APIs have rules of their own, which allow some.
     pub(crate) fn check_effects(&self) -> Result<(), DefinitionError> {
         let (is_service, is_table) = (self.destination()?.is_service(), self.format == Layout::Parquet);
@@ -319,6 +332,11 @@ impl Definition {
         let for_objects = "on a service: deliver to s3:// or file://";
         let ignored = [
             (self.function.is_empty() && self.function_retries.is_some(), "function_retries", "without a function"),
+            (
+                self.unpack.extract.is_some() && self.unpack.decompress.is_none(),
+                "extract",
+                "alone: set `decompress` to gzip",
+            ),
             (is_service && is_table, "format", for_objects),
             (is_service && self.compression != Compression::None, "compression", for_objects),
             (!is_table && !self.schema.is_empty(), "schema", "without Parquet: set the format `parquet`"),
@@ -438,7 +456,10 @@ mod tests {
 
     #[test]
     fn a_destination_is_taken_as_people_write_it() {
-        let bucket = |bucket: &str, prefix: &str| Destination::Bucket { bucket: bucket.into(), prefix: prefix.into() };
+        let bucket = |bucket: &str, prefix: &str| Destination::Bucket {
+            bucket: StorageApi::S3.bucket(bucket),
+            prefix: prefix.into(),
+        };
         for (given, destination) in [
             ("s3://lake/orders/", bucket("lake", "orders/")),
             ("S3://lake\n", bucket("lake", "")),

@@ -24,10 +24,14 @@ pub(crate) enum Cause {
     ProcessingFailed,
     /// Its answer for the record cannot be understood.
     InvalidReturnFormat,
+    /// The record cannot be decompressed, or lacks the envelope of its messages.
+    Decompression,
+    /// The record cannot be divided.
+    Split,
 }
 
 impl Cause {
-    pub(crate) const ALL: [Cause; 8] = [
+    pub(crate) const ALL: [Cause; 10] = [
         Cause::PartitionKey,
         Cause::Format,
         Cause::Refused,
@@ -36,6 +40,8 @@ impl Cause {
         Cause::DuplicatedRecordId,
         Cause::ProcessingFailed,
         Cause::InvalidReturnFormat,
+        Cause::Decompression,
+        Cause::Split,
     ];
 
     /// Stands in the names of error objects.
@@ -46,10 +52,17 @@ impl Cause {
             | Cause::MissingRecordId
             | Cause::DuplicatedRecordId
             | Cause::ProcessingFailed
-            | Cause::InvalidReturnFormat => "processing-failed",
+            | Cause::InvalidReturnFormat
+            | Cause::Split => "processing-failed",
+            Cause::Decompression => "decompression-failed",
             Cause::Format => "format-conversion-failed",
             Cause::Refused => "delivery-failed",
         }
+    }
+
+    /// The cause with this `errorCode`.
+    pub(crate) fn of_code(code: &str) -> Option<Cause> {
+        Cause::ALL.into_iter().find(|cause| cause.code() == code)
     }
 
     fn code(self) -> &'static str {
@@ -62,6 +75,8 @@ impl Cause {
             Cause::DuplicatedRecordId => "Lambda.DuplicatedRecordId",
             Cause::ProcessingFailed => "Lambda.ProcessingFailedStatus",
             Cause::InvalidReturnFormat => "Lambda.InvalidReturnFormat",
+            Cause::Decompression => "Decompression.Failed",
+            Cause::Split => "RecordDeAggregation.Failed",
         }
     }
 }

@@ -103,7 +103,7 @@ impl Transformer {
             let piece = bytes_max.saturating_sub(contents.bytes()).clamp(1, CALL_LIMITS.bytes as u64);
             let (mut read, part) = reader.read(shard, position, Until::Full(piece), contents.for_function()).await?;
             let has_more = read.is_full(piece) && !part.is_end;
-            let records = read.take_records().unwrap_or_default();
+            let records = contents.take_for_function(read);
             let mut verdicts = Verdicts::new();
             contents.loan().during(self.judge(&records, &mut verdicts)).await??;
             contents = compute(move || contents.with_judged(records, &verdicts)).await;

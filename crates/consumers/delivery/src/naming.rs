@@ -89,7 +89,7 @@ impl Naming {
                 prefix.push('/');
             }
             let name = object_name(&prefix, &self.delivery, self.version, &facts, ERRORS_EXTENSION);
-            Object { name, content: vec![lines.into()] }
+            Object::plain(name, lines)
         };
         by_cause.into_iter().map(object).collect()
     }

@@ -19,7 +19,7 @@ use crate::contents::Contents;
 use crate::definition::Definition;
 use crate::failed::{Cause, Failed};
 use crate::function::kept::KeptVerdicts;
-use crate::function::{Transformer, Verdicts};
+use crate::function::{Transformer, Verdicts, record_id};
 use crate::naming::{Naming, is_error_of};
 use crate::storage::{Existing, Object, Storage};
 use crate::target::{Target, TargetError};
@@ -61,13 +61,15 @@ pub(crate) async fn retry(
         if let Some(lines) = errors.get(&name).await? {
             bytes += lines.len();
             let (source, read_lines, mut contents) = (name.clone(), lines.clone(), Contents::new(definition));
-            let (records, number, time) = compute(move || read(&source, &read_lines)).await?;
+            let ErrorObject { records, causes, number, time } = compute(move || read(&source, &read_lines)).await?;
             if let Some(source) = only
                 && !source.has_produced(&records).await?
             {
                 retried.skipped_objects += 1;
                 break;
             }
+            let number = if definition.unpack.is_none() { number } else { number ^ hash_of_ids(&records) };
+            let (records, mut contents) = compute(move || (contents.unpack_retried(records, causes), contents)).await;
             let kept = KeptVerdicts::of(target, delivery, number);
             let contents = match function {
                 Some(function) => {
@@ -156,17 +158,32 @@ fn folders(prefix: &str) -> BTreeSet<String> {
 }
 
 /// The records of an object, with the number and the time for the names of their new objects.
-fn read(name: &str, lines: &[u8]) -> Result<(Vec<UserRecord>, u64, UnixMillis), TargetError> {
+struct ErrorObject {
+    records: Vec<UserRecord>,
+    /// Why each of them has failed.
+    causes: Vec<Option<Cause>>,
+    number: u64,
+    time: UnixMillis,
+}
+
+fn read(name: &str, lines: &[u8]) -> Result<ErrorObject, TargetError> {
     let (mut records, mut oldest) = (Vec::new(), None);
+    let mut causes = Vec::new();
     for line in lines.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty()) {
         let failed = FailedRecord::from_line(line);
         let failed = failed.map_err(|error| TargetError::Damaged(name.to_owned(), error.to_string()))?;
         oldest = Some(failed.arrived.min(oldest.unwrap_or(failed.arrived)));
+        causes.push(Cause::of_code(&failed.error_code));
         records.push(record(failed));
     }
     // The object keeps its name when some of its records are delivered, and those that are left need other names.
     let number = HashKey::of_partition_key(&format!("{name}/{}", records.len())).0 as u64;
-    Ok((records, number, oldest.unwrap_or_default()))
+    Ok(ErrorObject { records, causes, number, time: oldest.unwrap_or_default() })
+}
+
+/// A record may leave one of its parts behind, so the count of an object's records does not show each change.
+fn hash_of_ids(records: &[UserRecord]) -> u64 {
+    records.iter().fold(0, |hash, record| hash ^ HashKey::of_partition_key(&record_id(record)).0 as u64)
 }
 
 async fn keep_only(errors: &dyn Storage, name: String, refused: &[Failed]) -> Result<(), TargetError> {
@@ -174,7 +191,7 @@ async fn keep_only(errors: &dyn Storage, name: String, refused: &[Failed]) -> Re
         return Ok(errors.delete(&name).await?);
     }
     let lines: String = refused.iter().map(Failed::line).collect();
-    Ok(errors.put(Object { name, content: vec![lines.into()] }, Existing::Replace).await?)
+    Ok(errors.put(Object::plain(name, lines), Existing::Replace).await?)
 }
 
 fn record(failed: FailedRecord) -> UserRecord {

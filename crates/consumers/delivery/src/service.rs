@@ -8,13 +8,13 @@ mod schemas;
 
 use std::sync::Arc;
 
-use thalweg_catalog::{Catalog, CatalogOperation, JobChange, JobKind};
+use thalweg_catalog::{Catalog, CatalogOperation, FeatureLevel, JobChange, JobKind};
 use thalweg_client::{Client, Position};
 use thalweg_jobs::JobAdmin;
 use thalweg_lambda::Dispatcher;
-use thalweg_node_handles::ChangeCatalog;
+use thalweg_node_handles::{ChangeCatalog, NodeHandles};
 use thalweg_proto::convert::stream_name;
-use thalweg_proto::errors::{Reason, WireError};
+use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_proto::permit::{CallerPermit, Shown};
 use thalweg_proto::v1::delivery_service_server::{DeliveryService, DeliveryServiceServer};
 use thalweg_proto::v1::*;
@@ -44,6 +44,7 @@ const PROBLEMS_MAX: usize = 10;
 #[derive(Clone)]
 pub struct DeliveryApi {
     jobs: JobAdmin,
+    node: NodeHandles,
     catalog: watch::Receiver<Arc<Catalog>>,
     change: ChangeCatalog,
     client: Client,
@@ -62,9 +63,11 @@ pub fn delivery_service(
 ) -> DeliveryServiceServer<DeliveryApi> {
     let (catalog, change, clock) = (parts.node.catalog.clone(), parts.node.change.clone(), parts.node.clock.clone());
     let client = parts.node.client.clone();
+    let node = parts.node.clone();
     let jobs = JobAdmin::new(JobKind::Deliver, parts);
     DeliveryServiceServer::new(DeliveryApi {
         jobs,
+        node,
         catalog,
         change,
         client,
@@ -80,6 +83,10 @@ impl DeliveryApi {
     async fn definition(&self, settings: Option<DeliverySettings>) -> Result<Definition, WireError> {
         let definition = self.with_columns(from_message(settings.unwrap_or_default())?).await?;
         definition.check().map_err(|error| invalid(error.to_string()))?;
+        let level = definition.feature_level();
+        if level > FeatureLevel::JOBS && !self.node.has_level(level).await {
+            return Err(not_upgraded(Reason::InUse, "deliveries that unpack records or write to Azure"));
+        }
         if !definition.function.is_empty() {
             self.functions.find(&definition.function).await?;
         }

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use object_store::local::LocalFileSystem;
-use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutPayload};
-use thalweg_egress::{Outgoing, PlaceError, S3Access, bucket, folder};
+use object_store::{Attribute, Attributes, ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload};
+use thalweg_egress::{BucketName, Outgoing, PlaceError, S3Access, bucket, folder};
 
 use crate::compute::compute;
 
@@ -20,6 +20,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const NAME_BYTES_MAX: usize = 1024;
 /// Most bytes between two slashes, as file systems and the servers on them have it.
 const SEGMENT_BYTES_MAX: usize = 255;
+/// The `Content-Type` of all objects, as Amazon Data Firehose sets it.
+const CONTENT_TYPE: &str = "application/octet-stream";
 
 /// A finished object.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +30,20 @@ pub struct Object {
     pub name: String,
     /// Its bytes, in pieces that follow each other.
     pub content: Vec<Bytes>,
+    /// Its `Content-Encoding`, if it is compressed as a whole.
+    pub encoding: Option<&'static str>,
+}
+
+impl Object {
+    /// An object that is not compressed.
+    pub fn plain(name: String, content: impl Into<Bytes>) -> Object {
+        Object { name, content: vec![content.into()], encoding: None }
+    }
+
+    fn attributes(&self) -> Attributes {
+        let encoding = self.encoding.map(|encoding| (Attribute::ContentEncoding, encoding));
+        [(Attribute::ContentType, CONTENT_TYPE)].into_iter().chain(encoding).collect()
+    }
 }
 
 /// What happens to an object that has the name of a new one.
@@ -61,8 +77,8 @@ pub(crate) fn is_short_enough(name: &str) -> bool {
     path.as_ref().len() <= NAME_BYTES_MAX && path.parts().all(|part| part.as_ref().len() <= SEGMENT_BYTES_MAX)
 }
 
-/// A bucket of S3-compatible storage.
-pub fn open_bucket(name: &str, access: S3Access, outgoing: &Outgoing) -> Result<Arc<dyn Storage>, PlaceError> {
+/// A bucket of S3-compatible storage, or a container of Azure.
+pub fn open_bucket(name: &BucketName, access: S3Access, outgoing: &Outgoing) -> Result<Arc<dyn Storage>, PlaceError> {
     let access = S3Access { timeout: Some(PATIENCE), ..access };
     Ok(Arc::new(Store { objects: Box::new(bucket::open(name, &access, Some(outgoing))?), folder: None }))
 }
@@ -93,13 +109,15 @@ impl Storage for Store {
             };
             return compute(write).await;
         }
+        let attributes = object.attributes();
         let payload = PutPayload::from_iter(object.content);
         let patience = PATIENCE + bucket::transfer_time(payload.content_length());
         let mode = if existing == Existing::Keep { PutMode::Create } else { PutMode::Overwrite };
-        match bucket::in_time(Some(patience), self.objects.put_opts(&path, payload, mode.into())).await {
+        let options = PutOptions { mode, attributes, ..PutOptions::default() };
+        match bucket::in_time(Some(patience), self.objects.put_opts(&path, payload, options)).await {
             Ok(_) => Ok(()),
             Err(object_store::Error::AlreadyExists { .. }) if existing == Existing::Keep => Ok(()),
-            Err(error) => Err(error.into()),
+            Err(error) => Err(PlaceError::from(error).with_checksum_remedy("put the place with --no-checksums")),
         }
     }
 
@@ -137,7 +155,9 @@ mod tests {
 
     async fn keeps_objects_by_name(storage: &dyn Storage) {
         let put = async |name: &str, text: &'static str, existing| {
-            storage.put(Object { name: name.to_owned(), content: vec![text.into(), "!".into()] }, existing).await
+            storage
+                .put(Object { name: name.to_owned(), content: vec![text.into(), "!".into()], encoding: None }, existing)
+                .await
         };
         let odd = "a/50% Köln/b#c";
         put(odd, "first", Existing::Keep).await.unwrap();

@@ -5,17 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_catalog::{Catalog, OutgoingSettings, Place};
-use thalweg_egress::{CallerError, Outgoing, PlaceError, S3Access, origin};
+use thalweg_egress::{BucketName, CallerError, Outgoing, PlaceError, S3Access, origin};
 use thalweg_memory::{Loan, Recalled};
 
 use crate::compute::compute;
 use crate::contents::Contents;
 use crate::counts::Written;
-use crate::definition::{DEFAULT_PLACE, Definition, DefinitionError, Destination};
+use crate::definition::{Definition, DefinitionError, Destination};
 use crate::failed::Failed;
 use crate::function::record_id;
 use crate::http_endpoint::HttpEndpoint;
 use crate::naming::Naming;
+use crate::place::NodeKeys;
 use crate::search::Search;
 use crate::sending::ledger::GiveUp;
 use crate::sending::{Attempt, Protocol, Service};
@@ -33,6 +34,8 @@ pub struct Outside {
     pub folder: Option<PathBuf>,
     /// What a bucket is as long as the cluster has no default place.
     pub placeless: PlacelessBuckets,
+    /// Its keys for places that store none.
+    pub keys: NodeKeys,
 }
 
 /// What a bucket is without a place.
@@ -58,6 +61,8 @@ pub(crate) enum TargetError {
     Recalled(#[from] Recalled),
     #[error("the cluster has no place `{0}`: create it with `thalweg admin place put {0}`")]
     NoPlace(String),
+    #[error("the role or the profile of the place `{0}` is only for S3: give the service a place with its own key")]
+    OnlyForStorage(String),
     #[error(
         "the place `{place}` is not for {origin}, and its secret goes to no other address: create one with \
          `thalweg admin place put NAME --url {origin}`"
@@ -85,7 +90,7 @@ pub(crate) enum TargetError {
 /// What a destination means in this cluster. If it is the same as before, connections are kept.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Meaning {
-    Bucket { bucket: String, place: Arc<Place> },
+    Bucket { bucket: BucketName, place: Arc<Place> },
     Placeless { bucket: String },
     Folder,
     Service { destination: Destination, place: Option<Arc<Place>> },
@@ -117,14 +122,17 @@ impl Meaning {
             Destination::Bucket { bucket, .. } => {
                 let is_default = place.is_empty();
                 let needs_place = !is_default || matches!(outside.placeless, PlacelessBuckets::Refused);
-                match named(if is_default { DEFAULT_PLACE } else { place }) {
+                match named(if is_default { Place::DEFAULT } else { place }) {
                     Ok(place) => Ok(Meaning::Bucket { bucket: bucket.clone(), place }),
                     Err(error) if needs_place => Err(error),
-                    Err(_) => Ok(Meaning::Placeless { bucket: bucket.clone() }),
+                    Err(_) => Ok(Meaning::Placeless { bucket: bucket.name.clone() }),
                 }
             }
             Destination::Endpoint { url } | Destination::Search { url, .. } => {
                 let place = if place.is_empty() { None } else { Some(named(place)?) };
+                if let Some(place) = place.as_ref().filter(|place| place.role.is_some() || place.profile.is_some()) {
+                    return Err(TargetError::OnlyForStorage(place.name.clone()));
+                }
                 // A service gets the secret itself, and the user of a delivery chooses the service.
                 let is_elsewhere = |place: &&Arc<Place>| place.endpoint.as_deref().map(origin) != Some(origin(url));
                 if let Some(place) = place.as_ref().filter(is_elsewhere) {
@@ -173,13 +181,7 @@ impl Meaning {
         Ok(Some(match (self, &outside.placeless) {
             (Meaning::Service { .. }, _) => return Ok(None),
             (Meaning::Bucket { bucket, place }, _) => {
-                let access = S3Access {
-                    key_id: place.key_id.clone(),
-                    secret: secret(place),
-                    region: place.region.clone(),
-                    endpoint: place.endpoint.clone(),
-                    ..S3Access::default()
-                };
+                let access = outside.keys.access(place, bucket)?;
                 storage::open_bucket(bucket, access, &outside.outgoing)?
             }
             (Meaning::Placeless { .. }, PlacelessBuckets::Given(storage)) => storage.clone(),

@@ -1,25 +1,34 @@
-//! S3-compatible storage: how it is reached, and how long it may take.
+//! Buckets of S3-compatible storage and of Azure: how they are reached, and how long that may take.
+
+mod azure;
+mod delete;
+mod keys;
+mod name;
+mod s3;
+mod store;
+mod transport;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use object_store::aws::{AmazonS3, AmazonS3Builder, Checksum};
-use object_store::client::{HttpClient, HttpConnector};
 use object_store::path::{Path, PathPart};
-use object_store::{BackoffConfig, ClientOptions, RetryConfig};
+use object_store::{BackoffConfig, RetryConfig};
+use reqwest::Url;
 
 use crate::error::{NoAnswer, PlaceError};
-use crate::outgoing::Outgoing;
+use crate::outgoing::{Outgoing, service_url};
+pub use azure::AzureAccount;
+pub use keys::{KeySource, Profile};
+pub use name::{BucketName, StorageApi};
+pub use store::Bucket;
 
 /// How long the transfer of one large object may take. Three objects of up to 72 MiB share the connection, so 6 Mbit/s
 /// suffice.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(300);
 /// The bytes of a large object.
 const LARGE_OBJECT_BYTES: usize = 72 * 1024 * 1024;
-/// The default of the library.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How to reach S3-compatible storage.
+/// How to reach storage.
 #[derive(Clone, Default)]
 pub struct S3Access {
     /// The id of the access key.
@@ -28,6 +37,8 @@ pub struct S3Access {
     pub secret: Option<String>,
     /// The token of a temporary key.
     pub token: Option<String>,
+    /// Where the key comes from if none is given.
+    pub key_source: Option<KeySource>,
     /// The region of the bucket; default `us-east-1`.
     pub region: Option<String>,
     /// The URL of the storage; default: that of AWS for the region.
@@ -37,6 +48,8 @@ pub struct S3Access {
     pub timeout: Option<Duration>,
     /// Whether uploads have no checksum, because the storage does not know the header.
     pub without_checksums: bool,
+    /// For containers of Azure, which use only this and `timeout`.
+    pub azure: Option<AzureAccount>,
 }
 
 impl std::fmt::Debug for S3Access {
@@ -51,60 +64,27 @@ impl std::fmt::Debug for S3Access {
 impl S3Access {
     /// The URL at which a bucket is reached.
     pub fn url(&self) -> String {
-        let region = self.region.as_deref().unwrap_or("us-east-1");
-        self.endpoint.clone().unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"))
+        self.endpoint.clone().unwrap_or_else(|| format!("https://s3.{}.amazonaws.com", self.region()))
+    }
+
+    fn region(&self) -> &str {
+        self.region.as_deref().unwrap_or("us-east-1")
     }
 }
 
 /// Opens a bucket. A node may call only the hosts that `outgoing` allows; `None` for commands that people type.
-pub fn open(bucket: &str, access: &S3Access, outgoing: Option<&Outgoing>) -> Result<AmazonS3, PlaceError> {
-    // Without a key, the library would ask the metadata service of a cloud for one.
-    let (Some(key_id), Some(secret)) = (&access.key_id, &access.secret) else {
-        return Err(PlaceError::NoCredentials { bucket: bucket.to_owned() });
-    };
-    let mut client = ClientOptions::new().with_timeout(TRANSFER_TIMEOUT);
-    if let Some(timeout) = access.timeout {
-        client = client.with_connect_timeout((timeout / 4).min(CONNECT_TIMEOUT));
+pub fn open(bucket: &BucketName, access: &S3Access, outgoing: Option<&Outgoing>) -> Result<Bucket, PlaceError> {
+    match (bucket.api, &access.azure) {
+        (StorageApi::S3, _) => s3::open(bucket, access, outgoing),
+        (StorageApi::Azure, Some(account)) => azure::open(&bucket.name, account, access.timeout, outgoing),
+        (StorageApi::Azure, None) => Err(PlaceError::NoCredentials { bucket: bucket.clone() }),
     }
-    let mut builder = AmazonS3Builder::new()
-        .with_retry(retries(access.timeout))
-        .with_bucket_name(bucket)
-        .with_access_key_id(key_id)
-        .with_secret_access_key(secret)
-        .with_region(access.region.as_deref().unwrap_or("us-east-1"))
-        // The certificate of AWS is for one name before the domain, so `a.b` cannot stand there.
-        .with_virtual_hosted_style_request(access.endpoint.is_none() && !bucket.contains('.'));
-    if !access.without_checksums {
-        // A bucket with Object Lock refuses uploads without a checksum.
-        builder = builder.with_checksum_algorithm(Checksum::SHA256);
-    }
-    if let Some(token) = &access.token {
-        builder = builder.with_token(token);
-    }
-    if let Some(endpoint) = &access.endpoint {
-        client = client.with_allow_http(endpoint.starts_with("http://"));
-        builder = builder.with_endpoint(endpoint);
-    }
-    if let Some(outgoing) = outgoing {
-        outgoing.check(&access.url()).map_err(|refused| PlaceError::Storage(refused.to_string()))?;
-        builder = builder.with_http_connector(Guarded { outgoing: outgoing.clone(), url: access.url() });
-    }
-    Ok(builder.with_client_options(client).build()?)
 }
 
-/// Connects only to hosts that a node may call.
-#[derive(Debug)]
-struct Guarded {
-    outgoing: Outgoing,
-    url: String,
-}
-
-impl HttpConnector for Guarded {
-    fn connect(&self, _options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let client = self.outgoing.http_client(&self.url, TRANSFER_TIMEOUT);
-        let client = client.map_err(|error| object_store::Error::Generic { store: "S3", source: Box::new(error) })?;
-        Ok(HttpClient::new(client))
-    }
+/// The address of a service, if it is well-formed and may be called.
+fn allowed(url: &str, outgoing: Option<&Outgoing>) -> Result<Url, PlaceError> {
+    let checked = outgoing.map_or(Ok(()), |outgoing| outgoing.check(url));
+    checked.and_then(|()| service_url(url)).map_err(|refused| PlaceError::Storage(refused.to_string()))
 }
 
 /// Retries that end before `timeout`, so that the error of the last attempt is the one that is told: no attempt begins
@@ -152,20 +132,52 @@ mod tests {
         S3Access { key_id: Some("key".to_owned()), secret: Some("secret".to_owned()), ..S3Access::default() }
     }
 
-    /// The certificate of `*.s3.amazonaws.com` does not fit `my.logs.s3.amazonaws.com`.
     #[test]
-    fn a_bucket_with_a_dot_is_no_part_of_the_host_name() {
-        let address = |bucket| format!("{:?}", open(bucket, &access(), None).unwrap());
-        assert!(address("my.logs").contains("https://s3.us-east-1.amazonaws.com/my.logs\""), "{}", address("my.logs"));
-        assert!(address("logs").contains("https://logs.s3.us-east-1.amazonaws.com\""), "{}", address("logs"));
+    fn no_bucket_is_opened_without_a_key() {
+        for api in [StorageApi::S3, StorageApi::Azure] {
+            for access in [S3Access::default(), S3Access { secret: None, ..access() }] {
+                assert!(matches!(open(&api.bucket("logs"), &access, None), Err(PlaceError::NoCredentials { .. })));
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_bucket_sends_nothing_to_a_service_that_it_was_not_opened_with() {
+        use object_store::client::{HttpRequest, HttpRequestBody, HttpService};
+
+        let listeners = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+        let [own, other] = listeners.each_ref().map(|listener| format!("http://{}", listener.local_addr().unwrap()));
+        let transport = transport::Transport::to([own.parse().unwrap()], None, Some(&Outgoing::default())).unwrap();
+        let mut request = HttpRequest::new(HttpRequestBody::empty());
+        *request.uri_mut() = other.parse().unwrap();
+        assert!(transport.call(request).await.unwrap_err().to_string().contains("neither for the storage"));
+    }
+
+    #[test]
+    fn a_token_goes_only_to_a_host_that_the_node_may_call() {
+        let role = KeySource::WebIdentity { role: "lake".into(), token_file: "token".into(), sts_url: None };
+        let outgoing = Outgoing::new(vec!["minio".parse().unwrap()], Vec::new());
+        for (region, refusal) in
+            [("eu-west-1", "may not call `sts.eu-west-1.amazonaws.com:443`"), ("@minio/", "no region")]
+        {
+            let access = S3Access {
+                key_source: Some(role.clone()),
+                region: Some(region.into()),
+                endpoint: Some("http://minio".into()),
+                ..S3Access::default()
+            };
+            let error = open(&StorageApi::S3.bucket("logs"), &access, Some(&outgoing)).unwrap_err().to_string();
+            assert!(error.contains(refusal), "{error}");
+        }
     }
 
     #[test]
     fn a_node_opens_only_buckets_of_hosts_that_it_may_call() {
-        let refused = open("logs", &access(), Some(&Outgoing::default())).unwrap_err().to_string();
+        let refused =
+            open(&StorageApi::S3.bucket("logs"), &access(), Some(&Outgoing::default())).unwrap_err().to_string();
         assert!(refused.contains("outgoing_hosts"), "{refused}");
         let outgoing = Outgoing::new(vec!["*.amazonaws.com".parse().unwrap()], Vec::new());
-        assert!(open("logs", &access(), Some(&outgoing)).is_ok());
+        assert!(open(&StorageApi::S3.bucket("logs"), &access(), Some(&outgoing)).is_ok());
     }
 
     #[test]

@@ -5,16 +5,17 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::bucket::BucketName;
 use crate::outgoing::Refused;
 
 /// Why objects cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum PlaceError {
     /// There is no key for the bucket.
-    #[error("no credentials for s3://{bucket}")]
+    #[error("no credentials for {bucket}")]
     NoCredentials {
         /// The bucket.
-        bucket: String,
+        bucket: BucketName,
     },
     /// The disk with the folder has no room.
     #[error("the disk is full")]
@@ -32,6 +33,20 @@ pub enum PlaceError {
     },
 }
 
+impl PlaceError {
+    /// Adds `remedy` to the error of an upload, if the storage may have refused its checksum header.
+    pub fn with_checksum_remedy(self, remedy: &str) -> PlaceError {
+        // Google's storage does not name the header.
+        let signs = ["notimplemented", "checksum", "invalidargument"];
+        match self {
+            PlaceError::Storage(text) if signs.iter().any(|sign| text.to_lowercase().contains(sign)) => {
+                PlaceError::Storage(format!("{text}; if the storage knows no checksums, {remedy}"))
+            }
+            error => error,
+        }
+    }
+}
+
 /// The storage was silent for as long as the caller allows.
 #[derive(Debug, thiserror::Error)]
 #[error("the storage gave no answer within {0:?}")]
@@ -47,6 +62,8 @@ impl From<object_store::Error> for PlaceError {
         };
         if let Some(code) = field("Code") {
             let message = field("Message").unwrap_or_default();
+            // Azure adds lines with the id and the time of the request.
+            let message = message.lines().next().unwrap_or_default();
             return PlaceError::Storage(format!("the storage refuses a request with {code}: {message}"));
         }
         let sources = std::iter::successors(error.source(), |&inner| inner.source());

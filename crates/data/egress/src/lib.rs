@@ -16,10 +16,10 @@ mod meaning;
 mod outgoing;
 mod upload;
 
-pub use bucket::S3Access;
+pub use bucket::{AzureAccount, BucketName, KeySource, Profile, S3Access, StorageApi};
 pub use caller::{CallLimits, Caller, CallerError, NoReply, Reply, Request, origin};
 pub use echoes::SentSecrets;
 pub use error::{NoAnswer, PlaceError};
 pub use meaning::{Api, CallOutcome, Meaning};
-pub use outgoing::{HostRule, HostRuleError, Outgoing, Refused};
+pub use outgoing::{HostRule, HostRuleError, Outgoing, Proxy, Refused};
 pub use upload::upload;

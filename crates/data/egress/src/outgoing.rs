@@ -9,6 +9,8 @@
 //! Holds: a node never calls its own ports, nor an address that means only the link, such as the metadata service of a
 //! cloud. No rule can allow them.
 
+mod proxy;
+
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::str::FromStr;
@@ -21,7 +23,11 @@ use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use thalweg_types::secrets::masked_address;
 use thalweg_types::visible;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+pub use proxy::Proxy;
+
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Firewalls of web applications refuse requests without one.
+pub(crate) const USER_AGENT: &str = concat!("thalweg/", env!("CARGO_PKG_VERSION"));
 
 /// Hosts that may be called: a name, `*.example.com` for all names below one, an address, or a network such as
 /// `10.0.0.0/8`; each with a port behind a colon, or for all ports.
@@ -121,12 +127,18 @@ pub enum Refused {
 pub struct Outgoing {
     rules: Arc<[HostRule]>,
     own_ports: Arc<[u16]>,
+    proxy: Option<Arc<Proxy>>,
 }
 
 impl Outgoing {
     /// Allows the hosts of these rules, but never these ports of this machine.
     pub fn new(rules: Vec<HostRule>, own_ports: Vec<u16>) -> Outgoing {
-        Outgoing { rules: rules.into(), own_ports: own_ports.into() }
+        Outgoing { rules: rules.into(), own_ports: own_ports.into(), proxy: None }
+    }
+
+    /// Calls the same hosts through a proxy.
+    pub fn through(self, proxy: Option<Proxy>) -> Outgoing {
+        Outgoing { proxy: proxy.map(Arc::new), ..self }
     }
 
     /// Whether a node with these rules in `outgoing_hosts` may call the service at `url`.
@@ -136,13 +148,7 @@ impl Outgoing {
 
     /// Whether the service at `url` may be called, as far as that can be told without a look at its addresses.
     pub fn check(&self, url: &str) -> Result<(), Refused> {
-        let malformed = || Refused::Malformed(visible(&masked_address(url)).to_string());
-        let url = Url::parse(url).map_err(|_| malformed())?;
-        let (Some(host), Some(port)) = (url.host_str(), url.port_or_known_default()) else { return Err(malformed()) };
-        if !matches!(url.scheme(), "http" | "https") {
-            return Err(malformed());
-        }
-        let host = host.trim_end_matches('.').to_ascii_lowercase();
+        let (host, port) = host_and_port(url)?;
         let named = || format!("{host}:{port}");
         if let Some(address) = network(&host)
             && self.is_forbidden(SocketAddr::new(address.addr(), port))
@@ -178,16 +184,35 @@ impl Outgoing {
     /// An HTTP client that follows no redirects, and connects only to addresses that may be called. It is for the service
     /// at `url`, which was [checked](Outgoing::check).
     pub fn http_client(&self, url: &str, timeout: Duration) -> reqwest::Result<reqwest::Client> {
-        let port = Url::parse(url).ok().and_then(|url| url.port_or_known_default()).unwrap_or_default();
-        let resolver = Resolver { outgoing: self.clone(), port };
-        reqwest::Client::builder()
+        let (host, port) = host_and_port(url).unwrap_or_default();
+        let client = reqwest::Client::builder()
             .timeout(timeout)
             .connect_timeout(CONNECT_TIMEOUT)
             .redirect(reqwest::redirect::Policy::none())
-            .no_proxy()
-            .dns_resolver(Arc::new(resolver))
-            .build()
+            .user_agent(USER_AGENT)
+            .no_proxy();
+        match self.proxy.as_ref().filter(|proxy| proxy.is_for(&host, port)) {
+            Some(proxy) => proxy.route(client, self, host, port)?.build(),
+            None => client.dns_resolver(self.resolver(port)).build(),
+        }
     }
+
+    fn resolver(&self, port: u16) -> Arc<Resolver> {
+        Arc::new(Resolver { outgoing: self.clone(), port })
+    }
+}
+
+/// An address of HTTP or HTTPS.
+pub(crate) fn service_url(url: &str) -> Result<Url, Refused> {
+    let parsed = Url::parse(url).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+    parsed.ok_or_else(|| Refused::Malformed(visible(&masked_address(url)).to_string()))
+}
+
+/// As rules name them. Each address of HTTP has both.
+fn host_and_port(url: &str) -> Result<(String, u16), Refused> {
+    let url = service_url(url)?;
+    let host = url.host_str().unwrap_or_default().trim_end_matches('.').to_ascii_lowercase();
+    Ok((host, url.port_or_known_default().unwrap_or_default()))
 }
 
 /// The metadata service of AWS.

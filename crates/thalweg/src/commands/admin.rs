@@ -9,6 +9,7 @@ mod events;
 mod place;
 mod recover;
 mod schema;
+mod secret;
 
 use clap::{Args, Subcommand};
 use serde_json::json;

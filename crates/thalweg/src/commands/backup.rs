@@ -26,7 +26,8 @@ use crate::{human, progress};
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 const PLACE_HELP: &str = "A folder, or s3://BUCKET/PREFIX with the key in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; \
-     AWS_REGION and AWS_ENDPOINT_URL name other storage than that of AWS in us-east-1";
+     AWS_REGION and AWS_ENDPOINT_URL name other storage than that of AWS in us-east-1. Or az://CONTAINER/PREFIX with \
+     AZURE_STORAGE_ACCOUNT and AZURE_STORAGE_KEY";
 
 /// What to do with backups.
 #[derive(Debug, Subcommand)]

@@ -93,6 +93,15 @@ pub(crate) struct SettingsArgs {
     /// A value in JSON records for the prefix, such as customer=.customer.id for !{partitionKeyFromQuery:customer}
     #[arg(long, value_name = "NAME=PATH", value_parser = partition)]
     partition_by: Vec<(String, String)>,
+    /// Decompress records first: auto (gzip, zstd and plain ones), or gzip (others go to the error output); "" for neither
+    #[arg(long, value_name = "KIND")]
+    decompress: Option<String>,
+    /// With cloudwatch-logs, each message in a decompressed record becomes a record; "" for none
+    #[arg(long, value_name = "KIND")]
+    extract: Option<String>,
+    /// Divide records: json (between values), lines, or base64:DELIMITER; "" for none
+    #[arg(long, value_name = "KIND")]
+    split: Option<String>,
     /// A Lambda function that transforms, drops and routes the records as in Firehose: see `thalweg function`; "" for none
     #[arg(long, value_name = "NAME")]
     function: Option<String>,
@@ -114,7 +123,25 @@ fn partition(given: &str) -> Result<(String, String), String> {
 
 impl SettingsArgs {
     fn is_empty(&self) -> bool {
-        self.function.is_none() && self.applied_to(DeliverySettings::default()) == DeliverySettings::default()
+        [&self.function, &self.decompress, &self.extract, &self.split].iter().all(|removable| removable.is_none())
+            && self.applied_to(DeliverySettings::default()) == DeliverySettings::default()
+    }
+
+    /// Warns of the options that the cluster keeps, but that do nothing for this destination.
+    fn warn_of_unused(&self, settings: &DeliverySettings) {
+        let scheme = |address: &str| address.split_once("://").map(|(scheme, _)| scheme.trim().to_ascii_lowercase());
+        let is_service = scheme(&settings.to).is_some_and(|scheme| scheme.contains("http"));
+        let is_folder =
+            [&settings.to, &settings.errors].iter().all(|to| scheme(to).is_none_or(|scheme| scheme == "file"));
+        for (given, is_unused, text) in [
+            (&self.format, is_service, "--format has no effect on a service, which gets each record as it is"),
+            (&self.extension, is_service, "--extension has no effect on a service"),
+            (&self.place, is_folder, "--place has no effect on the folder of the nodes"),
+        ] {
+            if is_unused && given.as_ref().is_some_and(|given| !given.is_empty()) {
+                tell(&format!("warning: {text}"));
+            }
+        }
     }
 
     fn applied_to(&self, settings: DeliverySettings) -> DeliverySettings {
@@ -139,6 +166,9 @@ impl SettingsArgs {
                 given => given.iter().cloned().collect::<BTreeMap<_, _>>().into_iter().collect(),
             },
             extension: or(&self.extension, settings.extension),
+            decompress: or(&self.decompress, settings.decompress),
+            extract: or(&self.extract, settings.extract),
+            split: or(&self.split, settings.split),
             function: or(&self.function, settings.function),
             function_retries: self
                 .function_retries
@@ -289,9 +319,10 @@ pub(crate) struct DeleteArgs {
 pub(crate) async fn run(command: DeliverCommand) -> anyhow::Result<()> {
     match command {
         DeliverCommand::Create(args) => {
-            let CreateArgs { name, stream, to, from, settings, connect, output } = *args;
+            let CreateArgs { name, stream, to, from, settings: options, connect, output } = *args;
             let cluster = connect.open_for(&stream).await?;
-            let settings = settings.applied_to(DeliverySettings { to, ..DeliverySettings::default() });
+            let settings = options.applied_to(DeliverySettings { to, ..DeliverySettings::default() });
+            options.warn_of_unused(&settings);
             let deliveries = cluster.client().deliveries();
             let creating = deliveries.create(&name, &stream, settings, group_start(from));
             let created = cluster.change(format!("creating the delivery `{name}`"), LOOK, creating).await?;
@@ -379,6 +410,7 @@ async fn change(args: ChangeArgs) -> anyhow::Result<()> {
     if loses_keys && args.settings.partition_by.is_empty() {
         settings.partition_by.clear();
     }
+    args.settings.warn_of_unused(&settings);
     let changing = deliveries.update(&args.name, settings, present.version);
     let changed = cluster.change(format!("changing `{}`", args.name), LOOK, changing).await?;
     show::deliveries(&[changed], None, args.output.format())

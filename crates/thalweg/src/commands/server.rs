@@ -81,10 +81,19 @@ fn flag(setting: &'static Setting) -> Arg {
     flag.action(action).help(format!("{about}{notes}"))
 }
 
+fn warn_of_unused_proxy(config: &Config) {
+    let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+    let variable = ["HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy"].into_iter().find(is_set);
+    if let Some(variable) = variable.filter(|_| config.outgoing_proxy.is_none() && !config.outgoing_hosts.is_empty()) {
+        tracing::warn!(variable, "the node calls other hosts without this proxy; to use one, set `outgoing_proxy`");
+    }
+}
+
 /// Runs the node until Ctrl-C or SIGTERM, or until it fails.
 pub(crate) async fn run(args: ServerArgs) -> anyhow::Result<()> {
     logging::start("info");
     let config = load(&args)?;
+    warn_of_unused_proxy(&config);
     if args.check {
         Node::check(&config).map_err(|error| Failure::usage(error.to_string()))?;
         tell("the configuration is valid");

@@ -40,6 +40,9 @@ pub(super) fn settings(
         partition_by: processing.partition_by.into_iter().collect(),
         function: processing.function,
         function_retries: processing.function_retries,
+        decompress: processing.decompress,
+        extract: processing.extract,
+        split: processing.split,
         ..DeliverySettings::default()
     };
     match stream.destination.kind {
@@ -256,8 +259,9 @@ mod tests {
         assert_eq!(of(lambda.clone()).unwrap().function, "clean");
         lambda["ProcessingConfiguration"]["Enabled"] = json!(false);
         assert_eq!(of(lambda).unwrap().function, "");
-        let refused = of(processors(json!([{"Type": "Decompression"}]))).unwrap_err();
-        assert!(refused.message.unwrap().contains("Decompression"));
+        let parameters = json!([{"ParameterName": "CompressionFormat", "ParameterValue": "ZIP"}]);
+        let refused = of(processors(json!([{"Type": "Decompression", "Parameters": parameters}]))).unwrap_err();
+        assert!(refused.message.unwrap().contains("CompressionFormat may be GZIP"));
         assert!(of(json!({"DataFormatConversionConfiguration": {"Enabled": false}})).is_ok());
     }
 }

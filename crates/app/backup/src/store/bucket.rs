@@ -13,17 +13,6 @@ use super::{Found, StoreError};
 /// The most objects in a page of a listing.
 const PAGE_MAX: usize = 1000;
 
-/// Names the variable that leaves out the checksum, if the storage refuses an upload because of it.
-pub(super) fn with_remedy(error: StoreError) -> StoreError {
-    match error {
-        StoreError::Object(text) if text.contains("NotImplemented") || text.to_lowercase().contains("checksum") => {
-            let remedy = "if the storage knows no checksums, set AWS_REQUEST_CHECKSUM_CALCULATION=when_required";
-            StoreError::Object(format!("{text}; {remedy}"))
-        }
-        error => error,
-    }
-}
-
 /// Where a listing continues.
 #[derive(Clone, Debug, Default)]
 struct Place {

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use thalweg_egress::HostRuleError;
+use thalweg_egress::{HostRuleError, Refused};
 use thalweg_tls::UnusableFiles;
 
 use crate::SealingError;
@@ -71,6 +71,12 @@ pub enum StartError {
     /// A host that the nodes may call is malformed.
     #[error("`outgoing_hosts`: {0}")]
     OutgoingHosts(#[from] HostRuleError),
+    /// The address of the proxy is malformed.
+    #[error("`outgoing_proxy`: {0}")]
+    OutgoingProxy(Refused),
+    /// A host that is called without the proxy is malformed.
+    #[error("`outgoing_no_proxy`: {0}")]
+    OutgoingNoProxy(HostRuleError),
     /// A file for TLS cannot be used.
     #[error(transparent)]
     Tls(#[from] UnusableFiles),

@@ -9,8 +9,8 @@ use thalweg_aws_api::Regions;
 use thalweg_catalog::OutgoingSettings;
 use thalweg_client::Client;
 use thalweg_controller::{Advertised, Identity};
-use thalweg_delivery::{Outside, PlacelessBuckets};
-use thalweg_egress::{HostRule, Outgoing};
+use thalweg_delivery::{NodeKeys, Outside, PlacelessBuckets};
+use thalweg_egress::{HostRule, Outgoing, Proxy};
 use thalweg_memory::{Budget, StorageBytes};
 use thalweg_storage::{Driver, RocksOptions};
 use thalweg_types::{Incarnation, NodeId, UnixMillis, trim_invisible};
@@ -54,7 +54,19 @@ fn outside(config: &Config, listeners: &Listeners) -> Result<Outside, StartError
     let rules = config.outgoing_hosts.iter().map(|rule| rule.parse()).collect::<Result<_, _>>()?;
     let own_ports = [listeners.public(), listeners.peer(), listeners.admin()].map(|address| address.port());
     let placeless = if config.buckets_as_folders { PlacelessBuckets::Folders } else { PlacelessBuckets::Refused };
-    Ok(Outside { outgoing: Outgoing::new(rules, own_ports.to_vec()), folder: config.outgoing_dir.clone(), placeless })
+    let outgoing = Outgoing::new(rules, own_ports.to_vec()).through(proxy(config)?);
+    let keys = NodeKeys {
+        credentials_file: config.outgoing_credentials_file.clone(),
+        token_file: config.outgoing_token_file.clone(),
+        sts_url: config.outgoing_sts_url.clone(),
+    };
+    Ok(Outside { outgoing, folder: config.outgoing_dir.clone(), placeless, keys })
+}
+
+pub(super) fn proxy(config: &Config) -> Result<Option<Proxy>, StartError> {
+    let direct: Result<_, _> = config.outgoing_no_proxy.iter().map(|rule| rule.parse()).collect();
+    let direct = direct.map_err(StartError::OutgoingNoProxy)?;
+    config.outgoing_proxy.as_ref().map(|url| Proxy::new(url, direct).map_err(StartError::OutgoingProxy)).transpose()
 }
 
 /// The token of `metrics_token_file`, without the line break at its end.

@@ -82,7 +82,8 @@ impl Command {
                 (FeatureLevel::MANAGED_JOBS, CatalogGrowth::Content)
             }
             Command::ChangeJob { change, .. } if !change.needs_room() => (FeatureLevel::JOBS, CatalogGrowth::Nothing),
-            Command::ChangeJob { .. } | Command::PutPlace { .. } => (FeatureLevel::JOBS, CatalogGrowth::Content),
+            Command::ChangeJob { .. } => (FeatureLevel::JOBS, CatalogGrowth::Content),
+            Command::PutPlace { place } => (place.feature_level(), CatalogGrowth::Content),
             Command::PutSchema { .. } => (FeatureLevel::JOBS, CatalogGrowth::Content),
             Command::DeleteSchema { .. } => (FeatureLevel::JOBS, CatalogGrowth::Nothing),
             Command::PutFunction { .. } => (FeatureLevel::JOBS, CatalogGrowth::Content),

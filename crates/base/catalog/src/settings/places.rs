@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use thalweg_types::UnixMillis;
 
 use crate::settings::access::Secret;
-use crate::{Refusal, tags};
+use crate::{FeatureLevel, Refusal, tags};
 
 /// Most places of one cluster.
 pub(crate) const PLACES_MAX: usize = 1_000;
@@ -32,18 +32,57 @@ pub struct Place {
     /// The secret of the key, or the password.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<Secret>,
+    /// The ARN of a role, which the nodes assume with their own token in place of a stored key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<String>,
+    /// A section in the nodes' file of credentials, in place of a stored key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub profile: Option<String>,
+    /// Whether uploads lack the checksum header, because the storage refuses it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_checksums: bool,
     /// When it was created or changed.
     pub changed_at: UnixMillis,
 }
 
 impl Place {
+    /// The name of the place for storage for which a delivery names none.
+    pub const DEFAULT: &str = "default";
+
+    /// The level from which on all nodes understand the place.
+    pub fn feature_level(&self) -> FeatureLevel {
+        match self.role.is_some() || self.profile.is_some() || self.no_checksums {
+            true => FeatureLevel::MANAGED_JOBS,
+            false => FeatureLevel::JOBS,
+        }
+    }
+
     pub(crate) fn check(&self) -> Result<(), Refusal> {
         let allowed = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'.' | b'-');
         if !(1..=PLACE_NAME_CHARS_MAX).contains(&self.name.len()) || !self.name.bytes().all(allowed) {
             return Err(Refusal::PlaceName { name: tags::shown(&self.name) });
         }
-        let texts = [&self.endpoint, &self.region, &self.key_id].into_iter().flatten().map(String::len);
+        let texts = [&self.endpoint, &self.region, &self.key_id, &self.role, &self.profile]
+            .into_iter()
+            .flatten()
+            .map(String::len);
         let bytes = texts.sum::<usize>() + self.secret.as_ref().map_or(0, |secret| secret.reveal().len());
         if bytes > PLACE_BYTES_MAX { Err(Refusal::PlaceBytes { bytes }) } else { Ok(()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Command;
+
+    #[test]
+    fn only_a_place_with_a_new_option_needs_the_new_level_and_has_new_members() {
+        for option in ["", r#""role":"r","#, r#""profile":"p","#, r#""no_checksums":true,"#] {
+            let stored = format!(r#"{{"name":"a",{option}"changed_at":1}}"#);
+            let place: Box<Place> = serde_json::from_str(&stored).unwrap();
+            assert_eq!(serde_json::to_string(&place).unwrap(), stored);
+            assert_eq!(Command::PutPlace { place }.feature_level() > FeatureLevel::JOBS, !option.is_empty());
+        }
     }
 }

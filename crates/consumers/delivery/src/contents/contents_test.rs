@@ -79,6 +79,17 @@ async fn empty_records_fill_the_memory_too() {
     assert!((1_000..3_000).contains(&contents.records()), "{}", contents.records());
 }
 
+#[test]
+fn a_function_gets_the_parts_and_what_cannot_be_unpacked_still_goes_to_the_error_output() {
+    let mut definition = Definition { to: "s3://lake".to_owned(), ..Definition::default() };
+    definition.unpack.split = "json".parse().ok();
+    let mut contents = Contents::new(&definition);
+    let mut read = contents.for_function();
+    read.add(vec![record(1, 0, "{}{}"), record(2, 0, "{")], &HashRange::FULL, None);
+    let ids: BTreeSet<String> = contents.take_for_function(read).iter().map(record_id).collect();
+    assert_eq!((ids.len(), contents.into_failed().len()), (2, 1));
+}
+
 proptest! {
     /// `a/` and `a`, or `a/b` + `c` and `a` + `b/c`, are one folder to the storage.
     #[test]

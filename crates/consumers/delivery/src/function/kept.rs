@@ -24,7 +24,7 @@ impl KeptVerdicts {
     pub(crate) async fn put(&self, verdicts: Verdicts, existing: Existing) -> Result<(), TargetError> {
         let Some(storage) = &self.storage else { return Ok(()) };
         let content = compute(move || serde_json::to_vec(&verdicts).expect("texts and numbers are JSON")).await;
-        Ok(storage.put(Object { name: self.name.clone(), content: vec![content.into()] }, existing).await?)
+        Ok(storage.put(Object::plain(self.name.clone(), content), existing).await?)
     }
 
     /// `None` if none are kept.

@@ -88,8 +88,20 @@ async fn a_second_retry_of_an_object_replaces_nothing_of_the_first() {
 #[test]
 fn only_the_folders_of_errors_are_listed() {
     let first = |prefix| folders(prefix).pop_first().unwrap();
-    assert_eq!(first("orders/"), "orders/delivery-failed");
-    assert_eq!(first(""), "delivery-failed");
-    assert_eq!(first("!{firehose:error-output-type}/!{timestamp:yyyy}/"), "delivery-failed");
+    assert_eq!(first("orders/"), "orders/decompression-failed");
+    assert_eq!(first(""), "decompression-failed");
+    assert_eq!(first("!{firehose:error-output-type}/!{timestamp:yyyy}/"), "decompression-failed");
     assert_eq!(first("failed/day=!{timestamp:dd}/!{firehose:error-output-type}"), "failed");
+}
+
+#[tokio::test]
+async fn a_record_that_leaves_a_part_behind_loses_none_in_the_next_retry() {
+    let lake = Lake::new();
+    lake.deliver("archive", 1, &[r#"{"b":"x"}{"c":"x"}"#]).await;
+    for path in [".b", ".c"] {
+        let mut splitting = by(path);
+        splitting.unpack.split = "json".parse().ok();
+        retry(("archive", 1), (&splitting, None), &lake.target, "", None).await.unwrap();
+    }
+    assert_eq!(lake.lines("orders").await, [r#"{"b":"x"}"#, r#"{"c":"x"}"#]);
 }

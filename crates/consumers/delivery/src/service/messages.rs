@@ -1,8 +1,9 @@
 //! Converts between the settings of a delivery in messages and its [`Definition`].
 
 use std::collections::BTreeMap;
+use std::str::FromStr;
 
-use thalweg_formats::Matching;
+use thalweg_formats::{ChoiceError, Matching, Unpack};
 use thalweg_jobs::FoundJob;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::{Delivery, DeliverySettings, RequestSettings, TableSettings};
@@ -21,7 +22,7 @@ pub(super) fn to_json(definition: &Definition) -> Result<String, WireError> {
 pub(super) fn from_message(settings: DeliverySettings) -> Result<Definition, WireError> {
     let default = Definition::default();
     let aws = (!settings.aws.is_empty()).then(|| serde_json::from_str(&settings.aws)).transpose();
-    let choice = |error: thalweg_formats::ChoiceError| invalid(error.to_string());
+    let choice = |error: ChoiceError| invalid(error.to_string());
     Ok(Definition {
         to: settings.to,
         place: settings.place,
@@ -33,6 +34,11 @@ pub(super) fn from_message(settings: DeliverySettings) -> Result<Definition, Wir
         accepts: Accepts::parse(&settings.accepts).map_err(choice)?,
         short_names: settings.short_names,
         errors_place: settings.errors_place,
+        unpack: Unpack {
+            decompress: step(&settings.decompress)?,
+            extract: step(&settings.extract)?,
+            split: step(&settings.split)?,
+        },
         function: settings.function,
         function_retries: settings.function_retries,
         compression: match settings.compression.as_str() {
@@ -50,6 +56,11 @@ pub(super) fn from_message(settings: DeliverySettings) -> Result<Definition, Wir
     })
 }
 
+/// A step of unpacking; `None` if it is left out.
+fn step<T: FromStr<Err = ChoiceError>>(given: &str) -> Result<Option<T>, WireError> {
+    (!matches!(given, "" | "none")).then(|| T::from_str(given)).transpose().map_err(|error| invalid(error.to_string()))
+}
+
 fn to_settings(definition: Definition) -> DeliverySettings {
     DeliverySettings {
         to: masked_address(&definition.to),
@@ -63,6 +74,9 @@ fn to_settings(definition: Definition) -> DeliverySettings {
         accepts: definition.accepts.name().to_owned(),
         short_names: definition.short_names,
         errors_place: definition.errors_place,
+        decompress: definition.unpack.decompress.map_or("", |step| step.name()).to_owned(),
+        extract: definition.unpack.extract.map_or("", |step| step.name()).to_owned(),
+        split: definition.unpack.split.map(|step| step.to_string()).unwrap_or_default(),
         function: definition.function,
         function_retries: definition.function_retries,
         compression: definition.compression.to_string(),

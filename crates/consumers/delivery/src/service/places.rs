@@ -3,7 +3,7 @@
 //! Holds: no answer has the secret of a place.
 
 use thalweg_catalog::{CatalogOperation, Place, Secret};
-use thalweg_proto::errors::WireError;
+use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_proto::v1::{self, PutPlaceRequest};
 use thalweg_types::UnixMillis;
 use thalweg_types::secrets::{masked_address, unmasked_address};
@@ -27,8 +27,20 @@ impl DeliveryApi {
             region: given(place.region),
             key_id: given(place.key_id),
             secret: given(request.secret).map(Secret::new),
+            role: given(place.role),
+            profile: given(place.profile),
+            no_checksums: place.no_checksums,
             changed_at: UnixMillis(0),
         };
+        let keys = [kept.key_id.is_some() || kept.secret.is_some(), kept.role.is_some(), kept.profile.is_some()];
+        if keys.into_iter().filter(|is_given| *is_given).count() > 1 {
+            return Err(invalid("a place has a key, a role or a profile: give only one of them".to_owned()));
+        }
+        self.outside.keys.source(&kept).map_err(|error| invalid(error.to_string()))?;
+        // An older leader of the controller would store the place without the fields that it does not know.
+        if !self.node.has_level(kept.feature_level()).await {
+            return Err(not_upgraded(Reason::InUse, "places with a role, a profile or no checksums"));
+        }
         (self.change)(CatalogOperation::PutPlace { place: Box::new(kept) }).await?;
         let catalog = self.catalog.borrow().clone();
         Ok(catalog.place(&place.name).map(|place| place_message(place)).unwrap_or_default())
@@ -46,6 +58,9 @@ fn place_message(place: &Place) -> v1::Place {
         endpoint: place.endpoint.as_deref().map(masked_address).unwrap_or_default(),
         region: place.region.clone().unwrap_or_default(),
         key_id: place.key_id.clone().unwrap_or_default(),
+        role: place.role.clone().unwrap_or_default(),
+        profile: place.profile.clone().unwrap_or_default(),
+        no_checksums: place.no_checksums,
         changed_ms: place.changed_at.0,
     }
 }

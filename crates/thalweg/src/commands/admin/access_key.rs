@@ -3,26 +3,21 @@
 //! Holds: no secret is taken from the command line, where other users of the machine could read it.
 
 use std::collections::BTreeSet;
-use std::io::{BufRead, IsTerminal, Write};
 
 use clap::{Args, Subcommand};
 use serde_json::json;
 use thalweg_aws_protocol::Operation;
-use thalweg_client::{AccessKey, NewAccessKey, Secret};
-use thalweg_input::lines::{Lines, SavedAs};
+use thalweg_cli::unread;
+use thalweg_client::{AccessKey, NewAccessKey};
 use thalweg_server::ADMINISTER;
 use thalweg_types::trim_invisible;
 
 use crate::cli::{ConnectArgs, OutputArgs};
-use crate::exit::Failure;
 use crate::output::{Listing, print_facts, tell};
 use crate::{human, names};
 
 /// The command that lists the keys, for error messages.
 const KEYS_COMMAND: &str = "thalweg admin access-key ls";
-
-/// The longest secret that is accepted, in bytes.
-const SECRET_BYTES_MAX: usize = 4_096;
 
 /// What to do with access keys.
 #[derive(Debug, Subcommand)]
@@ -221,9 +216,10 @@ pub(super) async fn run(command: AccessKeyCommand) -> anyhow::Result<()> {
 async fn create(args: CreateArgs) -> anyhow::Result<()> {
     let (allowed, streams) = (args.allowed(), args.streams());
     let import = match args.id {
-        Some(id) => Some((id, read_secret()?)),
+        Some(id) => Some((id, super::secret::read()?)),
         None => None,
     };
+    let makes_secret = import.is_none();
     let wanted = NewAccessKey { import, description: args.description, allowed };
     let connection = args.connect.open()?;
     let creating = connection.cluster();
@@ -242,56 +238,10 @@ async fn create(args: CreateArgs) -> anyhow::Result<()> {
     });
     print_facts(args.output.format(), &facts, &object)?;
     tell("keep the secret: it is not shown again");
+    if makes_secret {
+        unread::warn("the key has a new secret; to import one, add --id");
+    }
     Ok(())
-}
-
-/// Reads the first line of standard input that is not blank. On a terminal, prompts for it.
-pub(super) fn read_secret() -> anyhow::Result<Secret> {
-    let stdin = std::io::stdin();
-    if stdin.is_terminal() {
-        eprint!("Secret of the key: ");
-        std::io::stderr().flush()?;
-    }
-    secret_from(stdin.lock())
-}
-
-/// Returns at the end of the secret's line, without waiting for the end of the input.
-fn secret_from(mut input: impl BufRead) -> anyhow::Result<Secret> {
-    let refused = |cause: &dyn std::fmt::Display| Failure::usage(format!("standard input holds no secret: {cause}"));
-    let mut unread = Some(Lines::new(SavedAs::Marked, SECRET_BYTES_MAX));
-    while let Some(mut lines) = unread.take() {
-        let bytes = input.fill_buf()?;
-        let length = bytes.len();
-        let found = if bytes.is_empty() {
-            lines.finish()
-        } else {
-            let found = lines.feed(bytes);
-            unread = Some(lines);
-            found
-        };
-        input.consume(length);
-        for line in found.map_err(|error| refused(&error))? {
-            let line = String::from_utf8(line.map_err(|error| refused(&error))?).map_err(|error| refused(&error))?;
-            match line.trim() {
-                "" => {}
-                line if is_of_credentials_file(line) => {
-                    return Err(refused(&"it is a whole file of credentials; pipe in the secret alone").into());
-                }
-                secret => return Ok(Secret::new(secret)),
-            }
-        }
-    }
-    Err(refused(&"pipe in the secret of the key").into())
-}
-
-/// Whether a line begins a credentials file instead of a secret: the CSV of the AWS console, the AWS
-/// CLI's `credentials`, or the output of `access-key create`.
-fn is_of_credentials_file(line: &str) -> bool {
-    let line = line.to_ascii_lowercase();
-    line.contains("secret access key")
-        || line.starts_with("aws_")
-        || line.starts_with('{')
-        || (line.starts_with('[') && line.ends_with(']'))
 }
 
 async fn ls(args: LsArgs) -> anyhow::Result<()> {
@@ -326,29 +276,6 @@ fn allowed_text(allowed: Option<&BTreeSet<String>>, streams: Option<&BTreeSet<St
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_secret_is_the_same_however_it_was_saved() {
-        let utf_16: Vec<u8> = "\u{feff}\r\nwJalr/K7+x\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        for saved in [&b"wJalr/K7+x"[..], b"\n wJalr/K7+x \r\nmore", b"\xef\xbb\xbfwJalr/K7+x\n", &utf_16] {
-            assert_eq!(secret_from(saved).unwrap().reveal(), "wJalr/K7+x", "{saved:?}");
-        }
-    }
-
-    #[test]
-    fn what_is_no_secret_is_not_taken_for_one() {
-        for (saved, cause) in [
-            (&b"\xef\xbb\xbfAccess key ID,Secret access key\r\nAKIA,wJalr\r\n"[..], "the secret alone"),
-            (b"[default]\naws_access_key_id = AKIA\n", "the secret alone"),
-            (b"{\"id\":\"AKIA\",\"secret\":\"wJalr\"}\n", "the secret alone"),
-            (b"\r\n", "pipe in"),
-            (b"w\0J\0a\0\n\0", "UTF-16LE"),
-            (b"K\xf6ln\n", "utf-8"),
-        ] {
-            let error = secret_from(saved).unwrap_err().to_string();
-            assert!(error.contains(cause), "{error}");
-        }
-    }
 
     #[test]
     fn a_key_administers_the_cluster_only_if_that_is_asked_for() {

@@ -147,9 +147,14 @@ fn put_command(resource: &JobResource, with_secret: bool) -> Option<String> {
     };
     match resource {
         JobResource::Place { place, .. } => {
-            // The command reads a secret only together with an id. The key of an HTTP endpoint has none.
-            let key_id = place.key_id.clone().or_else(|| with_secret.then(|| "unused".to_owned()));
-            let flags = [flag("url", &place.endpoint), flag("region", &place.region), flag("key-id", &key_id)];
+            let flags = [
+                flag("url", &place.endpoint),
+                flag("region", &place.region),
+                flag("key-id", &place.key_id),
+                flag("role", &place.role),
+                flag("profile", &place.profile),
+                if place.no_checksums { " --no-checksums" } else { "" }.to_owned(),
+            ];
             let input = if with_secret { " < SECRET_FILE" } else { "" };
             Some(format!("thalweg admin place put {}{}{input}", place.name, flags.concat()))
         }

@@ -36,6 +36,9 @@ fn object(delivery: &Delivery) -> Value {
         "partition_by": settings.partition_by,
         "extension": settings.extension,
         "hold_ms": settings.hold_ms,
+        "decompress": settings.decompress,
+        "extract": settings.extract,
+        "split": settings.split,
         "function": settings.function,
         "function_retries": settings.function_retries,
         "version": delivery.version,
@@ -106,6 +109,9 @@ pub(super) fn delivery(
     let table = [
         ("columns", settings.columns.clone()),
         ("schema", settings.schema.clone()),
+        ("decompress", settings.decompress.clone()),
+        ("extract", settings.extract.clone()),
+        ("split", settings.split.clone()),
         ("function", settings.function.clone()),
     ];
     facts.extend(table.into_iter().filter(|(_, text)| !text.is_empty()));

@@ -17,6 +17,9 @@ pub(super) struct Processing {
     pub(super) partition_by: BTreeMap<String, String>,
     pub(super) function: String,
     pub(super) function_retries: Option<u32>,
+    pub(super) decompress: String,
+    pub(super) extract: String,
+    pub(super) split: String,
 }
 
 impl Processing {
@@ -40,10 +43,27 @@ impl Processing {
                 "MetadataExtraction" => processing.partition_by = keys(value("MetadataExtractionQuery").unwrap_or(""))?,
                 "Lambda" => {
                     processing.function = function_name(value("LambdaArn").unwrap_or_default()).0.to_owned();
-                    let unclear = |_| ApiError::new(ErrorKind::InvalidArgument, "NumberOfRetries may be 0 to 300.");
+                    let unclear = |_| may_be("NumberOfRetries", "0 to 300");
                     processing.function_retries =
                         value("NumberOfRetries").map(str::parse).transpose().map_err(unclear)?;
                 }
+                "Decompression" => match value("CompressionFormat") {
+                    None | Some("GZIP") => processing.decompress = "gzip".to_owned(),
+                    Some(_) => return Err(may_be("CompressionFormat", "GZIP")),
+                },
+                "CloudWatchLogProcessing" => match value("DataMessageExtraction").map(str::to_lowercase).as_deref() {
+                    Some("true") => processing.extract = "cloudwatch_logs".to_owned(),
+                    None | Some("false") => {}
+                    Some(_) => return Err(may_be("DataMessageExtraction", "true or false")),
+                },
+                "RecordDeAggregation" if !processing.split.is_empty() => {
+                    return Err(unsupported("a second processor RecordDeAggregation", "leave one of them out"));
+                }
+                "RecordDeAggregation" => match (value("SubRecordType"), value("Delimiter")) {
+                    (Some("JSON"), _) => processing.split = "json".to_owned(),
+                    (Some("DELIMITED"), Some(delimiter)) => processing.split = format!("base64:{delimiter}"),
+                    _ => return Err(may_be("SubRecordType", "JSON, or DELIMITED with a Delimiter in base64")),
+                },
                 other => {
                     let instead = "change the records with the processor Lambda, or before you send them";
                     return Err(unsupported(&format!("the processor {other}"), instead));
@@ -52,6 +72,10 @@ impl Processing {
         }
         Ok(processing)
     }
+}
+
+fn may_be(parameter: &str, values: &str) -> ApiError {
+    ApiError::new(ErrorKind::InvalidArgument, format!("{parameter} may be {values}."))
 }
 
 /// Checks that the processors give each partition key that a prefix uses.

@@ -1,0 +1,71 @@
+//! What a place of the catalog means on this node. Pure.
+//!
+//! Holds: a place gets a key of the node only from files that the node's settings name.
+
+use std::path::PathBuf;
+
+use thalweg_catalog::Place;
+use thalweg_egress::{AzureAccount, BucketName, KeySource, PlaceError, Profile, S3Access, StorageApi};
+
+/// Where a node finds keys for places that store none.
+#[derive(Clone, Debug, Default)]
+pub struct NodeKeys {
+    /// The file of credentials, for places with a profile.
+    pub credentials_file: Option<PathBuf>,
+    /// The file with the token, for places with a role.
+    pub token_file: Option<PathBuf>,
+    /// The address of STS; default: that of AWS for the region of the place.
+    pub sts_url: Option<String>,
+}
+
+impl NodeKeys {
+    /// Where the key of a place comes from; `None` if the place has its own.
+    pub(crate) fn source(&self, place: &Place) -> Result<Option<KeySource>, PlaceError> {
+        let file = |file: &Option<PathBuf>, setting: &str| {
+            let text =
+                format!("the place `{}` takes its key from the nodes: give them the setting `{setting}`", place.name);
+            file.clone().ok_or(PlaceError::Storage(text))
+        };
+        Ok(match (place.role.clone(), place.profile.clone()) {
+            (Some(role), _) => {
+                let token_file = file(&self.token_file, "outgoing_token_file")?;
+                Some(KeySource::WebIdentity { role, token_file, sts_url: self.sts_url.clone() })
+            }
+            (None, Some(name)) => Some(KeySource::Profile(Profile {
+                file: file(&self.credentials_file, "outgoing_credentials_file")?,
+                name,
+            })),
+            (None, None) => None,
+        })
+    }
+
+    /// How a bucket is reached at a place.
+    pub(crate) fn access(&self, place: &Place, bucket: &BucketName) -> Result<S3Access, PlaceError> {
+        let key = place.key_id.clone().zip(place.secret.as_ref().map(|secret| secret.reveal().to_owned()));
+        let lacking = |options: &str| {
+            let name = &place.name;
+            PlaceError::Storage(format!(
+                "no credentials for {bucket}: run `thalweg admin place put {name}` with {options}"
+            ))
+        };
+        if bucket.api == StorageApi::Azure {
+            let options = "--url https://ACCOUNT.blob.core.windows.net --key-id ACCOUNT";
+            let ((name, secret), url) = key.zip(place.endpoint.clone()).ok_or_else(|| lacking(options))?;
+            return Ok(S3Access { azure: Some(AzureAccount { name, secret, url }), ..S3Access::default() });
+        }
+        let key_source = self.source(place)?;
+        if key.is_none() && key_source.is_none() {
+            return Err(lacking("--key-id, --role or --profile"));
+        }
+        let (key_id, secret) = key.unzip();
+        Ok(S3Access {
+            key_id,
+            secret,
+            key_source,
+            region: place.region.clone(),
+            endpoint: place.endpoint.clone(),
+            without_checksums: place.no_checksums,
+            ..S3Access::default()
+        })
+    }
+}
