@@ -127,7 +127,7 @@ SUITES = (
             "crates/consumers/jobs",
             "crates/data/egress",
             "crates/data/formats",
-            *in_client_tests("firehose", "firehose.rs", "terraform", "cli", "go", "java", "javascript"),
+            *in_client_tests("firehose", "firehose.rs", "azurite", "terraform", "cli", "go", "java", "javascript"),
         ),
         tools=(*LANGUAGES, "jq", "openssl"),
         tests={"clients": ("firehose::",)},

@@ -17,6 +17,15 @@ const RUN_TIMEOUT: Duration = Duration::from_secs(1800);
 /// boto3 with Firehose, in the virtual environment that its requirements need.
 const BOTO3: Program = Program { folder: "firehose", ..Program::BOTO3 };
 
+/// Microsoft's emulator of Azure's storage.
+const AZURITE: Program = Program {
+    folder: "azurite",
+    tools: &["node", "npm"],
+    install: "cp package.json package-lock.json $OUT && cd $OUT && npm ci --silent --ignore-scripts",
+    // `firehose/azure_storage.py` starts it.
+    run: "false",
+};
+
 pub(crate) const TERRAFORM: Program = Program {
     folder: "terraform",
     tools: &["python3", "openssl"],
@@ -71,6 +80,25 @@ async fn services_that_refuse_throttle_or_hang_cost_no_good_record() {
 #[tokio::test]
 async fn a_channel_fills_its_bucket() {
     checks_itself(Program { run: "exec $OUT/venv/bin/python -B channel.py", ..BOTO3 }, "channel").await;
+}
+
+#[tokio::test]
+async fn compressed_and_joined_records_arrive_readable() {
+    checks_itself(Program { run: "exec $OUT/venv/bin/python -B processors.py", ..BOTO3 }, "processors").await;
+}
+
+#[tokio::test]
+async fn places_work_with_keys_roles_profiles_and_a_proxy() {
+    let run = "exec $OUT/venv/bin/python -B places.py";
+    checks_itself(Program { run, tools: &["python3", "openssl"], ..BOTO3 }, "places").await;
+}
+
+#[tokio::test]
+async fn deliveries_and_backups_use_the_storage_of_azure() {
+    if AZURITE.can_run() {
+        AZURITE.install().await.unwrap();
+        checks_itself(Program { run: "exec $OUT/venv/bin/python -B azure_storage.py", ..BOTO3 }, "azure").await;
+    }
 }
 
 #[tokio::test]

@@ -87,6 +87,23 @@ def test_auth_off_without_quotes_is_a_setting(tmp_path: Path) -> None:
     assert check_configuration(toml, tmp_path).returncode == 0, toml
 
 
+def test_nodes_and_backups_get_a_role_and_nodes_a_proxy(tmp_path: Path) -> None:
+    """Both run under the annotated service account, and the server takes the settings for its token."""
+    role = {"eks.amazonaws.com/role-arn": "arn:aws:iam::123456789012:role/lake"}
+    values = {
+        "serviceAccount": {"create": True, "name": "lake", "annotations": role},
+        "backup": {"schedule": "0 3 * * *", "to": "s3://lake/backups"},
+        "config": {"outgoing_token_file": "/token", "outgoing_proxy": "http://proxy:3128", "outgoing_no_proxy": "a, b"},
+    }
+    made = manifests(values)
+    assert of_kind("ServiceAccount", made)["metadata"]["annotations"] == role
+    for owner in (of_kind("StatefulSet", made), of_kind("CronJob", made)["spec"]["jobTemplate"]):
+        assert owner["spec"]["template"]["spec"]["serviceAccountName"] == "lake"
+    toml = settings(values)
+    assert 'outgoing_no_proxy = ["a","b"]' in toml
+    assert check_configuration(toml, tmp_path).returncode == 0, toml
+
+
 def test_an_upgrade_changes_only_what_kubernetes_lets_change() -> None:
     """An upgrade to any values is accepted; only the claims need the template of the existing StatefulSet."""
     specs = [of_kind("StatefulSet", manifests(values_of(file)))["spec"] for file in SETS]
