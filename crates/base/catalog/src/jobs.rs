@@ -20,6 +20,8 @@ pub const JOB_NAME_CHARS_MAX: usize = 64;
 const QUEUE_NAME_CHARS_MAX: usize = 128;
 /// Most bytes of a definition.
 pub const DEFINITION_BYTES_MAX: usize = 32 * 1024;
+/// Most bytes of what a job has learned.
+const LEARNED_BYTES_MAX: usize = 512 * 1024;
 
 /// What kind of work a job is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -93,6 +95,25 @@ pub struct Job {
     /// What its calls are signed with. It is no part of the definition, which users see.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<Secret>,
+    /// What it has learned from its records, such as the columns of a delivery.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub learned: Option<Learned>,
+}
+
+/// What a job has learned from its records, and all nodes that work on it must know.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Learned {
+    /// Rises by one with each change, from 1.
+    pub version: u64,
+    /// As JSON.
+    pub text: String,
+}
+
+impl Learned {
+    pub(crate) fn check(&self) -> Result<(), Refusal> {
+        let bytes = self.text.len();
+        if bytes <= LEARNED_BYTES_MAX { Ok(()) } else { Err(Refusal::JobDefinition { bytes }) }
+    }
 }
 
 fn is_zero(number: &u64) -> bool {
@@ -147,6 +168,8 @@ pub enum JobChange {
     Flush,
     /// Sets its secret, or replaces it.
     Secret(Secret),
+    /// Replaces what it has learned, if that has the preceding version. Otherwise nothing changes.
+    Learn(Learned),
 }
 
 impl ConsumerGroup {
@@ -199,8 +222,8 @@ pub(crate) fn check_definition(definition: &str) -> Result<(), Refusal> {
 }
 
 impl JobChange {
-    pub(crate) fn names_creator(&self) -> bool {
-        matches!(self, JobChange::Create { created_by: Some(_), .. })
+    pub(crate) fn needs_managed_jobs(&self) -> bool {
+        matches!(self, JobChange::Create { created_by: Some(_), .. } | JobChange::Learn(_))
     }
 
     pub(crate) fn needs_room(&self) -> bool {

@@ -78,7 +78,7 @@ impl Command {
                 (FeatureLevel::INCIDENTS, CatalogGrowth::Content)
             }
             Command::DeleteGroup { .. } => (NAMED_PEERS, CatalogGrowth::Nothing),
-            Command::ChangeJob { change, .. } if change.names_creator() => {
+            Command::ChangeJob { change, .. } if change.needs_managed_jobs() => {
                 (FeatureLevel::MANAGED_JOBS, CatalogGrowth::Content)
             }
             Command::ChangeJob { change, .. } if !change.needs_room() => (FeatureLevel::JOBS, CatalogGrowth::Nothing),

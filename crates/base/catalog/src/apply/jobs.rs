@@ -38,7 +38,11 @@ impl Catalog {
                 jobs::check_definition(secret.reveal())?;
                 Job { secret: Some(secret.clone()), ..Job::clone(job) }
             }
-            JobChange::Create { .. } => return Ok(Applied::Unchanged),
+            JobChange::Learn(learned) if learned.version == job.learned.as_ref().map_or(1, |last| last.version + 1) => {
+                learned.check()?;
+                Job { learned: Some(learned.clone()), ..Job::clone(job) }
+            }
+            JobChange::Learn(_) | JobChange::Create { .. } => return Ok(Applied::Unchanged),
         };
         if changed == **job {
             return Ok(Applied::Unchanged);
@@ -77,6 +81,7 @@ impl Catalog {
             is_paused: *is_paused,
             flush_until: None,
             secret: None,
+            learned: None,
         };
         let created = ConsumerGroup::created(group, (*start, handled), generation, now);
         let created = ConsumerGroup { job: Some(Arc::new(job)), ..created };

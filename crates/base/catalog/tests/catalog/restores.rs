@@ -151,6 +151,22 @@ fn a_damaged_definition_is_refused_with_the_reason() {
 }
 
 #[test]
+fn a_job_learns_only_from_its_newest_state_and_a_backup_has_that() {
+    let mut catalog = cluster_with_stream(1);
+    let mut change = |change: &str| {
+        let change = serde_json::from_str(change).unwrap();
+        let operation = CatalogOperation::ChangeJob { stream: name("s"), group: "deliver:a".to_owned(), change };
+        ask(&mut catalog, operation, at_hour(1)).unwrap();
+    };
+    change(r#"{"Create":{"kind":"deliver","definition":"{}","start":"Latest","handled":{}}}"#);
+    for (version, text) in [(1, "first"), (2, "second"), (2, "stale"), (4, "ahead")] {
+        change(&format!(r#"{{"Learn":{{"version":{version},"text":"{text}"}}}}"#));
+    }
+    let saved = stream(&catalog).saved_jobs().remove(0).group.job.unwrap();
+    assert_eq!((saved.version, saved.learned.as_ref().unwrap().text.as_str()), (1, "second"));
+}
+
+#[test]
 fn jobs_return_paused_in_generations_of_their_own_and_keep_their_names_meanwhile() {
     let create = |queue: &str| {
         let change =
