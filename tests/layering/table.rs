@@ -76,6 +76,7 @@ pub(crate) const TABLE: &[Row] = &[
             "types",
             "memory",
             "input",
+            "formats",
             "catalog",
             "proto",
             "lanes",

@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use datafusion::arrow::array::{
-    Array, ArrayRef, BooleanArray, Decimal128Array, Float64Array, Int64Array, ListArray, MapArray, StringArray,
-    StructArray,
+    Array, ArrayRef, BooleanArray, Decimal128Array, Float64Array, Int64Array, ListArray, MapArray, NullArray,
+    StringArray, StructArray,
 };
 use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Fields, TimeUnit};
-use serde_json::Value;
-use thalweg_formats::{Column, ColumnType, Scalar, Unfit, member};
+use thalweg_formats::{Column, ColumnType, Json, Picked, Picker, Scalar, Unfit};
 
 /// All times are instants, and are shown in UTC.
 pub(crate) const UTC: &str = "+00:00";
@@ -18,7 +17,7 @@ pub(crate) const UTC: &str = "+00:00";
 const BY_ITS_TYPE: &str = "the array is made for its type";
 
 /// A value, and the row that it belongs to.
-pub(crate) type Placed<'v> = (usize, &'v Value);
+pub(crate) type Placed<'v> = (usize, Json<'v>);
 
 pub(crate) fn field(column: &Column) -> Field {
     Field::new(column.name.to_lowercase(), data_type(&column.kind), true)
@@ -27,6 +26,7 @@ pub(crate) fn field(column: &Column) -> Field {
 pub(crate) fn data_type(kind: &ColumnType) -> DataType {
     match kind {
         ColumnType::String => DataType::Utf8,
+        ColumnType::Void => DataType::Null,
         ColumnType::Binary => DataType::Binary,
         ColumnType::Boolean => DataType::Boolean,
         ColumnType::TinyInt => DataType::Int8,
@@ -60,8 +60,8 @@ pub(crate) fn column(field: &Field) -> Column {
             other => other,
         },
         simple => {
-            use ColumnType::{BigInt, Binary, Boolean, Date, Double, Float, Int, SmallInt, TinyInt};
-            let kinds = [Binary, Boolean, TinyInt, SmallInt, Int, BigInt, Float, Double, Date];
+            use ColumnType::{BigInt, Binary, Boolean, Date, Double, Float, Int, SmallInt, TinyInt, Void};
+            let kinds = [Binary, Boolean, TinyInt, SmallInt, Int, BigInt, Float, Double, Date, Void];
             kinds.into_iter().find(|kind| data_type(kind) == *simple).unwrap_or(ColumnType::String)
         }
     };
@@ -83,42 +83,55 @@ fn entry_field(key: &ColumnType, value: &ColumnType) -> FieldRef {
 /// The array of these values. One that does not fit becomes null, and `unfit` is called with its row.
 pub(crate) fn array(values: &[Placed<'_>], kind: &ColumnType, unfit: &mut dyn FnMut(usize, Unfit)) -> ArrayRef {
     match kind {
-        ColumnType::Struct(columns) => {
-            let (objects, nulls) = shaped(values, kind, Value::as_object, unfit);
-            let child = |column: &Column| {
-                let of = |(row, object): &(usize, Option<_>)| {
-                    (*row, object.and_then(|object| member(object, &column.name)).unwrap_or(&Value::Null))
-                };
-                let values: Vec<_> = objects.iter().map(of).collect();
-                array(&values, &column.kind, &mut |row, why| unfit(row, why.within(&column.name)))
-            };
-            let (fields, children) = (columns.iter().map(field).collect(), columns.iter().map(child).collect());
-            Arc::new(StructArray::try_new_with_length(fields, children, nulls, values.len()).expect(BY_ITS_TYPE))
-        }
+        ColumnType::Struct(columns) => structs(values, kind, columns, unfit),
         ColumnType::Array(element) => {
-            let (lists, nulls) = shaped(values, kind, Value::as_array, unfit);
-            let offsets = OffsetBuffer::from_lengths(lists.iter().map(|(_, list)| list.map_or(0, Vec::len)));
-            let elements =
-                lists.iter().flat_map(|(row, list)| list.iter().copied().flatten().map(|value| (*row, value)));
+            let (lists, nulls) = shaped(values, kind, Json::elements, unfit);
+            let offsets = OffsetBuffer::from_lengths(lists.iter().map(|(_, list)| list.as_ref().map_or(0, Vec::len)));
+            let elements = lists.iter().flat_map(|(row, list)| list.iter().flatten().map(|value| (*row, *value)));
             let elements = array(&elements.collect::<Vec<_>>(), element, unfit);
             Arc::new(ListArray::new(element_field(element), offsets, elements, nulls))
         }
         ColumnType::Map(key, value) => map(values, kind, (key, value), unfit),
-        _ => simple(values, kind, unfit),
+        _ => {
+            let (scalars, _) = shaped(values, kind, |value| Scalar::convert(value, kind), unfit);
+            simple(scalars.into_iter().map(|(_, scalar)| scalar), kind)
+        }
     }
+}
+
+fn structs(
+    values: &[Placed<'_>],
+    kind: &ColumnType,
+    columns: &[Column],
+    unfit: &mut dyn FnMut(usize, Unfit),
+) -> ArrayRef {
+    let picker = Picker::of_columns(columns, columns);
+    let mut members = Picked::default();
+    let mut starts = (0..).map(|object| object * columns.len());
+    let pick =
+        |value: Json<'_>| picker.pick(value.as_written().as_bytes(), &mut members).ok().and_then(|_| starts.next());
+    let (objects, nulls) = shaped(values, kind, pick, unfit);
+    let child = |(place, column): (usize, &Column)| {
+        let member = |start: usize| members.get(start + place);
+        let values: Vec<_> = objects.iter().map(|(row, start)| (*row, start.map_or(Json::NULL, member))).collect();
+        array(&values, &column.kind, &mut |row, why| unfit(row, why.within(&column.name)))
+    };
+    let children = columns.iter().enumerate().map(child).collect();
+    let fields = columns.iter().map(field).collect();
+    Arc::new(StructArray::try_new_with_length(fields, children, nulls, values.len()).expect(BY_ITS_TYPE))
 }
 
 /// The values that `shape` accepts, and which of them are null.
 fn shaped<'v, T>(
     values: &[Placed<'v>],
     kind: &ColumnType,
-    shape: impl Fn(&'v Value) -> Option<T>,
+    mut shape: impl FnMut(Json<'v>) -> Option<T>,
     unfit: &mut dyn FnMut(usize, Unfit),
 ) -> (Vec<(usize, Option<T>)>, Option<NullBuffer>) {
     let of = |(row, value): &Placed<'v>| {
-        let found = if value.is_null() { None } else { shape(value) };
+        let found = if value.is_null() { None } else { shape(*value) };
         if found.is_none() && !value.is_null() {
-            unfit(*row, Unfit::of_value(value, kind));
+            unfit(*row, Unfit::of_value(*value, kind));
         }
         (*row, found)
     };
@@ -133,21 +146,16 @@ fn map(
     (key, value): (&ColumnType, &ColumnType),
     unfit: &mut dyn FnMut(usize, Unfit),
 ) -> ArrayRef {
-    let fits = |name: &String| Scalar::convert(&name.as_str().into(), key).is_some();
-    let (objects, nulls) = shaped(values, kind, |map| map.as_object().filter(|map| map.keys().all(fits)), unfit);
-    let offsets = OffsetBuffer::from_lengths(objects.iter().map(|(_, map)| map.map_or(0, |map| map.len())));
-    let pairs = objects.iter().flat_map(|(row, map)| map.iter().copied().flatten().map(|pair| (*row, pair)));
-    let (names, members): (Vec<Value>, Vec<_>) =
-        pairs.map(|(row, (name, member))| (name.as_str().into(), (row, member))).unzip();
-    let names: Vec<_> = names.iter().map(|name| (0, name)).collect();
-    let children = vec![array(&names, key, unfit), array(&members, value, unfit)];
+    let (maps, nulls) = shaped(values, kind, |object| Scalar::entries(object, key), unfit);
+    let offsets = OffsetBuffer::from_lengths(maps.iter().map(|(_, map)| map.as_ref().map_or(0, Vec::len)));
+    let pairs = maps.into_iter().flat_map(|(row, map)| map.into_iter().flatten().map(move |pair| (row, pair)));
+    let (keys, members): (Vec<_>, Vec<_>) = pairs.map(|(row, (key, member))| (Some(key), (row, member))).unzip();
+    let children = vec![simple(keys.into_iter(), key), array(&members, value, unfit)];
     let entries = StructArray::new(entry_fields(key, value), children, None);
     Arc::new(MapArray::new(entry_field(key, value), offsets, entries, nulls, false))
 }
 
-fn simple(values: &[Placed<'_>], kind: &ColumnType, unfit: &mut dyn FnMut(usize, Unfit)) -> ArrayRef {
-    let (scalars, _) = shaped(values, kind, |value| Scalar::convert(value, kind), unfit);
-    let scalars = scalars.into_iter().map(|(_, scalar)| scalar);
+fn simple<'v>(scalars: impl Iterator<Item = Option<Scalar<'v>>>, kind: &ColumnType) -> ArrayRef {
     macro_rules! of {
         ($array:ty, $variant:ident) => {
             scalars
@@ -158,6 +166,7 @@ fn simple(values: &[Placed<'_>], kind: &ColumnType, unfit: &mut dyn FnMut(usize,
     let wanted = data_type(kind);
     let widest: &dyn Array = match kind {
         ColumnType::String | ColumnType::Binary => &of!(StringArray, Text),
+        ColumnType::Void => &NullArray::new(scalars.count()),
         ColumnType::Boolean => &of!(BooleanArray, Boolean),
         ColumnType::Float | ColumnType::Double => &of!(Float64Array, Number),
         ColumnType::Decimal { .. } => &of!(Decimal128Array, Decimal).with_data_type(wanted.clone()),

@@ -13,12 +13,12 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use thalweg_formats::{Column, Picker, member};
+use thalweg_formats::{Column, Picked, Picker, member};
 
 use crate::SqlError;
 use crate::rows::RECORD_COLUMNS;
 
-/// Records that have their ids as names of members would otherwise make a column of each.
+/// Most columns that are inferred from lines of CSV.
 const INFERRED_COLUMNS_MAX: usize = 500;
 /// Types of a schema that lie deeper within others become JSON in a text. So do those that contain themselves.
 const DEPTH_MAX: usize = 8;
@@ -82,7 +82,7 @@ impl TableDefinition {
         let (decoder, columns) = match &mut format {
             RecordFormat::Json => {
                 let inferred = || thalweg_formats::infer(sample.iter().map(|record| &record[..]));
-                (Decoder::Json, given.unwrap_or_else(|| inferred().into_iter().take(INFERRED_COLUMNS_MAX).collect()))
+                (Decoder::Json, given.unwrap_or_else(inferred))
             }
             RecordFormat::Csv { separator } => {
                 let separator = *separator.get_or_insert_with(|| csv::separator(sample));
@@ -117,7 +117,7 @@ impl Decoder {
         &self,
         record: &[u8],
         (columns, picker): (&[Column], &Picker),
-        values: &mut Vec<Value>,
+        values: &mut Picked,
     ) -> Result<usize, String> {
         let rows = match self {
             Decoder::Json => return picker.pick(record, values).map_err(|unfit| unfit.to_string()),
@@ -126,8 +126,8 @@ impl Decoder {
             Decoder::Protobuf(protobuf) => vec![protobuf.decode(record)?],
         };
         for row in &rows {
-            let value = |column: &Column| member(row.as_object()?, &column.name).cloned();
-            values.extend(columns.iter().map(|column| value(column).unwrap_or_default()));
+            let value = |column: &Column| member(row.as_object()?, &column.name);
+            columns.iter().for_each(|column| values.push(value(column).unwrap_or(&Value::Null)));
         }
         Ok(rows.len())
     }

@@ -8,9 +8,8 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, StringArray, TimestampMicrosecondArray};
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
-use serde_json::Value;
 use thalweg_client::UserRecord;
-use thalweg_formats::{Column, ColumnType, Picker, data_text};
+use thalweg_formats::{Column, ColumnType, Picked, Picker, data_text};
 
 use crate::arrays::{self, UTC};
 use crate::decode::Decoder;
@@ -53,7 +52,7 @@ impl Projection {
         let needs_all = has(ERROR);
         let columns: Vec<_> =
             all.iter().filter(|column| needs_all || has(&column.name.to_lowercase())).cloned().collect();
-        let picker = Picker::new(columns.iter().map(|column| column.name.clone()).collect());
+        let picker = Picker::of_columns(all, &columns);
         Projection { decoder: (!all.is_empty()).then(|| decoder.clone()), schema, columns, picker }
     }
 }
@@ -64,7 +63,7 @@ pub(crate) struct Rows {
     /// A record with several rows is here once for each, and with its data only for the first.
     records: Vec<UserRecord>,
     /// One for each converted column, row after row.
-    values: Vec<Value>,
+    values: Picked,
     reasons: Vec<Option<String>>,
     bytes: usize,
     rows_max: usize,
@@ -73,7 +72,7 @@ pub(crate) struct Rows {
 impl Rows {
     pub(crate) fn new(projection: Arc<Projection>, limit: Option<usize>) -> Rows {
         let rows_max = limit.unwrap_or(usize::MAX).clamp(1, BATCH_ROWS);
-        Rows { projection, records: Vec::new(), values: Vec::new(), reasons: Vec::new(), bytes: 0, rows_max }
+        Rows { projection, records: Vec::new(), values: Picked::default(), reasons: Vec::new(), bytes: 0, rows_max }
     }
 
     pub(crate) fn add(&mut self, record: UserRecord) {
@@ -93,7 +92,7 @@ impl Rows {
         self.records.extend((rows > 0).then_some(record));
         self.records.extend(further.into_iter().flat_map(|further| std::iter::repeat_n(further, rows - 1)));
         self.reasons.resize(self.records.len(), reason);
-        self.values.resize(self.records.len() * columns.len(), Value::Null);
+        self.values.resize(self.records.len() * columns.len());
     }
 
     pub(crate) fn is_full(&self) -> bool {
@@ -105,7 +104,8 @@ impl Rows {
         let Projection { schema, columns, .. } = &*self.projection;
         let mut reasons = std::mem::take(&mut self.reasons);
         let convert = |(place, column): (usize, &Column)| {
-            let values: Vec<_> = self.values.iter().skip(place).step_by(columns.len()).enumerate().collect();
+            let values: Vec<_> =
+                (0..self.records.len()).map(|row| (row, self.values.get(row * columns.len() + place))).collect();
             let array = arrays::array(&values, &column.kind, &mut |row, why| {
                 reasons[row].get_or_insert_with(|| why.within(&column.name).to_string());
             });

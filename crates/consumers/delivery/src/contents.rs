@@ -324,7 +324,10 @@ impl Contents {
 impl Folders {
     /// The object to which a record belongs, or why it belongs to none.
     fn object_of(&mut self, record: &UserRecord, keys: &Values) -> Result<&mut Filling, String> {
-        let selected = self.selector.as_ref().map(|selector| selector.select(&record.data));
+        let selected = self
+            .selector
+            .as_ref()
+            .map(|selector| selector.select(&record.data, &self.names.records, Default::default()));
         let mut values = selected.transpose().map_err(|error| error.to_string())?.unwrap_or_default();
         values.retain(|name, _| self.names.records.partition_keys().any(|used| used == name));
         for name in self.names.records.partition_keys() {

@@ -1,13 +1,22 @@
 //! The filters of a trigger: Lambda's patterns over `{"data": RECORD}`, and a condition of SQL. Pure.
 //!
 //! Holds: a pattern that is accepted has only operators that work. A record that is not JSON matches no pattern.
+//! Numbers are compared by their digits.
 
-use serde_json::{Map, Value};
+use std::borrow::Cow;
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+
+use thalweg_formats::{Json, Number};
 use thalweg_sql_filter::Filter;
 use thalweg_types::{RecordView, visible};
 
 const PATTERNS_MAX: usize = 10;
 const PATTERN_BYTES_MAX: usize = 4_096;
+/// The search in a record ends within so many lists.
+const LISTS_MAX: usize = 64;
+
+type Members<'t> = BTreeMap<Cow<'t, str>, Json<'t>>;
 
 /// Why a text is no filter.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -38,16 +47,18 @@ enum Pattern {
 
 #[derive(Debug)]
 enum Test {
-    Equals(Value),
+    Text(String),
+    /// A number, a boolean or null, as it is written.
+    Literal(String),
     EqualsIgnoreCase(String),
     Prefix(String),
     Suffix(String),
     AnythingBut(Vec<Test>),
-    Numeric(Vec<(Comparison, f64)>),
+    Numeric(Vec<(Comparison, String)>),
     Exists(bool),
 }
 
-type Comparison = fn(&f64, &f64) -> bool;
+type Comparison = fn(Ordering) -> bool;
 
 impl Filters {
     pub(crate) fn parse(texts: &[String], condition: &str) -> Result<Filters, FilterError> {
@@ -55,8 +66,9 @@ impl Filters {
             return Err(FilterError::Size);
         }
         let parse = |text: &str| {
-            let members: Map<String, Value> = serde_json::from_str(text).map_err(|error| error.to_string())?;
-            Pattern::of_members(&members, true)
+            // This also bounds the depth of the pattern.
+            serde_json::from_str::<serde_json::Map<_, _>>(text).map_err(|error| error.to_string())?;
+            Pattern::of_members(Json::parse(text).ok().and_then(Json::members).unwrap_or_default(), true)
         };
         let patterns = (1..).zip(texts).map(|(nth, text)| parse(text).map_err(|why| FilterError::Pattern(nth, why)));
         Ok(Filters { patterns: patterns.collect::<Result<_, _>>()?, condition: Filter::optional(condition)? })
@@ -71,108 +83,125 @@ impl Filters {
             return true;
         }
         let Ok(data) = serde_json::from_slice(data) else { return false };
-        let event = Value::Object(Map::from_iter([("data".to_owned(), data)]));
-        self.patterns.iter().any(|pattern| pattern.matches(Some(&event)))
+        let event = Members::from([("data".into(), data)]);
+        self.patterns.iter().any(|pattern| pattern.matches_one(None, &event, 0))
     }
 }
 
 impl Pattern {
-    fn of_members(members: &Map<String, Value>, is_top: bool) -> Result<Pattern, String> {
+    fn of_members(members: Members<'_>, is_top: bool) -> Result<Pattern, String> {
         if members.is_empty() {
             return Err("it has an empty object".to_owned());
         }
-        let member = |(name, value): (&String, &Value)| {
-            let pattern = match (name.as_str(), value) {
-                (_, Value::Array(values)) if values.is_empty() => Err(format!("`{}` has an empty list", visible(name))),
-                ("$or", Value::Array(choices)) => return Pattern::of_choices(choices, is_top),
-                ("$or", _) => Err("`$or` needs a list of objects".to_owned()),
-                _ if is_top && name != "data" => Err(format!("put `{}` inside `data`", visible(name))),
-                (_, Value::Object(members)) => Pattern::of_members(members, false),
-                (_, Value::Array(tests)) => tests.iter().map(Test::of).collect::<Result<_, _>>().map(Pattern::Tests),
-                _ => Err(format!("put the value of `{}` in a list", visible(name))),
+        let member = |(name, value): (Cow<'_, str>, Json<'_>)| {
+            let pattern = match (&*name, value.elements(), value.members()) {
+                (name, Some(values), _) if values.is_empty() => Err(format!("`{}` has an empty list", visible(name))),
+                ("$or", Some(choices), _) => return Pattern::of_choices(&choices, is_top),
+                ("$or", ..) => Err("`$or` needs a list of objects".to_owned()),
+                (name, ..) if is_top && name != "data" => Err(format!("put `{}` inside `data`", visible(name))),
+                (_, _, Some(members)) => Pattern::of_members(members, false),
+                (_, Some(tests), _) => Test::of_each(tests).map(Pattern::Tests),
+                (name, ..) => Err(format!("put the value of `{}` in a list", visible(name))),
             };
-            Ok(Pattern::Member(name.clone(), Box::new(pattern?)))
+            Ok(Pattern::Member(name.into_owned(), Box::new(pattern?)))
         };
-        members.iter().map(member).collect::<Result<_, _>>().map(Pattern::All)
+        members.into_iter().map(member).collect::<Result<_, _>>().map(Pattern::All)
     }
 
-    fn of_choices(choices: &[Value], is_top: bool) -> Result<Pattern, String> {
-        let choice = |choice: &Value| Pattern::of_members(choice.as_object().ok_or("`$or` needs objects")?, is_top);
+    fn of_choices(choices: &[Json<'_>], is_top: bool) -> Result<Pattern, String> {
+        let choice = |choice: &Json<'_>| Pattern::of_members(choice.members().ok_or("`$or` needs objects")?, is_top);
         choices.iter().map(choice).collect::<Result<_, _>>().map(Pattern::Any)
     }
 
     /// `value` is `None` if the record has no such member. A list matches if one of its elements does.
-    fn matches(&self, value: Option<&Value>) -> bool {
-        match (self, value) {
-            (_, Some(Value::Array(values))) if values.is_empty() => self.matches(None),
-            (_, Some(Value::Array(values))) => values.iter().any(|value| self.matches(Some(value))),
-            (Pattern::All(patterns), _) => patterns.iter().all(|pattern| pattern.matches(value)),
-            (Pattern::Any(patterns), _) => patterns.iter().any(|pattern| pattern.matches(value)),
-            (Pattern::Member(name, pattern), _) => pattern.matches(value.and_then(|value| value.get(name))),
-            (Pattern::Tests(tests), _) => tests.iter().any(|test| test.holds(value.filter(|value| !value.is_object()))),
+    fn matches(&self, value: Option<Json<'_>>, lists: usize) -> bool {
+        match value.and_then(Json::elements) {
+            Some(values) if values.is_empty() => self.matches(None, lists),
+            Some(values) => lists < LISTS_MAX && values.into_iter().any(|value| self.matches(Some(value), lists + 1)),
+            None => {
+                let members = value.and_then(Json::members).unwrap_or_default();
+                self.matches_one(value.filter(|value| !value.is_object()), &members, lists)
+            }
+        }
+    }
+
+    /// The same for a value that is no list: a `leaf`, or an object with `members`.
+    fn matches_one(&self, leaf: Option<Json<'_>>, members: &Members<'_>, lists: usize) -> bool {
+        match self {
+            Pattern::All(patterns) => patterns.iter().all(|pattern| pattern.matches_one(leaf, members, lists)),
+            Pattern::Any(patterns) => patterns.iter().any(|pattern| pattern.matches_one(leaf, members, lists)),
+            Pattern::Member(name, pattern) => pattern.matches(members.get(name.as_str()).copied(), lists),
+            Pattern::Tests(tests) => tests.iter().any(|test| test.holds(leaf)),
         }
     }
 }
 
 impl Test {
-    fn of(value: &Value) -> Result<Test, String> {
-        let (operator, argument) = match value {
-            Value::Object(members) if members.len() == 1 => members.iter().next().expect("it has one member"),
-            Value::Object(_) | Value::Array(_) => {
+    fn of_each(values: Vec<Json<'_>>) -> Result<Vec<Test>, String> {
+        values.into_iter().map(Test::of).collect()
+    }
+
+    fn of(value: Json<'_>) -> Result<Test, String> {
+        let (operator, argument) = match (value.members(), value.text()) {
+            (Some(mut members), _) if members.len() == 1 => members.pop_first().expect("it has one member"),
+            _ if value.is_object() || value.is_array() => {
                 return Err("a list may have values, and objects with one operator".into());
             }
-            _ => return Ok(Test::Equals(value.clone())),
+            (_, Some(text)) => return Ok(Test::Text(text.into_owned())),
+            _ => return Ok(Test::Literal(value.as_written().to_owned())),
         };
-        let text = || argument.as_str().map(str::to_owned).ok_or_else(|| format!("`{operator}` needs a text"));
-        match (operator.as_str(), argument) {
-            ("equals-ignore-case", _) => Ok(Test::EqualsIgnoreCase(text()?.to_lowercase())),
-            ("prefix", _) => text().map(Test::Prefix),
-            ("suffix", _) => text().map(Test::Suffix),
-            ("anything-but", Value::Array(values)) => {
-                values.iter().map(Test::of).collect::<Result<_, _>>().map(Test::AnythingBut)
-            }
-            ("anything-but", _) => Ok(Test::AnythingBut(vec![Test::of(argument)?])),
-            ("numeric", _) => {
-                comparisons(argument).ok_or_else(|| r#"`numeric` needs a list such as [">",0,"<=",5]"#.into())
-            }
-            ("exists", _) => argument.as_bool().map(Test::Exists).ok_or_else(|| "`exists` needs true or false".into()),
-            _ => Err(format!(
+        let text = || argument.text().map(Cow::into_owned).ok_or_else(|| format!("`{operator}` needs a text"));
+        match &*operator {
+            "equals-ignore-case" => Ok(Test::EqualsIgnoreCase(text()?.to_lowercase())),
+            "prefix" => text().map(Test::Prefix),
+            "suffix" => text().map(Test::Suffix),
+            "anything-but" => Test::of_each(argument.elements().unwrap_or(vec![argument])).map(Test::AnythingBut),
+            "numeric" => comparisons(argument).ok_or_else(|| r#"`numeric` needs a list such as [">",0,"<=",5]"#.into()),
+            "exists" => argument.boolean().map(Test::Exists).ok_or_else(|| "`exists` needs true or false".into()),
+            other => Err(format!(
                 "`{}` is no operator: use prefix, suffix, equals-ignore-case, anything-but, numeric or exists",
-                visible(operator)
+                visible(other)
             )),
         }
     }
 
-    fn holds(&self, leaf: Option<&Value>) -> bool {
-        let text = leaf.and_then(Value::as_str);
+    fn holds(&self, leaf: Option<Json<'_>>) -> bool {
+        let text = || leaf.and_then(Json::text);
+        let number = || leaf.and_then(Json::number).and_then(Number::parse);
         match self {
-            Test::Equals(value) => leaf == Some(value),
-            Test::EqualsIgnoreCase(lower) => text.is_some_and(|text| text.to_lowercase() == *lower),
-            Test::Prefix(prefix) => text.is_some_and(|text| text.starts_with(prefix)),
-            Test::Suffix(suffix) => text.is_some_and(|text| text.ends_with(suffix)),
+            Test::Text(wanted) => text().is_some_and(|text| text == *wanted),
+            Test::Literal(wanted) => match number().zip(Number::parse(wanted)) {
+                // As on AWS, 300 is not 300.0.
+                Some((number, wanted)) => {
+                    number.compare(&wanted).is_eq() && number.is_written_as_integer() == wanted.is_written_as_integer()
+                }
+                None => leaf.is_some_and(|leaf| leaf.as_written() == wanted),
+            },
+            Test::EqualsIgnoreCase(lower) => text().is_some_and(|text| text.to_lowercase() == *lower),
+            Test::Prefix(prefix) => text().is_some_and(|text| text.starts_with(prefix)),
+            Test::Suffix(suffix) => text().is_some_and(|text| text.ends_with(suffix)),
             Test::AnythingBut(tests) => leaf.is_some() && !tests.iter().any(|test| test.holds(leaf)),
-            Test::Numeric(bounds) => {
-                let number = leaf.and_then(Value::as_f64);
-                number.is_some_and(|number| bounds.iter().all(|(compare, bound)| compare(&number, bound)))
-            }
+            Test::Numeric(bounds) => bounds.iter().all(|(accepts, bound)| {
+                number().zip(Number::parse(bound)).is_some_and(|(number, bound)| accepts(number.compare(&bound)))
+            }),
             Test::Exists(exists) => leaf.is_some() == *exists,
         }
     }
 }
 
-fn comparisons(argument: &Value) -> Option<Test> {
-    let pair = |pair: &[Value]| {
-        let compare: Comparison = match pair[0].as_str()? {
-            "=" => f64::eq,
-            "<" => f64::lt,
-            "<=" => f64::le,
-            ">" => f64::gt,
-            ">=" => f64::ge,
+fn comparisons(argument: Json<'_>) -> Option<Test> {
+    let pair = |pair: &[Json<'_>]| {
+        let accepts: Comparison = match &*pair[0].text()? {
+            "=" => Ordering::is_eq,
+            "<" => Ordering::is_lt,
+            "<=" => Ordering::is_le,
+            ">" => Ordering::is_gt,
+            ">=" => Ordering::is_ge,
             _ => return None,
         };
-        Some((compare, pair[1].as_f64()?))
+        Some((accepts, pair[1].number()?.to_owned()))
     };
-    let list = argument.as_array().filter(|list| matches!(list.len(), 2 | 4))?;
+    let list = argument.elements().filter(|list| matches!(list.len(), 2 | 4))?;
     list.chunks(2).map(pair).collect::<Option<_>>().map(Test::Numeric)
 }
 
@@ -225,5 +254,24 @@ mod tests {
             let error = Filters::parse(&[pattern.to_owned()], "").unwrap_err().to_string();
             assert!(error.contains(said), "{error}");
         }
+    }
+
+    #[test]
+    fn numbers_that_are_the_same_double_are_told_apart() {
+        for (test, passed, dropped) in [
+            ("18446744073709551617", "18446744073709551617", "18446744073709551616"),
+            ("99999999999999.99", "99999999999999.990", "99999999999999.98"),
+            (r#"{"numeric":[">",1234567890123456789]}"#, "1234567890123456790", "1234567890123456789"),
+            (r#"{"numeric":[">",0]}"#, "1e400", "-1e-400"),
+        ] {
+            let filters = Filters::parse(&[format!(r#"{{"data":[{test}]}}"#)], "").unwrap();
+            assert!(filters.matches(passed.as_bytes()) && !filters.matches(dropped.as_bytes()), "{test}");
+        }
+    }
+
+    #[test]
+    fn lists_within_lists_do_not_overflow_the_stack() {
+        let record = format!("{}1{}", "[".repeat(10_000), "]".repeat(10_000));
+        assert!(!Filters::parse(&[r#"{"data":[1]}"#.into()], "").unwrap().matches(record.as_bytes()));
     }
 }

@@ -6,8 +6,8 @@
 //! network, no files and no clock.
 //!
 //! [`ParquetWriter`] is to Parquet what [`ObjectWriter`] is to lines. Its [`Schema`] has columns with types of Hive, which
-//! are given or [`inferred`](infer). It uses the `parquet` crate without Arrow, which would bring about twenty more
-//! crates. Filters and queries read records by the same rules, with [`Picker`] and [`Scalar`].
+//! are given or [inferred](Inference). It uses the `parquet` crate without Arrow, which would bring about twenty more
+//! crates. Filters and queries read records by the same rules, with [`Json`], [`Picker`] and [`Scalar`].
 //!
 //! Holds: the same records and settings give the same bytes and the same name. A node that takes over after a crash
 //! writes an object again, and must replace it rather than add a second one. So compressed data has no time stamp,
@@ -22,6 +22,7 @@ mod parquet_writer;
 mod partition;
 mod rows;
 mod schema;
+mod value;
 
 pub use choice::ChoiceError;
 pub use content::{
@@ -31,6 +32,10 @@ pub use content::{
 pub use failed::{FailedRecord, FailedRecordError};
 pub use names::{NameFacts, Prefix, PrefixError, PrefixKind, TimeZoneError, object_name, short_object_name, time_zone};
 pub use parquet_writer::{ParquetCompression, ParquetOptions, ParquetWriter};
-pub use partition::{SelectError, Selector, SelectorError, partition_value};
-pub use rows::{Matching, Picker, Scalar, Unfit, data_text, member};
-pub use schema::{Column, ColumnType, RecordColumn, Schema, SchemaError, format_columns, infer, parse_columns};
+pub use partition::{FolderRules, SelectError, Selector, SelectorError, partition_value};
+pub use rows::{Matching, Picked, Picker, Scalar, Unfit, data_text, member};
+pub use schema::{
+    Column, ColumnType, Inference, KeptColumns, RecordColumn, Schema, SchemaError, format_columns, infer,
+    merge_columns, parse_columns, widen_columns,
+};
+pub use value::{Json, Number};

@@ -7,10 +7,9 @@ use parquet::basic::{Compression, ZstdLevel};
 use parquet::file::properties::{WriterProperties, WriterVersion};
 use parquet::file::writer::SerializedFileWriter;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::ObjectRecord;
-use crate::rows::{Cell, Leaf, Matching, Member, Node, Place, Unfit};
+use crate::rows::{Cell, Columns, Leaf, Matching, Place, Unfit};
 use crate::schema::{RecordColumn, Schema, message};
 
 /// Records of this length together form a row group, which a reader can skip as a whole.
@@ -38,7 +37,7 @@ pub enum ParquetCompression {
 pub struct ParquetOptions {
     /// The compression of its pages.
     pub compression: ParquetCompression,
-    /// Which members of records fill its columns.
+    /// Which members of records fill its columns, unless those are inferred.
     pub matching: Matching,
     /// Repeated values are not kept in a dictionary.
     pub no_dictionary: bool,
@@ -58,7 +57,7 @@ impl From<ParquetCompression> for ParquetOptions {
 
 /// Writes records into one Parquet file. The caller decides when the object is large enough.
 pub struct ParquetWriter {
-    columns: Vec<(Member, Node)>,
+    columns: Columns,
     record_columns: Vec<(RecordColumn, Leaf)>,
     file: SerializedFileWriter<Vec<u8>>,
     raw_bytes: usize,
@@ -90,7 +89,7 @@ impl ParquetWriter {
         let message = message(schema).expect("the schema has been checked");
         let leaf = |column: &RecordColumn| (*column, Leaf::new(&column.kind()));
         ParquetWriter {
-            columns: Node::columns(schema.columns(), &options.matching),
+            columns: Columns::new(schema.columns(), (!schema.is_inferred).then_some(&options.matching)),
             record_columns: schema.record_columns().iter().map(leaf).collect(),
             file: SerializedFileWriter::new(Vec::new(), message, Arc::new(properties)).expect(IN_MEMORY),
             raw_bytes: 0,
@@ -103,9 +102,7 @@ impl ParquetWriter {
 
     /// Adds a record of JSON. Each object in it becomes a row. A record that does not fit leaves no trace.
     pub fn add(&mut self, record: &ObjectRecord<'_>) -> Result<(), Unfit> {
-        let added = self.add_rows(record);
-        self.columns.iter_mut().for_each(|(_, column)| column.end_record(added.is_ok()));
-        let rows = added?;
+        let rows = self.columns.add_record(record.data)?;
         for (column, leaf) in &mut self.record_columns {
             std::iter::repeat_n(cell(*column, record), rows).for_each(|cell| leaf.push(cell, Default::default()));
         }
@@ -142,17 +139,6 @@ impl ParquetWriter {
         vec![self.file.into_inner().expect(IN_MEMORY).into()]
     }
 
-    /// Returns how many rows the record has.
-    fn add_rows(&mut self, record: &ObjectRecord<'_>) -> Result<usize, Unfit> {
-        let mut rows = 0;
-        for value in serde_json::Deserializer::from_slice(record.data).into_iter::<Value>() {
-            let Ok(Value::Object(members)) = value else { return Err(Unfit::of_record(record.data)) };
-            Node::add_row(&mut self.columns, &members)?;
-            rows += 1;
-        }
-        if rows == 0 { Err(Unfit::of_record(record.data)) } else { Ok(rows) }
-    }
-
     fn write_group(&mut self) {
         let (columns, record_columns) = (&mut self.columns, &mut self.record_columns);
         let mut group = self.file.next_row_group().expect(IN_MEMORY);
@@ -161,7 +147,7 @@ impl ParquetWriter {
             let column = group.next_column().expect(IN_MEMORY).expect(IN_MEMORY);
             leaf.write(outer, column).expect(IN_MEMORY);
         };
-        columns.iter_mut().for_each(|(_, column)| column.write(&rows, &mut write));
+        columns.write(&rows, &mut write);
         record_columns.iter_mut().for_each(|(_, leaf)| write(leaf, &rows));
         group.close().expect(IN_MEMORY);
         self.group_bytes = 0;

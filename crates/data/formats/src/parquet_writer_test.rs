@@ -2,11 +2,11 @@
 
 use parquet::file::reader::{FileReader, SerializedFileReader};
 use proptest::prelude::*;
-use serde_json::json;
+use serde_json::{Value, json};
 use thalweg_types::{ShardId, UnixMillis};
 
 use super::*;
-use crate::schema::{ColumnType, infer};
+use crate::schema::{ColumnType, Inference, KeptColumns, infer};
 
 fn schema(columns: &str, record_columns: &[RecordColumn]) -> Schema {
     let ColumnType::Struct(columns) = format!("struct<{columns}>").parse().unwrap() else { unreachable!() };
@@ -123,14 +123,43 @@ fn objects() -> impl Strategy<Value = Value> {
     let value = scalar.prop_recursive(4, 20, 4, |inner| {
         prop_oneof![
             prop::collection::vec(inner.clone(), 0..4).prop_map(Value::from),
-            prop::collection::btree_map("[abAB]", inner, 0..4)
+            prop::collection::btree_map("[abAB]|[aA]__2|_rest|\n|", inner, 0..4)
                 .prop_map(|members| Value::Object(members.into_iter().collect())),
         ]
     });
     prop::collection::btree_map("[a-c]", value, 1..4).prop_map(|members| Value::Object(members.into_iter().collect()))
 }
 
+#[test]
+fn a_member_that_no_kept_column_holds_is_in_the_rest() {
+    let first = r#"{"a": {"b": [1]}}"#;
+    let records = [r#"{"a": 1.10}"#, r#"{"a": {"b": {"c": 2}}}"#, first];
+    let kept = Inference::of([first.as_bytes()]).widen(&KeptColumns::default(), &[]);
+    let schema = Inference::of(records.map(str::as_bytes)).widen(&kept, &[]).schema(&[]);
+    let expected = [
+        r#"{a: null, _rest: "{"a":1.10}"}"#,
+        r#"{a: {b: null, _rest: "{"b":{"c":2}}"}, _rest: null}"#,
+        "{a: {b: [1], _rest: null}, _rest: null}",
+    ];
+    assert_eq!(rows(file(&schema, ParquetCompression::None, &records).0), expected);
+}
+
 proptest! {
+    /// So an object that is written again, when the columns are wider, has the same records.
+    #[test]
+    fn records_fit_whichever_columns_were_kept(plans in prop::collection::vec(prop::collection::vec(objects(), 1..4), 1..5)) {
+        let mut kept = KeptColumns::default();
+        for objects in plans.iter().chain(&plans[..1]) {
+            let records: Vec<String> = objects.iter().map(Value::to_string).collect();
+            let inference = Inference::of(records.iter().map(String::as_bytes));
+            kept = inference.widen(&kept, &[]);
+            for schema in [kept.schema(&[]), inference.filled(&kept.schema(&[]))] {
+                prop_assert!(Schema::new(schema.columns().to_vec(), &[]).is_ok());
+                prop_assert_eq!(file(&schema, ParquetCompression::None, &records).1, []);
+            }
+        }
+    }
+
     #[test]
     fn records_fit_the_schema_that_was_inferred_from_them(objects in prop::collection::vec(objects(), 1..8)) {
         let records: Vec<String> = objects.iter().map(Value::to_string).collect();

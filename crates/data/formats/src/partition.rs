@@ -3,8 +3,10 @@
 mod error;
 mod pruned;
 mod query;
+mod rules;
 mod selector;
 mod syntax;
 
 pub use error::{SelectError, SelectorError};
+pub use rules::FolderRules;
 pub use selector::{Selector, partition_value};

@@ -10,12 +10,11 @@ mod scalar;
 mod unfit;
 
 pub use matching::{Matching, member};
-pub use picker::Picker;
+pub use picker::{Picked, Picker};
 pub use scalar::{Scalar, data_text};
 pub use unfit::Unfit;
 
 pub(crate) use cell::Cell;
 pub(crate) use leaf::Leaf;
-pub(crate) use matching::Member;
-pub(crate) use node::Node;
+pub(crate) use node::Columns;
 pub(crate) use places::Place;

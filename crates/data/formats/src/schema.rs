@@ -4,16 +4,20 @@ mod column;
 mod error;
 mod hive;
 mod infer;
+mod naming;
 mod parquet_type;
 mod text;
+mod widen;
 
 use std::collections::BTreeSet;
 
 pub use column::{Column, ColumnType, RecordColumn};
 pub use error::SchemaError;
-pub use infer::infer;
+pub use infer::{Inference, KeptColumns, infer, widen_columns};
 pub use text::{format_columns, parse_columns};
+pub use widen::merge_columns;
 
+pub(crate) use naming::{REST, folded, member_names};
 pub(crate) use parquet_type::{SHORT_DECIMAL_DIGITS, message};
 
 /// Every column keeps memory of its own, also one within another.
@@ -24,6 +28,8 @@ const COLUMNS_MAX: usize = 2_000;
 pub struct Schema {
     columns: Vec<Column>,
     record_columns: Vec<RecordColumn>,
+    /// Whether the columns follow from the records. Then no member is left out, and no value is converted.
+    pub(crate) is_inferred: bool,
 }
 
 impl Schema {
@@ -39,12 +45,17 @@ impl Schema {
         }
         let names = record_columns.iter().map(|column| column.name()).collect();
         check_names(&columns, names)?;
-        Ok(Schema { columns, record_columns })
+        Ok(Schema { columns, record_columns, is_inferred: false })
     }
 
     /// The columns that records fill.
     pub fn columns(&self) -> &[Column] {
         &self.columns
+    }
+
+    /// How many columns records fill, with those within others.
+    pub fn column_count(&self) -> usize {
+        self.columns.iter().map(Column::count).sum()
     }
 
     /// The columns that Thalweg fills.

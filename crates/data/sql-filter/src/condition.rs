@@ -3,8 +3,7 @@
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
-use serde_json::Value;
-use thalweg_formats::{ColumnType, Scalar, data_text, member};
+use thalweg_formats::{ColumnType, Json, Number, Scalar, data_text};
 
 use crate::like::Pattern;
 use thalweg_types::RecordView;
@@ -35,7 +34,8 @@ pub(crate) enum Operand {
 pub(crate) enum Constant {
     Null,
     Boolean(bool),
-    Number(Value),
+    /// As it is written.
+    Number(String),
     Text(String),
     /// Microseconds since 1970.
     Time(i64),
@@ -44,7 +44,15 @@ pub(crate) enum Constant {
 /// One JSON object of a record.
 pub(crate) struct Row<'r, 'v> {
     pub(crate) record: RecordView<'v>,
-    pub(crate) member: &'r dyn Fn(usize) -> Option<&'v Value>,
+    pub(crate) member: &'r dyn Fn(usize) -> Json<'v>,
+}
+
+/// The value of an operand.
+enum Value<'v> {
+    Member(Json<'v>),
+    Text(Cow<'v, str>),
+    /// Microseconds since 1970.
+    Time(i64),
 }
 
 impl Condition {
@@ -55,11 +63,8 @@ impl Condition {
             Condition::Or(parts) => decided_by(true, parts, row),
             Condition::Not(inner) => inner.holds(row).map(|holds| !holds),
             Condition::IsNull(operand) => Some(operand.value(row).is_none()),
-            Condition::Compare(operand, accepts, constant) => order(&*operand.value(row)?, constant).map(accepts),
-            Condition::Like(operand, pattern) => match Scalar::convert(&*operand.value(row)?, &ColumnType::String)? {
-                Scalar::Text(text) => Some(pattern.matches(&text)),
-                _ => None,
-            },
+            Condition::Compare(operand, accepts, constant) => operand.value(row)?.order(constant).map(accepts),
+            Condition::Like(operand, pattern) => Some(pattern.matches(&operand.value(row)?.text()?)),
         }
     }
 }
@@ -79,33 +84,51 @@ fn decided_by(decisive: bool, parts: &[Condition], row: &Row<'_, '_>) -> Option<
 
 impl Operand {
     /// `None` stands for null.
-    fn value<'v>(&self, row: &Row<'_, 'v>) -> Option<Cow<'v, Value>> {
+    fn value<'v>(&self, row: &Row<'_, 'v>) -> Option<Value<'v>> {
         let record = &row.record;
-        Some(Cow::Owned(match self {
-            // In nanoseconds, because the unit of a time follows from its size.
-            Operand::Time => record.arrived.0.saturating_mul(1_000_000).into(),
-            Operand::Key => record.partition_key.into(),
-            Operand::Shard => record.shard.to_string().into(),
-            Operand::Data => data_text(record.data).into(),
+        Some(match self {
+            Operand::Time => Value::Time(record.arrived.0.cast_signed().saturating_mul(1_000)),
+            Operand::Key => Value::Text(record.partition_key.into()),
+            Operand::Shard => Value::Text(record.shard.to_string().into()),
+            Operand::Data => Value::Text(data_text(record.data)),
             Operand::Member(place, path) => {
-                let value =
-                    path.iter().try_fold((row.member)(*place)?, |value, name| member(value.as_object()?, name))?;
-                return (!value.is_null()).then_some(Cow::Borrowed(value));
+                let value = path.iter().try_fold((row.member)(*place), |value, name| value.get_in_any_case(name));
+                Value::Member(value.filter(|value| !value.is_null())?)
             }
-        }))
+        })
     }
 }
 
-fn order(value: &Value, constant: &Constant) -> Option<Ordering> {
-    let compare = |other: &Value, kind| Scalar::convert(value, &kind)?.partial_cmp(&Scalar::convert(other, &kind)?);
-    let as_numbers = |other: &Value| compare(other, ColumnType::BigInt).or_else(|| compare(other, ColumnType::Double));
-    match constant {
-        Constant::Null => None,
-        Constant::Boolean(other) => compare(&Value::Bool(*other), ColumnType::Boolean),
-        Constant::Number(other) => as_numbers(other),
-        // A query converts the text to the type of the column.
-        Constant::Text(other) if value.is_number() => as_numbers(&other.as_str().into()),
-        Constant::Text(other) => Scalar::convert(value, &ColumnType::String)?.partial_cmp(&Scalar::Text(other.into())),
-        Constant::Time(other) => Scalar::convert(value, &ColumnType::Timestamp)?.partial_cmp(&Scalar::Integer(*other)),
+impl<'v> Value<'v> {
+    fn order(self, constant: &Constant) -> Option<Ordering> {
+        let is_number = matches!(self, Value::Member(value) if value.number().is_some());
+        match constant {
+            Constant::Null => None,
+            Constant::Boolean(other) => self.convert(&ColumnType::Boolean)?.partial_cmp(&Scalar::Boolean(*other)),
+            Constant::Text(other) if !is_number => Some(str::cmp(&self.text()?, other)),
+            // A query converts a text to the type of the column.
+            Constant::Number(other) | Constant::Text(other) => order_of_numbers(self.text()?.trim(), other.trim()),
+            Constant::Time(other) => self.convert(&ColumnType::Timestamp)?.partial_cmp(&Scalar::Integer(*other)),
+        }
+    }
+
+    fn convert(self, kind: &ColumnType) -> Option<Scalar<'v>> {
+        match self {
+            Value::Member(value) => Scalar::convert(value, kind),
+            Value::Text(text) => Scalar::of_text(text, kind),
+            Value::Time(micros) => Some(Scalar::Integer(micros)),
+        }
+    }
+
+    fn text(self) -> Option<Cow<'v, str>> {
+        if let Scalar::Text(text) = self.convert(&ColumnType::String)? { Some(text) } else { None }
+    }
+}
+
+fn order_of_numbers(one: &str, other: &str) -> Option<Ordering> {
+    match (Number::parse(one), Number::parse(other)) {
+        (Some(one), Some(other)) => Some(one.compare(&other)),
+        // One of them may be `Infinity`.
+        _ => one.parse::<f64>().ok()?.partial_cmp(&other.parse().ok()?),
     }
 }

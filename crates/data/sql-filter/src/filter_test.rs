@@ -36,6 +36,22 @@ fn comparisons_of_key_time_and_members_hold_as_in_a_query() {
 }
 
 #[test]
+fn numbers_and_names_are_compared_as_they_are_written() {
+    let record = r#"{"x": 94.95886283158103, "id": 18446744073709551615, "sum": {"net": 99999999999999.99}, "huge": 1e400,
+        "e": "trade", "E": 17, "day": "20261228"}"#;
+    for filter in [
+        "x = 94.95886283158103 AND x < 94.95886283158104",
+        "id = 18446744073709551615 AND id > 18446744073709551614 AND id <> '18446744073709551616'",
+        "sum.net > 99999999999999.98 AND sum.net LIKE '%.99'",
+        "huge > 1e399",
+        r#"e = 'trade' AND "E" = 17"#,
+        "day = DATE '2026-12-28'",
+    ] {
+        assert!(passes(filter, record), "{filter}");
+    }
+}
+
+#[test]
 fn what_is_missing_or_does_not_fit_is_unknown_also_when_negated() {
     for (filter, data) in
         [("coupon = 'a'", ORDER), ("status > 3", ORDER), ("total IN (1, NULL)", ORDER), ("total = 1", "no JSON")]

@@ -17,7 +17,7 @@ mod spaces;
 use std::cell::OnceCell;
 use std::str::FromStr;
 
-use thalweg_formats::Picker;
+use thalweg_formats::{Picked, Picker};
 use thalweg_types::RecordView;
 
 use condition::{Condition, Row};
@@ -61,7 +61,7 @@ impl Filter {
         // The data is parsed only if key and time do not decide.
         let picked = OnceCell::new();
         let pick = || {
-            let mut values = Vec::new();
+            let mut values = Picked::default();
             let rows = self.picker.pick(record.data, &mut values).unwrap_or(1);
             (values, rows)
         };

@@ -2,12 +2,11 @@
 
 use std::cmp::Ordering;
 
-use serde_json::Value;
 use sqlparser::ast::{self, BinaryOperator, DataType, Expr, Ident, UnaryOperator};
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Token, Tokenizer};
-use thalweg_formats::{ColumnType, Scalar};
+use thalweg_formats::{ColumnType, Number, Scalar};
 use thalweg_types::visible;
 
 use crate::condition::{Condition, Constant, Operand};
@@ -63,7 +62,7 @@ pub(crate) fn parse(text: &str) -> Result<(Condition, Vec<String>), FilterError>
     Ok((members.condition(&expression)?, members.0))
 }
 
-/// The names of the members so far, which differ in more than case.
+/// The names of the members so far.
 #[derive(Default)]
 struct Members(Vec<String>);
 
@@ -150,7 +149,7 @@ impl Members {
     }
 
     fn member(&mut self, name: &Ident, path: &[Ident]) -> Operand {
-        let known = self.0.iter().position(|known| known.to_lowercase() == name.value.to_lowercase());
+        let known = self.0.iter().position(|known| *known == name.value);
         let place = known.unwrap_or_else(|| {
             self.0.push(name.value.clone());
             self.0.len() - 1
@@ -177,8 +176,7 @@ fn comparison(operator: &BinaryOperator) -> Option<(Accepts, Accepts)> {
 fn constant(expression: &Expr) -> Result<Constant, FilterError> {
     let number = |sign: &str, digits: &str| {
         let text = format!("{sign}{digits}");
-        let number = text.parse::<i64>().map(Value::from).or_else(|_| text.parse::<f64>().map(Value::from));
-        number.map(Constant::Number).map_err(|_| unsupported(expression))
+        Number::parse(&text).is_some().then_some(Constant::Number(text)).ok_or_else(|| unsupported(expression))
     };
     match expression {
         Expr::Value(value) => match &value.value {
@@ -200,7 +198,7 @@ fn constant(expression: &Expr) -> Result<Constant, FilterError> {
 }
 
 fn time(text: &str) -> Result<Constant, FilterError> {
-    match Scalar::convert(&text.into(), &ColumnType::Timestamp) {
+    match Scalar::of_text(text, &ColumnType::Timestamp) {
         Some(Scalar::Integer(micros)) if text.contains('-') => Ok(Constant::Time(micros)),
         _ => Err(FilterError::Time(text.to_owned())),
     }

@@ -63,7 +63,7 @@ fn a_value_that_does_not_fit_is_null_and_the_row_says_why() {
 #[test]
 fn members_do_not_hide_the_columns_of_every_table() {
     let rows = table(RecordFormat::Json, None, &[br#"{"_error": "mine", "userName": "a"}"#]);
-    assert_eq!(rows, [json!({"username": "a"})]);
+    assert_eq!(rows, [json!({"_error__2": "mine", "username": "a"})]);
 }
 
 #[test]

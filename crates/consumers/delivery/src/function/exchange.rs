@@ -2,13 +2,14 @@
 //!
 //! Holds: each record of a call gets one verdict. It is delivered or dropped only if the answer says so exactly once.
 
-use std::collections::HashMap;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, HashMap};
 
 use base64_simd::STANDARD as BASE64;
 use bytes::Bytes;
 use serde_json::{Value, json};
 use thalweg_client::UserRecord;
-use thalweg_formats::partition_value;
+use thalweg_formats::{Json, partition_value};
 use thalweg_lambda::Account;
 use thalweg_types::{HashKey, StreamName};
 
@@ -20,6 +21,9 @@ use crate::http_endpoint::request_id;
 const OWN_STREAM: &str = "firehose.";
 /// Most partition keys of a record that are looked at.
 const KEYS_MAX: usize = 50;
+
+/// What an answer says of one record.
+type Returned<'a> = BTreeMap<Cow<'a, str>, Json<'a>>;
 
 /// The delivery that makes a call.
 pub(super) struct Source {
@@ -73,10 +77,11 @@ impl Source {
 
 /// The verdicts of the records of a call, in their order.
 pub(super) fn verdicts(answer: &[u8], records: &[&UserRecord], attempts: u32) -> Vec<Verdict> {
-    let answer: Value = serde_json::from_slice(answer).unwrap_or_default();
-    let mut by_id: HashMap<&str, Vec<&Value>> = HashMap::new();
-    for returned in answer["records"].as_array().into_iter().flatten() {
-        by_id.entry(returned["recordId"].as_str().unwrap_or_default()).or_default().push(returned);
+    let answer: BTreeMap<String, Json<'_>> = serde_json::from_slice(answer).unwrap_or_default();
+    let all = answer.get("records").and_then(|records| records.elements()).unwrap_or_default();
+    let mut by_id: HashMap<_, Vec<_>> = HashMap::new();
+    for returned in all.into_iter().filter_map(Json::members) {
+        by_id.entry(text(&returned, "recordId").unwrap_or_default()).or_default().push(returned);
     }
     let verdict = |record: &&UserRecord| {
         let judged = match by_id.get(&*record_id(record)).map(Vec::as_slice) {
@@ -89,13 +94,18 @@ pub(super) fn verdicts(answer: &[u8], records: &[&UserRecord], attempts: u32) ->
     records.iter().map(verdict).collect()
 }
 
-fn verdict(returned: &Value) -> Result<Verdict, (Cause, &'static str)> {
-    match returned["result"].as_str() {
+fn text<'a>(returned: &Returned<'a>, member: &str) -> Option<Cow<'a, str>> {
+    returned.get(member)?.text()
+}
+
+fn verdict(returned: &Returned<'_>) -> Result<Verdict, (Cause, &'static str)> {
+    match text(returned, "result").as_deref() {
         Some("Ok") => {
-            let data = returned["data"].as_str().and_then(|data| BASE64.decode_to_vec(data).ok());
+            let data = text(returned, "data").and_then(|data| BASE64.decode_to_vec(&*data).ok());
             let data = data.ok_or((Cause::InvalidReturnFormat, "the result is `Ok`, and `data` is no Base64"))?;
-            let keys = returned["metadata"]["partitionKeys"].as_object().into_iter().flatten().take(KEYS_MAX);
-            let keys = keys.filter_map(|(name, value)| Some((name.clone(), partition_value(value)?))).collect();
+            let keys = returned.get("metadata").and_then(|metadata| metadata.get("partitionKeys")?.members());
+            let keys = keys.into_iter().flatten().take(KEYS_MAX);
+            let keys = keys.filter_map(|(name, value)| Some((name.into_owned(), partition_value(value)?))).collect();
             Ok(Verdict::Ok { data: data.into(), keys })
         }
         Some("Dropped") => Ok(Verdict::Dropped),
@@ -148,5 +158,15 @@ mod tests {
             let is_failed = matches!(verdicts[..], [Verdict::Failed { cause: Cause::MissingRecordId, .. }]);
             prop_assert!(is_failed);
         }
+    }
+
+    #[test]
+    fn a_number_as_a_partition_key_keeps_its_digits() {
+        let returned = r#"{"result": "Ok", "data": "", "metadata": {"partitionKeys": {"id": 18446744073709551617}}}"#;
+        let keys = [("id".to_owned(), "18446744073709551617".to_owned())].into();
+        assert_eq!(
+            verdict(&Json::parse(returned).unwrap().members().unwrap()),
+            Ok(Verdict::Ok { data: "".into(), keys })
+        );
     }
 }

@@ -153,6 +153,22 @@ impl Prefix {
         })
     }
 
+    /// Whether a partition key follows a `name=` in its folder.
+    pub(crate) fn has_in_hive_folder(&self, key: &str) -> bool {
+        let mut is_after_name = false;
+        for part in &self.parts {
+            match part {
+                Part::Text(text) => {
+                    let mark = text.bytes().rfind(|byte| matches!(byte, b'=' | b'/'));
+                    is_after_name = mark.map_or(is_after_name, |mark| mark == b'=');
+                }
+                Part::PartitionKey(name) if is_after_name && name == key => return true,
+                _ => {}
+            }
+        }
+        false
+    }
+
     /// Whether the template has an expression.
     pub fn has_expressions(&self) -> bool {
         self.has_expressions

@@ -1,10 +1,10 @@
 //! Queries: the part of jq that partition keys need.
 
-use std::borrow::Cow;
-
 use jiff::Timestamp;
 use jiff::fmt::strtime;
-use serde_json::Value;
+
+use super::FolderRules;
+use crate::value::{Json, Name, Number, Time};
 
 /// A query, which makes one value of another.
 #[derive(Clone, Debug, PartialEq)]
@@ -34,33 +34,47 @@ pub(super) enum Query {
 /// Why a query has no result for a value.
 pub(super) type Reason = &'static str;
 
+const NO_TIME: Reason = "strftime needs a time, such as 2026-12-28T10:30:00Z or the seconds or milliseconds since 1970";
+
+/// What a query takes and gives.
+#[derive(Clone)]
+pub(super) enum Value<'v> {
+    /// Those members of a record that the queries read.
+    Record(&'v [(Name<'v>, Json<'v>)]),
+    Json(Json<'v>),
+    Text(String),
+    /// The result of `strftime`. Its slashes come from the settings, and are meant as folders.
+    Time(String),
+}
+
 impl Query {
     /// The result for a value. As in jq, what is missing is null.
-    pub(super) fn run<'v>(&self, value: Cow<'v, Value>) -> Result<Cow<'v, Value>, Reason> {
-        let text = |text: String| Ok(Cow::Owned(Value::String(text)));
-        match self {
-            Query::Itself => Ok(value),
-            Query::Text(literal) => text(literal.clone()),
-            Query::Member(name) => match &*value {
-                Value::Object(_) | Value::Null => Ok(part(value, |value| value.get(name))),
-                _ => Err("a name is looked up in a value that is no object"),
+    pub(super) fn run<'v>(&self, value: Value<'v>, rules: FolderRules) -> Result<Value<'v>, Reason> {
+        let found = |part: Option<Json<'v>>| Ok(Value::Json(part.unwrap_or(Json::NULL)));
+        match (self, value) {
+            (Query::Itself, value) => Ok(value),
+            (Query::Text(literal), _) => Ok(Value::Text(literal.clone())),
+            (Query::Member(_) | Query::Element(_), Value::Json(json)) if json.is_null() => found(None),
+            (Query::Member(name), Value::Record(members)) => {
+                found(members.iter().rfind(|(known, _)| known.0 == *name).map(|(_, value)| *value))
+            }
+            (Query::Member(name), Value::Json(json)) if json.is_object() => found(json.get(name)),
+            (Query::Member(_), _) => Err("a name is looked up in a value that is no object"),
+            (Query::Element(place), Value::Json(json)) if json.is_array() => found(element(json, *place)),
+            (Query::Element(_), _) => Err("a place is looked up in a value that is no array"),
+            (Query::Pipe(first, then), value) => then.run(first.run(value, rules)?, rules),
+            (Query::Or(first, other), value) => match first.run(value.clone(), rules) {
+                Ok(Value::Json(Json("null" | "false"))) | Err(_) => other.run(value, rules),
+                found => found,
             },
-            Query::Element(place) => match &*value {
-                Value::Array(_) | Value::Null => Ok(part(value, |value| element(value, *place))),
-                _ => Err("a place is looked up in a value that is no array"),
-            },
-            Query::Pipe(first, then) => then.run(first.run(value)?),
-            Query::Or(first, other) => match first.run(value.clone()) {
-                Ok(found) if !matches!(*found, Value::Null | Value::Bool(false)) => Ok(found),
-                _ => other.run(value),
-            },
-            Query::ToText => text(match &*value {
-                Value::String(text) => text.clone(),
-                other => other.to_string(),
-            }),
-            Query::LowerCase => text(as_text(&value)?.to_ascii_lowercase()),
-            Query::UpperCase => text(as_text(&value)?.to_ascii_uppercase()),
-            Query::Time(pattern) => text(format_time(pattern, time(&value)?).map_err(|_| "strftime failed")?),
+            (Query::ToText, Value::Json(json)) => to_text(json, rules).map(Value::Text),
+            (Query::ToText, value) => Ok(value),
+            (Query::LowerCase, value) => value.with_text(str::to_ascii_lowercase),
+            (Query::UpperCase, value) => value.with_text(str::to_ascii_uppercase),
+            (Query::Time(pattern), value) => {
+                let time = value.time(rules).ok_or(NO_TIME)?;
+                format_time(pattern, time).map(Value::Time).map_err(|_| "strftime failed")
+            }
         }
     }
 
@@ -84,26 +98,57 @@ pub(super) fn format_time(pattern: &str, time: Timestamp) -> Result<String, jiff
     strtime::format(pattern, time)
 }
 
-/// A part of a value, borrowed if the value is. Null if there is none.
-fn part<'v>(value: Cow<'v, Value>, find: impl Fn(&Value) -> Option<&Value>) -> Cow<'v, Value> {
-    match value {
-        Cow::Borrowed(value) => find(value).map_or(Cow::Owned(Value::Null), Cow::Borrowed),
-        Cow::Owned(value) => Cow::Owned(find(&value).cloned().unwrap_or_default()),
+/// Any value as a text. A number has one spelling where that keeps its value, so that `1.5` and `1.50` share a folder.
+pub(super) fn to_text(value: Json<'_>, rules: FolderRules) -> Result<String, Reason> {
+    if let Some(text) = value.text() {
+        return Ok(text.into_owned());
     }
+    let usual = serde_json::from_str::<serde_json::Value>(value.as_written()).ok();
+    let text = match usual {
+        Some(usual) if rules == FolderRules::Former || has_same_numbers(value, &usual) => Some(usual.to_string()),
+        _ => value.to_text().map(String::from),
+    };
+    text.ok_or("it has half of a surrogate pair")
 }
 
-fn element(value: &Value, place: i64) -> Option<&Value> {
-    let elements = value.as_array()?;
+fn has_same_numbers(value: Json<'_>, parsed: &serde_json::Value) -> bool {
+    if let Some(members) = value.members() {
+        return members.iter().all(|(name, value)| has_same_numbers(*value, &parsed[&**name]));
+    }
+    if let Some(elements) = value.elements() {
+        return elements.iter().enumerate().all(|(place, value)| has_same_numbers(*value, &parsed[place]));
+    }
+    let is_same = |number: Number<'_>| {
+        !number.is_written_as_integer()
+            && Number::parse(&parsed.to_string()).is_some_and(|parsed| number.compare(&parsed).is_eq())
+    };
+    !parsed.is_f64() || value.number().and_then(Number::parse).is_some_and(is_same)
+}
+
+fn element(value: Json<'_>, place: i64) -> Option<Json<'_>> {
+    let elements = value.elements()?;
     let place = if place < 0 { elements.len() as i64 + place } else { place };
-    elements.get(usize::try_from(place).ok()?)
+    elements.get(usize::try_from(place).ok()?).copied()
 }
 
-fn as_text(value: &Value) -> Result<&str, Reason> {
-    value.as_str().ok_or("a function for texts got a value that is none")
-}
+impl Value<'_> {
+    fn with_text(self, change: fn(&str) -> String) -> Result<Self, Reason> {
+        let changed = match self {
+            Value::Record(_) => None,
+            Value::Json(json) => json.text().map(|text| Value::Text(change(&text))),
+            Value::Text(text) => Some(Value::Text(change(&text))),
+            Value::Time(text) => Some(Value::Time(change(&text))),
+        };
+        changed.ok_or("a function for texts got a value that is none")
+    }
 
-/// Seconds since the epoch, as jq has times.
-fn time(value: &Value) -> Result<Timestamp, Reason> {
-    let seconds = value.as_f64().ok_or("strftime needs a number, the seconds since 1970")?;
-    Timestamp::from_second(seconds.floor() as i64).map_err(|_| "strftime needs seconds, and the number is too large")
+    fn time(&self, rules: FolderRules) -> Option<Timestamp> {
+        let seconds = match (self, rules) {
+            (Value::Json(json), FolderRules::Former) => json.number()?.parse::<f64>().ok()?.floor() as i64,
+            (Value::Record(_), _) | (_, FolderRules::Former) => return None,
+            (Value::Json(json), _) => Time::of(*json)?.seconds(),
+            (Value::Text(text) | Value::Time(text), _) => Time::of_text(text)?.seconds(),
+        };
+        Timestamp::from_second(seconds).ok()
+    }
 }

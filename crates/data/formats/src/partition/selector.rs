@@ -1,14 +1,13 @@
 //! Takes partition keys from records.
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::de::DeserializeSeed;
-use serde_json::Value;
 
 use super::pruned::Members;
-use super::query::{Query, Reason};
-use super::{SelectError, SelectorError, syntax};
+use super::query::{Query, Reason, Value, to_text};
+use super::{FolderRules, SelectError, SelectorError, syntax};
+use crate::{Json, Prefix};
 
 /// As in the API of Amazon Data Firehose, like the next one.
 const KEYS_MAX: usize = 50;
@@ -59,24 +58,34 @@ impl Selector {
         self.keys.iter().map(|(name, _)| name.as_str())
     }
 
-    /// The partition keys of a record. Numbers and booleans become their text.
-    pub fn select(&self, data: &[u8]) -> Result<BTreeMap<String, String>, SelectError> {
-        let record = self.read(data).map_err(|error| SelectError::NotJson { reason: error.to_string() })?;
-        let key = |(name, query): &(String, Query)| match query.run(Cow::Borrowed(&record)).and_then(text) {
+    /// The partition keys of a record, as they stand in this prefix. Numbers and booleans become their text.
+    pub fn select(
+        &self,
+        data: &[u8],
+        prefix: &Prefix,
+        rules: FolderRules,
+    ) -> Result<BTreeMap<String, String>, SelectError> {
+        let not_json = |error: serde_json::Error| SelectError::NotJson { reason: error.to_string() };
+        // Bytes in values that are skipped are not checked.
+        let mut json = serde_json::Deserializer::from_slice(data);
+        let members;
+        let record = match &self.members {
+            Some(names) if data.trim_ascii_start().starts_with(b"{") => {
+                members = Members(names).deserialize(&mut json).map_err(not_json)?;
+                Value::Record(&members)
+            }
+            _ => Value::Json(serde::Deserialize::deserialize(&mut json).map_err(not_json)?),
+        };
+        json.end().map_err(not_json)?;
+        let value = |name: &str, query: &Query| match query.run(record.clone(), rules)? {
+            time @ Value::Time(_) => text(time, rules),
+            other => text(other, rules).map(|text| rules.in_prefix(prefix, name, text)),
+        };
+        let key = |(name, query): &(String, Query)| match value(name, query) {
             Ok(value) => Ok((name.clone(), value)),
             Err(reason) => Err(SelectError::NoKey { name: name.clone(), reason }),
         };
         self.keys.iter().map(key).collect()
-    }
-
-    fn read(&self, data: &[u8]) -> serde_json::Result<Value> {
-        // Bytes in values that are skipped are not checked.
-        let mut json = serde_json::Deserializer::from_slice(data);
-        let record = match &self.members {
-            Some(members) if data.trim_ascii_start().starts_with(b"{") => Members(members).deserialize(&mut json)?,
-            _ => serde::Deserialize::deserialize(&mut json)?,
-        };
-        json.end().map(|()| record)
     }
 }
 
@@ -86,18 +95,18 @@ fn check_length<'a>(texts: impl IntoIterator<Item = &'a str>) -> Result<(), Sele
 }
 
 /// A value as a partition key; `None` if it cannot be part of a name.
-pub fn partition_value(value: &Value) -> Option<String> {
-    text(Cow::Borrowed(value)).ok()
+pub fn partition_value(value: Json<'_>) -> Option<String> {
+    text(Value::Json(value), FolderRules::Plain).ok()
 }
 
 /// A value as part of a name.
-fn text(value: Cow<'_, Value>) -> Result<String, Reason> {
-    let text = match value.into_owned() {
-        Value::String(text) => text,
-        Value::Null => return Err("it is missing or null"),
-        Value::Array(_) => return Err("it is an array, not a text"),
-        Value::Object(_) => return Err("it is an object, not a text"),
-        scalar => scalar.to_string(),
+fn text(value: Value<'_>, rules: FolderRules) -> Result<String, Reason> {
+    let text = match value {
+        Value::Text(text) | Value::Time(text) => text,
+        Value::Json(json) if json.is_null() => return Err("it is missing or null"),
+        Value::Json(json) if json.is_array() => return Err("it is an array, not a text"),
+        Value::Json(json) if !json.is_object() => to_text(json, rules)?,
+        Value::Json(_) | Value::Record(_) => return Err("it is an object, not a text"),
     };
     match text {
         text if text.is_empty() => Err("it is empty"),
@@ -116,9 +125,13 @@ mod tests {
     const RECORD: &[u8] = br#"{"customer": "c1", "n": 42, "f": 1.5, "paid": true, "none": null, "ts": 1565382027,
         "a": {"b": {"c d": "deep"}}, "items": [{"id": 7}, "last"], "a b": "space", "L": "\u00c4b"}"#;
 
+    fn select(selector: &Selector, data: &[u8]) -> Result<BTreeMap<String, String>, SelectError> {
+        selector.select(data, &Prefix::parse_whole("").unwrap(), FolderRules::Plain)
+    }
+
     fn selected(query: &str) -> Result<String, String> {
         let selector = Selector::from_queries(&[("key", query)]).map_err(|error| error.to_string())?;
-        let keys = selector.select(RECORD).map_err(|error| error.to_string())?;
+        let keys = select(&selector, RECORD).map_err(|error| error.to_string())?;
         Ok(keys["key"].clone())
     }
 
@@ -157,7 +170,8 @@ mod tests {
             (".n.b", "the record has no partition key `key`: a name is looked up in a value that is no object"),
             (
                 ".customer|strftime(\"%Y\")",
-                "the record has no partition key `key`: strftime needs a number, the seconds since 1970",
+                "the record has no partition key `key`: strftime needs a time, such as 2026-12-28T10:30:00Z or the \
+                 seconds or milliseconds since 1970",
             ),
         ] {
             assert_eq!(selected(query), Err(expected.to_owned()), "{query}");
@@ -170,7 +184,7 @@ mod tests {
             (b"{\"a\": \"b\\n\"}", "control characters"),
             (b"[1]", "no object"),
         ] {
-            assert!(selector.select(record).unwrap_err().to_string().contains(reason), "{reason}");
+            assert!(select(&selector, record).unwrap_err().to_string().contains(reason), "{reason}");
         }
     }
 
@@ -179,7 +193,7 @@ mod tests {
         let text = "{customer_id: .customer, year : .ts|strftime(\"%Y\"), \"with space\":(.n), paid}";
         let selector = Selector::parse(text).unwrap();
         assert!(selector.names().eq(["customer_id", "year", "with space", "paid"]));
-        let keys = selector.select(RECORD).unwrap().into_iter().map(|(name, value)| format!("{name}={value}"));
+        let keys = select(&selector, RECORD).unwrap().into_iter().map(|(name, value)| format!("{name}={value}"));
         assert_eq!(keys.collect::<Vec<_>>(), ["customer_id=c1", "paid=true", "with space=42", "year=2019"]);
     }
 
@@ -204,6 +218,29 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_value_stands_in_its_folder_as_the_rules_of_its_plan_say() {
+        let day = r#".v | strftime("%Y/%m/%d")"#;
+        for (before, query, value, former_plain_hive) in [
+            ("k=", ".v", r#""a/b=5% ä""#, ["a/b=5% ä", "a/b=5% ä", "a%2Fb%3D5%25 ä"]),
+            ("k=", ".v", r#""NULL""#, ["NULL", "NULL", "%4EULL"]),
+            ("j=1/", ".v", r#""a/b""#, ["a/b"; 3]),
+            ("k=", ".v", "1.50", ["1.5"; 3]),
+            ("k=", ".v", "99999999999999.99", ["99999999999999.98", "99999999999999.99", "99999999999999.99"]),
+            ("k=", day, "1798416000", ["2026/12/28"; 3]),
+            ("k=", day, "1798416000000", ["refused", "2026/12/28", "2026/12/28"]),
+            ("k=", day, r#""2026-12-28T10:00:00Z""#, ["refused", "2026/12/28", "2026/12/28"]),
+        ] {
+            let prefix = Prefix::parse_whole(&format!("{before}!{{partitionKeyFromQuery:k}}/")).unwrap();
+            let selector = Selector::from_queries(&[("k", query)]).unwrap();
+            let folder = |rules| match selector.select(format!(r#"{{"v": {value}}}"#).as_bytes(), &prefix, rules) {
+                Ok(keys) => keys["k"].clone(),
+                Err(_) => "refused".to_owned(),
+            };
+            assert_eq!([FolderRules::Former, FolderRules::Plain, FolderRules::Hive].map(folder), former_plain_hive);
+        }
+    }
+
     proptest! {
         #[test]
         fn every_text_is_refused_or_selects(
@@ -211,7 +248,7 @@ mod tests {
         ) {
             for text in [format!("{{a: {text}}}"), text] {
                 if let Ok(selector) = Selector::parse(&text) {
-                    let _ = (selector.select(&data), selector.select(RECORD));
+                    let _ = (select(&selector, &data), select(&selector, RECORD));
                 }
             }
         }
@@ -221,7 +258,7 @@ mod tests {
             let pruned = Selector::from_queries(&[("key", &format!(".{name}"))]).unwrap();
             let whole = Selector::from_queries(&[("key", &format!(". | .{name}"))]).unwrap();
             prop_assert!(pruned.members.is_some() && whole.members.is_none());
-            prop_assert_eq!(pruned.select(record.as_bytes()), whole.select(record.as_bytes()));
+            prop_assert_eq!(select(&pruned, record.as_bytes()), select(&whole, record.as_bytes()));
         }
     }
 }

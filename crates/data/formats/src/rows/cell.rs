@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use parquet::data_type::{ByteArray, FixedLenByteArray};
-use serde_json::Value;
 
 use super::Scalar;
 use crate::schema::{ColumnType, SHORT_DECIMAL_DIGITS};
+use crate::value::Json;
 
 /// A value as Parquet has it.
 #[derive(Clone, Debug, PartialEq)]
@@ -27,8 +27,13 @@ impl Cell {
     }
 
     /// The value as a column of this type has it; `None` if it does not fit.
-    pub(super) fn convert(value: &Value, kind: &ColumnType) -> Option<Cell> {
-        Some(match (Scalar::convert(value, kind)?, kind) {
+    pub(super) fn convert(value: Json<'_>, kind: &ColumnType) -> Option<Cell> {
+        Cell::of(Scalar::convert(value, kind)?, kind)
+    }
+
+    /// The cell of a value that was converted to this type.
+    pub(super) fn of(scalar: Scalar<'_>, kind: &ColumnType) -> Option<Cell> {
+        Some(match (scalar, kind) {
             (Scalar::Text(text), _) => Cell::text(text.into_owned()),
             (Scalar::Boolean(is_true), _) => Cell::Boolean(is_true),
             (Scalar::Integer(number), ColumnType::BigInt | ColumnType::Timestamp) => Cell::Int64(number),

@@ -6,16 +6,16 @@ use parquet::data_type::{
 };
 use parquet::errors::Result;
 use parquet::file::writer::SerializedColumnWriter;
-use serde_json::Value;
 
 use super::places::{Levels, Place, Places};
 use super::{Cell, Unfit};
 use crate::schema::ColumnType;
+use crate::value::Json;
 
 /// A column with values of its own.
 #[derive(Debug)]
 pub(crate) struct Leaf {
-    kind: ColumnType,
+    pub(super) kind: ColumnType,
     values: Values,
     pub(super) places: Places,
     /// The number of values before the current record.
@@ -52,7 +52,7 @@ impl Leaf {
     pub(crate) fn new(kind: &ColumnType) -> Leaf {
         let values = match kind {
             ColumnType::Boolean => Values::Boolean(Vec::new()),
-            ColumnType::TinyInt | ColumnType::SmallInt | ColumnType::Int | ColumnType::Date => {
+            ColumnType::TinyInt | ColumnType::SmallInt | ColumnType::Int | ColumnType::Date | ColumnType::Void => {
                 Values::Int32(Vec::new())
             }
             ColumnType::BigInt | ColumnType::Timestamp => Values::Int64(Vec::new()),
@@ -68,7 +68,7 @@ impl Leaf {
     }
 
     /// Adds a value of JSON.
-    pub(super) fn add(&mut self, value: &Value, levels: Levels) -> std::result::Result<(), Unfit> {
+    pub(super) fn add(&mut self, value: Json<'_>, levels: Levels) -> std::result::Result<(), Unfit> {
         if value.is_null() {
             self.places.push(Place::End(levels));
             return Ok(());

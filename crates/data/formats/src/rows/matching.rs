@@ -1,9 +1,12 @@
 //! Which member of a record fills a column.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+
+use crate::schema::folded;
 
 /// How the members of records are found, at every level. These are the settings of the OpenX reader of Hive.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,48 +20,28 @@ pub struct Matching {
     pub members: BTreeMap<String, String>,
 }
 
-/// Finds the member for one column.
-#[derive(Debug)]
-pub(crate) struct Member {
-    pub(super) column: String,
-    name: String,
-    case_sensitive: bool,
-    dots_as_underscores: bool,
-}
-
 impl Matching {
-    pub(super) fn member(&self, column: &str) -> Member {
-        let mapped = self.members.iter().find(|(known, _)| known.to_lowercase() == column.to_lowercase());
-        Member {
-            column: column.to_owned(),
-            name: mapped.map_or(column, |(_, member)| member).to_owned(),
-            case_sensitive: self.case_sensitive,
-            dots_as_underscores: self.dots_as_underscores,
-        }
+    /// The member that the settings name for a column.
+    pub(super) fn mapped(&self, column: &str) -> Option<&str> {
+        self.members.iter().find(|(known, _)| folded(known) == folded(column)).map(|(_, member)| member.as_str())
+    }
+
+    /// A text that is the same for all names that may be [similar](Self::is_similar).
+    pub(super) fn key<'n>(&self, name: &'n str) -> Cow<'n, str> {
+        if self.dots_as_underscores { folded(name).replace('.', "_").into() } else { folded(name) }
+    }
+
+    /// Whether a member stands in for a wanted one with the same key.
+    pub(super) fn is_similar(&self, member: &str, wanted: &str) -> bool {
+        let is_same = |(given, own)| given == own || (given, own) == ('.', '_');
+        !self.case_sensitive || member.chars().zip(wanted.chars()).all(is_same)
     }
 }
 
 /// The member that fills a column by default: the one of exactly its name, or else one whose name differs in case.
 pub fn member<'m>(members: &'m Map<String, Value>, column: &str) -> Option<&'m Value> {
-    members.get(column).or_else(|| Matching::default().member(column).in_record(members))
-}
-
-impl Member {
-    /// Its value. A member of exactly its name comes first.
-    pub(super) fn in_record<'m>(&self, members: &'m Map<String, Value>) -> Option<&'m Value> {
-        let similar = || members.iter().find(|(name, _)| self.is_called(name)).map(|(_, value)| value);
-        members.get(&self.name).or_else(similar)
-    }
-
-    fn is_called(&self, name: &str) -> bool {
-        let (mut given, mut own) = (name.chars(), self.name.chars());
-        let is_same = |given: char, own: char| {
-            given == own
-                || (self.dots_as_underscores && (given, own) == ('.', '_'))
-                || (!self.case_sensitive && given.to_lowercase().eq(own.to_lowercase()))
-        };
-        own.all(|own| given.next().is_some_and(|given| is_same(given, own))) && given.next().is_none()
-    }
+    let similar = || members.iter().find(|(name, _)| folded(name) == folded(column)).map(|(_, value)| value);
+    members.get(column).or_else(similar)
 }
 
 #[cfg(test)]
@@ -70,7 +53,12 @@ mod tests {
     #[test]
     fn case_dots_and_other_names_count_as_the_settings_say() {
         let record = json!({"ID": 1, "id": 2, "Größe": 3, "ÄRA": 4, "a.b": 5, "Timestamp": 6});
-        let found = |matching: &Matching, column| matching.member(column).in_record(record.as_object()?)?.as_i64();
+        let found = |matching: &Matching, column: &str| {
+            let columns = crate::parse_columns(&format!("{column} int")).unwrap();
+            let mut picked = crate::Picked::default();
+            crate::Picker::of_given(&columns, matching).pick(record.to_string().as_bytes(), &mut picked).unwrap();
+            picked.get(0).number()?.parse::<i64>().ok()
+        };
         let columns = ["id", "größe", "ära", "a_b", "ts", "i"];
         let usual = Matching::default();
         assert_eq!(columns.map(|name| found(&usual, name)), [Some(2), Some(3), Some(4), None, None, None]);

@@ -1,14 +1,26 @@
 //! A column with all columns within it.
 
-use serde_json::{Map, Value};
+use serde_json::Deserializer;
+use serde_json::de::StrRead;
 
 use super::places::{Levels, Place, Places};
-use super::{Leaf, Matching, Member, Unfit};
+use super::{Cell, Leaf, Matching, Picked, Picker, Scalar, Unfit};
 use crate::schema::{Column, ColumnType};
+use crate::value::Json;
+
+/// The columns of a file, or of a struct.
+#[derive(Debug)]
+pub(crate) struct Columns {
+    nodes: Vec<(String, Node)>,
+    picker: Picker,
+    /// The values of the current object.
+    values: Picked,
+    is_inferred: bool,
+}
 
 /// A column with all columns within it.
 #[derive(Debug)]
-pub(crate) enum Node {
+enum Node {
     Leaf(Leaf),
     /// With the type of the whole, for errors.
     Nested(Places, Inner, ColumnType),
@@ -16,11 +28,11 @@ pub(crate) enum Node {
 
 /// The columns within a column.
 #[derive(Debug)]
-pub(crate) enum Inner {
+enum Inner {
     Array(Box<Node>),
     /// The keys and the values.
     Map(Box<[Node; 2]>),
-    Struct(Vec<(Member, Node)>),
+    Struct(Columns),
 }
 
 impl Inner {
@@ -28,33 +40,97 @@ impl Inner {
         match self {
             Inner::Array(element) => each(element),
             Inner::Map(pair) => pair.iter_mut().for_each(each),
-            Inner::Struct(columns) => columns.iter_mut().for_each(|(_, column)| each(column)),
+            Inner::Struct(columns) => columns.nodes.iter_mut().for_each(|(_, column)| each(column)),
         }
     }
 }
 
+impl Columns {
+    /// Columns that were given have a `matching`, inferred ones have none.
+    pub(crate) fn new(columns: &[Column], matching: Option<&Matching>) -> Columns {
+        let nodes = columns.iter().map(|column| (column.name.clone(), Node::new(&column.kind, matching))).collect();
+        let picker = match matching {
+            Some(matching) => Picker::of_given(columns, matching),
+            None => Picker::of_columns(columns, columns),
+        };
+        Columns { nodes, picker, values: Picked::default(), is_inferred: matching.is_none() }
+    }
+
+    /// Adds a row for each object of a record, and returns their number. A record that does not fit leaves no trace.
+    pub(crate) fn add_record(&mut self, record: &[u8]) -> Result<usize, Unfit> {
+        let added = self.add_rows(record);
+        self.nodes.iter_mut().for_each(|(_, node)| node.end_record(added.is_ok()));
+        added
+    }
+
+    /// Calls `write` with each column that has values of its own and the places around it, in the order of a file.
+    pub(crate) fn write(&mut self, rows: &[Place], write: &mut dyn FnMut(&mut Leaf, &[Place])) {
+        self.nodes.iter_mut().for_each(|(_, node)| node.write(rows, write));
+    }
+
+    fn add_rows(&mut self, record: &[u8]) -> Result<usize, Unfit> {
+        let mut reader = Deserializer::from_str(std::str::from_utf8(record).map_err(|_| Unfit::of_record(record))?);
+        let mut rows = 0;
+        while rows == 0 || reader.end().is_err() {
+            if !self.pick(&mut reader) {
+                return Err(Unfit::of_record(record));
+            }
+            self.add_picked(Levels::default(), 0)?;
+            rows += 1;
+        }
+        Ok(rows)
+    }
+
+    /// Reads the next object. False if there is none, or if inferred columns would lose one of its members.
+    fn pick(&mut self, reader: &mut Deserializer<StrRead<'_>>) -> bool {
+        // Without `_rest`, the columns were given, or have been widened for all values.
+        let holds = |place: usize, value: Json<'_>| !self.picker.has_rest() || self.nodes[place].1.holds(value);
+        self.values.clear();
+        self.picker.pick_row(reader, &mut self.values, &holds).is_ok_and(|is_complete| is_complete || !self.is_inferred)
+    }
+
+    fn add_picked(&mut self, levels: Levels, lists: i16) -> Result<(), Unfit> {
+        for (place, (name, node)) in self.nodes.iter_mut().enumerate() {
+            node.add(self.values.get(place), levels, lists).map_err(|error| error.within(name))?;
+        }
+        Ok(())
+    }
+
+    fn holds(&self, object: Json<'_>) -> bool {
+        let holds = |place: usize, value: Json<'_>| self.nodes[place].1.holds(value);
+        let mut reader = Deserializer::from_str(object.as_written());
+        self.picker.has_rest() || self.picker.pick_row(&mut reader, &mut Picked::default(), &holds).unwrap_or(false)
+    }
+}
+
 impl Node {
-    fn new(kind: &ColumnType, matching: &Matching) -> Node {
+    fn new(kind: &ColumnType, matching: Option<&Matching>) -> Node {
         let inner = match kind {
             ColumnType::Array(element) => Inner::Array(Node::new(element, matching).into()),
             ColumnType::Map(key, value) => Inner::Map([Node::Leaf(Leaf::new(key)), Node::new(value, matching)].into()),
-            ColumnType::Struct(columns) => Inner::Struct(Node::columns(columns, matching)),
+            ColumnType::Struct(columns) => Inner::Struct(Columns::new(columns, matching)),
             _ => return Node::Leaf(Leaf::new(kind)),
         };
         Node::Nested(Places::default(), inner, kind.clone())
     }
 
-    pub(crate) fn columns(columns: &[Column], matching: &Matching) -> Vec<(Member, Node)> {
-        columns.iter().map(|column| (matching.member(&column.name), Node::new(&column.kind, matching))).collect()
-    }
-
-    /// Adds one row to columns.
-    pub(crate) fn add_row(columns: &mut [(Member, Node)], record: &Map<String, Value>) -> Result<(), Unfit> {
-        Node::add_members(columns, record, Levels::default(), 0)
+    /// Whether an inferred column holds a value as it is.
+    fn holds(&self, value: Json<'_>) -> bool {
+        match self {
+            _ if value.is_null() => true,
+            Node::Leaf(Leaf { kind: ColumnType::String, .. }) => true,
+            Node::Leaf(Leaf { kind: ColumnType::Boolean, .. }) => value.boolean().is_some(),
+            Node::Leaf(leaf) => value.number().is_some_and(|number| leaf.kind.holds_number(number)),
+            Node::Nested(_, Inner::Array(element), _) => {
+                value.elements().is_some_and(|values| values.into_iter().all(|value| element.holds(value)))
+            }
+            Node::Nested(_, Inner::Struct(columns), _) => value.is_object() && columns.holds(value),
+            Node::Nested(_, Inner::Map(_), _) => false,
+        }
     }
 
     /// Keeps what the current record has added, or removes it.
-    pub(crate) fn end_record(&mut self, keeps: bool) {
+    fn end_record(&mut self, keeps: bool) {
         match self {
             Node::Leaf(leaf) => leaf.end_record(keeps),
             Node::Nested(places, inner, _) => {
@@ -64,8 +140,7 @@ impl Node {
         }
     }
 
-    /// Calls `write` with each column that has values of its own and the places around it, in the order of a file.
-    pub(crate) fn write(&mut self, outer: &[Place], write: &mut dyn FnMut(&mut Leaf, &[Place])) {
+    fn write(&mut self, outer: &[Place], write: &mut dyn FnMut(&mut Leaf, &[Place])) {
         match self {
             Node::Leaf(leaf) => write(leaf, outer),
             Node::Nested(places, inner, _) => {
@@ -76,7 +151,7 @@ impl Node {
     }
 
     /// Adds a value, which is within `lists` lists.
-    fn add(&mut self, value: &Value, levels: Levels, lists: i16) -> Result<(), Unfit> {
+    fn add(&mut self, value: Json<'_>, levels: Levels, lists: i16) -> Result<(), Unfit> {
         let (places, inner, kind) = match self {
             Node::Leaf(leaf) => return leaf.add(value, levels),
             Node::Nested(places, inner, kind) => (places, inner, kind),
@@ -87,43 +162,40 @@ impl Node {
             let repetition = if index == 0 { levels.repetition } else { lists + 1 };
             Levels { definition: present.definition + 1, repetition }
         };
-        match (inner, value) {
-            (_, Value::Null) => places.push(Place::End(levels)),
-            (Inner::Array(_), Value::Array(values)) if values.is_empty() => places.push(Place::End(present)),
-            (Inner::Map(_), Value::Object(members)) if members.is_empty() => places.push(Place::End(present)),
-            (Inner::Struct(columns), Value::Object(members)) => {
+        let unfit = || Unfit::of_value(value, kind);
+        match inner {
+            _ if value.is_null() => places.push(Place::End(levels)),
+            Inner::Struct(columns) => {
+                if !columns.pick(&mut Deserializer::from_str(value.as_written())) {
+                    return Err(unfit());
+                }
                 places.push(Place::First);
-                Node::add_members(columns, members, present, lists)?;
+                columns.add_picked(present, lists)?;
             }
-            (Inner::Array(element), Value::Array(values)) => {
+            Inner::Array(element) => {
+                let values = value.elements().ok_or_else(unfit)?;
                 for (index, value) in values.iter().enumerate() {
-                    element.add(value, next_element(index), lists + 1)?;
+                    element.add(*value, next_element(index), lists + 1)?;
+                }
+                if values.is_empty() {
+                    places.push(Place::End(present));
                 }
             }
-            (Inner::Map(pair), Value::Object(members)) => {
-                let [keys, values] = &mut **pair;
-                for (index, (key, value)) in members.iter().enumerate() {
+            Inner::Map(pair) => {
+                let [Node::Leaf(keys), values] = &mut **pair else { unreachable!("a key is not nested") };
+                let entries = Scalar::entries(value, &keys.kind).ok_or_else(unfit)?;
+                let is_empty = entries.is_empty();
+                for (index, (key, value)) in entries.into_iter().enumerate() {
                     let element = next_element(index);
                     // A key is never null, so it has no level of its own.
                     let of_key = Levels { definition: present.definition, ..element };
-                    keys.add(&Value::String(key.clone()), of_key, lists + 1)?;
+                    keys.push(Cell::of(key, &keys.kind).ok_or_else(unfit)?, of_key);
                     values.add(value, element, lists + 1)?;
                 }
+                if is_empty {
+                    places.push(Place::End(present));
+                }
             }
-            (_, value) => return Err(Unfit::of_value(value, kind)),
-        }
-        Ok(())
-    }
-
-    fn add_members(
-        columns: &mut [(Member, Node)],
-        members: &Map<String, Value>,
-        levels: Levels,
-        lists: i16,
-    ) -> Result<(), Unfit> {
-        for (member, column) in columns {
-            let value = member.in_record(members).unwrap_or(&Value::Null);
-            column.add(value, levels, lists).map_err(|error| error.within(&member.column))?;
         }
         Ok(())
     }
@@ -131,7 +203,7 @@ impl Node {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
@@ -154,9 +226,9 @@ mod tests {
         };
         let records: Vec<Value> = (0..500).map(record).collect();
         let texts: Vec<String> = records.iter().map(Value::to_string).collect();
-        let mut columns = Node::columns(&crate::infer(texts.iter().map(String::as_bytes)), &Matching::default());
-        records.iter().for_each(|record| Node::add_row(&mut columns, record.as_object().unwrap()).unwrap());
-        let bytes: usize = columns.iter_mut().map(|(_, column)| memory_bytes(column)).sum();
+        let mut columns = Columns::new(&crate::infer(texts.iter().map(String::as_bytes)), None);
+        texts.iter().for_each(|text| assert_eq!(columns.add_record(text.as_bytes()), Ok(1)));
+        let bytes: usize = columns.nodes.iter_mut().map(|(_, column)| memory_bytes(column)).sum();
         // Four runs a record. Its levels in all columns would take 2,000 bytes.
         assert!(bytes <= 32 * records.len(), "{bytes}");
     }

@@ -1,41 +1,141 @@
 //! Takes some members out of records of JSON, and only skims the others.
 //!
-//! Holds: it finds the same rows and members as a [`ParquetWriter`](crate::ParquetWriter) with the default
-//! [`Matching`](super::Matching).
+//! Holds: deliveries, queries and filters all find their members here. A member of exactly the wanted name comes before
+//! a similar one. The value of a column does not depend on which others are wanted.
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Range;
 
-use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, Visitor};
+use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::Value;
 
-use super::Unfit;
+use super::{Matching, Unfit};
+use crate::schema::{Column, ColumnType, REST, member_names};
+use crate::value::{Json, Name};
 
 /// Finds the members for some columns.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Picker {
-    names: Vec<String>,
-    /// The places in `names`, by the name in lower case.
-    places: BTreeMap<String, usize>,
+    matching: Matching,
+    /// By the [key](Matching::key) of their members.
+    targets: BTreeMap<String, Vec<Target>>,
+    /// The number of values in a row.
+    width: usize,
+    /// The place of the column for the members that fill no other one.
+    rest: Option<usize>,
+}
+
+/// A column.
+#[derive(Clone, Debug)]
+struct Target {
+    member: String,
+    /// Its place in a row; `None` if it is not wanted.
+    place: Option<usize>,
+    /// False if another spelling of its member has a column too.
+    takes_similar: bool,
+}
+
+/// Values of JSON, row after row, in one buffer.
+#[derive(Debug, Default)]
+pub struct Picked {
+    text: String,
+    /// Where each value is in `text`. An empty range stands for null.
+    spans: Vec<Range<usize>>,
+}
+
+impl Picked {
+    /// The value at a place; null after the last one.
+    pub fn get(&self, place: usize) -> Json<'_> {
+        match self.spans.get(place) {
+            Some(span) if span.start < span.end => Json(&self.text[span.clone()]),
+            _ => Json::NULL,
+        }
+    }
+
+    /// Appends a value of a record that is not JSON.
+    pub fn push(&mut self, value: &Value) {
+        self.spans.push(0..0);
+        self.set(self.spans.len() - 1, Json(&serde_json::to_string(value).expect("a value is JSON")));
+    }
+
+    /// Appends nulls, or removes values, until there are so many.
+    pub fn resize(&mut self, count: usize) {
+        self.spans.resize(count, 0..0);
+    }
+
+    /// Removes all values, and keeps the memory.
+    pub fn clear(&mut self) {
+        self.text.clear();
+        self.spans.clear();
+    }
+
+    fn set(&mut self, place: usize, value: Json<'_>) {
+        let start = self.text.len();
+        self.text.push_str(value.as_written());
+        self.spans[place] = start..self.text.len();
+    }
 }
 
 impl Picker {
-    /// A picker for columns whose names differ in more than case.
+    /// A picker for the members of these names.
     pub fn new(names: Vec<String>) -> Picker {
-        Picker { places: names.iter().map(|name| name.to_lowercase()).zip(0..).collect(), names }
+        let mut picker = Picker { width: names.len(), ..Picker::default() };
+        for (place, member) in names.into_iter().enumerate() {
+            picker.add(Target { member, place: Some(place), takes_similar: true });
+        }
+        picker
+    }
+
+    /// A picker for the `wanted` ones among `all` columns of a level. The column `_rest` gets the members without one.
+    pub fn of_columns(all: &[Column], wanted: &[Column]) -> Picker {
+        let places: BTreeMap<&str, usize> = wanted.iter().map(|column| column.name.as_str()).zip(0..).collect();
+        let mut picker = Picker { width: wanted.len(), ..Picker::default() };
+        for (column, member) in all.iter().zip(member_names(all)) {
+            let place = places.get(column.name.as_str()).copied();
+            if column.name == REST && column.kind == ColumnType::String {
+                picker.rest = place;
+            } else {
+                picker.add(Target { member: member.to_owned(), place, takes_similar: true });
+            }
+        }
+        if picker.rest.is_none() {
+            picker.targets.retain(|_, targets| targets.iter().any(|target| target.place.is_some()));
+        }
+        picker.with_distinct_spellings()
+    }
+
+    /// A picker for the columns that the settings of a delivery give.
+    pub(super) fn of_given(columns: &[Column], matching: &Matching) -> Picker {
+        let mut picker = Picker { matching: matching.clone(), width: columns.len(), ..Picker::default() };
+        for (place, member) in member_names(columns).into_iter().enumerate() {
+            let member = matching.mapped(&columns[place].name).unwrap_or(member).to_owned();
+            picker.add(Target { member, place: Some(place), takes_similar: true });
+        }
+        picker.with_distinct_spellings()
+    }
+
+    fn add(&mut self, target: Target) {
+        self.targets.entry(self.matching.key(&target.member).into_owned()).or_default().push(target);
+    }
+
+    fn with_distinct_spellings(mut self) -> Picker {
+        for targets in self.targets.values_mut() {
+            let is_one_member = targets.iter().all(|target| target.member == targets[0].member);
+            targets.iter_mut().for_each(|target| target.takes_similar = is_one_member);
+        }
+        self
     }
 
     /// Appends a value for each column and each object of the record, and returns the number of objects. A member that is
-    /// missing gives null. After an error, `values` is as before.
-    pub fn pick(&self, record: &[u8], values: &mut Vec<Value>) -> Result<usize, Unfit> {
-        let before = values.len();
+    /// missing gives null. After an error, `values` are as before.
+    pub fn pick(&self, record: &[u8], values: &mut Picked) -> Result<usize, Unfit> {
+        let before = values.spans.len();
         let mut reader = serde_json::Deserializer::from_slice(record);
         let mut rows = 0;
         loop {
-            let start = values.len();
-            values.resize(start + self.names.len(), Value::Null);
-            if reader.deserialize_map(Row { picker: self, values: &mut values[start..] }).is_err() {
-                values.truncate(before);
+            if self.pick_row(&mut reader, values, &|_, _| true).is_err() {
+                values.resize(before);
                 return Err(Unfit::of_record(record));
             }
             rows += 1;
@@ -44,56 +144,99 @@ impl Picker {
             }
         }
     }
+
+    /// Appends the values of the next object. A column gets only a value that it `holds`. Returns whether each member is
+    /// in a column, be it `_rest`.
+    pub(super) fn pick_row<'t, D: Deserializer<'t>>(
+        &self,
+        reader: D,
+        values: &mut Picked,
+        holds: &dyn Fn(usize, Json<'_>) -> bool,
+    ) -> Result<bool, D::Error> {
+        let start = values.spans.len();
+        values.resize(start + self.width);
+        reader.deserialize_map(Row { picker: self, values, start, holds, rest: String::new(), is_complete: true })
+    }
+
+    pub(super) fn has_rest(&self) -> bool {
+        self.rest.is_some()
+    }
 }
 
 /// Fills the values of one object.
 struct Row<'r> {
     picker: &'r Picker,
-    values: &'r mut [Value],
+    values: &'r mut Picked,
+    /// The place of its first value.
+    start: usize,
+    holds: &'r dyn Fn(usize, Json<'_>) -> bool,
+    /// The object for `_rest`, without its closing brace.
+    rest: String,
+    is_complete: bool,
 }
 
-impl<'de> Visitor<'de> for Row<'_> {
-    type Value = ();
+impl Row<'_> {
+    /// Returns whether the column takes the value.
+    fn fill(&mut self, target: &Target, value: Json<'_>) -> bool {
+        let Some(place) = target.place else { return true };
+        let holds = (self.holds)(place, value);
+        self.values.set(self.start + place, if holds { value } else { Json::NULL });
+        holds
+    }
+
+    fn takes_similar(&self, target: &Target, name: &str) -> bool {
+        let is_free = target.place.is_none_or(|place| self.values.get(self.start + place).is_null());
+        target.takes_similar && is_free && self.picker.matching.is_similar(name, &target.member)
+    }
+
+    fn leave_over(&mut self, name: &str, value: Json<'_>) {
+        if self.picker.has_rest() && !value.is_null() {
+            let before = if self.rest.is_empty() { "{" } else { "," };
+            self.rest.extend([before, &Value::from(name).to_string(), ":", value.as_written()]);
+        } else {
+            self.is_complete &= value.is_null();
+        }
+    }
+}
+
+impl<'t> Visitor<'t> for Row<'_> {
+    type Value = bool;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("an object")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<(), A::Error> {
-        while let Some(found) = members.next_key_seed(Name(self.picker))? {
-            match found {
-                Some((place, is_exact)) if is_exact || self.values[place].is_null() => {
-                    self.values[place] = members.next_value()?;
-                }
-                _ => drop(members.next_value::<IgnoredAny>()?),
+    fn visit_map<A: MapAccess<'t>>(mut self, mut members: A) -> Result<bool, A::Error> {
+        let picker = self.picker;
+        // The members that wait until those of exact names have their columns.
+        let mut waiting = BTreeMap::new();
+        while let Some(Name(name)) = members.next_key()? {
+            let targets = picker.targets.get(&*picker.matching.key(&name)).map_or(&[][..], Vec::as_slice);
+            if targets.is_empty() && !picker.has_rest() {
+                self.is_complete &= members.next_value::<Option<IgnoredAny>>()?.is_none();
+                continue;
+            }
+            let value = members.next_value()?;
+            let mut is_taken = false;
+            for target in targets.iter().filter(|target| target.member == name) {
+                is_taken |= self.fill(target, value);
+            }
+            if !is_taken || targets.len() > 1 {
+                waiting.insert(name, (value, targets, is_taken));
             }
         }
-        Ok(())
-    }
-}
-
-/// Reads the name of a member as the place of its column, and whether the case is the same.
-struct Name<'p>(&'p Picker);
-
-impl<'de> DeserializeSeed<'de> for Name<'_> {
-    type Value = Option<(usize, bool)>;
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
-        deserializer.deserialize_str(self)
-    }
-}
-
-impl Visitor<'_> for Name<'_> {
-    type Value = Option<(usize, bool)>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a name")
-    }
-
-    fn visit_str<E>(self, name: &str) -> Result<Self::Value, E> {
-        let is_lower = name.bytes().all(|byte| byte.is_ascii() && !byte.is_ascii_uppercase());
-        let place = if is_lower { self.0.places.get(name) } else { self.0.places.get(&name.to_lowercase()) };
-        Ok(place.map(|place| (*place, self.0.names[*place] == name)))
+        for (name, (value, targets, mut is_taken)) in waiting {
+            for target in targets.iter().filter(|target| target.member != name) {
+                is_taken |= self.takes_similar(target, &name) && self.fill(target, value);
+            }
+            if !is_taken {
+                self.leave_over(&name, value);
+            }
+        }
+        if let Some(place) = picker.rest.filter(|_| !self.rest.is_empty()) {
+            self.values.set(self.start + place, Json(&(self.rest + "}")));
+        }
+        Ok(self.is_complete)
     }
 }
 
@@ -104,11 +247,12 @@ mod tests {
     use super::*;
 
     fn picked(record: &str) -> Result<Vec<Value>, String> {
-        let mut values = Vec::new();
+        let mut values = Picked::default();
         let picker = Picker::new(vec!["id".to_owned(), "userName".to_owned()]);
         let rows = picker.pick(record.as_bytes(), &mut values);
-        assert_eq!(values.len(), 2 * rows.clone().unwrap_or(0));
-        rows.map(|_| values).map_err(|unfit| unfit.to_string())
+        assert_eq!(values.spans.len(), 2 * rows.clone().unwrap_or(0));
+        let value = |place| serde_json::from_str(values.get(place).as_written()).unwrap();
+        rows.map(|rows| (0..2 * rows).map(value).collect()).map_err(|unfit| unfit.to_string())
     }
 
     #[test]

@@ -1,19 +1,15 @@
 //! Converts a value of JSON to the type of a column, as generously as the usual readers of Hive.
 //!
-//! A number may come as a text. A time may be RFC 3339, `yyyy-MM-dd HH:mm:ss` in UTC, or a number since 1970, whose size
-//! tells seconds from milliseconds, microseconds and nanoseconds. Digits of a decimal that do not fit behind the point
-//! are rounded.
+//! A number may come as a text, and a time in any [usual spelling](Time).
+//!
+//! Holds: a number is read from its digits. Only a fraction is ever rounded, to the precision of a `decimal`, a `float` or
+//! a `double`. An integer that the type would change does not fit, nor does a number beyond its range.
 
 use std::borrow::Cow;
-
-use jiff::Timestamp;
-use jiff::civil::DateTime;
-use jiff::tz::Offset;
-use serde_json::Value;
+use std::cmp::Ordering;
 
 use crate::schema::ColumnType;
-
-const DAY_SECONDS: i64 = 86_400;
+use crate::value::{Json, Number, Time};
 
 /// The value of a column that is not nested. Only values of the same column have a meaningful order.
 #[derive(Clone, Debug, PartialEq, PartialOrd)]
@@ -32,25 +28,32 @@ pub enum Scalar<'v> {
 
 impl<'v> Scalar<'v> {
     /// A value that is not null, as a column of this type has it; `None` if it does not fit.
-    pub fn convert(value: &'v Value, kind: &ColumnType) -> Option<Scalar<'v>> {
-        Some(match kind {
-            ColumnType::String => Scalar::Text(value.as_str().map_or_else(|| value.to_string().into(), Cow::Borrowed)),
-            ColumnType::Binary => Scalar::Text(value.as_str()?.into()),
-            ColumnType::Boolean => Scalar::Boolean(match value {
-                Value::Bool(is_true) => *is_true,
-                Value::String(text) => text.trim().to_ascii_lowercase().parse().ok()?,
-                _ => return None,
-            }),
-            ColumnType::TinyInt => Scalar::Integer(i8::try_from(integer(value)?).ok()?.into()),
-            ColumnType::SmallInt => Scalar::Integer(i16::try_from(integer(value)?).ok()?.into()),
-            ColumnType::Int => Scalar::Integer(i32::try_from(integer(value)?).ok()?.into()),
-            ColumnType::BigInt => Scalar::Integer(integer(value)?),
-            ColumnType::Float | ColumnType::Double => Scalar::Number(number(value)?),
-            ColumnType::Date => Scalar::Integer(time(value)?.as_second().div_euclid(DAY_SECONDS)),
-            ColumnType::Timestamp => Scalar::Integer(time(value)?.as_microsecond()),
-            ColumnType::Decimal { precision, scale } => Scalar::Decimal(decimal(value, *precision, *scale)?),
-            ColumnType::Array(_) | ColumnType::Map(..) | ColumnType::Struct(_) => return None,
-        })
+    pub fn convert(value: Json<'v>, kind: &ColumnType) -> Option<Scalar<'v>> {
+        match kind {
+            ColumnType::String => value.to_text().map(Scalar::Text),
+            ColumnType::Binary => value.text().map(Scalar::Text),
+            ColumnType::Date => Time::of(value)?.days.map(Scalar::Integer),
+            ColumnType::Timestamp => Some(Scalar::Integer(Time::of(value)?.micros)),
+            _ => parse(value.text().as_deref().map_or(value.as_written(), str::trim), kind),
+        }
+    }
+
+    /// The same for the content of a string.
+    pub fn of_text(text: impl Into<Cow<'v, str>>, kind: &ColumnType) -> Option<Scalar<'v>> {
+        match kind {
+            ColumnType::String | ColumnType::Binary => Some(Scalar::Text(text.into())),
+            _ => parse(text.into().trim(), kind),
+        }
+    }
+
+    /// An object as a map, in the order of its keys. `None` if a name does not fit, or two names are the same key.
+    pub fn entries(object: Json<'v>, key: &ColumnType) -> Option<Vec<(Scalar<'v>, Json<'v>)>> {
+        // NaN is equal to no key, and has no place in their order.
+        let is_key = |key: &Scalar<'_>| !matches!(key, Scalar::Number(number) if number.is_nan());
+        let entry = |(name, value)| Some((Scalar::of_text(name, key).filter(is_key)?, value));
+        let mut entries: Vec<_> = object.members()?.into_iter().map(entry).collect::<Option<_>>()?;
+        entries.sort_by(|(one, _), (other, _)| one.partial_cmp(other).unwrap_or(Ordering::Equal));
+        entries.is_sorted_by(|(one, _), (other, _)| one < other).then_some(entries)
     }
 }
 
@@ -62,80 +65,39 @@ pub fn data_text(data: &[u8]) -> Cow<'_, str> {
     }
 }
 
-fn integer(value: &Value) -> Option<i64> {
-    match value {
-        Value::String(text) => text.trim().parse().ok(),
-        Value::Number(number) => number.as_i64().or_else(|| whole(number.as_f64()?)),
-        _ => None,
-    }
-}
-
-/// Integers that some programs write as `1.0` or `1e3`. Larger ones may have lost digits.
-fn whole(number: f64) -> Option<i64> {
-    (number.fract() == 0.0 && number.abs() < 9e15).then_some(number as i64)
-}
-
-fn number(value: &Value) -> Option<f64> {
-    match value {
-        Value::String(text) => text.trim().parse().ok(),
-        other => other.as_f64(),
-    }
-}
-
-fn time(value: &Value) -> Option<Timestamp> {
-    match value {
-        Value::Number(number) => match number.as_i64() {
-            Some(whole) => since_epoch(whole),
-            None => Timestamp::from_nanosecond((number.as_f64()? * 1e3).round() as i128 * 1_000_000).ok(),
-        },
-        Value::String(text) => {
-            let text = text.trim();
-            let local = || text.parse::<DateTime>().or_else(|_| DateTime::strptime("%Y-%m-%d %H:%M:%S%.f", text));
-            text.parse::<Timestamp>()
-                .ok()
-                .or_else(|| text.parse().ok().and_then(since_epoch))
-                .or_else(|| Offset::UTC.to_timestamp(local().ok()?).ok())
+fn parse(text: &str, kind: &ColumnType) -> Option<Scalar<'static>> {
+    let integer = || text.parse::<i64>().ok().or_else(|| Number::parse(text)?.integer());
+    Some(match kind {
+        ColumnType::Boolean if text.eq_ignore_ascii_case("true") => Scalar::Boolean(true),
+        ColumnType::Boolean if text.eq_ignore_ascii_case("false") => Scalar::Boolean(false),
+        ColumnType::TinyInt => Scalar::Integer(i8::try_from(integer()?).ok()?.into()),
+        ColumnType::SmallInt => Scalar::Integer(i16::try_from(integer()?).ok()?.into()),
+        ColumnType::Int => Scalar::Integer(i32::try_from(integer()?).ok()?.into()),
+        ColumnType::BigInt => Scalar::Integer(integer()?),
+        ColumnType::Float => floating(text, text.parse::<f32>().ok()?.into(), f32::MANTISSA_DIGITS)?,
+        ColumnType::Double => floating(text, text.parse().ok()?, f64::MANTISSA_DIGITS)?,
+        ColumnType::Date => Scalar::Integer(Time::of_text(text)?.days?),
+        ColumnType::Timestamp => Scalar::Integer(Time::of_text(text)?.micros),
+        ColumnType::Decimal { precision, scale } => {
+            let fits = |unscaled: &i128| unscaled.unsigned_abs() < 10u128.pow((*precision).into());
+            Scalar::Decimal(Number::parse(text)?.shifted(*scale).filter(fits)?)
         }
-        _ => None,
-    }
-}
-
-/// Seconds reach the year 5138, and milliseconds begin in 1973.
-fn since_epoch(number: i64) -> Option<Timestamp> {
-    match number.unsigned_abs() {
-        0..100_000_000_000 => Timestamp::from_second(number).ok(),
-        100_000_000_000..100_000_000_000_000 => Timestamp::from_millisecond(number).ok(),
-        100_000_000_000_000..100_000_000_000_000_000 => Timestamp::from_microsecond(number).ok(),
-        _ => Timestamp::from_nanosecond(number.into()).ok(),
-    }
-}
-
-fn decimal(value: &Value, precision: u8, scale: u8) -> Option<i128> {
-    let unscaled = match value {
-        Value::String(text) => unscaled(text.trim(), scale)?,
-        Value::Number(number) if number.is_f64() => unscaled(&number.as_f64()?.to_string(), scale)?,
-        Value::Number(number) => unscaled(&number.to_string(), scale)?,
         _ => return None,
-    };
-    (unscaled.unsigned_abs() < 10u128.pow(precision.into())).then_some(unscaled)
+    })
 }
 
-/// The number without its point, with `scale` digits after it.
-fn unscaled(text: &str, scale: u8) -> Option<i128> {
-    let (is_negative, digits) = match text.strip_prefix('-') {
-        Some(digits) => (true, digits),
-        None => (false, text.strip_prefix('+').unwrap_or(text)),
-    };
-    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    let mut all = whole.bytes().chain(fraction.bytes());
-    if digits.len() > 100 || whole.len() + fraction.len() == 0 || !all.all(|byte| byte.is_ascii_digit()) {
-        return None;
-    }
-    let scale = usize::from(scale);
-    let (kept, dropped) = fraction.split_at(fraction.len().min(scale));
-    let shifted: i128 = format!("0{whole}{kept:0<scale$}").parse().ok()?;
-    let rounded = shifted + i128::from(dropped.as_bytes().first().is_some_and(|digit| *digit >= b'5'));
-    Some(if is_negative { -rounded } else { rounded })
+/// The `nearest` number with so many bits, if it may stand for the text.
+fn floating(text: &str, nearest: f64, mantissa_bits: u32) -> Option<Scalar<'static>> {
+    let is_ordinary = nearest != 0.0 && nearest.abs() < (1_u64 << mantissa_bits) as f64;
+    let fits = is_ordinary
+        || match Number::parse(text) {
+            Some(number) if nearest == 0.0 => number.sign() == 0,
+            Some(number) if number.is_written_as_integer() => number.is_spelling_of(nearest),
+            Some(_) => nearest.is_finite(),
+            // `NaN` or `Infinity`.
+            None => !text.bytes().any(|byte| byte.is_ascii_digit()),
+        };
+    fits.then_some(Scalar::Number(nearest))
 }
 
 #[cfg(test)]
@@ -145,8 +107,8 @@ mod tests {
     use super::*;
     use crate::rows::Cell;
 
-    fn converted(value: Value, kind: &str) -> Option<Cell> {
-        Cell::convert(&value, &kind.parse().unwrap())
+    fn converted(value: impl ToString, kind: &str) -> Option<Cell> {
+        Cell::convert(Json::parse(&value.to_string()).unwrap(), &kind.parse().unwrap())
     }
 
     #[test]
@@ -201,5 +163,30 @@ mod tests {
         }
         let long = converted(json!("-12345678901234567890.5"), "decimal(30,1)");
         assert_eq!(long, Some(Cell::Fixed((-123_456_789_012_345_678_905_i128).to_be_bytes().to_vec().into())));
+    }
+
+    #[test]
+    fn numbers_are_read_from_their_text() {
+        assert_eq!(converted("94.95886283158103", "double"), Some(Cell::Double(94.95886283158103)));
+        assert_eq!(converted("99999999999999.99", "decimal(18,2)"), Some(Cell::Int64(9_999_999_999_999_999)));
+        assert_eq!(converted(r#""1.5E+2""#, "decimal(5,2)"), Some(Cell::Int64(15_000)));
+        assert_eq!(converted("9007199254740993.0", "bigint"), Some(Cell::Int64(9_007_199_254_740_993)));
+        assert_eq!(converted("18446744073709551616.10", "string"), Some(Cell::text("18446744073709551616.10".into())));
+    }
+
+    #[test]
+    fn a_number_that_would_become_another_one_does_not_fit() {
+        for (number, kind) in [
+            ("1.0000000000000000001", "bigint"),
+            ("9007199254740993", "double"),
+            ("16777217", "float"),
+            ("1e39", "float"),
+            ("1e-60", "float"),
+            (r#""1e400""#, "double"),
+            ("1e99999999999", "double"),
+        ] {
+            assert_eq!(converted(number, kind), None, "{number}");
+        }
+        assert_eq!(Scalar::entries(Json(r#"{"1": 1, "01": 2}"#), &ColumnType::Int), None);
     }
 }

@@ -1,9 +1,9 @@
 //! Why a record does not fit a schema.
 
-use serde_json::Value;
 use thalweg_types::visible;
 
 use crate::schema::ColumnType;
+use crate::value::{Json, Members};
 
 /// Characters of a value that an error repeats.
 const SHOWN_CHARS: usize = 64;
@@ -32,49 +32,66 @@ pub enum Unfit {
         expected: String,
         /// The value, cut to 64 characters.
         found: String,
+        /// See [`Unfit::number_type`].
+        number_type: Option<ColumnType>,
     },
+    /// The columns were inferred from other records.
+    #[error("the record has a member for which no column was inferred")]
+    NoColumn,
 }
 
 impl Unfit {
     /// The error for a value that does not fit a type.
-    pub fn of_value(value: &Value, kind: &ColumnType) -> Unfit {
-        let shown = |text: String| text.chars().take(SHOWN_CHARS).collect();
-        Unfit::Value { column: String::new(), expected: shown(kind.to_string()), found: shown(value.to_string()) }
+    pub fn of_value(value: Json<'_>, kind: &ColumnType) -> Unfit {
+        let shown = |text: &str| text.chars().take(SHOWN_CHARS).collect();
+        Unfit::Value {
+            column: String::new(),
+            expected: shown(&kind.to_string()),
+            found: shown(value.as_written()),
+            number_type: value.number().filter(|_| kind.is_numeric()).and_then(ColumnType::of_number),
+        }
     }
 
-    /// The error for a record that is not a sequence of JSON objects.
+    /// If a number did not fit a column of numbers, the narrowest type that holds it.
+    pub fn number_type(&self) -> Option<&ColumnType> {
+        if let Unfit::Value { number_type, .. } = self { number_type.as_ref() } else { None }
+    }
+
+    /// The error for a record whose members could not be picked.
     pub(crate) fn of_record(record: &[u8]) -> Unfit {
-        let mut values = serde_json::Deserializer::from_slice(record).into_iter::<Value>();
-        let found = match values.find(|value| !value.as_ref().is_ok_and(Value::is_object)) {
-            Some(Err(error)) => return Unfit::NotJson { reason: error.to_string() },
-            Some(Ok(Value::Null)) => "null",
-            Some(Ok(Value::Bool(_))) => "a boolean",
-            Some(Ok(Value::Number(_))) => "a number",
-            Some(Ok(Value::String(_))) => "a text",
-            Some(Ok(_)) => "an array",
-            None => "empty",
+        let not_json = |error: serde_json::Error| Unfit::NotJson { reason: error.to_string() };
+        let fault = |value: serde_json::Result<Json<'_>>| {
+            let found = match value {
+                Err(error) => return Some(not_json(error)),
+                Ok(value) if value.is_object() => {
+                    return serde_json::from_str::<Members<'_>>(value.as_written()).err().map(not_json);
+                }
+                Ok(value) if value.is_null() => "null",
+                Ok(value) if value.is_array() => "an array",
+                Ok(value) if value.boolean().is_some() => "a boolean",
+                Ok(value) if value.number().is_some() => "a number",
+                Ok(_) => "a text",
+            };
+            Some(Unfit::NoObject { found })
         };
-        Unfit::NoObject { found }
+        let otherwise =
+            if record.trim_ascii().is_empty() { Unfit::NoObject { found: "empty" } } else { Unfit::NoColumn };
+        serde_json::Deserializer::from_slice(record).into_iter().find_map(fault).unwrap_or(otherwise)
     }
 
     /// The word for it that Amazon Data Firehose has in error outputs.
     pub fn code(&self) -> &'static str {
         match self {
             Unfit::NotJson { .. } => "DataFormatConversion.ParseError",
-            Unfit::NoObject { .. } | Unfit::Value { .. } => "DataFormatConversion.MalformedData",
+            Unfit::NoObject { .. } | Unfit::Value { .. } | Unfit::NoColumn => "DataFormatConversion.MalformedData",
         }
     }
 
     /// The same error, seen from the column around it.
-    pub fn within(self, outer: &str) -> Unfit {
-        match self {
-            Unfit::Value { column, expected, found } if column.is_empty() => {
-                Unfit::Value { column: outer.to_owned(), expected, found }
-            }
-            Unfit::Value { column, expected, found } => {
-                Unfit::Value { column: format!("{outer}.{column}"), expected, found }
-            }
-            other => other,
+    pub fn within(mut self, outer: &str) -> Unfit {
+        if let Unfit::Value { column, .. } = &mut self {
+            *column = if column.is_empty() { outer.to_owned() } else { format!("{outer}.{column}") };
         }
+        self
     }
 }

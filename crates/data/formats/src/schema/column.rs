@@ -52,6 +52,8 @@ pub enum ColumnType {
     Map(Box<ColumnType>, Box<ColumnType>),
     /// Columns within a column.
     Struct(Vec<Column>),
+    /// Only nulls: the elements of arrays that have had no other value. Readers unify it with any type.
+    Void,
 }
 
 impl ColumnType {

@@ -43,17 +43,36 @@ impl fmt::Display for ColumnType {
             ColumnType::BigInt => "bigint",
             ColumnType::Float => "float",
             ColumnType::Double => "double",
+            ColumnType::Void => "void",
             ColumnType::Date => "date",
             ColumnType::Timestamp => "timestamp",
             ColumnType::Decimal { precision, scale } => return write!(f, "decimal({precision},{scale})"),
             ColumnType::Array(element) => return write!(f, "array<{element}>"),
             ColumnType::Map(key, value) => return write!(f, "map<{key},{value}>"),
             ColumnType::Struct(columns) => {
-                let columns: Vec<_> = columns.iter().map(|column| format!("{}:{}", column.name, column.kind)).collect();
+                let columns: Vec<_> =
+                    columns.iter().map(|column| format!("{}:{}", quoted(&column.name), column.kind)).collect();
                 return write!(f, "struct<{}>", columns.join(","));
             }
         })
     }
+}
+
+/// The name of a column within a struct, in backticks if it could not be read without them.
+fn quoted(name: &str) -> String {
+    let is_plain = name == name.trim() && !name.contains([':', '<', '>', ',', '(', ')', '`']);
+    if is_plain { name.to_owned() } else { format!("`{}`", name.replace('`', "``")) }
+}
+
+/// Reads a name in backticks, in which a backtick is doubled.
+fn unquoted(rest: &mut &str) -> Option<String> {
+    let mut parts = Vec::new();
+    *rest = rest.trim_start();
+    while let Some((part, after)) = rest.strip_prefix('`').and_then(|inside| inside.split_once('`')) {
+        parts.push(part);
+        *rest = after;
+    }
+    (!parts.is_empty()).then(|| parts.join("`"))
 }
 
 fn read(rest: &mut &str, depth: usize) -> Result<ColumnType, SchemaError> {
@@ -77,6 +96,7 @@ fn read(rest: &mut &str, depth: usize) -> Result<ColumnType, SchemaError> {
         "bigint" => ColumnType::BigInt,
         "float" => ColumnType::Float,
         "double" => ColumnType::Double,
+        "void" if depth > 0 => ColumnType::Void,
         "date" => ColumnType::Date,
         "timestamp" => ColumnType::Timestamp,
         "decimal" => {
@@ -115,9 +135,7 @@ fn read(rest: &mut &str, depth: usize) -> Result<ColumnType, SchemaError> {
 
 fn column(rest: &mut &str, depth: usize) -> Result<Column, SchemaError> {
     let begin = *rest;
-    let name = until(rest, &[':', '<', '>', ','])
-        .trim_matches(|letter: char| letter == '`' || letter.is_whitespace())
-        .to_owned();
+    let name = unquoted(rest).unwrap_or_else(|| until(rest, &[':', '<', '>', ',']).to_owned());
     if name.is_empty() || !skip(rest, ':') {
         return Err(refused(begin));
     }

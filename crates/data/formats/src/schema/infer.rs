@@ -1,119 +1,117 @@
-//! Finds columns that fit given records.
+//! Finds columns that hold given records.
 //!
+//! ```text
+//!   records ──► seen: what each member has been ──► choose: widens the columns so far, and adds others
+//! ```
 //! Texts stay texts, also if they look like times: a later record may have another text.
+//!
+//! Holds: every record of JSON objects fits the columns that were widened for it, whatever they were before. So the
+//! records of a file do not depend on which other records a delivery has seen.
 
-use std::collections::BTreeMap;
-
-use serde_json::{Deserializer, Value};
-
-use super::{Column, ColumnType};
-
-/// Values that are nested deeper become JSON in a text.
-const DEPTH_MAX: usize = 8;
-
-/// The columns of these records, in the order of their names. Where records differ, the type fits all of them: a column
-/// with integers and other numbers is a double, one with numbers and texts a string. What is no JSON object is ignored.
-pub fn infer<'r>(records: impl IntoIterator<Item = &'r [u8]>) -> Vec<Column> {
-    let mut seen = Seen::Null;
-    for record in records {
-        let values = Deserializer::from_slice(record).into_iter::<Value>().map_while(Result::ok);
-        seen = values.filter(Value::is_object).fold(seen, |seen, value| seen.and(Seen::of(&value, 0)));
-    }
-    match seen {
-        Seen::Object(members) => columns(members),
-        _ => Vec::new(),
-    }
-}
-
-/// What the values of a column have in common.
-enum Seen {
-    Null,
-    Boolean,
-    Integer,
-    Number,
-    Array(Box<Seen>),
-    /// By their names in lower case, with the first way in which they were written.
-    Object(BTreeMap<String, (String, Seen)>),
-    Text,
-}
-
-impl Seen {
-    fn of(value: &Value, depth: usize) -> Seen {
-        match value {
-            Value::Null => Seen::Null,
-            Value::Bool(_) => Seen::Boolean,
-            Value::Number(number) if number.is_i64() => Seen::Integer,
-            Value::Number(_) => Seen::Number,
-            Value::Array(values) if depth < DEPTH_MAX => {
-                let element = values.iter().fold(Seen::Null, |seen, value| seen.and(Seen::of(value, depth + 1)));
-                Seen::Array(element.into())
-            }
-            Value::Object(members) if depth < DEPTH_MAX => {
-                let mut columns = BTreeMap::new();
-                for (name, value) in members.iter().filter(|(name, _)| !name.is_empty()) {
-                    add(&mut columns, name.clone(), Seen::of(value, depth + 1));
-                }
-                Seen::Object(columns)
-            }
-            _ => Seen::Text,
-        }
-    }
-
-    fn and(self, other: Seen) -> Seen {
-        match (self, other) {
-            (Seen::Null, seen) | (seen, Seen::Null) => seen,
-            (Seen::Boolean, Seen::Boolean) => Seen::Boolean,
-            (Seen::Integer, Seen::Integer) => Seen::Integer,
-            (Seen::Integer | Seen::Number, Seen::Integer | Seen::Number) => Seen::Number,
-            (Seen::Array(one), Seen::Array(other)) => Seen::Array(one.and(*other).into()),
-            (Seen::Object(mut columns), Seen::Object(others)) => {
-                others.into_values().for_each(|(name, seen)| add(&mut columns, name, seen));
-                Seen::Object(columns)
-            }
-            _ => Seen::Text,
-        }
-    }
-
-    fn into_type(self) -> ColumnType {
-        match self {
-            Seen::Boolean => ColumnType::Boolean,
-            Seen::Integer => ColumnType::BigInt,
-            Seen::Number => ColumnType::Double,
-            Seen::Array(element) => ColumnType::Array(element.into_type().into()),
-            Seen::Object(members) if !members.is_empty() => ColumnType::Struct(columns(members)),
-            _ => ColumnType::String,
-        }
-    }
-}
-
-fn add(columns: &mut BTreeMap<String, (String, Seen)>, name: String, seen: Seen) {
-    let (_, before) = columns.entry(name.to_lowercase()).or_insert((name, Seen::Null));
-    *before = std::mem::replace(before, Seen::Null).and(seen);
-}
-
-fn columns(members: BTreeMap<String, (String, Seen)>) -> Vec<Column> {
-    members.into_values().map(|(name, seen)| Column { name, kind: seen.into_type() }).collect()
-}
-
+mod choose;
 #[cfg(test)]
-mod tests {
-    use super::*;
+mod infer_test;
+mod seen;
 
-    #[test]
-    fn a_type_fits_all_records() {
-        let records = [
-            r#"{"id": 1, "total": 2, "tags": [], "paid": true, "at": "2026-01-01", "x": null, "items": [{"a": 1}]}"#,
-            "no json",
-            "[1]",
-            r#"{"Id": 2, "total": 2.5, "tags": ["a"], "paid": "yes", "items": [{"b": {}}, null]} {"more": {"c": 1}}"#,
-        ];
-        let columns = infer(records.map(str::as_bytes));
-        let text = ColumnType::Struct(columns).to_string();
-        assert_eq!(
-            text,
-            "struct<at:string,id:bigint,items:array<struct<a:bigint,b:string>>,more:struct<c:bigint>,paid:string,\
-             tags:array<string>,total:double,x:string>"
-        );
-        assert_eq!(infer([&b"1"[..]]), []);
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Deserializer;
+
+use super::naming::folded;
+use super::{Column, RecordColumn, Schema};
+use crate::value::Members;
+use choose::Purpose;
+use seen::{NAMES_MAX, Objects};
+
+/// With more names, rare ones are forgotten, so that the next record has room for its own.
+const FORGET_ABOVE_NAMES: usize = NAMES_MAX / 4 * 3;
+/// Levels with so many names are the first to forget some.
+const WIDE_NAMES: usize = 128;
+
+/// The place of a column at each level.
+type ColumnPath = Vec<usize>;
+
+/// What records have shown of their members so far.
+#[derive(Clone, Debug, Default)]
+pub struct Inference {
+    records: Objects,
+    name_count: usize,
+}
+
+/// The inferred columns of the files that a delivery has written.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeptColumns {
+    columns: Vec<Column>,
+    /// The columns that have had an integer that no double holds.
+    large_integers: BTreeSet<ColumnPath>,
+}
+
+/// The columns of these records, for a query. See [`Inference::columns`].
+pub fn infer<'r>(records: impl IntoIterator<Item = &'r [u8]>) -> Vec<Column> {
+    Inference::of(records).columns()
+}
+
+/// The columns of a query with types that also hold these records, followed by those of further members.
+pub fn widen_columns<'r>(columns: &[Column], records: impl IntoIterator<Item = &'r [u8]>) -> Vec<Column> {
+    let known = KeptColumns { columns: columns.to_vec(), ..KeptColumns::default() };
+    choose::widened(known, &Inference::of(records).records, Purpose::Query).columns
+}
+
+impl Inference {
+    /// What these records show.
+    pub fn of<'r>(records: impl IntoIterator<Item = &'r [u8]>) -> Inference {
+        let mut inference = Inference::default();
+        records.into_iter().for_each(|record| inference.add(record));
+        inference
+    }
+
+    /// Notes a record. One that is no sequence of JSON objects is ignored.
+    pub fn add(&mut self, record: &[u8]) {
+        let Ok(text) = std::str::from_utf8(record) else { return };
+        let objects: Result<Vec<Members<'_>>, _> = Deserializer::from_str(text).into_iter().collect();
+        for members in objects.unwrap_or_default() {
+            self.records.add(members, 0, &mut self.name_count);
+            if self.name_count > FORGET_ABOVE_NAMES {
+                self.forget_rare_names();
+            }
+        }
+    }
+
+    /// The columns for a query, in the order of their names. Where records differ, the type holds all values: a column
+    /// with integers and other numbers is a double or a decimal, one with numbers and texts a string.
+    pub fn columns(&self) -> Vec<Column> {
+        choose::widened(KeptColumns::default(), &self.records, Purpose::Query).columns
+    }
+
+    /// The columns for files with these records, after files with the `kept` ones. If the files have got a record column
+    /// of the name of a kept one, they are another table, and begin anew.
+    pub fn widen(&self, kept: &KeptColumns, record_columns: &[RecordColumn]) -> KeptColumns {
+        let collides = |column: &Column| record_columns.iter().any(|own| own.name() == folded(&column.name));
+        let kept = if kept.columns.iter().any(collides) { KeptColumns::default() } else { kept.clone() };
+        choose::widened(kept, &self.records, Purpose::Files(record_columns))
+    }
+
+    /// An inferred schema without the columns that these records leave empty.
+    pub fn filled(&self, schema: &Schema) -> Schema {
+        let columns = choose::filled(&schema.columns, &self.records);
+        Schema { columns, record_columns: schema.record_columns.clone(), is_inferred: true }
+    }
+
+    fn forget_rare_names(&mut self) {
+        let mut count_max = 1;
+        while self.name_count > NAMES_MAX / 2 {
+            self.records.forget(count_max, WIDE_NAMES / count_max as usize);
+            self.name_count = self.records.name_count();
+            count_max *= 2;
+        }
+    }
+}
+
+impl KeptColumns {
+    /// The schema of the next files, with the record columns for which these were [widened](Inference::widen).
+    pub fn schema(&self, record_columns: &[RecordColumn]) -> Schema {
+        let columns = if self.columns.is_empty() { vec![choose::rest()] } else { self.columns.clone() };
+        Schema { columns, record_columns: record_columns.to_vec(), is_inferred: true }
     }
 }

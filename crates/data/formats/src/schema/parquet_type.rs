@@ -42,6 +42,7 @@ fn field_with(name: &str, kind: &ColumnType, repetition: Repetition) -> Result<T
         ColumnType::Boolean => (Physical::BOOLEAN, None),
         ColumnType::TinyInt => (Physical::INT32, Some(LogicalType::integer(8, true))),
         ColumnType::SmallInt => (Physical::INT32, Some(LogicalType::integer(16, true))),
+        ColumnType::Void => (Physical::INT32, Some(LogicalType::Unknown)),
         ColumnType::Int => (Physical::INT32, None),
         ColumnType::BigInt => (Physical::INT64, None),
         ColumnType::Float => (Physical::FLOAT, None),

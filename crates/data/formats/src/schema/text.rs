@@ -146,9 +146,11 @@ impl<'t> Reader<'t> {
     /// Skips up to the bracket that closes the next one, or to the end.
     fn skip_brackets(&mut self) {
         let mut depth = 0_usize;
+        let mut is_quoted = false;
         let is_closed = |letter| {
-            depth += usize::from(matches!(letter, '<' | '('));
-            depth -= usize::from(matches!(letter, '>' | ')'));
+            is_quoted ^= letter == '`';
+            depth += usize::from(!is_quoted && matches!(letter, '<' | '('));
+            depth -= usize::from(!is_quoted && matches!(letter, '>' | ')'));
             depth == 0 && letter != ' '
         };
         self.rest = self.rest.find(is_closed).map_or("", |end| &self.rest[end + 1..]);
@@ -254,7 +256,8 @@ mod tests {
         #[test]
         fn a_column_may_have_any_name(names in prop::collection::vec(r"create|table|comment|not|\PC{1,6}", 1..4)) {
             let kind = ColumnType::Decimal { precision: 5, scale: 2 };
-            let columns: Vec<_> = names.into_iter().map(|name| Column { name, kind: kind.clone() }).collect();
+            let mut columns: Vec<_> = names.into_iter().map(|name| Column { name, kind: kind.clone() }).collect();
+            columns[0].kind = ColumnType::Struct(columns.clone());
             prop_assert_eq!(parse_columns(&format_columns(&columns)), Ok(columns));
         }
     }

@@ -1,0 +1,11 @@
+//! The values in records, read from their text.
+
+mod json;
+mod number;
+mod time;
+
+pub use json::Json;
+pub use number::Number;
+
+pub(crate) use json::{Members, Name};
+pub(crate) use time::Time;
