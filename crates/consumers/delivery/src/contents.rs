@@ -7,19 +7,20 @@
 //! prefix gives for its own time and values, however long it has waited.
 
 mod parts;
+mod table;
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use thalweg_client::{ConsumedRecord, HashRange, SequenceNumber, UserRecord};
-use thalweg_formats::{Format, ObjectRecord, ObjectWriter, ParquetWriter, Selector};
+use thalweg_formats::{FolderRules, Format, ObjectRecord, ObjectWriter, ParquetWriter, Selector};
 use thalweg_memory::Loan;
 use thalweg_types::UnixMillis;
 
 use crate::definition::{Definition, Names};
 use crate::failed::{Cause, Failed};
 use crate::function::{Verdict, Verdicts, record_id};
-use crate::layout;
+use crate::layout::{self, TableColumns};
 use crate::naming::{Naming, Values};
 use crate::storage::Object;
 use parts::Parts;
@@ -39,6 +40,7 @@ pub(crate) struct Contents {
     definition: Definition,
     /// `None` if the records go to a service.
     folders: Option<Folders>,
+    columns: TableColumns,
     /// The records for a service.
     unsorted: Vec<UserRecord>,
     failed: Vec<Failed>,
@@ -85,6 +87,7 @@ impl Contents {
         });
         let (definition, unsorted, failed) = (definition.clone(), Vec::new(), Vec::new());
         Contents {
+            columns: TableColumns::given(definition.table_columns().unwrap_or_default(), &definition.table),
             definition,
             folders,
             unsorted,
@@ -262,7 +265,7 @@ impl Contents {
         }
         let format = self.definition.format.format();
         let may_compress = folders.count < COMPRESSORS_MAX;
-        let filling = match folders.object_of(&record, keys) {
+        let filling = match folders.object_of(&record, keys, self.definition.folders) {
             Ok(filling) => filling,
             Err(message) => {
                 self.memory_bytes += kept_bytes;
@@ -292,7 +295,6 @@ impl Contents {
     /// The finished objects, and the records that belong into none.
     pub(crate) fn into_objects(self, naming: &Naming) -> (Vec<Object>, Vec<Failed>) {
         let (definition, mut objects, mut failed) = (self.definition, Vec::new(), self.failed);
-        let columns = definition.table_columns().unwrap_or_default();
         for (period, fillings) in self.folders.map(|folders| folders.objects).unwrap_or_default() {
             for (values, Filling { oldest, writer, kept }) in fillings {
                 let content = match definition.format.format() {
@@ -304,7 +306,7 @@ impl Contents {
                         writer.finish()
                     }
                     None => {
-                        let (content, unfit) = layout::table(kept, &columns, &definition);
+                        let (content, unfit) = layout::table(kept, &self.columns, &definition);
                         failed.extend(unfit);
                         if content.is_empty() {
                             continue;
@@ -323,17 +325,15 @@ impl Contents {
 
 impl Folders {
     /// The object to which a record belongs, or why it belongs to none.
-    fn object_of(&mut self, record: &UserRecord, keys: &Values) -> Result<&mut Filling, String> {
-        let selected = self
-            .selector
-            .as_ref()
-            .map(|selector| selector.select(&record.data, &self.names.records, Default::default()));
+    fn object_of(&mut self, record: &UserRecord, keys: &Values, rules: FolderRules) -> Result<&mut Filling, String> {
+        let selected = self.selector.as_ref().map(|selector| selector.select(&record.data, &self.names.records, rules));
         let mut values = selected.transpose().map_err(|error| error.to_string())?.unwrap_or_default();
         values.retain(|name, _| self.names.records.partition_keys().any(|used| used == name));
         for name in self.names.records.partition_keys() {
             if !values.contains_key(name) {
                 let lacking = || format!("the function has given no usable `{name}` in `metadata.partitionKeys`");
-                values.insert(name.to_owned(), keys.get(name).ok_or_else(lacking)?.clone());
+                let value = keys.get(name).ok_or_else(lacking)?.clone();
+                values.insert(name.to_owned(), rules.in_prefix(&self.names.records, name, value));
             }
         }
         let second = Some(record.arrived.0 / 1_000);

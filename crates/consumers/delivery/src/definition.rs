@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use thalweg_catalog::FeatureLevel;
 use thalweg_egress::{BucketName, StorageApi};
 use thalweg_formats::{
-    Column, Compression, ParquetWriter, Prefix, PrefixError, PrefixKind, SchemaError, Selector, SelectorError, Unpack,
+    Column, Compression, FolderRules, ParquetWriter, Prefix, PrefixError, PrefixKind, SchemaError, Selector,
+    SelectorError, Unpack,
 };
 use thalweg_types::{trim_invisible, visible};
 
@@ -82,6 +83,9 @@ pub struct Definition {
     pub time_zone: String,
     /// Values in records that the prefix uses, by name.
     pub partition_by: BTreeMap<String, String>,
+    /// How those values stand in names. No user sets it: each plan notes the rules with which it was begun.
+    #[serde(skip_serializing_if = "is_default")]
+    pub folders: FolderRules,
     /// Replaces the ending of names; empty for that of the compression.
     pub extension: String,
     /// How much longer than retention records stay if the delivery is behind.
@@ -117,6 +121,7 @@ impl Default for Definition {
             errors: String::new(),
             time_zone: String::new(),
             partition_by: BTreeMap::new(),
+            folders: FolderRules::default(),
             extension: String::new(),
             hold_ms: 0,
             aws: None,
@@ -363,6 +368,16 @@ impl Definition {
             true => Ok(changed),
             false => Err(DefinitionError::OfAws(delivery.to_owned())),
         }
+    }
+
+    /// The settings for a plan that any node with this feature level may have to complete.
+    pub(crate) fn for_plan(self, level: FeatureLevel) -> Definition {
+        let folders = match &self.aws {
+            _ if level < FeatureLevel::MANAGED_JOBS => FolderRules::Former,
+            Some(_) => FolderRules::Plain,
+            None => FolderRules::Hive,
+        };
+        Definition { folders, aws: None, ..self }
     }
 
     /// The columns of tables; none if the records tell them.

@@ -8,8 +8,8 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use thalweg_client::UserRecord;
 use thalweg_formats::{
-    ChoiceError, Column, Compression, Format, Matching, ObjectRecord, ParquetCompression, ParquetOptions,
-    ParquetWriter, RecordColumn, Schema, SchemaError, infer,
+    ChoiceError, Column, Compression, Format, Inference, KeptColumns, Matching, ObjectRecord, ParquetCompression,
+    ParquetOptions, ParquetWriter, RecordColumn, Schema, SchemaError,
 };
 
 use crate::definition::{Definition, SIZE_BYTES_MAX};
@@ -18,6 +18,8 @@ use crate::failed::{Cause, Failed};
 /// The least bytes of a page and of a row group. Each of them has a header, and a file has at most 32,767 row groups.
 const PAGE_BYTES_MIN: u64 = 64 * 1024;
 const ROW_GROUP_BYTES_MIN: u64 = 1024 * 1024;
+/// Most inferred columns of all objects of a plan together. Each takes some hundred bytes of memory, even if it is empty.
+const PLAN_COLUMNS_MAX: usize = 16_000;
 
 /// How records stand in an object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -140,7 +142,11 @@ pub struct TableOptions {
 
 impl TableOptions {
     pub(crate) fn schema(&self, columns: Vec<Column>) -> Result<Schema, SchemaError> {
-        Schema::new(columns, if self.only_columns { &[] } else { &RecordColumn::ALL })
+        Schema::new(columns, self.record_columns())
+    }
+
+    pub(crate) fn record_columns(&self) -> &'static [RecordColumn] {
+        if self.only_columns { &[] } else { &RecordColumn::ALL }
     }
 
     fn parquet(&self, compression: Compression) -> ParquetOptions {
@@ -160,24 +166,45 @@ impl TableOptions {
     }
 }
 
-/// Makes a table of records. Without columns, they are those that the records have. Returns the records that do not fit too.
+/// The columns of the objects of one plan.
+pub(crate) enum TableColumns {
+    /// The same for all.
+    Same(Schema),
+    /// Those of an inferred schema that the records of an object fill.
+    Filled(Schema),
+    /// Those of its own records, as in a preview.
+    Own,
+}
+
+impl TableColumns {
+    /// The columns of checked settings, which may give none.
+    pub(crate) fn given(columns: Vec<Column>, options: &TableOptions) -> TableColumns {
+        options.schema(columns).map_or(TableColumns::Own, TableColumns::Same)
+    }
+
+    /// The columns that were inferred for so many objects.
+    pub(crate) fn inferred(schema: Schema, objects: usize) -> TableColumns {
+        let is_large = schema.column_count() * objects > PLAN_COLUMNS_MAX;
+        if is_large { TableColumns::Filled(schema) } else { TableColumns::Same(schema) }
+    }
+
+    fn schema(&self, records: &[UserRecord], record_columns: &[RecordColumn]) -> Schema {
+        let inference = || Inference::of(records.iter().map(|record| record.data.as_ref()));
+        match self {
+            TableColumns::Same(schema) => schema.clone(),
+            TableColumns::Filled(schema) => inference().filled(schema),
+            TableColumns::Own => inference().widen(&KeptColumns::default(), record_columns).schema(record_columns),
+        }
+    }
+}
+
+/// Makes a table of records. Returns those that do not fit too.
 pub(crate) fn table(
     records: Vec<UserRecord>,
-    columns: &[Column],
+    columns: &TableColumns,
     definition: &Definition,
 ) -> (Vec<Bytes>, Vec<Failed>) {
-    let columns = match columns {
-        [] => infer(records.iter().map(|record| record.data.as_ref())),
-        given => given.to_vec(),
-    };
-    let schema = match definition.table.schema(columns) {
-        Ok(schema) => schema,
-        Err(error) => {
-            let message = error.to_string();
-            let failed = |record| Failed::new(record, Cause::Format, message.clone());
-            return (Vec::new(), records.into_iter().map(failed).collect());
-        }
-    };
+    let schema = columns.schema(&records, definition.table.record_columns());
     let options = definition.table.parquet(definition.compression);
     let (mut writer, mut failed) = (ParquetWriter::new(&schema, options), Vec::new());
     for record in records {

@@ -11,6 +11,7 @@
 //! Read in this order: [`definition`], [`plan`], [`read`], [`contents`], [`naming`], [`commit`], [`work`], [`service`].
 //! [`function`] lets a Lambda function change the records on their way, and [`sending`] brings them to services.
 
+mod columns;
 mod commit;
 mod compute;
 mod contents;

@@ -24,6 +24,7 @@ use thalweg_types::{Clock, ReaderCounts, Tally};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
+use crate::columns::ColumnStore;
 use crate::contents::Contents;
 use crate::definition::{Definition, Destination};
 use crate::function::Transformer;
@@ -154,8 +155,10 @@ impl DeliveryApi {
         let found = self.jobs.find(name).await?;
         let definition: Definition = serde_json::from_str(&found.job.definition)
             .map_err(|error| WireError::new(Reason::Internal, error.to_string()))?;
+        let definition = definition.for_plan(self.catalog.borrow().feature_level());
         let failed = |error: TargetError| WireError::new(Reason::Unavailable, error.to_string());
         let target = Target::of(&definition, &self.catalog.borrow().clone(), &self.outside, None).map_err(failed)?;
+        let target = target.with_columns_of(ColumnStore { catalog: self.catalog.clone(), change: self.change.clone() });
         let function = Transformer::of(&definition, (name, &found.stream.name), &self.functions);
         let source = Source { client: &self.client, stream: &found.stream, created_at: found.group.created_at };
         // The creator of the delivery gets the records, whichever key asks for the retry.
@@ -172,6 +175,7 @@ impl DeliveryApi {
 
     async fn preview(&self, request: PreviewDeliveryRequest) -> Result<PreviewDeliveryResponse, WireError> {
         let (definition, name) = (self.definition(request.settings).await?, stream_name(&request.stream_name)?);
+        let definition = definition.for_plan(self.catalog.borrow().feature_level());
         let stream = self.jobs.stream(&name).await?;
         let unread = |error: thalweg_client::ReadError| WireError::new(Reason::Unavailable, error.to_string());
         let (reader, now) = (Reader { client: &self.client, stream: &stream }, self.clock.now());

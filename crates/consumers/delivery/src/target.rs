@@ -8,6 +8,7 @@ use thalweg_catalog::{Catalog, OutgoingSettings, Place};
 use thalweg_egress::{BucketName, CallerError, Outgoing, PlaceError, S3Access, origin};
 use thalweg_memory::{Loan, Recalled};
 
+use crate::columns::{ColumnStore, ColumnsError};
 use crate::compute::compute;
 use crate::contents::Contents;
 use crate::counts::Written;
@@ -59,6 +60,8 @@ pub(crate) enum TargetError {
     Place(#[from] PlaceError),
     #[error(transparent)]
     Recalled(#[from] Recalled),
+    #[error(transparent)]
+    Columns(#[from] ColumnsError),
     #[error("the cluster has no place `{0}`: create it with `thalweg admin place put {0}`")]
     NoPlace(String),
     #[error("the role or the profile of the place `{0}` is only for S3: give the service a place with its own key")]
@@ -107,6 +110,8 @@ pub(crate) struct Target {
     pub(crate) errors: Option<Arc<dyn Storage>>,
     uploaded: Arc<Unfinished<Uploaded>>,
     silence: Silence,
+    /// Without it, each object has the columns of its own records.
+    columns: Option<ColumnStore>,
 }
 
 impl Meaning {
@@ -235,12 +240,25 @@ impl Target {
             Some(errors) => errors.storage(outside)?,
             None => None,
         };
-        Ok(Target { meanings, storage, service, errors, uploaded: Arc::default(), silence: Silence::default() })
+        Ok(Target {
+            meanings,
+            storage,
+            service,
+            errors,
+            uploaded: Arc::default(),
+            silence: Silence::default(),
+            columns: None,
+        })
     }
 
     /// Lets `silence` count its overdue calls.
     pub(crate) fn watched_by(self, silence: &Silence) -> Target {
         Target { silence: silence.clone(), ..self }
+    }
+
+    /// Lets its tables have the columns that their delivery keeps.
+    pub(crate) fn with_columns_of(self, store: ColumnStore) -> Target {
+        Target { columns: Some(store), ..self }
     }
 
     /// Awaits a write to the storage. A write to a folder goes on after a recall, because its thread keeps the memory anyway.
@@ -318,6 +336,9 @@ impl Target {
     ) -> Result<Vec<Failed>, TargetError> {
         let loan = contents.loan();
         let Some(service) = &self.service else {
+            if let Some(store) = &self.columns {
+                contents = contents.with_kept_columns(store, &naming.delivery).await?;
+            }
             let names = naming.clone();
             let (objects, failed) = compute(move || contents.into_objects(&names)).await;
             let storage = self.storage.as_deref().ok_or(TargetError::NoFolder)?;

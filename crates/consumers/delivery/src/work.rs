@@ -16,10 +16,12 @@ use thalweg_consumer_groups::{HeldShard, NodeMember, Progress, WaitingRecords};
 use thalweg_jobs::Work;
 use thalweg_lambda::Dispatcher;
 use thalweg_memory::{Borrower, Lender, Share};
+use thalweg_node_handles::ChangeCatalog;
 use thalweg_types::{Backoff, Clock, ShardId, UnixMillis};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::columns::ColumnStore;
 use crate::commit::{CommitError, Committer};
 use crate::contents::{COMPRESSOR_BYTES, Contents};
 use crate::counts::DeliveryCounts;
@@ -50,6 +52,7 @@ pub struct Deliver(Arc<Parts>);
 struct Parts {
     client: Client,
     catalog: watch::Receiver<Arc<Catalog>>,
+    columns: ColumnStore,
     clock: Arc<dyn Clock>,
     outside: Outside,
     functions: Dispatcher,
@@ -63,6 +66,7 @@ impl Deliver {
     pub fn new(
         client: Client,
         catalog: watch::Receiver<Arc<Catalog>>,
+        change: ChangeCatalog,
         clock: Arc<dyn Clock>,
         (outside, functions): (Outside, Dispatcher),
         memory: Share,
@@ -70,7 +74,18 @@ impl Deliver {
     ) -> Deliver {
         let random = Mutex::new(StdRng::seed_from_u64(seed));
         let memory = Lender::new(memory);
-        Deliver(Arc::new(Parts { client, catalog, clock, outside, functions, random, counts: Arc::default(), memory }))
+        let columns = ColumnStore { catalog: catalog.clone(), change };
+        Deliver(Arc::new(Parts {
+            client,
+            catalog,
+            columns,
+            clock,
+            outside,
+            functions,
+            random,
+            counts: Arc::default(),
+            memory,
+        }))
     }
 
     /// What this node has delivered.
@@ -228,7 +243,7 @@ impl Delivering {
         let Some(job) = job else { return Ok(PAUSES.longest) };
         let definition = serde_json::from_str(&job.definition)
             .map_err(|error| TargetError::Unreadable(error.to_string()))
-            .map(|definition: Definition| Definition { aws: None, ..definition })?;
+            .map(|definition: Definition| definition.for_plan(self.parts.catalog.borrow().feature_level()))?;
         let round = Round { stream, job, name: self.member.job_name(), definition };
         self.complete_notes(&round, outcome).await;
         self.member.give_back().await;
@@ -281,6 +296,7 @@ impl Delivering {
     fn target_of(&self, definition: &Definition) -> Result<Target, TargetError> {
         let (catalog, open) = (self.parts.catalog.borrow().clone(), self.target.lock().take());
         let target = Target::of(definition, &catalog, &self.parts.outside, open)?.watched_by(&self.silence);
+        let target = target.with_columns_of(self.parts.columns.clone());
         *self.target.lock() = Some(target.clone());
         Ok(target)
     }

@@ -11,7 +11,8 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
     let (catalog, clock) = (core.controller().catalog(), core.clock());
     let called = (outside.clone(), parts.functions.clone());
     let memory = core.host().memory().share(Purpose::Deliveries).clone();
-    let deliver = Deliver::new(client.clone(), catalog, clock, called, memory, *seed);
+    let change = parts.consumer_groups.node.change.clone();
+    let deliver = Deliver::new(client.clone(), catalog, change, clock, called, memory, *seed);
     Front::default()
         .service(delivery_service(parts.consumer_groups.clone(), outside.clone(), parts.functions.clone()))
         .metrics(Some("delivery"), DeliveryMetrics { counts: deliver.counts(), image: core.image() })

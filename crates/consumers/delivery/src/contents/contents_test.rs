@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
+use thalweg_catalog::FeatureLevel;
 use thalweg_egress::bucket::as_typed;
 use thalweg_memory::{Lender, Share};
 
@@ -38,6 +39,21 @@ fn a_backlog_is_sorted_into_the_folders_of_the_times_at_which_it_arrived() {
     let folders: Vec<_> =
         objects.iter().map(|(name, text)| (name.rsplit_once('/').unwrap().0, text.as_str())).collect();
     assert_eq!(folders, [("orders/1970/01/01/00", "a\nb\nd\n"), ("orders/1970/01/02/01", "c\n")]);
+}
+
+#[test]
+fn a_slash_is_escaped_unless_firehose_or_an_older_node_names_the_object() {
+    let native = to("s3://lake/a=!{partitionKeyFromQuery:a}/");
+    let of_firehose = Definition { aws: Some(serde_json::json!({})), ..native.clone() };
+    for (planned, folder) in [
+        (native.clone().for_plan(FeatureLevel::MANAGED_JOBS), "a=x%2Fy/"),
+        (native.for_plan(FeatureLevel::JOBS), "a=x/y/"),
+        (of_firehose.for_plan(FeatureLevel::MANAGED_JOBS), "a=x/y/"),
+    ] {
+        let noted = serde_json::from_str(&serde_json::to_string(&planned).unwrap()).unwrap();
+        let (name, _) = stored(&noted, vec![record(1, 0, &json("x/y", "1"))]).0.pop_first().unwrap();
+        assert!(name.starts_with(folder), "{name}");
+    }
 }
 
 #[test]

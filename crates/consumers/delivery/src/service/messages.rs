@@ -50,6 +50,7 @@ pub(super) fn from_message(settings: DeliverySettings) -> Result<Definition, Wir
         errors: settings.errors,
         time_zone: settings.time_zone,
         partition_by: settings.partition_by.into_iter().collect::<BTreeMap<_, _>>(),
+        folders: default.folders,
         extension: settings.extension,
         hold_ms: settings.hold_ms,
         aws: aws.map_err(|error| invalid(format!("`aws` is no JSON: {error}")))?,
