@@ -35,7 +35,7 @@ pub use parquet_writer::{ParquetCompression, ParquetOptions, ParquetWriter};
 pub use partition::{FolderRules, SelectError, Selector, SelectorError, partition_value};
 pub use rows::{Matching, Picked, Picker, Scalar, Unfit, data_text, member};
 pub use schema::{
-    Column, ColumnType, Inference, KeptColumns, RecordColumn, Schema, SchemaError, format_columns, infer,
-    merge_columns, parse_columns, widen_columns,
+    Column, ColumnType, Inference, KeptColumns, Numbers, REST, RecordColumn, Schema, SchemaError, column_name,
+    format_columns, infer, parse_columns, widen_columns,
 };
 pub use value::{Json, Number};

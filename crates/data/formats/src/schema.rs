@@ -15,9 +15,10 @@ pub use column::{Column, ColumnType, RecordColumn};
 pub use error::SchemaError;
 pub use infer::{Inference, KeptColumns, infer, widen_columns};
 pub use text::{format_columns, parse_columns};
-pub use widen::merge_columns;
+pub use widen::Numbers;
 
-pub(crate) use naming::{REST, folded, member_names};
+pub use naming::{REST, column_name};
+pub(crate) use naming::{folded, member_names};
 pub(crate) use parquet_type::{SHORT_DECIMAL_DIGITS, message};
 
 /// Every column keeps memory of its own, also one within another.

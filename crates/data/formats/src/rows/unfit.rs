@@ -32,8 +32,6 @@ pub enum Unfit {
         expected: String,
         /// The value, cut to 64 characters.
         found: String,
-        /// See [`Unfit::number_type`].
-        number_type: Option<ColumnType>,
     },
     /// The columns were inferred from other records.
     #[error("the record has a member for which no column was inferred")]
@@ -44,17 +42,7 @@ impl Unfit {
     /// The error for a value that does not fit a type.
     pub fn of_value(value: Json<'_>, kind: &ColumnType) -> Unfit {
         let shown = |text: &str| text.chars().take(SHOWN_CHARS).collect();
-        Unfit::Value {
-            column: String::new(),
-            expected: shown(&kind.to_string()),
-            found: shown(value.as_written()),
-            number_type: value.number().filter(|_| kind.is_numeric()).and_then(ColumnType::of_number),
-        }
-    }
-
-    /// If a number did not fit a column of numbers, the narrowest type that holds it.
-    pub fn number_type(&self) -> Option<&ColumnType> {
-        if let Unfit::Value { number_type, .. } = self { number_type.as_ref() } else { None }
+        Unfit::Value { column: String::new(), expected: shown(&kind.to_string()), found: shown(value.as_written()) }
     }
 
     /// The error for a record whose members could not be picked.

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use super::Column;
 
 /// The column with the members that no other column of its level holds, as a JSON object.
-pub(crate) const REST: &str = "_rest";
+pub const REST: &str = "_rest";
 /// The columns that every table of SQL has. Those of a delivery are among them.
 pub(super) const TABLE_NAMES: [&str; 6] = ["_time", "_key", "_shard", "_seq", "_data", "_error"];
 const BEFORE_NUMBER: &str = "__";
@@ -23,7 +23,7 @@ pub(crate) fn folded(name: &str) -> Cow<'_, str> {
 }
 
 /// The name for the column of a member. `is_taken` gets names in lower case.
-pub(super) fn column_name(member: &str, is_taken: impl Fn(&str) -> bool) -> String {
+pub fn column_name(member: &str, is_taken: impl Fn(&str) -> bool) -> String {
     let numbered = (2_u32..).map(|number| format!("{member}{BEFORE_NUMBER}{number}"));
     let is_free = |name: &String| !name.is_empty() && folded(name) != REST && !is_taken(&folded(name));
     std::iter::once(member.to_owned()).chain(numbered).find(is_free).expect("a level has few names")

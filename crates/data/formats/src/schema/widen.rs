@@ -16,7 +16,7 @@ const BIGINT_DIGITS: u64 = 19;
 
 /// What a type needs in order to hold some numbers.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Numbers {
+pub struct Numbers {
     are_bigints: bool,
     pub(super) are_doubles: bool,
     whole_digits: u64,
@@ -24,7 +24,8 @@ pub(super) struct Numbers {
 }
 
 impl Numbers {
-    pub(super) fn of(text: &str) -> Option<Numbers> {
+    /// One number; `None` if the text is none.
+    pub fn of(text: &str) -> Option<Numbers> {
         let number = Number::parse(text)?;
         Some(Numbers {
             are_bigints: number.is_written_as_integer() && number.integer().is_some(),
@@ -51,7 +52,8 @@ impl Numbers {
         })
     }
 
-    pub(super) fn and(self, other: Numbers) -> Numbers {
+    /// These numbers and the other ones.
+    pub fn and(self, other: Numbers) -> Numbers {
         Numbers {
             are_bigints: self.are_bigints && other.are_bigints,
             are_doubles: self.are_doubles && other.are_doubles,
@@ -60,7 +62,8 @@ impl Numbers {
         }
     }
 
-    pub(super) fn narrowest_type(self) -> ColumnType {
+    /// The first of `bigint`, `double`, `decimal` and `string` that holds them.
+    pub fn narrowest_type(self) -> ColumnType {
         match self.whole_digits + self.scale {
             _ if self.are_bigints => ColumnType::BigInt,
             _ if self.are_doubles => ColumnType::Double,
@@ -71,11 +74,6 @@ impl Numbers {
 }
 
 impl ColumnType {
-    /// The narrowest of `bigint`, `double`, `decimal` and `string` that holds a number; `None` if the text is none.
-    pub fn of_number(text: &str) -> Option<ColumnType> {
-        Numbers::of(text).map(Numbers::narrowest_type)
-    }
-
     /// Whether a column of this type holds a number without rounding it.
     pub fn holds_number(&self, text: &str) -> bool {
         Number::parse(text).is_some_and(|number| match *self {
@@ -113,14 +111,10 @@ impl ColumnType {
             },
         }
     }
-
-    pub(crate) fn is_numeric(&self) -> bool {
-        Numbers::of_type(self).is_some()
-    }
 }
 
 /// Adds a column, or [widens](ColumnType::widened) the one of its name.
-pub fn merge_columns(columns: &mut Vec<Column>, other: Column) {
+fn merge_columns(columns: &mut Vec<Column>, other: Column) {
     let name = folded(&other.name).into_owned();
     match columns.iter_mut().find(|column| folded(&column.name) == name) {
         Some(column) => column.kind = column.kind.widened(&other.kind),
