@@ -66,7 +66,7 @@ impl Runner {
         }
         for statement in statements {
             let began = Instant::now();
-            let mut query = match self.waiting(|| "planning".to_owned(), self.session.run(statement.clone())).await {
+            let mut query = match self.waiting(self.session.run(statement.clone())).await {
                 Err(SqlError::TooLarge { bytes, .. }) if std::io::stdin().is_terminal() => {
                     let question = format!(
                         "The query would read about {}; a condition on _time reads less. Type yes to go on: ",
@@ -74,7 +74,7 @@ impl Runner {
                     );
                     // On a thread of its own, so that Ctrl-C is noticed meanwhile.
                     tokio::task::spawn_blocking(move || confirm::by_word("read it", &question, "yes", false)).await??;
-                    self.session.run_unlimited(statement).await?
+                    self.waiting(self.session.run_unlimited(statement)).await?
                 }
                 started => started?,
             };
@@ -88,19 +88,20 @@ impl Runner {
         Ok(())
     }
 
-    async fn waiting<T>(&self, doing: impl Fn() -> String, work: impl Future<Output = T>) -> T {
+    async fn waiting<T>(&self, work: impl Future<Output = T>) -> T {
+        let doing = || match self.session.figures() {
+            Figures { bytes: 0, .. } => "working".to_owned(),
+            read => format!("read {} of about {}", human::bytes(read.bytes), human::bytes(read.planned_bytes)),
+        };
         let text = || match self.client.connection_trouble() {
             Some(trouble) => Some(format!("{}: {trouble}; trying again", doing())),
-            None => std::io::stderr().is_terminal().then(&doing),
+            None => std::io::stderr().is_terminal().then(doing),
         };
         progress::with_progress(text, work).await
     }
 
     async fn next(&self, query: &mut Query) -> Result<Option<output::RecordBatch>, SqlError> {
-        let figures = query.figures();
-        let doing =
-            || format!("read {} of about {}", human::bytes(figures().bytes), human::bytes(figures().planned_bytes));
-        self.waiting(doing, query.next()).await
+        self.waiting(query.next()).await
     }
 
     async fn print_table(&self, query: &mut Query) -> anyhow::Result<()> {
@@ -148,13 +149,7 @@ impl Runner {
     }
 
     fn tell_about(&self, figures: &Figures, began: Instant) {
-        if let Some(reason) = &figures.unfit_reason {
-            let rows = figures.unfit_rows;
-            tell(&format!(
-                "rows that do not fit and have nulls: {rows}, as in: {}; _error has each reason",
-                visible(reason)
-            ));
-        }
+        figures.notices().iter().for_each(|notice| tell(notice));
         if self.tells_figures {
             let (seconds, Figures { records, bytes, .. }) = (began.elapsed().as_secs_f64(), figures);
             tell(&format!("read {records} records, {bytes} bytes, in {seconds:.3} s"));

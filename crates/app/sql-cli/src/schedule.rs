@@ -131,6 +131,9 @@ fn object(stored: &Stored) -> Value {
         "expired_windows": progress.expired_windows,
         "rows": progress.rows,
         "unfit_rows": progress.unfit_rows,
+        "late_rows": progress.missed.late_rows,
+        "early_rows": progress.missed.early_rows,
+        "untimed_rows": progress.missed.untimed_rows,
     })
 }
 
@@ -149,7 +152,13 @@ async fn describe(cluster: &Connection, stored: &Stored, format: Format) -> anyh
         ("next window ends", human::instant(progress.end)),
         ("rows", progress.rows.to_string()),
     ];
-    facts.extend((progress.unfit_rows > 0).then(|| ("rows that did not fit", progress.unfit_rows.to_string())));
+    let counts = [
+        ("rows that did not fit", progress.unfit_rows),
+        ("rows that came too late", progress.missed.late_rows),
+        ("rows that came too early", progress.missed.early_rows),
+        ("rows without a time", progress.missed.untimed_rows),
+    ];
+    facts.extend(counts.into_iter().filter(|(_, count)| *count > 0).map(|(name, count)| (name, count.to_string())));
     let health = cluster.health_of(ReaderKind::Schedule, &schedule.name).await;
     facts.extend(health::facts(health.as_ref(), false));
     let mut object = object(stored);

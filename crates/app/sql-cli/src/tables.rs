@@ -24,7 +24,7 @@ pub(super) async fn definitions(
         tables.entry(stream.clone()).or_default().columns = Some(columns);
     }
     for stream in &args.csv {
-        tables.entry(stream.clone()).or_default().format = RecordFormat::Csv { separator: None };
+        tables.entry(stream.clone()).or_default().format = RecordFormat::Csv { separator: None, head: None };
     }
     Ok(tables)
 }
@@ -39,13 +39,13 @@ async fn of_schema(given: &str, client: &Client) -> anyhow::Result<TableDefiniti
         Some("avsc") => {
             return Ok(TableDefinition {
                 format: RecordFormat::Avro { schema: text_file::read(file)? },
-                columns: None,
+                ..TableDefinition::default()
             });
         }
         Some("proto") => {
             text_file::read(file)?;
             let format = RecordFormat::of_proto_file(file, message).map_err(|error| refuse(error.to_string()))?;
-            return Ok(TableDefinition { format, columns: None });
+            return Ok(TableDefinition { format, ..TableDefinition::default() });
         }
         None if !file.exists() => {
             let stored =
@@ -59,5 +59,5 @@ async fn of_schema(given: &str, client: &Client) -> anyhow::Result<TableDefiniti
         _ => text_file::read(file)?,
     };
     let columns = parse_columns(&text).map_err(|error| refuse(error.to_string()))?;
-    Ok(TableDefinition { format: RecordFormat::Json, columns: Some(columns) })
+    Ok(TableDefinition { format: RecordFormat::Json, columns: Some(columns), widens: None })
 }

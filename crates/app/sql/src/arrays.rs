@@ -9,7 +9,10 @@ use datafusion::arrow::array::{
 use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Fields, TimeUnit};
+use thalweg_client::UnixMillis;
 use thalweg_formats::{Column, ColumnType, Json, Picked, Picker, Scalar, Unfit};
+
+use crate::widening::{self, Needs};
 
 /// All times are instants, and are shown in UTC.
 pub(crate) const UTC: &str = "+00:00";
@@ -18,6 +21,47 @@ const BY_ITS_TYPE: &str = "the array is made for its type";
 
 /// A value, and the row that it belongs to.
 pub(crate) type Placed<'v> = (usize, Json<'v>);
+
+/// What the conversion of a batch finds beside its values.
+#[derive(Debug)]
+pub(crate) struct Remarks {
+    /// For each row, why it does not fit.
+    pub(crate) reasons: Vec<Option<String>>,
+    /// The columns that are too narrow, if they may widen.
+    pub(crate) needs: Needs,
+    widens: bool,
+    /// The column that is being converted.
+    path: Vec<String>,
+}
+
+impl Remarks {
+    pub(crate) fn new(reasons: Vec<Option<String>>, widens: bool) -> Remarks {
+        Remarks { reasons, needs: Needs::new(), widens, path: Vec::new() }
+    }
+
+    /// Converts a column, or a member of the present one.
+    pub(crate) fn within<T>(&mut self, name: &str, convert: impl FnOnce(&mut Remarks) -> T) -> T {
+        self.path.push(name.to_owned());
+        let converted = convert(self);
+        self.path.pop();
+        converted
+    }
+
+    fn note_unfit(&mut self, row: usize, value: Json<'_>, kind: &ColumnType) {
+        self.reasons[row].get_or_insert_with(|| Unfit::of_value(value, kind).within(&self.path.join(".")).to_string());
+    }
+
+    fn note_need(&mut self, values: &[Placed<'_>]) {
+        if let Some(numbers) = widening::numbers(values.iter().map(|(_, value)| *value)) {
+            widening::add(&mut self.needs, self.path.iter().map(|name| name.to_lowercase()).collect(), numbers);
+        }
+    }
+}
+
+/// The millisecond of a timestamp; 0 before 1970.
+pub(crate) fn millis(micros: i64) -> UnixMillis {
+    UnixMillis(u64::try_from(micros).unwrap_or(0) / 1_000)
+}
 
 pub(crate) fn field(column: &Column) -> Field {
     Field::new(column.name.to_lowercase(), data_type(&column.kind), true)
@@ -44,9 +88,13 @@ pub(crate) fn data_type(kind: &ColumnType) -> DataType {
     }
 }
 
-/// The reverse of [`data_type`], for the objects of a delivery.
 pub(crate) fn column(field: &Field) -> Column {
-    let kind = match field.data_type() {
+    Column { name: field.name().clone(), kind: kind(field.data_type()) }
+}
+
+/// The reverse of [`data_type`], for the objects of a delivery.
+pub(crate) fn kind(of: &DataType) -> ColumnType {
+    match of {
         DataType::Timestamp(..) => ColumnType::Timestamp,
         DataType::Decimal128(precision, scale) => {
             ColumnType::Decimal { precision: *precision, scale: scale.cast_unsigned() }
@@ -64,11 +112,10 @@ pub(crate) fn column(field: &Field) -> Column {
             let kinds = [Binary, Boolean, TinyInt, SmallInt, Int, BigInt, Float, Double, Date, Void];
             kinds.into_iter().find(|kind| data_type(kind) == *simple).unwrap_or(ColumnType::String)
         }
-    };
-    Column { name: field.name().clone(), kind }
+    }
 }
 
-fn element_field(element: &ColumnType) -> FieldRef {
+pub(crate) fn element_field(element: &ColumnType) -> FieldRef {
     Arc::new(Field::new_list_field(data_type(element), true))
 }
 
@@ -80,41 +127,47 @@ fn entry_field(key: &ColumnType, value: &ColumnType) -> FieldRef {
     Arc::new(Field::new("entries", DataType::Struct(entry_fields(key, value)), false))
 }
 
-/// The array of these values. One that does not fit becomes null, and `unfit` is called with its row.
-pub(crate) fn array(values: &[Placed<'_>], kind: &ColumnType, unfit: &mut dyn FnMut(usize, Unfit)) -> ArrayRef {
+/// The array of these values. One that does not fit becomes null.
+pub(crate) fn array(values: &[Placed<'_>], kind: &ColumnType, remarks: &mut Remarks) -> ArrayRef {
     match kind {
-        ColumnType::Struct(columns) => structs(values, kind, columns, unfit),
+        ColumnType::Struct(columns) => structs(values, kind, columns, remarks),
         ColumnType::Array(element) => {
-            let (lists, nulls) = shaped(values, kind, Json::elements, unfit);
+            let (lists, nulls) = shaped(values, kind, Json::elements, remarks);
             let offsets = OffsetBuffer::from_lengths(lists.iter().map(|(_, list)| list.as_ref().map_or(0, Vec::len)));
             let elements = lists.iter().flat_map(|(row, list)| list.iter().flatten().map(|value| (*row, *value)));
-            let elements = array(&elements.collect::<Vec<_>>(), element, unfit);
+            let elements = array(&elements.collect::<Vec<_>>(), element, remarks);
             Arc::new(ListArray::new(element_field(element), offsets, elements, nulls))
         }
-        ColumnType::Map(key, value) => map(values, kind, (key, value), unfit),
+        ColumnType::Map(key, value) => map(values, kind, (key, value), remarks),
         _ => {
-            let (scalars, _) = shaped(values, kind, |value| Scalar::convert(value, kind), unfit);
+            let widens = remarks.widens;
+            let mut is_too_narrow = false;
+            let convert = |value| {
+                let scalar = Scalar::convert(value, kind);
+                is_too_narrow |=
+                    widens && (scalar.is_none() || widening::may_round(value, kind)) && widening::exceeds(value, kind);
+                scalar
+            };
+            let (scalars, _) = shaped(values, kind, convert, remarks);
+            if is_too_narrow {
+                remarks.note_need(values);
+            }
             simple(scalars.into_iter().map(|(_, scalar)| scalar), kind)
         }
     }
 }
 
-fn structs(
-    values: &[Placed<'_>],
-    kind: &ColumnType,
-    columns: &[Column],
-    unfit: &mut dyn FnMut(usize, Unfit),
-) -> ArrayRef {
+fn structs(values: &[Placed<'_>], kind: &ColumnType, columns: &[Column], remarks: &mut Remarks) -> ArrayRef {
     let picker = Picker::of_columns(columns, columns);
     let mut members = Picked::default();
     let mut starts = (0..).map(|object| object * columns.len());
     let pick =
         |value: Json<'_>| picker.pick(value.as_written().as_bytes(), &mut members).ok().and_then(|_| starts.next());
-    let (objects, nulls) = shaped(values, kind, pick, unfit);
+    let (objects, nulls) = shaped(values, kind, pick, remarks);
     let child = |(place, column): (usize, &Column)| {
         let member = |start: usize| members.get(start + place);
         let values: Vec<_> = objects.iter().map(|(row, start)| (*row, start.map_or(Json::NULL, member))).collect();
-        array(&values, &column.kind, &mut |row, why| unfit(row, why.within(&column.name)))
+        remarks.within(&column.name, |remarks| array(&values, &column.kind, remarks))
     };
     let children = columns.iter().enumerate().map(child).collect();
     let fields = columns.iter().map(field).collect();
@@ -126,12 +179,12 @@ fn shaped<'v, T>(
     values: &[Placed<'v>],
     kind: &ColumnType,
     mut shape: impl FnMut(Json<'v>) -> Option<T>,
-    unfit: &mut dyn FnMut(usize, Unfit),
+    remarks: &mut Remarks,
 ) -> (Vec<(usize, Option<T>)>, Option<NullBuffer>) {
     let of = |(row, value): &Placed<'v>| {
         let found = if value.is_null() { None } else { shape(*value) };
         if found.is_none() && !value.is_null() {
-            unfit(*row, Unfit::of_value(*value, kind));
+            remarks.note_unfit(*row, *value, kind);
         }
         (*row, found)
     };
@@ -144,13 +197,13 @@ fn map(
     values: &[Placed<'_>],
     kind: &ColumnType,
     (key, value): (&ColumnType, &ColumnType),
-    unfit: &mut dyn FnMut(usize, Unfit),
+    remarks: &mut Remarks,
 ) -> ArrayRef {
-    let (maps, nulls) = shaped(values, kind, |object| Scalar::entries(object, key), unfit);
+    let (maps, nulls) = shaped(values, kind, |object| Scalar::entries(object, key), remarks);
     let offsets = OffsetBuffer::from_lengths(maps.iter().map(|(_, map)| map.as_ref().map_or(0, Vec::len)));
     let pairs = maps.into_iter().flat_map(|(row, map)| map.into_iter().flatten().map(move |pair| (row, pair)));
     let (keys, members): (Vec<_>, Vec<_>) = pairs.map(|(row, (key, member))| (Some(key), (row, member))).unzip();
-    let children = vec![simple(keys.into_iter(), key), array(&members, value, unfit)];
+    let children = vec![simple(keys.into_iter(), key), array(&members, value, remarks)];
     let entries = StructArray::new(entry_fields(key, value), children, None);
     Arc::new(MapArray::new(entry_field(key, value), offsets, entries, nulls, false))
 }

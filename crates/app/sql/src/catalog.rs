@@ -14,7 +14,7 @@ use thalweg_types::visible;
 use tokio::time::Instant;
 
 use crate::SqlError;
-use crate::history::Archive;
+use crate::history::{Archive, Surveyed};
 use crate::log::Log;
 use crate::session::Context;
 use crate::statement::Statement;
@@ -22,6 +22,8 @@ use crate::table::StreamTable;
 
 /// How long the columns of a table count for statements that describe all tables. Other statements take a new sample.
 const LISTED_FOR: Duration = Duration::from_secs(300);
+/// The archives of which a session remembers the objects.
+const SURVEYS_MAX: usize = 4;
 /// DataFusion also asks for the functions after `FROM` as if they were tables.
 const TABLE_FUNCTIONS: [&str; 3] = ["generate_series", "range", "pg_get_keywords"];
 
@@ -126,7 +128,25 @@ impl SchemaProvider for Streams {
 
 /// The schema `history`. It lists nothing, because a table needs storage that this process may not reach.
 #[derive(Debug)]
-pub(crate) struct Histories(pub(crate) Arc<Context>);
+pub(crate) struct Histories {
+    context: Arc<Context>,
+    /// By the name of the delivery.
+    surveyed: Mutex<BTreeMap<String, Arc<Surveyed>>>,
+}
+
+impl Histories {
+    pub(crate) fn new(context: Arc<Context>) -> Histories {
+        Histories { context, surveyed: Mutex::default() }
+    }
+
+    fn surveyed(&self, delivery: &str) -> Arc<Surveyed> {
+        let mut all = self.surveyed.lock();
+        if all.len() >= SURVEYS_MAX && !all.contains_key(delivery) {
+            all.pop_first();
+        }
+        all.entry(delivery.to_owned()).or_default().clone()
+    }
+}
 
 #[async_trait]
 impl SchemaProvider for Histories {
@@ -139,10 +159,10 @@ impl SchemaProvider for Histories {
     }
 
     async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>, DataFusionError> {
-        let Context { client, options, .. } = &*self.0;
+        let Context { client, options, .. } = &*self.context;
         let delivery = Archive::find(client, name).await?;
         let log = Log::open(client, &delivery.stream_name.parse().map_err(SqlError::failed)?).await?;
-        let archive = Archive::open(client, &delivery, &options.archives)?;
-        Ok(Some(Arc::new(StreamTable::open(self.0.clone(), log, Some(archive)).await?)))
+        let archive = Archive::open(client, &delivery, &options.archives, self.surveyed(&delivery.name)).await?;
+        Ok(Some(Arc::new(StreamTable::open(self.context.clone(), log, Some(archive)).await?)))
     }
 }

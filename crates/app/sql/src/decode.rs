@@ -13,13 +13,16 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use thalweg_formats::{Column, Picked, Picker, member};
+use thalweg_formats::{Column, ColumnType, Picked, column_name, member};
 
+pub use self::csv::CsvHead;
 use crate::SqlError;
-use crate::rows::RECORD_COLUMNS;
+use crate::rows::{Projection, RECORD_COLUMNS};
+use crate::widening::has_leaf;
 
-/// Most columns that are inferred from lines of CSV.
-const INFERRED_COLUMNS_MAX: usize = 500;
+/// The members of a row, or why it has none.
+type Row = Result<Value, String>;
+
 /// Types of a schema that lie deeper within others become JSON in a text. So do those that contain themselves.
 const DEPTH_MAX: usize = 8;
 
@@ -34,6 +37,9 @@ pub enum RecordFormat {
     Csv {
         /// By default, the comma, semicolon or tab that the records have most often.
         separator: Option<u8>,
+        /// By default, the one that a sample shows.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        head: Option<CsvHead>,
     },
     /// One datum of Avro.
     Avro {
@@ -56,6 +62,9 @@ pub struct TableDefinition {
     pub format: RecordFormat,
     /// By default, they follow from the schema of the format or from a sample.
     pub columns: Option<Vec<Column>>,
+    /// Whether a number that does not fit widens its column. By default, only if the columns are not given.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub widens: Option<bool>,
 }
 
 /// Reads records of one format.
@@ -70,7 +79,7 @@ pub(crate) enum Decoder {
 impl RecordFormat {
     /// Whether it leaves something open that only records can show.
     pub(crate) fn needs_sample(&self) -> bool {
-        matches!(self, RecordFormat::Csv { separator: None })
+        matches!(self, RecordFormat::Csv { separator: None, .. })
     }
 }
 
@@ -84,23 +93,36 @@ impl TableDefinition {
                 let inferred = || thalweg_formats::infer(sample.iter().map(|record| &record[..]));
                 (Decoder::Json, given.unwrap_or_else(inferred))
             }
-            RecordFormat::Csv { separator } => {
-                let separator = *separator.get_or_insert_with(|| csv::separator(sample));
+            RecordFormat::Csv { separator, head } => {
+                let separator =
+                    *separator.get_or_insert_with(|| csv::separator(given.as_deref().unwrap_or_default(), sample));
                 let columns = given.unwrap_or_else(|| csv::infer(separator, sample));
-                (Decoder::Csv(csv::Csv::new(separator, &columns)), columns)
+                *head = head.take().or_else(|| csv::head(separator, &columns, sample));
+                let csv = csv::Csv::new(separator, &columns, head.as_ref());
+                // A scan with bounds would not meet a header that contradicts this one.
+                sample.iter().filter(|_| head.is_some()).try_for_each(|record| csv.decode(record).map(drop))?;
+                (Decoder::Csv(csv), columns)
             }
             RecordFormat::Avro { schema } => {
                 let avro = avro::Avro::new(schema)?;
-                let columns = given.unwrap_or_else(|| avro.columns());
+                let columns = given.unwrap_or_else(|| distinct(avro.columns(), &RECORD_COLUMNS));
                 (Decoder::Avro(avro), columns)
             }
             RecordFormat::Protobuf { descriptors, message } => {
                 let protobuf = protobuf::Protobuf::new(descriptors, message)?;
-                let columns = given.unwrap_or_else(|| protobuf.columns());
+                let columns = given.unwrap_or_else(|| distinct(protobuf.columns(), &RECORD_COLUMNS));
                 (Decoder::Protobuf(protobuf), columns)
             }
         };
-        Ok((TableDefinition { format, columns: Some(columns) }, decoder))
+        let widens = self.widens.or(Some(self.columns.is_none()));
+        Ok((TableDefinition { format, columns: Some(columns), widens }, decoder))
+    }
+
+    /// The definition as a window uses it. A stored one may not say whether its columns were given. They widen then, unless
+    /// one is a decimal: such definitions have no inferred decimals, and a given one is meant to round.
+    pub(crate) fn of_schedule(self) -> TableDefinition {
+        let has_decimal = |column: &Column| has_leaf(&column.kind, |kind| matches!(kind, ColumnType::Decimal { .. }));
+        TableDefinition { widens: self.widens.or(Some(!self.columns.iter().flatten().any(has_decimal))), ..self }
     }
 
     /// The columns that the table has of its records: those whose names are not taken.
@@ -111,26 +133,68 @@ impl TableDefinition {
 }
 
 impl Decoder {
-    /// Appends the values of the wanted columns for each row of a record, and returns the number of rows; or else appends
-    /// nothing, and returns the reason.
+    /// Appends for each row of a record the values of the projection's columns, and the reason if it has none.
     pub(crate) fn decode(
         &self,
         record: &[u8],
-        (columns, picker): (&[Column], &Picker),
+        projection: &Projection,
         values: &mut Picked,
-    ) -> Result<usize, String> {
+        reasons: &mut Vec<Option<String>>,
+    ) -> Result<(), SqlError> {
+        let Projection { columns, picker, .. } = projection;
         let rows = match self {
-            Decoder::Json => return picker.pick(record, values).map_err(|unfit| unfit.to_string()),
+            Decoder::Json => match picker.pick(record, values) {
+                Ok(rows) => {
+                    reasons.resize(reasons.len() + rows, None);
+                    return Ok(());
+                }
+                Err(unfit) => vec![Err(unfit.to_string())],
+            },
             Decoder::Csv(csv) => csv.decode(record)?,
-            Decoder::Avro(avro) => vec![avro.decode(record)?],
-            Decoder::Protobuf(protobuf) => vec![protobuf.decode(record)?],
+            Decoder::Avro(avro) => vec![avro.decode(record)],
+            Decoder::Protobuf(protobuf) => vec![protobuf.decode(record)],
         };
-        for row in &rows {
-            let value = |column: &Column| member(row.as_object()?, &column.name);
-            columns.iter().for_each(|column| values.push(value(column).unwrap_or(&Value::Null)));
+        for row in rows {
+            let added = row.and_then(|row| self.add(&row, projection, values));
+            // A title is counted as a row, so also a query without columns has to mention it.
+            reasons.push(added.err().filter(|_| !columns.is_empty() || matches!(self, Decoder::Csv(_))));
+            values.resize(reasons.len() * columns.len());
         }
-        Ok(rows.len())
+        Ok(())
     }
+
+    fn add(&self, row: &Value, projection: &Projection, values: &mut Picked) -> Result<(), String> {
+        // The members of a line have the names of their columns already.
+        if projection.has_numbered_names && !matches!(self, Decoder::Csv(_)) {
+            return projection
+                .picker
+                .pick(row.to_string().as_bytes(), values)
+                .map(drop)
+                .map_err(|unfit| unfit.to_string());
+        }
+        let value = |column: &Column| member(row.as_object()?, &column.name);
+        projection.columns.iter().for_each(|column| values.push(value(column).unwrap_or(&Value::Null)));
+        Ok(())
+    }
+}
+
+/// The columns of a schema with names that differ in more than case, and from the `reserved` ones, as those of JSON do.
+fn distinct(columns: Vec<Column>, reserved: &[&str]) -> Vec<Column> {
+    fn within(kind: ColumnType) -> ColumnType {
+        match kind {
+            ColumnType::Array(element) => ColumnType::Array(within(*element).into()),
+            ColumnType::Map(key, value) => ColumnType::Map(key, within(*value).into()),
+            ColumnType::Struct(columns) => ColumnType::Struct(distinct(columns, &[])),
+            simple => simple,
+        }
+    }
+    let mut taken = BTreeSet::<String>::new();
+    let column = |Column { name, kind }| {
+        let name = column_name(&name, |name| reserved.contains(&name) || taken.contains(name));
+        taken.insert(name.to_lowercase());
+        Column { name, kind: within(kind) }
+    };
+    columns.into_iter().map(column).collect()
 }
 
 /// What follows the five bytes with which the clients of a schema registry begin a record: a zero, and the schema's id.

@@ -37,6 +37,9 @@ pub enum SqlError {
     /// The statement is too long or too deep, or takes too much memory or time.
     #[error("{0}")]
     Limit(String),
+    /// A column has turned out too narrow for its numbers. The session plans the next statement with a wider one.
+    #[error("{0}")]
+    Widened(String),
     /// The cluster refused a call, or did not answer it.
     #[error(transparent)]
     Call(#[from] CallError),

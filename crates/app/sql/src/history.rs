@@ -7,26 +7,38 @@
 //! ```
 //! Holds: each row of an object has the sequence number of its record, and the position of a delivery passes a record only
 //! after its object is written. So a record is on exactly one side of the border, also while the delivery goes on.
+//! If the objects may lack records that the log has, the border is at the beginning of the log.
+//!
+//! [`names`] and [`survey`] find the objects, [`coverage`] says what they lack, and [`plan`] draws the border. [`objects`]
+//! reads them, without [`copies`], and [`conform`] gives their rows the columns of the table.
 
 mod conform;
+mod copies;
+mod coverage;
+mod names;
 mod objects;
+mod plan;
+mod survey;
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use futures::{StreamExt, TryStreamExt, stream};
+use bytes::Bytes;
 use object_store::ObjectStore;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use thalweg_client::deliveries::Delivery;
-use thalweg_client::{Client, GroupShardState, Reason, SequenceNumber, ShardDescription, ShardId};
+use thalweg_client::{Client, Reason};
 use thalweg_egress::{S3Access, StorageApi, bucket};
 use thalweg_formats::Column;
 use thalweg_types::visible;
 
 use crate::SqlError;
-use crate::log::{LOOKUPS_MAX, Log};
+pub(crate) use copies::Slice;
+use names::Names;
+pub(crate) use objects::Reading;
+pub(crate) use plan::ArchivePlan;
+pub(crate) use survey::Surveyed;
 
 /// How this process reaches the objects of deliveries. The cluster never gives its own credentials away.
 #[derive(Clone, Debug, Default)]
@@ -47,11 +59,11 @@ pub(crate) struct Archive {
     store: Arc<dyn ObjectStore>,
     /// The folder below which all objects lie.
     folder: Path,
+    names: Names,
+    /// The ending of names, if the delivery has its own.
+    extension: String,
+    surveyed: Arc<Surveyed>,
 }
-
-/// For each shard of the log, the last record that is read from the archive.
-#[derive(Debug)]
-pub(crate) struct Border(BTreeMap<ShardId, SequenceNumber>);
 
 impl Archive {
     /// The archive of the delivery of this name, or else of the one that writes the stream of this name as Parquet.
@@ -79,20 +91,26 @@ impl Archive {
         }
     }
 
-    pub(crate) fn open(client: &Client, delivery: &Delivery, access: &ArchiveAccess) -> Result<Archive, SqlError> {
+    pub(crate) async fn open(
+        client: &Client,
+        delivery: &Delivery,
+        access: &ArchiveAccess,
+        surveyed: Arc<Surveyed>,
+    ) -> Result<Archive, SqlError> {
         let refuse = |why: &str| SqlError::Invalid(format!("the objects of delivery `{}` {why}", delivery.name));
         if let Some(why) = unusable(delivery) {
             return Err(refuse(why));
         }
         let settings = delivery.settings.clone().unwrap_or_default();
-        let (scheme, place) = settings.to.split_once("://").unwrap_or_default();
-        let (bucket, prefix) = place.split_once('/').unwrap_or((place, ""));
-        let api = StorageApi::of_scheme(scheme.trim()).unwrap_or(StorageApi::S3);
+        let (scheme, place) = thalweg_types::trim_invisible(&settings.to).split_once("://").unwrap_or_default();
+        let is_folder = scheme.eq_ignore_ascii_case("file");
+        let (bucket, prefix) = if is_folder { ("", place) } else { place.split_once('/').unwrap_or((place, "")) };
+        let api = StorageApi::of_scheme(scheme).unwrap_or(StorageApi::S3);
         let store: Arc<dyn ObjectStore> = match &access.folder {
             Some(folder) => Arc::new(LocalFileSystem::new_with_prefix(folder.join(bucket)).map_err(|_| {
                 refuse(&format!("are not in {}: there is no such folder", folder.join(bucket).display()))
             })?),
-            None if scheme == "file" => return Err(refuse("are in a folder of the nodes: name it with --archive-dir")),
+            None if is_folder => return Err(refuse("are in a folder of the nodes: name it with --archive-dir")),
             None => Arc::new(bucket::open(&api.bucket(bucket), &access.s3, None).map_err(|error| {
                 refuse(&format!(
                     "cannot be read: {error}; set {}, or for \
@@ -102,44 +120,41 @@ impl Archive {
             })?),
         };
         let fixed = prefix.split("!{").next().unwrap_or_default();
-        let folder = Path::parse(fixed.rsplit_once('/').map_or("", |(folder, _)| folder)).map_err(SqlError::invalid)?;
+        let folder = bucket::as_typed(fixed.rsplit_once('/').map_or("", |(folder, _)| folder));
         let columns =
             Some(crate::parse_columns(&settings.columns).map_err(SqlError::invalid)?).filter(|all| !all.is_empty());
-        Ok(Archive { client: client.clone(), delivery: delivery.name.clone(), columns, store, folder })
+        // A key that is limited to some streams may not list all deliveries.
+        let all = client.deliveries().list(None).await.unwrap_or_default().into_iter().map(|other| other.name);
+        let names = Names::new(&delivery.name, prefix, &settings.time_zone, all.collect())?;
+        let extension = settings.extension;
+        Ok(Archive {
+            client: client.clone(),
+            delivery: delivery.name.clone(),
+            columns,
+            store,
+            folder,
+            names,
+            extension,
+            surveyed,
+        })
     }
 
-    pub(crate) async fn border(&self, log: &Log) -> Result<Border, SqlError> {
-        let positions = self.client.deliveries().describe(&self.delivery).await?.shards;
-        if let Some(unknown) = positions.iter().find(|shard| shard.state() == GroupShardState::Unknown) {
-            let (delivery, shard) = (&self.delivery, ShardId(unknown.shard));
-            return Err(SqlError::Failed(format!(
-                "the position of delivery `{delivery}` in {shard} is not known: try again"
-            )));
+    /// The columns of all objects, with those of the delivery or else those of some records of the log.
+    pub(crate) async fn columns(&self, sample: &[Bytes]) -> Result<Vec<Column>, SqlError> {
+        let mut all: Vec<_> = self.survey().await?.objects.iter().map(|object| object.fields.clone()).collect();
+        all.dedup();
+        let mut columns = conform::columns(self.columns.as_deref().unwrap_or_default(), &all);
+        if self.columns.is_none() {
+            columns = thalweg_formats::widen_columns(&columns, sample.iter().map(|record| &record[..]));
+            columns.sort_by_cached_key(|column| column.name.to_lowercase());
         }
-        let positions: BTreeMap<u32, SequenceNumber> =
-            positions.iter().filter_map(|shard| Some((shard.shard, shard.position.parse().ok()?))).collect();
-        let lookups = log.shards().await?.into_iter().map(|shard| {
-            let position = positions.get(&shard.id.0).copied();
-            async move {
-                Ok::<_, SqlError>((
-                    shard.id,
-                    position.max(Some(before_log(log, &shard).await?)).unwrap_or(shard.starting),
-                ))
-            }
-        });
-        Ok(Border(stream::iter(lookups).buffer_unordered(LOOKUPS_MAX).try_collect().await?))
+        columns.iter_mut().for_each(|column| conform::without_void(&mut column.kind));
+        Ok(columns)
     }
-}
 
-/// A number before the oldest record that the log has of a shard, and after all that it has dropped. The position of a
-/// delivery that was moved may be before it.
-async fn before_log(log: &Log, shard: &ShardDescription) -> Result<SequenceNumber, SqlError> {
-    let end = log.end(shard.id).await?;
-    let oldest = log.page(shard.id, 0..end, 1).await?.map_or(end, |page| page.records[0].sequence_number.raft_index());
-    Ok(match oldest.checked_sub(1) {
-        Some(index) => SequenceNumber::new(shard.created, shard.id, index, u32::MAX, shard.created),
-        None => SequenceNumber::shard_end(shard.created, shard.id),
-    })
+    pub(crate) fn has_fixed_columns(&self) -> bool {
+        self.columns.is_some()
+    }
 }
 
 fn is_missing(reason: Reason) -> bool {
@@ -159,36 +174,5 @@ fn unusable(delivery: &Delivery) -> Option<&'static str> {
         Some("have the unpacked parts of the records")
     } else {
         None
-    }
-}
-
-impl Border {
-    /// Whether a record is read from the archive. A shard that the border lacks has expired, or else it is newer than all.
-    pub(crate) fn is_archived(&self, number: SequenceNumber) -> bool {
-        match self.0.get(&number.shard()) {
-            Some(last) => number <= *last,
-            None => self.0.last_key_value().is_some_and(|(newest, _)| number.shard() < *newest),
-        }
-    }
-
-    /// Where reading the log begins. The entry there may have archived records too.
-    pub(crate) fn first_index(&self, shard: ShardId) -> u64 {
-        self.0.get(&shard).map_or(0, |last| last.raft_index())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use thalweg_client::UnixMillis;
-
-    use super::*;
-
-    #[test]
-    fn expired_shards_are_in_the_archive_and_shards_after_the_border_in_the_log() {
-        let number =
-            |shard, index, record| SequenceNumber::new(UnixMillis(0), ShardId(shard), index, record, UnixMillis(0));
-        let border = Border(BTreeMap::from([(ShardId(2), number(2, 7, 1))]));
-        let records = [number(0, 9, 0), number(2, 7, 1), number(2, 7, 2), number(3, 1, 0)];
-        assert_eq!(records.map(|record| border.is_archived(record)), [true, true, false, false]);
     }
 }

@@ -10,7 +10,7 @@
 //! pushed down only spares reading: DataFusion evaluates every condition again. A record that does not fit gives nulls and a
 //! reason, and never ends a query. This crate uses only the public client, and no node depends on it.
 //!
-//! Read in this order: [`session`], [`table`], [`bounds`], [`log`], [`rows`]; then [`history`] and [`schedule`].
+//! Read in this order: [`session`], [`table`], [`bounds`], [`log`], [`rows`], [`widening`]; then [`history`] and [`schedule`].
 //! [`limits`] and [`process`] keep a statement from harming others.
 
 mod arrays;
@@ -31,8 +31,9 @@ pub mod schedule;
 mod session;
 mod statement;
 mod table;
+mod widening;
 
-pub use decode::{RecordFormat, TableDefinition};
+pub use decode::{CsvHead, RecordFormat, TableDefinition};
 pub use error::SqlError;
 pub use history::ArchiveAccess;
 pub use session::{Engine, Options, Query, Session};

@@ -1,10 +1,12 @@
 //! The rows of a result as JSON lines, CSV, Parquet, or texts for a table. Pure.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub use datafusion::arrow::array::RecordBatch;
-use datafusion::arrow::array::{Array, ArrayRef};
-use datafusion::arrow::datatypes::{DataType, Field, SchemaRef};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, Float64Array};
+use datafusion::arrow::compute::cast;
+use datafusion::arrow::datatypes::{DataType, Field, Float64Type, Schema, SchemaRef};
 use datafusion::arrow::error::ArrowError;
 use datafusion::arrow::json::writer::{
     Encoder, EncoderFactory, EncoderOptions, LineDelimited, NullableEncoder, WriterBuilder, make_encoder,
@@ -14,7 +16,7 @@ use datafusion::parquet::arrow::ArrowWriter;
 use datafusion::parquet::basic::{Compression, ZstdLevel};
 use datafusion::parquet::file::properties::WriterProperties;
 
-use crate::SqlError;
+use crate::{SqlError, rows};
 
 /// A row group is written when it takes so much memory.
 const ROW_GROUP_BYTES: usize = 64 * 1024 * 1024;
@@ -43,7 +45,7 @@ impl Writer {
     /// Parquet with zstd.
     pub fn parquet(schema: SchemaRef) -> Result<Writer, SqlError> {
         let properties = WriterProperties::builder().set_compression(Compression::ZSTD(ZstdLevel::default())).build();
-        let writer = ArrowWriter::try_new(Vec::new(), schema, Some(properties)).map_err(SqlError::failed)?;
+        let writer = ArrowWriter::try_new(Vec::new(), distinct(&schema), Some(properties)).map_err(SqlError::failed)?;
         Ok(Writer(Kind::Parquet(writer.into())))
     }
 
@@ -107,17 +109,22 @@ pub fn cells(batch: &RecordBatch) -> Result<Vec<Vec<Option<String>>>, SqlError> 
     Ok(rows)
 }
 
+/// Each value as JSON.
+pub(crate) fn json_values(array: &ArrayRef) -> Result<Vec<String>, ArrowError> {
+    let field = Arc::new(Field::new("", array.data_type().clone(), true));
+    let options = EncoderOptions::default().with_explicit_nulls(true).with_encoder_factory(Arc::new(AllValues));
+    let mut encoder = make_encoder(&field, array, &options)?;
+    Ok((0..array.len()).map(|row| encoded(&mut encoder, row)).collect())
+}
+
 fn texts(array: &ArrayRef) -> Result<Vec<Option<String>>, ArrowError> {
     let nulls = array.logical_nulls();
     let rows = (0..array.len()).map(|row| nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row)).then_some(row));
     if array.data_type().is_nested() {
-        let field = Arc::new(Field::new("", array.data_type().clone(), true));
-        let options = EncoderOptions::default().with_explicit_nulls(true).with_encoder_factory(Arc::new(AnyKeys));
-        let mut encoder = make_encoder(&field, array, &options)?;
-        return Ok(rows.map(|row| row.map(|row| encoded(&mut encoder, row))).collect());
+        return Ok(rows.zip(json_values(array)?).map(|(row, json)| row.and(Some(json))).collect());
     }
     let formatter = ArrayFormatter::try_new(array, &FormatOptions::default())?;
-    Ok(rows.map(|row| row.map(|row| formatter.value(row).to_string())).collect())
+    rows.map(|row| row.map(|row| formatter.value(row).try_to_string()).transpose()).collect()
 }
 
 fn encoded(encoder: &mut NullableEncoder<'_>, row: usize) -> String {
@@ -132,15 +139,51 @@ fn encoded(encoder: &mut NullableEncoder<'_>, row: usize) -> String {
 
 /// One object for each row, with a line break after it.
 pub(crate) fn json_lines(batch: &RecordBatch) -> Result<String, SqlError> {
-    let builder = WriterBuilder::new().with_explicit_nulls(true).with_encoder_factory(Arc::new(AnyKeys));
+    let builder = WriterBuilder::new().with_explicit_nulls(true).with_encoder_factory(Arc::new(AllValues));
     let mut writer = builder.build::<_, LineDelimited>(Vec::new());
-    writer.write(batch).and_then(|()| writer.finish()).map_err(SqlError::failed)?;
+    let batch = rows::batch(&distinct(batch.schema_ref()), batch.columns().to_vec(), batch.num_rows());
+    batch.and_then(|batch| writer.write(&batch)).and_then(|()| writer.finish()).map_err(SqlError::failed)?;
     String::from_utf8(writer.into_inner()).map_err(SqlError::failed)
 }
 
-/// Writes maps whose keys are no texts, which Arrow's own encoder refuses.
+/// Calls the second column `id` of a join `id__2`, because readers keep only one value of a name.
+fn distinct(schema: &SchemaRef) -> SchemaRef {
+    let mut taken = BTreeSet::new();
+    let field = |field: &Arc<Field>| {
+        let numbered = (2..).map(|nth| format!("{}__{nth}", field.name()));
+        let mut names =
+            [field.name().clone()].into_iter().chain(numbered.filter(|name| schema.column_with_name(name).is_none()));
+        Field::clone(field).with_name(names.find(|name| taken.insert(name.clone())).expect("the numbers have no end"))
+    };
+    Arc::new(Schema::new(schema.fields().iter().map(field).collect::<Vec<_>>()))
+}
+
+/// A number as JSON. One that JSON lacks is a text, as in Postgres and Protobuf.
+pub(crate) fn float_json(number: f64) -> serde_json::Value {
+    match number {
+        f64::INFINITY => "Infinity".into(),
+        f64::NEG_INFINITY => "-Infinity".into(),
+        _ if number.is_nan() => "NaN".into(),
+        _ => number.into(),
+    }
+}
+
+/// Writes maps whose keys are no texts, which Arrow's own encoder refuses, and infinite numbers, for which it writes null.
 #[derive(Debug)]
-struct AnyKeys;
+struct AllValues;
+
+struct FloatEncoder<'a> {
+    numbers: Float64Array,
+    finite: ArrayFormatter<'a>,
+}
+
+impl Encoder for FloatEncoder<'_> {
+    fn encode(&mut self, row: usize, out: &mut Vec<u8>) {
+        let number = self.numbers.value(row);
+        let json = if number.is_finite() { self.finite.value(row).to_string() } else { float_json(number).to_string() };
+        out.extend(json.bytes());
+    }
+}
 
 struct MapEncoder<'a> {
     offsets: &'a [i32],
@@ -148,14 +191,22 @@ struct MapEncoder<'a> {
     values: NullableEncoder<'a>,
 }
 
-impl EncoderFactory for AnyKeys {
+impl EncoderFactory for AllValues {
     fn make_default_encoder<'a>(
         &self,
         field: &'a Arc<Field>,
         array: &'a dyn Array,
         options: &'a EncoderOptions,
     ) -> Result<Option<NullableEncoder<'a>>, ArrowError> {
-        let Some(map) = datafusion::arrow::array::AsArray::as_map_opt(array) else { return Ok(None) };
+        if array.data_type().is_floating() {
+            let numbers = cast(array, &DataType::Float64)?.as_primitive::<Float64Type>().clone();
+            if !numbers.values().iter().all(|number| number.is_finite()) {
+                let encoder =
+                    FloatEncoder { numbers, finite: ArrayFormatter::try_new(array, &FormatOptions::default())? };
+                return Ok(Some(NullableEncoder::new(Box::new(encoder), array.nulls().cloned())));
+            }
+        }
+        let Some(map) = array.as_map_opt() else { return Ok(None) };
         let (keys, values) = (texts(map.keys())?, make_encoder(field, map.values(), options)?);
         let encoder = MapEncoder { offsets: map.value_offsets(), keys, values };
         Ok(Some(NullableEncoder::new(Box::new(encoder), map.nulls().cloned())))
@@ -178,6 +229,17 @@ mod tests {
     use datafusion::arrow::array::{Int64Array, StringArray};
 
     use super::*;
+
+    #[test]
+    fn json_keeps_infinite_numbers_and_columns_of_the_same_name() {
+        let numbers = [94.95886283158103, f64::NAN, f64::NEG_INFINITY];
+        let batch =
+            RecordBatch::try_from_iter(numbers.map(|x| ("x", Arc::new(Float64Array::from(vec![x])) as ArrayRef)));
+        assert_eq!(
+            json_lines(&batch.unwrap()).unwrap().trim(),
+            r#"{"x":94.95886283158103,"x__2":"NaN","x__3":"-Infinity"}"#
+        );
+    }
 
     #[test]
     fn text_that_looks_like_a_formula_stays_text_and_a_negative_number_a_number() {

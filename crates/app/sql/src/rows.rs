@@ -8,10 +8,12 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, StringArray, TimestampMicrosecondArray};
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
-use thalweg_client::UserRecord;
+use datafusion::arrow::error::ArrowError;
+use thalweg_client::{UnixMillis, UserRecord};
 use thalweg_formats::{Column, ColumnType, Picked, Picker, data_text};
 
-use crate::arrays::{self, UTC};
+use crate::SqlError;
+use crate::arrays::{self, Remarks, UTC};
 use crate::decode::Decoder;
 
 pub(crate) const TIME: &str = "_time";
@@ -23,7 +25,7 @@ pub(crate) const ERROR: &str = "_error";
 /// The columns that every table has, after those of its records.
 pub(crate) const RECORD_COLUMNS: [&str; 6] = [TIME, KEY, SHARD, SEQ, DATA, ERROR];
 
-const BATCH_ROWS: usize = 8_192;
+pub(crate) const BATCH_ROWS: usize = 8_192;
 const BATCH_BYTES: usize = 4 * 1024 * 1024;
 
 /// The schema of a table whose records have these columns.
@@ -42,8 +44,16 @@ pub(crate) struct Projection {
     /// `None` if the records have no columns, such as lines of text.
     decoder: Option<Arc<Decoder>>,
     /// The columns that are converted: those in `schema`, or all if that has `_error`.
-    columns: Vec<Column>,
-    picker: Picker,
+    pub(crate) columns: Vec<Column>,
+    pub(crate) picker: Picker,
+    /// Whether a column may have another name than its member, such as `E__2`.
+    pub(crate) has_numbered_names: bool,
+}
+
+/// Rows with the columns of a scan.
+pub(crate) struct Converted {
+    pub(crate) batch: RecordBatch,
+    pub(crate) remarks: Remarks,
 }
 
 impl Projection {
@@ -53,7 +63,8 @@ impl Projection {
         let columns: Vec<_> =
             all.iter().filter(|column| needs_all || has(&column.name.to_lowercase())).cloned().collect();
         let picker = Picker::of_columns(all, &columns);
-        Projection { decoder: (!all.is_empty()).then(|| decoder.clone()), schema, columns, picker }
+        let has_numbered_names = all.iter().any(|column| column.name.contains("__"));
+        Projection { decoder: (!all.is_empty()).then(|| decoder.clone()), schema, columns, picker, has_numbered_names }
     }
 }
 
@@ -75,13 +86,12 @@ impl Rows {
         Rows { projection, records: Vec::new(), values: Picked::default(), reasons: Vec::new(), bytes: 0, rows_max }
     }
 
-    pub(crate) fn add(&mut self, record: UserRecord) {
-        let Projection { decoder, columns, picker, .. } = &*self.projection;
-        let decoded = decoder.as_ref().map(|decoder| decoder.decode(&record.data, (columns, picker), &mut self.values));
-        let (rows, reason) = match decoded.unwrap_or(Ok(1)) {
-            Ok(rows) => (rows, None),
-            Err(reason) => (1, Some(reason).filter(|_| !columns.is_empty())),
-        };
+    pub(crate) fn add(&mut self, record: UserRecord) -> Result<(), SqlError> {
+        match &self.projection.decoder {
+            Some(decoder) => decoder.decode(&record.data, &self.projection, &mut self.values, &mut self.reasons)?,
+            None => self.reasons.push(None),
+        }
+        let rows = self.reasons.len() - self.records.len();
         self.bytes += record.data.len();
         let further = (rows > 1).then(|| {
             // If each row repeated the data, memory would grow with the square of the record's size.
@@ -91,42 +101,53 @@ impl Rows {
         });
         self.records.extend((rows > 0).then_some(record));
         self.records.extend(further.into_iter().flat_map(|further| std::iter::repeat_n(further, rows - 1)));
-        self.reasons.resize(self.records.len(), reason);
-        self.values.resize(self.records.len() * columns.len());
+        Ok(())
+    }
+
+    pub(crate) fn arrivals(&self) -> Vec<UnixMillis> {
+        self.records.iter().map(|record| record.arrived).collect()
     }
 
     pub(crate) fn is_full(&self) -> bool {
         self.records.len() >= self.rows_max || self.bytes >= BATCH_BYTES
     }
 
-    /// The rows so far, and for each of them why it does not fit.
-    pub(crate) fn take(&mut self) -> (RecordBatch, Vec<Option<String>>) {
+    /// The rows so far.
+    pub(crate) fn take(&mut self, widens: bool) -> Converted {
         let Projection { schema, columns, .. } = &*self.projection;
-        let mut reasons = std::mem::take(&mut self.reasons);
+        let mut remarks = Remarks::new(std::mem::take(&mut self.reasons), widens);
         let convert = |(place, column): (usize, &Column)| {
             let values: Vec<_> =
                 (0..self.records.len()).map(|row| (row, self.values.get(row * columns.len() + place))).collect();
-            let array = arrays::array(&values, &column.kind, &mut |row, why| {
-                reasons[row].get_or_insert_with(|| why.within(&column.name).to_string());
-            });
-            (column.name.to_lowercase(), array)
+            remarks.within(&column.name, |remarks| arrays::array(&values, &column.kind, remarks))
         };
-        let converted: BTreeMap<_, _> = columns.iter().enumerate().map(convert).collect();
-        let array =
-            |name: &str| converted.get(name).cloned().unwrap_or_else(|| record_column(name, &self.records, &reasons));
+        let converted = by_name(columns, columns.iter().enumerate().map(convert).collect());
+        let array = |name: &str| {
+            converted.get(name).cloned().unwrap_or_else(|| record_column(name, &self.records, &remarks.reasons))
+        };
         let arrays = schema.fields().iter().map(|field| array(field.name())).collect();
-        let batch = batch(schema, arrays, self.records.len());
+        let batch = batch(schema, arrays, self.records.len()).expect("the arrays are made for the schema");
         self.records.clear();
         self.values.clear();
         self.bytes = 0;
-        (batch, reasons)
+        Converted { batch, remarks }
     }
 }
 
 /// A batch that may have rows without columns, as `count(*)` needs it.
-pub(crate) fn batch(schema: &SchemaRef, arrays: Vec<ArrayRef>, rows: usize) -> RecordBatch {
+pub(crate) fn batch(schema: &SchemaRef, arrays: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch, ArrowError> {
     let options = RecordBatchOptions::new().with_row_count(Some(rows));
-    RecordBatch::try_new_with_options(schema.clone(), arrays, &options).expect("the arrays are made for the schema")
+    RecordBatch::try_new_with_options(schema.clone(), arrays, &options)
+}
+
+/// The arrays of these columns by their names in the table.
+pub(crate) fn by_name(columns: &[Column], arrays: Vec<ArrayRef>) -> BTreeMap<String, ArrayRef> {
+    columns.iter().map(|column| column.name.to_lowercase()).zip(arrays).collect()
+}
+
+/// The column `_error`.
+pub(crate) fn errors(reasons: &[Option<String>]) -> ArrayRef {
+    Arc::new(reasons.iter().map(Option::as_deref).collect::<StringArray>())
 }
 
 fn record_column(name: &str, records: &[UserRecord], reasons: &[Option<String>]) -> ArrayRef {
@@ -141,6 +162,6 @@ fn record_column(name: &str, records: &[UserRecord], reasons: &[Option<String>])
         SHARD => texts(|record| record.shard.to_string().into()),
         SEQ => texts(|record| record.sequence_number.to_string().into()),
         DATA => texts(|record| data_text(&record.data)),
-        _ => Arc::new(reasons.iter().map(Option::as_deref).collect::<StringArray>()),
+        _ => errors(reasons),
     }
 }

@@ -13,6 +13,7 @@
 //! Read in this order: [`timing`], [`progress`], [`store`], [`worker`], [`computing`], [`window`], [`results`].
 
 mod computing;
+mod missed;
 mod progress;
 mod results;
 mod store;
@@ -29,6 +30,7 @@ use thalweg_types::visible;
 use crate::{Engine, SqlError, TableDefinition};
 pub use computing::WindowProcesses;
 pub(crate) use computing::serve_windows;
+pub use missed::Missed;
 pub use progress::{Owner, Progress};
 pub use store::{Schedules, Stored};
 pub use timing::Timing;
@@ -48,7 +50,7 @@ pub struct Schedule {
     pub into: StreamName,
     /// Its windows.
     pub timing: Timing,
-    /// The streams that it reads. Their columns are fixed at its creation, so that each worker gets the same rows.
+    /// The streams that it reads. Each window begins with the columns of its creation, so that each worker gets the same rows.
     pub tables: BTreeMap<StreamName, TableDefinition>,
     /// Tells it from an earlier schedule of its name.
     pub created: UnixMillis,

@@ -29,6 +29,7 @@ use crate::catalog::{Histories, Streams};
 use crate::limits::planning;
 use crate::schedule::WindowScope;
 use crate::statement::{Figures, Statement};
+use crate::widening::{self, Learned};
 use crate::{ArchiveAccess, SqlError, TableDefinition, limits, result};
 
 /// The name of the database, as Postgres' clients see it.
@@ -69,6 +70,7 @@ pub(crate) struct Context {
     pub(crate) options: Arc<Options>,
     /// The records that a scheduled query sees.
     pub(crate) window: Option<WindowScope>,
+    pub(crate) learned: Learned,
     read_bytes_max: AtomicU64,
     statement: Mutex<Arc<Statement>>,
 }
@@ -125,11 +127,18 @@ impl Engine {
         datafusion_functions_json::register_all(&mut datafusion)?;
         limits::functions::bound(&datafusion, self.options.memory_bytes)?;
         let (options, read_bytes_max) = (self.options.clone(), self.options.read_bytes_max.into());
-        let context = Arc::new(Context { client, options, window, read_bytes_max, statement: Mutex::default() });
+        let context = Arc::new(Context {
+            client,
+            options,
+            window,
+            learned: Learned::default(),
+            read_bytes_max,
+            statement: Mutex::default(),
+        });
         let (catalog, streams) = (MemoryCatalogProvider::new(), Arc::new(Streams::new(context.clone())));
         catalog.register_schema("public", streams.clone())?;
         if context.window.is_none() {
-            catalog.register_schema("history", Arc::new(Histories(context.clone())))?;
+            catalog.register_schema("history", Arc::new(Histories::new(context.clone())))?;
         }
         datafusion.register_catalog(DATABASE, Arc::new(catalog));
         Ok(Session { datafusion, streams, context })
@@ -157,9 +166,15 @@ impl Session {
         Ok(DFParser::parse_sql_with_dialect(&text, &PostgreSqlDialect {})?.into())
     }
 
-    /// Starts a statement. Before it returns, no more than samples are read.
+    /// Starts a statement. If a column may still widen, the beginning of the result is computed before it returns.
     pub async fn run(&self, statement: Parsed) -> Result<Query, SqlError> {
-        SqlError::catching(async { self.start(&self.plan(statement).await?, self.datafusion.state()).await }).await?
+        let attempt = || async { self.start(&self.plan(statement.clone()).await?, self.datafusion.state()).await };
+        SqlError::catching(widening::replanned(attempt)).await?
+    }
+
+    /// What the latest statement has read so far.
+    pub fn figures(&self) -> Figures {
+        self.context.statement().figures.lock().clone()
     }
 
     /// As [`Session::run`], however much the statement reads.
@@ -172,7 +187,8 @@ impl Session {
 
     pub(crate) async fn start(&self, plan: &LogicalPlan, state: SessionState) -> Result<Query, SqlError> {
         let batches = execute_stream(planning::watched(state.create_physical_plan(plan)).await?, state.task_ctx())?;
-        Ok(Query { batches, statement: self.context.statement() })
+        let statement = self.context.statement();
+        Ok(Query { batches: widening::held_back(batches, &statement).await?, statement })
     }
 
     pub(crate) async fn plan(&self, statement: Parsed) -> Result<LogicalPlan, SqlError> {

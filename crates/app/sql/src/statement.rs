@@ -1,9 +1,13 @@
 //! What all scans of one statement share: where the shards end, and what has been read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicBool;
 
 use parking_lot::Mutex;
-use thalweg_client::{ShardId, StreamId};
+use thalweg_client::{ShardId, StreamId, StreamName};
+use thalweg_types::visible;
+
+use crate::schedule::Missed;
 
 /// What a statement has read so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,6 +22,24 @@ pub struct Figures {
     pub unfit_rows: u64,
     /// The reason of one of them.
     pub unfit_reason: Option<String>,
+    /// What else may make the result differ from what its user expects.
+    pub(crate) caveats: BTreeSet<String>,
+    /// For each stream that a window by event time has read to its end.
+    pub(crate) missed: BTreeMap<StreamName, Missed>,
+}
+
+impl Figures {
+    /// What a user has to know about the result.
+    pub fn notices(&self) -> Vec<String> {
+        let unfit = self.unfit_reason.iter().map(|reason| {
+            format!(
+                "rows that do not fit and have nulls: {}, as in: {}; _error has each reason",
+                self.unfit_rows,
+                visible(reason)
+            )
+        });
+        unfit.chain(self.caveats.iter().cloned()).collect()
+    }
 }
 
 #[derive(Debug, Default)]
@@ -27,6 +49,8 @@ pub(crate) struct Statement {
     pub(crate) ends: Mutex<BTreeMap<(StreamId, ShardId), u64>>,
     /// Whether it describes all tables. One that cannot be read is then left out.
     pub(crate) is_listing: bool,
+    /// Whether it reads numbers of a column that may turn out too narrow.
+    pub(crate) may_widen: AtomicBool,
 }
 
 impl Statement {

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use async_stream::try_stream;
 use async_trait::async_trait;
@@ -9,30 +10,33 @@ use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::TableProvider;
 use datafusion::error::DataFusionError;
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use futures::{Stream, StreamExt, TryStreamExt, stream};
-use object_store::ObjectMeta;
-use thalweg_client::{ShardDescription, ShardId, UserRecord};
-use thalweg_formats::Column;
+use thalweg_client::{ShardDescription, ShardId, UnixMillis, UserRecord};
+use thalweg_formats::{Column, format_columns};
+use thalweg_types::visible;
 
 use crate::bounds::Bounds;
 use crate::decode::Decoder;
-use crate::history::{Archive, Border};
+use crate::history::{Archive, ArchivePlan, Reading, Slice};
 use crate::log::{LOOKUPS_MAX, Log, Span, data_bytes, unpacked};
-use crate::rows::{self, Projection, Rows};
+use crate::rows::{self, Converted, Projection, Rows};
 use crate::sample::{self, Sample};
+use crate::schedule::Missed;
 use crate::session::Context;
 use crate::statement::Statement;
+use crate::widening::{Needs, has_leaf, is_number};
 use crate::{SqlError, TableDefinition};
 
 /// A scan that ends after so many rows reads little, however large the stream is.
 const SMALL_LIMIT_ROWS: usize = 10_000;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct StreamTable {
     context: Arc<Context>,
     pub(crate) log: Log,
@@ -42,6 +46,8 @@ pub(crate) struct StreamTable {
     schema: SchemaRef,
     decoder: Arc<Decoder>,
     is_placed_by_key: bool,
+    /// The paths of the columns that have widened to texts.
+    texts: Vec<String>,
     /// Where the older records are, if this is the history of the stream.
     archive: Option<Arc<Archive>>,
 }
@@ -49,18 +55,18 @@ pub(crate) struct StreamTable {
 /// What the partitions of one scan share.
 #[derive(Debug)]
 struct Scan {
-    log: Log,
+    table: StreamTable,
     statement: Arc<Statement>,
     projection: Arc<Projection>,
     bounds: Bounds,
     limit: Option<usize>,
-    archive: Option<(Arc<Archive>, Border)>,
+    archive: Option<ArchivePlan>,
 }
 
 #[derive(Clone, Debug)]
 struct Partition {
     scan: Arc<Scan>,
-    objects: Vec<ObjectMeta>,
+    slices: Vec<Slice>,
     spans: Vec<Span>,
 }
 
@@ -76,12 +82,33 @@ impl StreamTable {
         let sample = if is_fixed { Sample::default() } else { sample::take(&log).await? };
         let (mut definition, decoder) = given.complete(&sample.records)?;
         if let Some(archive) = archive.as_ref().filter(|_| given.columns.is_none()) {
-            definition.columns = Some(archive.columns(definition.visible_columns()).await?);
+            definition.columns = Some(archive.columns(&sample.records).await?);
         }
-        let columns = definition.visible_columns();
+        let mut columns = definition.visible_columns();
+        let texts = context.learned.widen(log.stream.id, &mut columns);
         let (schema, is_placed_by_key) = (rows::schema(&columns), sample.is_placed_by_key);
         let (decoder, archive) = (Arc::new(decoder), archive.map(Arc::new));
-        Ok(StreamTable { context, log, definition, columns, schema, decoder, is_placed_by_key, archive })
+        Ok(StreamTable { context, log, definition, columns, schema, decoder, is_placed_by_key, texts, archive })
+    }
+
+    fn widens(&self) -> bool {
+        self.definition.widens == Some(true)
+    }
+
+    /// Notes what the columns need, and returns the error after which the statement is planned again.
+    fn widen(&self, needs: Needs) -> SqlError {
+        let stream = &self.log.stream;
+        let column = needs.keys().next().map(|path| path.join(".")).unwrap_or_default();
+        self.context.learned.note(stream.id, needs);
+        let mut columns = self.columns.clone();
+        self.context.learned.widen(stream.id, &mut columns);
+        SqlError::Widened(format!(
+            "the result is incomplete, because column `{}` has a number that its inferred type does not hold: run the \
+             statement again in this session, or add --columns '{}={}'",
+            visible(&column),
+            stream.name,
+            format_columns(&columns)
+        ))
     }
 
     /// The indexes that a shard has for this statement: those of its window, or else all up to now.
@@ -103,35 +130,42 @@ impl StreamTable {
         if let Some(since) = scan.bounds.since {
             start = start.max(self.log.index_at(shard.id, since, end).await?);
         }
-        if let Some((_, border)) = &scan.archive {
-            start = start.max(border.first_index(shard.id));
+        if let Some(archive) = &scan.archive {
+            start = start.max(archive.border.first_index(shard.id));
         }
         self.log.span(shard, start..end).await
     }
 
-    async fn plan(&self, schema: SchemaRef, bounds: Bounds, limit: Option<usize>) -> Result<Partition, SqlError> {
-        let (archive, objects) = match &self.archive {
-            // An object is written before the position passes its records, so the border must be older than the list.
-            Some(archive) => {
-                (Some((archive.clone(), archive.border(&self.log).await?)), archive.objects(&bounds).await?)
-            }
-            None => (None, Vec::new()),
+    async fn plan(
+        &self,
+        state: &dyn datafusion::catalog::Session,
+        schema: SchemaRef,
+        bounds: Bounds,
+        limit: Option<usize>,
+    ) -> Result<Partition, SqlError> {
+        let began = state.execution_props().query_execution_start_time;
+        let now = UnixMillis(began.map_or(0, |time| time.timestamp_millis().cast_unsigned()));
+        let mut archive = match &self.archive {
+            Some(archive) => Some(archive.plan(&self.log, &bounds, now, state.config().target_partitions()).await?),
+            None => None,
         };
+        let slices = archive.as_mut().map(|archive| std::mem::take(&mut archive.slices)).unwrap_or_default();
         let projection = Arc::new(Projection::new(schema, &self.columns, &self.decoder));
         let scan =
-            Scan { log: self.log.clone(), statement: self.context.statement(), projection, bounds, limit, archive };
+            Scan { table: self.clone(), statement: self.context.statement(), projection, bounds, limit, archive };
+        scan.announce();
         let mut shards = self.log.shards().await?;
         shards.retain(|shard| scan.bounds.may_be_in(shard.id, &shard.range, self.is_placed_by_key));
         let lookups: Vec<_> = shards.iter().map(|shard| self.span(shard, &scan)).collect();
         let spans: Vec<_> = stream::iter(lookups).buffered(LOOKUPS_MAX).try_collect().await?;
-        Ok(Partition { scan: Arc::new(scan), objects, spans: spans.into_iter().flatten().collect() })
+        Ok(Partition { scan: Arc::new(scan), slices, spans: spans.into_iter().flatten().collect() })
     }
 
     fn check_size(&self, whole: &Partition) -> Result<(), SqlError> {
         if whole.scan.limit.is_some_and(|limit| limit <= SMALL_LIMIT_ROWS) {
             return Ok(());
         }
-        let sizes = whole.spans.iter().map(|span| span.bytes).chain(whole.objects.iter().map(|object| object.size));
+        let sizes = whole.spans.iter().map(|span| span.bytes).chain(whole.slices.iter().map(Slice::bytes));
         let mut figures = whole.scan.statement.figures.lock();
         figures.planned_bytes += sizes.sum::<u64>();
         let (bytes, bytes_max) = (figures.planned_bytes, self.context.read_bytes_max());
@@ -169,48 +203,53 @@ impl TableProvider for StreamTable {
         };
         let (bounds, limit) =
             if self.context.options.pushes_down { (Bounds::of(filters), limit) } else { Default::default() };
-        let whole = self.plan(schema.clone(), bounds, limit).await?;
+        let whole = self.plan(state, schema.clone(), bounds, limit).await?;
         self.check_size(&whole)?;
-        let count = (whole.spans.len() + whole.objects.len()).clamp(1, state.config().target_partitions());
+        let count = (whole.spans.len() + whole.slices.len()).clamp(1, state.config().target_partitions());
         let partitions = (0..count).map(|nth| Arc::new(whole.part(nth, count)) as Arc<dyn PartitionStream>);
         Ok(Arc::new(StreamingTableExec::try_new(schema, partitions.collect(), None, [], false, limit)?))
     }
 }
 
 impl Partition {
-    /// One of `count` parts, to which objects and spans are dealt in turn.
+    /// One of `count` parts, to which slices and spans are dealt in turn.
     fn part(&self, nth: usize, count: usize) -> Partition {
-        let objects = self.objects.iter().skip(nth).step_by(count).cloned().collect();
+        let slices = self.slices.iter().skip(nth).step_by(count).cloned().collect();
         let spans = self.spans.iter().skip(count - 1 - nth).step_by(count).cloned().collect();
-        Partition { scan: self.scan.clone(), objects, spans }
+        Partition { scan: self.scan.clone(), slices, spans }
     }
 
-    fn batches(self) -> impl Stream<Item = Result<RecordBatch, SqlError>> {
-        let Partition { scan, objects, spans } = self;
+    fn batches(self, memory: MemoryReservation) -> impl Stream<Item = Result<RecordBatch, SqlError>> {
+        let Partition { scan, slices, spans } = self;
         try_stream! {
-            if let Some((archive, border)) = &scan.archive {
-                for object in objects {
-                    let batches = archive.read(object, (&scan.projection.schema, &scan.bounds, border), &scan.statement);
-                    for await batch in batches {
-                        yield batch?;
+            if let Some(plan) = &scan.archive {
+                let Scan { table, projection, bounds, statement, .. } = &*scan;
+                let reading = Reading { plan, projection, bounds, statement, widens: table.widens(), memory };
+                for slice in &slices {
+                    for await converted in reading.rows(slice) {
+                        yield scan.accept(converted?)?;
                     }
                 }
             }
+            let window = scan.table.context.window.as_ref();
+            let mut missed = window.filter(|window| window.counts_within(&scan.bounds)).map(|_| Missed::default());
             // Batches do not end with pages, so that sums of floating-point numbers are the same each time.
             let mut rows = Rows::new(scan.projection.clone(), scan.limit);
             for span in spans {
-                for await page in scan.log.read(&span) {
+                for await page in scan.table.log.read(&span) {
                     let page = page?;
                     scan.statement.note_read(page.len(), data_bytes(&page));
                     for record in unpacked(page, span.range).filter(|record| scan.needs(record)) {
-                        rows.add(record);
+                        rows.add(record)?;
                         if rows.is_full() {
-                            yield scan.take(&mut rows);
+                            yield scan.take(&mut rows, &mut missed)?;
                         }
                     }
                 }
             }
-            yield scan.take(&mut rows);
+            yield scan.take(&mut rows, &mut missed)?;
+            // A window has one partition, and all scans of a stream that come so far have the same count.
+            scan.statement.figures.lock().missed.extend(missed.map(|missed| (scan.table.log.stream.name.clone(), missed)));
         }
     }
 }
@@ -218,13 +257,40 @@ impl Partition {
 impl Scan {
     fn needs(&self, record: &UserRecord) -> bool {
         self.bounds.has_key(&record.partition_key)
-            && self.archive.as_ref().is_none_or(|(_, border)| !border.is_archived(record.sequence_number))
+            && self.archive.as_ref().is_none_or(|archive| !archive.border.is_archived(record.sequence_number))
     }
 
-    fn take(&self, rows: &mut Rows) -> RecordBatch {
-        let (batch, reasons) = rows.take();
-        self.statement.note_unfit(&reasons);
-        batch
+    /// Tells the statement what it has to expect of this scan.
+    fn announce(&self) {
+        let has_numbers = self.projection.columns.iter().any(|column| has_leaf(&column.kind, is_number));
+        self.statement.may_widen.fetch_or(has_numbers && self.table.widens(), Ordering::Relaxed);
+        let text = |path: &String| {
+            format!(
+                "column `{}` is a text, because no type holds all its numbers; cast it to compare them",
+                visible(path)
+            )
+        };
+        let mut figures = self.statement.figures.lock();
+        figures.caveats.extend(self.table.texts.iter().map(text));
+        figures.caveats.extend(self.archive.iter().flat_map(|archive| archive.notices.clone()));
+    }
+
+    fn take(&self, rows: &mut Rows, missed: &mut Option<Missed>) -> Result<RecordBatch, SqlError> {
+        let arrivals = rows.arrivals();
+        // The rows of a history have the same values before and after their delivery.
+        let is_fixed = self.table.archive.as_ref().is_some_and(|archive| archive.has_fixed_columns());
+        let batch = self.accept(rows.take(self.table.widens() && !is_fixed))?;
+        *missed =
+            missed.and_then(|before| Some(before + self.table.context.window.as_ref()?.missed(&batch, &arrivals)?));
+        Ok(batch)
+    }
+
+    fn accept(&self, Converted { batch, remarks }: Converted) -> Result<RecordBatch, SqlError> {
+        if !remarks.needs.is_empty() {
+            return Err(self.table.widen(remarks.needs));
+        }
+        self.statement.note_unfit(&remarks.reasons);
+        Ok(batch)
     }
 }
 
@@ -233,7 +299,8 @@ impl PartitionStream for Partition {
         &self.scan.projection.schema
     }
 
-    fn execute(&self, _: Arc<TaskContext>) -> SendableRecordBatchStream {
-        Box::pin(RecordBatchStreamAdapter::new(self.schema().clone(), self.clone().batches().err_into()))
+    fn execute(&self, task: Arc<TaskContext>) -> SendableRecordBatchStream {
+        let memory = MemoryConsumer::new("copies in a history").register(task.memory_pool());
+        Box::pin(RecordBatchStreamAdapter::new(self.schema().clone(), self.clone().batches(memory).err_into()))
     }
 }

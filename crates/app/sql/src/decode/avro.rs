@@ -2,15 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use apache_avro::Schema;
 use apache_avro::reader::datum::GenericDatumReader;
+use apache_avro::schema::{Names, ResolvedSchema};
 use apache_avro::types::Value as Datum;
-use jiff::Timestamp;
+use apache_avro::{BigDecimal, Schema};
+use datafusion::arrow::temporal_conversions::{
+    date32_to_datetime, timestamp_ms_to_datetime, timestamp_ns_to_datetime, timestamp_us_to_datetime,
+};
 use serde_json::Value;
 use thalweg_formats::{Column, ColumnType, data_text};
 
 use super::{DEPTH_MAX, after_registry_head};
 use crate::SqlError;
+use crate::output::float_json;
 
 /// A damaged length must not take more memory than the largest record has.
 const ALLOCATION_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -20,16 +24,23 @@ const SINGLE_OBJECT_HEAD: (&[u8], usize) = (&[0xC3, 0x01], 8);
 #[derive(Debug)]
 pub(crate) struct Avro {
     schema: Box<Schema>,
+    named: Names,
     kind: ColumnType,
 }
 
 impl Avro {
     pub(super) fn new(text: &str) -> Result<Avro, SqlError> {
         apache_avro::util::max_allocation_bytes(ALLOCATION_BYTES_MAX);
-        let schema = Schema::parse_str(text)
-            .map_err(|error| SqlError::Invalid(format!("this is no schema of Avro: {error}")))?;
-        match kind(&schema, &mut BTreeMap::new(), 0) {
-            kind @ ColumnType::Struct(_) => Ok(Avro { schema: schema.into(), kind }),
+        let refuse = |error| SqlError::Invalid(format!("this is no schema of Avro: {error}"));
+        let schema = Schema::parse_str(text).map_err(refuse)?;
+        let resolved = ResolvedSchema::new(&schema).map_err(refuse)?;
+        let named: Names =
+            resolved.get_names().iter().map(|(name, schema)| (name.clone(), Schema::clone(schema))).collect();
+        let decimals = named.iter().filter(|(_, schema)| matches!(schema, Schema::Decimal(_)));
+        let mut kinds: BTreeMap<_, _> =
+            decimals.map(|(name, schema)| (name.to_string(), kind(schema, &mut BTreeMap::new(), 0))).collect();
+        match kind(&schema, &mut kinds, 0) {
+            kind @ ColumnType::Struct(_) => Ok(Avro { schema: schema.into(), named, kind }),
             _ => Err(SqlError::invalid("the schema of Avro must be a record with fields")),
         }
     }
@@ -42,7 +53,7 @@ impl Avro {
     pub(super) fn decode(&self, record: &[u8]) -> Result<Value, String> {
         let reader = GenericDatumReader::builder(&self.schema).build().map_err(|error| error.to_string())?;
         let read = |mut rest: &[u8]| match reader.read_value(&mut rest) {
-            Ok(datum) if rest.is_empty() => Ok(json(datum, &self.kind)),
+            Ok(datum) if rest.is_empty() => json(datum, &self.schema, &self.named),
             Ok(_) => Err(format!("the record is not Avro of this schema: {} bytes are left", rest.len())),
             Err(error) => Err(format!("the record is not Avro of this schema: {error}")),
         };
@@ -90,45 +101,40 @@ fn kind(schema: &Schema, named: &mut BTreeMap<String, ColumnType>, depth: usize)
     }
 }
 
-/// Times and decimals become texts, which say their unit.
-fn json(datum: Datum, kind: &ColumnType) -> Value {
-    let time = |count: i64, nanos: i128| {
-        Timestamp::from_nanosecond(i128::from(count) * nanos).ok().map(|time| time.to_string()).into()
+/// Times and decimals become texts, which say their unit and keep their digits.
+fn json(datum: Datum, schema: &Schema, named: &Names) -> Result<Value, String> {
+    let time = |time: Option<_>| match time {
+        Some(time) => Ok(Value::from(format!("{time:?}Z"))),
+        None => Err("the record has a time beyond all calendars".to_owned()),
     };
-    let inner = |name: &str| match kind {
-        ColumnType::Struct(columns) => {
-            columns.iter().find(|column| column.name == name).map_or(kind, |column| &column.kind)
+    let member = |(name, datum): (String, Datum), schema: &Schema| Ok((name, json(datum, schema, named)?));
+    match (datum, schema) {
+        (datum, Schema::Ref { name }) => {
+            json(datum, named.get(name).ok_or_else(|| format!("the schema lacks the type `{name}`"))?, named)
         }
-        ColumnType::Array(inner) | ColumnType::Map(_, inner) => inner,
-        _ => kind,
-    };
-    let member = |(name, datum): (String, Datum)| {
-        let value = json(datum, inner(&name));
-        (name, value)
-    };
-    match datum {
-        Datum::Union(_, datum) => json(*datum, kind),
-        Datum::Array(elements) => elements.into_iter().map(|element| json(element, inner(""))).collect(),
-        Datum::Record(members) => members.into_iter().map(member).collect(),
-        Datum::Map(members) => members.into_iter().map(member).collect(),
-        Datum::Bytes(bytes) | Datum::Fixed(_, bytes) => data_text(&bytes).into(),
-        Datum::Date(days) => time(days.into(), 86_400_000_000_000),
-        Datum::TimestampMillis(count) | Datum::LocalTimestampMillis(count) => time(count, 1_000_000),
-        Datum::TimestampMicros(count) | Datum::LocalTimestampMicros(count) => time(count, 1_000),
-        Datum::TimestampNanos(count) | Datum::LocalTimestampNanos(count) => time(count, 1),
-        Datum::BigDecimal(number) => number.to_string().into(),
-        Datum::Decimal(number) => Vec::try_from(&number).ok().and_then(|bytes| decimal(&bytes, kind)).into(),
-        other => Value::try_from(other).unwrap_or_default(),
+        (Datum::Union(nth, datum), Schema::Union(union)) => json(*datum, &union.variants()[nth as usize], named),
+        (Datum::Array(elements), Schema::Array(array)) => {
+            elements.into_iter().map(|element| json(element, &array.items, named)).collect()
+        }
+        (Datum::Record(members), Schema::Record(record)) => {
+            members.into_iter().zip(&record.fields).map(|(pair, field)| member(pair, &field.schema)).collect()
+        }
+        (Datum::Map(members), Schema::Map(map)) => members.into_iter().map(|pair| member(pair, &map.types)).collect(),
+        (Datum::Decimal(digits), Schema::Decimal(decimal)) => {
+            Ok(BigDecimal::new(digits.into(), decimal.scale as i64).to_plain_string().into())
+        }
+        (Datum::BigDecimal(number), _) => Ok(number.to_string().into()),
+        (Datum::Float(number), _) => Ok(float_json(number.into())),
+        (Datum::Double(number), _) => Ok(float_json(number)),
+        (Datum::Bytes(bytes) | Datum::Fixed(_, bytes), _) => Ok(data_text(&bytes).into()),
+        (Datum::Date(days), _) => time(date32_to_datetime(days)),
+        (Datum::TimestampMillis(count) | Datum::LocalTimestampMillis(count), _) => {
+            time(timestamp_ms_to_datetime(count))
+        }
+        (Datum::TimestampMicros(count) | Datum::LocalTimestampMicros(count), _) => {
+            time(timestamp_us_to_datetime(count))
+        }
+        (Datum::TimestampNanos(count) | Datum::LocalTimestampNanos(count), _) => time(timestamp_ns_to_datetime(count)),
+        (other, _) => Value::try_from(other).map_err(|error| error.to_string()),
     }
-}
-
-/// The text of a number whose digits are big-endian bytes with a sign.
-fn decimal(bytes: &[u8], kind: &ColumnType) -> Option<String> {
-    let ColumnType::Decimal { scale, .. } = kind else { return None };
-    let sign = i128::from(bytes.first()?.cast_signed() >> 7);
-    let unscaled = bytes.iter().try_fold(sign, |number, byte| number.checked_mul(256)?.checked_add((*byte).into()))?;
-    let (digits, scale) = (unscaled.unsigned_abs(), usize::from(*scale));
-    let digits = format!("{digits:0>width$}", width = scale + 1);
-    let (whole, fraction) = digits.split_at(digits.len() - scale);
-    Some(format!("{}{whole}.{fraction}", if unscaled < 0 { "-" } else { "" }))
 }

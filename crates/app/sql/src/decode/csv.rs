@@ -1,14 +1,27 @@
 //! Records that are lines of separated values. An empty value is null, and a line with the names of the columns is no row.
+//!
+//! A header gives the order of the lines after it in its record. One that is the last line of its record, as when a file
+//! is put line by line, gives the order of all records without a header: they lie in other shards too, and a scan may begin
+//! after it. So a stream can have only one such order.
+
+mod header;
 
 use std::cell::RefCell;
 
 use bytes::Bytes;
 use csv_core::{ReadFieldResult, Reader, ReaderBuilder};
-use serde_json::Value;
-use thalweg_formats::{Column, ColumnType};
+use serde::{Deserialize, Serialize};
+use thalweg_formats::{Column, ColumnType, Numbers};
+use thalweg_types::visible;
 
-use super::INFERRED_COLUMNS_MAX;
+use super::Row;
+use crate::SqlError;
+use crate::widening::is_number;
+use header::{Names, Order};
 
+const INFERRED_COLUMNS_MAX: usize = 500;
+/// More lines before a header are no titles.
+const TITLES_MAX: usize = 8;
 /// Of those that are equally frequent the later one counts, because numbers may have commas.
 const SEPARATORS: [u8; 3] = [b',', b';', b'\t'];
 
@@ -17,31 +30,87 @@ thread_local! {
     static READER: RefCell<Option<(u8, Reader)>> = const { RefCell::new(None) };
 }
 
+/// The beginning of a file whose lines are records of their own.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CsvHead {
+    titles: Vec<Vec<String>>,
+    header: Vec<String>,
+}
+
 #[derive(Debug)]
 pub(crate) struct Csv {
     separator: u8,
-    names: Vec<String>,
+    names: Names,
+    /// For lines that follow no header in their record.
+    order: Order,
+    titles: Vec<Vec<String>>,
 }
 
 impl Csv {
-    pub(super) fn new(separator: u8, columns: &[Column]) -> Csv {
-        Csv { separator, names: columns.iter().map(|column| column.name.clone()).collect() }
+    pub(super) fn new(separator: u8, columns: &[Column], head: Option<&CsvHead>) -> Csv {
+        let names = Names::of(columns);
+        let CsvHead { titles, header } = head.cloned().unwrap_or_default();
+        Csv { separator, order: names.order(&header).unwrap_or_else(|| names.given_order()), names, titles }
     }
 
-    pub(super) fn decode(&self, record: &[u8]) -> Result<Vec<Value>, String> {
-        let is_header =
-            |line: &[String]| line.iter().zip(&self.names).all(|(value, name)| value.eq_ignore_ascii_case(name));
-        let row = |line: Vec<String>| {
-            if line.len() != self.names.len() {
-                return Err(format!("a line has {} values, and the table {} columns", line.len(), self.names.len()));
-            }
-            Ok(self.names.iter().zip(line).filter(|(_, value)| !value.is_empty()).collect())
+    /// Fails if the record shows that the lines of other records would be misread.
+    pub(super) fn decode(&self, record: &[u8]) -> Result<Vec<Row>, SqlError> {
+        let lines = match lines(self.separator, record) {
+            Ok(lines) => lines,
+            Err(reason) => return Ok(vec![Err(reason)]),
         };
-        lines(self.separator, record)?.into_iter().filter(|line| !is_header(line)).map(row).collect()
+        let orders: Vec<_> = lines.iter().map(|line| self.names.order(line)).collect();
+        if let Some((Some(order), line)) = orders.last().zip(lines.last())
+            && *order != self.order
+        {
+            return Err(SqlError::Invalid(format!(
+                "the header `{}` is a record of its own, and other lines of the stream have another order: put each file as \
+                 one record, or files of each order into a stream of their own",
+                visible(&line.join(","))
+            )));
+        }
+        let titles = orders.iter().position(Option::is_some).filter(|before| *before <= TITLES_MAX).unwrap_or(0);
+        let mut order = &self.order;
+        let mut rows = Vec::with_capacity(lines.len());
+        for (nth, line) in lines.into_iter().enumerate() {
+            if let Some(given) = &orders[nth] {
+                order = given;
+                rows.extend(self.names.doubt(order).map(Err));
+            } else if nth < titles || self.titles.contains(&line) {
+                rows.push(Err("a line before the header is a title, and no data".to_owned()));
+            } else {
+                rows.push(self.names.row(order, line));
+            }
+        }
+        Ok(rows)
     }
 }
 
-pub(super) fn separator(sample: &[Bytes]) -> u8 {
+/// The first header that ends its record, with its titles: the lines just before it, if they leave values empty or have no
+/// number. After an ordinary line, such lines are rather the end of another file.
+pub(super) fn head(separator: u8, columns: &[Column], sample: &[Bytes]) -> Option<CsvHead> {
+    let names = Names::of(columns);
+    let last_lines = || sample.iter().filter_map(|record| lines(separator, record).ok()?.pop());
+    let (before, header) = last_lines().enumerate().find(|(_, line)| names.order(line).is_some())?;
+    let has_numbers = columns.iter().any(|column| is_number(&column.kind));
+    let is_title = |line: &Vec<String>| {
+        line.iter().filter(|value| !value.is_empty()).count() < header.len()
+            || (has_numbers && line.iter().all(|value| Numbers::of(value).is_none()))
+    };
+    let are_titles = before <= TITLES_MAX && last_lines().take(before).all(|line| is_title(&line));
+    Some(CsvHead { titles: last_lines().take(if are_titles { before } else { 0 }).collect(), header })
+}
+
+/// The separator of a header, or else the most frequent one.
+pub(super) fn separator(columns: &[Column], sample: &[Bytes]) -> u8 {
+    let names = Names::of(columns);
+    let has_header = |separator: &u8| {
+        let lines = sample.iter().flat_map(|record| lines(*separator, record).unwrap_or_default());
+        lines.take(TITLES_MAX + 1).any(|line| line.len() > 1 && names.order(&line).is_some())
+    };
+    if let Some(separator) = SEPARATORS.into_iter().find(has_header) {
+        return separator;
+    }
     let count = |separator: &u8| sample.iter().flatten().filter(|byte| *byte == separator).count();
     SEPARATORS.into_iter().filter(|separator| count(separator) > 0).max_by_key(count).unwrap_or(b',')
 }
@@ -52,24 +121,21 @@ pub(super) fn infer(separator: u8, sample: &[Bytes]) -> Vec<Column> {
     lines.sort_by_key(Vec::len);
     let usual = lines.chunk_by(|one, other| one.len() == other.len()).max_by_key(|same| same.len()).unwrap_or_default();
     let column = |place: usize| {
-        let mut values = usual.iter().map(|line| line[place].as_str()).filter(|value| !value.is_empty());
+        let values = usual.iter().map(|line| line[place].as_str()).filter(|value| !value.is_empty());
         // A zero in front belongs to a code, such as that of a town.
         let is_code = |value: &str| value.starts_with('0') && value.as_bytes().get(1).is_some_and(u8::is_ascii_digit);
-        let kind = if values.clone().next().is_none() || values.clone().any(is_code) {
-            ColumnType::String
-        } else if values.clone().all(|value| value.parse::<i64>().is_ok()) {
-            ColumnType::BigInt
-        } else if values.all(|value| value.parse().is_ok_and(f64::is_finite)) {
-            ColumnType::Double
-        } else {
-            ColumnType::String
-        };
+        let numbers: Option<Vec<_>> = values.map(|value| Numbers::of(value).filter(|_| !is_code(value))).collect();
+        let kind =
+            numbers.into_iter().flatten().reduce(Numbers::and).map_or(ColumnType::String, Numbers::narrowest_type);
         Column { name: format!("c{}", place + 1), kind }
     };
     (0..usual.first().map_or(0, Vec::len).min(INFERRED_COLUMNS_MAX)).map(column).collect()
 }
 
 fn lines(separator: u8, record: &[u8]) -> Result<Vec<Vec<String>>, String> {
+    // Each separator and line break of UTF-16 has a zero.
+    let decoded = record.contains(&0).then(|| thalweg_input::text::decode(record).ok()).flatten();
+    let record = decoded.as_ref().map_or(record, String::as_bytes);
     READER.with_borrow_mut(|kept| {
         kept.take_if(|(known, _)| *known != separator);
         let (_, reader) = kept.get_or_insert_with(|| (separator, ReaderBuilder::new().delimiter(separator).build()));

@@ -10,6 +10,7 @@ use super::*;
 use crate::output::json_lines;
 use crate::rows::{self, ERROR, Projection, Rows};
 
+const CSV: RecordFormat = RecordFormat::Csv { separator: None, head: None };
 const AVRO: &str = r#"{"type": "record", "name": "Order", "fields": [
     {"name": "id", "type": "long"},
     {"name": "note", "type": ["null", "string"]},
@@ -24,7 +25,7 @@ const PROTO: &str = "\u{feff}syntax = 'proto3';\r\npackage shop;\r\nimport 'goog
 fn table(format: RecordFormat, columns: Option<&str>, records: &[&[u8]]) -> Vec<Value> {
     let sample: Vec<_> = records.iter().map(|record| Bytes::copy_from_slice(record)).collect();
     let columns = columns.map(|text| crate::parse_columns(text).unwrap());
-    let (definition, decoder) = TableDefinition { format, columns }.complete(&sample).unwrap();
+    let (definition, decoder) = TableDefinition { format, columns, widens: None }.complete(&sample).unwrap();
     let columns = definition.visible_columns();
     let all = rows::schema(&columns);
     let wanted: Vec<_> = (0..columns.len()).chain([all.index_of(ERROR).unwrap()]).collect();
@@ -35,13 +36,14 @@ fn table(format: RecordFormat, columns: Option<&str>, records: &[&[u8]]) -> Vec<
         let sequence_number = SequenceNumber::shard_start(arrived, shard);
         rows.add(
             ConsumedRecord { shard, sequence_number, arrived, partition_key, explicit_hash_key: None, data }.into(),
-        );
+        )
+        .unwrap();
     }
     let row = |line: &str| {
         let members: serde_json::Map<_, _> = serde_json::from_str(line).unwrap();
         members.into_iter().filter(|(_, value)| !value.is_null()).collect()
     };
-    json_lines(&rows.take().0).unwrap().lines().map(row).collect()
+    json_lines(&rows.take(false).batch).unwrap().lines().map(row).collect()
 }
 
 fn protobuf() -> RecordFormat {
@@ -68,12 +70,70 @@ fn members_do_not_hide_the_columns_of_every_table() {
 
 #[test]
 fn lines_have_the_given_columns_or_numbered_ones() {
-    let csv = RecordFormat::Csv { separator: None };
     let records = ["\u{feff}Name;Total\r\n", "\"a;\"\"b\";1.5\r\nc;\r\n", "d"].map(str::as_bytes);
-    let rows = table(csv.clone(), Some("name string, total double"), &records);
+    let rows = table(CSV, Some("name string, total double"), &records);
     let why = "a line has 1 values, and the table 2 columns";
     assert_eq!(rows, [json!({"name": "a;\"b", "total": 1.5}), json!({"name": "c"}), json!({"_error": why})]);
-    assert_eq!(table(csv, None, &[b"01067,2,x", b"10115,3,"])[0], json!({"c1": "01067", "c2": 2, "c3": "x"}));
+    assert_eq!(table(CSV, None, &[b"01067,2,x", b"10115,3,"])[0], json!({"c1": "01067", "c2": 2, "c3": "x"}));
+}
+
+#[test]
+fn headers_match_by_name_and_titles_are_no_data() {
+    let file = "Report, 2026, all shops, in EUR, final;;;\n Total;Note;First Name;\n1.5;x;ada;\nend\n2;y;bob;";
+    let expected = [
+        json!({"_error": "a line before the header is a title, and no data"}),
+        json!({"first_name": "ada", "total": 1.5}),
+        json!({"_error": "a line has 1 values, and the header 3 columns"}),
+        json!({"first_name": "bob", "total": 2.0}),
+    ];
+    let utf16: Vec<_> = format!("\u{feff}{file}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for records in [vec![file.as_bytes()], vec![&utf16[..]], file.lines().map(str::as_bytes).collect()] {
+        assert_eq!(table(CSV, Some("first_name string, total double"), &records), expected);
+    }
+}
+
+#[test]
+fn each_record_may_have_its_own_header_but_single_lines_only_one() {
+    let columns = "a string, b string";
+    assert_eq!(table(CSV, Some(columns), &[b"b,a\n2,1", b"a,b\n1,2", b"1,2"]), vec![json!({"a": "1", "b": "2"}); 3]);
+    let definition = TableDefinition { format: CSV, columns: crate::parse_columns(columns).ok(), widens: None };
+    let refused = definition.complete(&["a,b", "1,2", "b,a", "2,1"].map(Bytes::from)).unwrap_err();
+    assert!(refused.to_string().contains("the header `b,a`"));
+}
+
+#[test]
+fn lines_keep_the_digits_of_their_numbers() {
+    let rows = table(CSV, None, &[b"1234567890123456789,94.95886283158103", b"18446744073709551615,1"]);
+    assert_eq!(rows[0], json!({"c1": 1_234_567_890_123_456_789_u64, "c2": 94.95886283158103}));
+    assert_eq!(rows[1]["c1"], u64::MAX);
+}
+
+#[test]
+fn no_value_of_avro_becomes_null() {
+    let schema = json!({"type": "record", "name": "A", "namespace": "shop", "fields": [
+        {"name": "e", "type": {"type": "fixed", "name": "Money", "size": 1, "logicalType": "decimal", "precision": 2, "scale": 1}},
+        {"name": "E", "type": "Money"},
+        {"name": "_key", "type": ["int", {"type": "bytes", "logicalType": "decimal", "precision": 50, "scale": 2}]},
+        {"name": "until", "type": {"type": "int", "logicalType": "date"}},
+        {"name": "x", "type": "double"},
+    ]});
+    let record = [&[15, 25, 2, 2, 7, 0xC0, 0x82, 0xE6, 0x02][..], &f64::INFINITY.to_le_bytes()].concat();
+    let rows = table(RecordFormat::Avro { schema: schema.to_string() }, None, &[&record]);
+    assert_eq!(rows, [json!({"e": 1.5, "e__2": 2.5, "_key__2": "0.07", "until": "9999-12-31", "x": "Infinity"})]);
+}
+
+#[test]
+fn protobuf_keeps_its_largest_integer() {
+    assert_eq!(table(protobuf(), None, &[&[&[0x08][..], &[0xFF; 9], &[1]].concat()])[0]["id"], u64::MAX);
+}
+
+#[test]
+fn a_stored_schedule_that_does_not_tell_widens_unless_it_has_a_decimal() {
+    let widens = |kind| {
+        let stored = json!({"format": {"format": "csv", "separator": 44}, "columns": [{"name": "n", "type": kind}]});
+        serde_json::from_value::<TableDefinition>(stored).unwrap().of_schedule().widens
+    };
+    assert_eq!(["bigint", "decimal(5,2)"].map(widens), [Some(true), Some(false)]);
 }
 
 #[test]
@@ -104,6 +164,6 @@ proptest! {
         for format in [RecordFormat::Json, RecordFormat::Avro { schema: AVRO.to_owned() }, protobuf()] {
             prop_assert_eq!(table(format, Some("id int"), &records).len(), records.len());
         }
-        table(RecordFormat::Csv { separator: None }, None, &records);
+        table(CSV, None, &records);
     }
 }

@@ -49,6 +49,7 @@ pub(super) fn refusal(error: SqlError) -> PgWireError {
 pub(super) fn code(error: &SqlError) -> &'static str {
     match error {
         SqlError::Invalid(_) | SqlError::Exists(_) => "42000",
+        SqlError::Widened(_) => "0A000",
         SqlError::NotFound(_) => "42P01",
         SqlError::TooLarge { .. } | SqlError::Limit(_) => "54000",
         SqlError::Call(error) if error.reason() == Some(Reason::PermissionDenied) => "42501",

@@ -12,7 +12,7 @@ use thalweg_client::{Client, UnixMillis};
 use thalweg_input::duration;
 use tokio::net::UnixStream;
 
-use super::progress::Cuts;
+use super::progress::{Counts, Cuts};
 use super::{Schedule, window};
 use crate::process::{Process, Processes, Role, receive, send};
 use crate::{Engine, Options, SqlError};
@@ -32,10 +32,12 @@ pub(super) struct WindowRequest {
     pub(super) schedule: Schedule,
     pub(super) end: UnixMillis,
     pub(super) cuts: (Cuts, Cuts),
+    /// Whether the schedule has done no window yet.
+    pub(super) is_first: bool,
 }
 
 /// What [`window::compute`] returns.
-type Computed = (Vec<String>, u64);
+type Computed = (Vec<String>, Counts);
 
 impl WindowProcesses {
     /// Starts none yet.
@@ -68,8 +70,8 @@ impl WindowProcesses {
 
 /// The work of such a process.
 pub(crate) async fn serve_windows(mut socket: UnixStream, engine: &Engine, client: &Client) -> io::Result<()> {
-    while let Ok(WindowRequest { schedule, end, cuts }) = receive(&mut socket).await {
-        let computed = SqlError::catching(window::compute(&schedule, (engine, client), end, cuts)).await;
+    while let Ok(request) = receive::<WindowRequest>(&mut socket).await {
+        let computed = SqlError::catching(window::compute(&request, engine, client)).await;
         send(&mut socket, &computed.flatten().map_err(|error| error.to_string())).await?;
     }
     Ok(())

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use thalweg_client::UnixMillis;
 
-use super::Timing;
+use super::{Missed, Timing};
 use crate::log::Cut;
 
 /// How long a window stays with a worker that is silent. Clocks only decide who works, and never what is written.
@@ -34,6 +34,9 @@ pub struct Progress {
     pub rows: u64,
     /// Rows of the streams in which a column was null because the record did not fit.
     pub unfit_rows: u64,
+    /// Rows of the streams that windows by event time have missed.
+    #[serde(default)]
+    pub missed: Missed,
     /// When a window was last done or passed over, and the last problem with its time.
     pub(super) done_at: Option<UnixMillis>,
     pub(super) expired_at: Option<UnixMillis>,
@@ -58,6 +61,14 @@ pub(super) struct Begun {
     pub(super) ends: Cuts,
 }
 
+/// What one window adds to the counts of its schedule.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Counts {
+    pub(super) rows: u64,
+    pub(super) unfit_rows: u64,
+    pub(super) missed: Missed,
+}
+
 impl Progress {
     /// Before the window with this end.
     pub(super) fn new(end: UnixMillis) -> Progress {
@@ -70,6 +81,7 @@ impl Progress {
             expired_windows,
             rows,
             unfit_rows,
+            missed: Missed::default(),
             done_at: None,
             expired_at: None,
             last_error: None,
@@ -103,12 +115,13 @@ impl Progress {
         Progress { last_error: Some((now, problem.clone())), problem: Some(problem), ..self }
     }
 
-    pub(super) fn done(self, timing: &Timing, rows: u64, unfit_rows: u64, now: UnixMillis) -> Progress {
+    pub(super) fn done(self, timing: &Timing, counts: Counts, now: UnixMillis) -> Progress {
         Progress {
             windows: self.windows + 1,
             expired_windows: self.expired_windows,
-            rows: self.rows + rows,
-            unfit_rows: self.unfit_rows + unfit_rows,
+            rows: self.rows + counts.rows,
+            unfit_rows: self.unfit_rows + counts.unfit_rows,
+            missed: self.missed + counts.missed,
             done_at: Some(now),
             expired_at: self.expired_at,
             last_error: self.last_error,
@@ -131,12 +144,15 @@ mod tests {
 
     #[test]
     fn only_a_window_that_tiles_begins_at_the_ends_of_the_last_one() {
-        let next = begun().done(&MINUTES, 3, 0, UnixMillis(122_000));
+        let next = begun().done(&MINUTES, Counts::default(), UnixMillis(122_000));
         assert_eq!(
             (next.starts.as_ref(), next.free_at(&MINUTES)),
             (begun().begun.map(|begun| begun.ends).as_ref(), UnixMillis(181_000))
         );
-        assert_eq!(begun().done(&Timing { over_ms: 120_000, ..MINUTES }, 3, 0, UnixMillis(122_000)).starts, None);
+        assert_eq!(
+            begun().done(&Timing { over_ms: 120_000, ..MINUTES }, Counts::default(), UnixMillis(122_000)).starts,
+            None
+        );
     }
 
     #[test]

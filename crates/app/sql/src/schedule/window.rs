@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use datafusion::arrow::array::{AsArray, RecordBatch};
+use datafusion::arrow::datatypes::TimestampMicrosecondType;
 use datafusion::arrow::temporal_conversions::timestamp_ms_to_datetime;
 use datafusion::catalog::TableProvider;
 use datafusion::common::ScalarValue;
@@ -13,15 +15,18 @@ use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder, ident, lit};
 use thalweg_client::{Client, ShardId, StreamId, StreamName, UnixMillis};
 use thalweg_formats::ColumnType;
+use thalweg_input::time;
 use thalweg_types::visible;
 
-use super::progress::Cuts;
+use super::computing::WindowRequest;
+use super::progress::{Counts, Cuts};
 use super::results::{Results, WINDOW_COLUMNS};
-use super::{Schedule, Timing};
-use crate::arrays::UTC;
+use super::{Missed, Schedule, Timing};
+use crate::arrays::{UTC, millis};
+use crate::bounds::Bounds;
 use crate::log::Log;
 use crate::table::StreamTable;
-use crate::{Engine, Session, SqlError, TableDefinition};
+use crate::{Engine, Figures, Session, SqlError, TableDefinition, widening};
 
 /// Two cuts of so many shards fit into an item of a lease table, beside the schedule.
 const SHARDS_MAX: usize = 1_200;
@@ -31,8 +36,17 @@ const SHARDS_MAX: usize = 1_200;
 pub(crate) struct WindowScope {
     starts: Cuts,
     ends: Cuts,
-    /// A column, and the times that it must have.
-    by: Option<(String, Range<UnixMillis>)>,
+    by: Option<EventTime>,
+}
+
+/// A window to which rows belong by a time of their own.
+#[derive(Debug)]
+struct EventTime {
+    column: String,
+    times: Range<UnixMillis>,
+    timing: Timing,
+    /// Earlier windows have counted the missed rows that arrived before.
+    counts_since: UnixMillis,
 }
 
 impl WindowScope {
@@ -44,13 +58,30 @@ impl WindowScope {
 
     /// The table, with only the rows whose own time is within the window.
     pub(crate) fn view(&self, table: Arc<StreamTable>) -> Result<Arc<dyn TableProvider>, DataFusionError> {
-        let Some((column, times)) = &self.by else { return Ok(table) };
+        let Some(EventTime { column, times, .. }) = &self.by else { return Ok(table) };
         let time = |time: UnixMillis| {
             lit(ScalarValue::TimestampMicrosecond(Some(time.0.cast_signed() * 1_000), Some(UTC.into())))
         };
         let within = ident(column).gt_eq(time(times.start)).and(ident(column).lt(time(times.end)));
         let plan = LogicalPlanBuilder::scan("records", provider_as_source(table), None)?.filter(within)?.build()?;
         Ok(Arc::new(ViewTable::new(plan, None)))
+    }
+
+    /// Whether a scan within these bounds meets all rows that this window may count as missed.
+    pub(crate) fn counts_within(&self, bounds: &Bounds) -> bool {
+        let has_only_start = *bounds == Bounds { since: bounds.since, ..Bounds::default() };
+        has_only_start && self.by.as_ref().is_some_and(|by| bounds.since <= Some(by.counts_since))
+    }
+
+    /// The rows of a batch that this window counts as missed; `None` if the batch has no event times.
+    pub(crate) fn missed(&self, batch: &RecordBatch, arrivals: &[UnixMillis]) -> Option<Missed> {
+        let by = self.by.as_ref()?;
+        let times = batch.column_by_name(&by.column)?.as_primitive_opt::<TimestampMicrosecondType>()?;
+        let mut missed = Missed::default();
+        for (arrived, time) in arrivals.iter().zip(times).filter(|(arrived, _)| **arrived >= by.counts_since) {
+            missed.count(&by.timing, *arrived, time.map(millis));
+        }
+        Some(missed)
     }
 }
 
@@ -85,8 +116,9 @@ pub(super) async fn tables(
     check_streams(&schedule.timing, &logs).await?;
     // The query must fit the columns as the workers will have them, and an empty window shows that it runs.
     let schedule = Schedule { tables, ..schedule.clone() };
-    compute(&schedule, (engine, client), schedule.created, Default::default()).await?;
-    Ok(schedule.tables)
+    let request = WindowRequest { end: schedule.created, schedule, cuts: Default::default(), is_first: true };
+    compute(&request, engine, client).await?;
+    Ok(request.schedule.tables)
 }
 
 /// Refuses streams whose windows cannot be computed or noted.
@@ -131,28 +163,59 @@ async fn plan(schedule: &Schedule, session: &Session) -> Result<LogicalPlan, Sql
     Ok(plan)
 }
 
-/// The rows of the window with this end, and how many rows of its streams did not fit.
+/// The rows of a window, and its counts.
 pub(super) async fn compute(
-    schedule: &Schedule,
-    (engine, client): (&Engine, &Client),
-    end: UnixMillis,
-    (starts, ends): (Cuts, Cuts),
-) -> Result<(Vec<String>, u64), SqlError> {
-    let window = schedule.timing.window(end);
-    let by = schedule.timing.by.as_ref().map(|column| (column.to_lowercase(), window.clone()));
-    let session = engine
-        .with_tables(schedule.tables.clone())
-        .session_in(client.clone(), Some(WindowScope { starts, ends, by }))?;
-    let plan = plan(schedule, &session).await?;
+    request: &WindowRequest,
+    engine: &Engine,
+    client: &Client,
+) -> Result<(Vec<String>, Counts), SqlError> {
+    let WindowRequest { schedule, end, cuts, is_first } = request;
+    let timing = &schedule.timing;
+    let times = timing.window(*end);
+    let counts_since = if *is_first { times.start } else { timing.arrivals(*end).end.minus_ms(timing.every_ms) };
+    let by = timing.by.as_ref().map(|by| EventTime {
+        column: by.to_lowercase(),
+        times,
+        timing: timing.clone(),
+        counts_since,
+    });
+    let (starts, ends) = cuts.clone();
+    let tables = schedule.tables.iter().map(|(stream, table)| (stream.clone(), table.clone().of_schedule()));
+    let session =
+        engine.with_tables(tables.collect()).session_in(client.clone(), Some(WindowScope { starts, ends, by }))?;
+    let (rows, figures) = widening::replanned(|| rows(schedule, &session, *end)).await?;
+    let mut missed = Missed::default();
+    for stream in schedule.tables.keys() {
+        let counted = match figures.missed.get(stream) {
+            None if timing.by.is_some() => count_missed(&session, stream, counts_since).await?,
+            counted => counted.copied().unwrap_or_default(),
+        };
+        missed = missed + counted;
+    }
+    let counts = Counts { rows: rows.len() as u64, unfit_rows: figures.unfit_rows, missed };
+    Ok((rows, counts))
+}
+
+async fn rows(schedule: &Schedule, session: &Session, end: UnixMillis) -> Result<(Vec<String>, Figures), SqlError> {
+    let plan = plan(schedule, session).await?;
     let mut state = session.datafusion.state();
     // `now()` is the end of the window, also if that is computed late.
     state.execution_props_mut().query_execution_start_time =
         timestamp_ms_to_datetime(end.0.cast_signed()).map(|end| end.and_utc());
-    let (mut query, mut results) = (session.start(&plan, state).await?, Results::new(&window));
+    let mut query = session.start(&plan, state).await?;
+    let mut results = Results::new(&schedule.timing.window(end));
     while let Some(batch) = query.next().await? {
         results.add(&batch)?;
     }
-    Ok((results.finish(is_sorted(&plan)), query.figures()().unfit_rows))
+    Ok((results.finish(is_sorted(&plan)), query.figures()()))
+}
+
+/// Scans a stream that the query of the schedule has not read to its end.
+async fn count_missed(session: &Session, stream: &StreamName, since: UnixMillis) -> Result<Missed, SqlError> {
+    let text = format!("SELECT count(*) FROM \"{stream}\" WHERE _time >= '{}'", time::format(since));
+    let mut query = session.run(Session::parse(&text)?.remove(0)).await?;
+    while query.next().await?.is_some() {}
+    Ok(query.figures()().missed.remove(stream).unwrap_or_default())
 }
 
 /// Whether the query ends with `ORDER BY`.

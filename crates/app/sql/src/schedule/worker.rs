@@ -14,8 +14,8 @@ use thalweg_input::time;
 use thalweg_types::Clock;
 
 use super::computing::{WindowProcesses, WindowRequest};
-use super::progress::{Begun, Cuts, LEASE_MS};
-use super::{Progress, Schedules, Stored, results, window};
+use super::progress::{Begun, Counts, Cuts, LEASE_MS};
+use super::{Missed, Progress, Schedules, Stored, results, window};
 use crate::SqlError;
 use crate::log::Log;
 
@@ -124,9 +124,20 @@ impl Worker {
         };
         let (schedule, end) = (&held.schedule, time::format(held.progress.end));
         let progress = match outcome {
-            Ok((rows, unfit_rows)) => {
-                tracing::info!(schedule = schedule.name, end, rows, "window is done");
-                held.progress.clone().done(&schedule.timing, rows, unfit_rows, self.clock.now())
+            Ok(counts) => {
+                tracing::info!(schedule = schedule.name, end, rows = counts.rows, "window is done");
+                if counts.missed != Missed::default() {
+                    let Missed { late_rows, early_rows, untimed_rows } = counts.missed;
+                    tracing::warn!(
+                        schedule = schedule.name,
+                        end,
+                        late_rows,
+                        early_rows,
+                        untimed_rows,
+                        "rows have missed their windows; check --by and --delay"
+                    );
+                }
+                held.progress.clone().done(&schedule.timing, counts, self.clock.now())
             }
             Err(error) => {
                 tracing::warn!(schedule = schedule.name, end, %error, "window has failed, and is tried again");
@@ -164,17 +175,16 @@ impl Worker {
         Ok(sources.iter().map(|source| source.definition.trimmed_until).max().unwrap_or_default())
     }
 
-    /// Returns the number of rows that the window has, and of those in its streams that did not fit.
-    async fn compute(&self, claimed: &Stored, earlier: Option<UnixMillis>) -> Result<(u64, u64), SqlError> {
-        let Progress { end, starts, begun, .. } = claimed.progress.clone();
+    async fn compute(&self, claimed: &Stored, earlier: Option<UnixMillis>) -> Result<Counts, SqlError> {
+        let Progress { end, starts, begun, windows, .. } = claimed.progress.clone();
         let cuts = (starts.unwrap_or_default(), begun.map(|begun| begun.ends).unwrap_or_default());
-        let request = WindowRequest { schedule: claimed.schedule.clone(), end, cuts };
-        let (rows, unfit_rows) = self.processes.compute(&request, &self.client).await?;
+        let request = WindowRequest { schedule: claimed.schedule.clone(), end, cuts, is_first: windows == 0 };
+        let (rows, counts) = self.processes.compute(&request, &self.client).await?;
         if self.trimmed_until(claimed).await? > claimed.schedule.timing.arrivals(end).start {
             return Err(SqlError::Failed("records of the window were trimmed while it was read".to_owned()));
         }
         results::write(&self.client, &claimed.schedule, (end, earlier), &rows).await?;
-        Ok((rows.len() as u64, unfit_rows))
+        Ok(counts)
     }
 }
 
