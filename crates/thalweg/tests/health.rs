@@ -34,4 +34,9 @@ fn a_delivery_that_sends_all_to_its_error_output_is_nowhere_called_well() {
     dev.ok(&["deliver", "retry", "lake"]);
     let status = object(&["status", "--all"]);
     assert!(status["ok"] == true && status["readers"][0]["health"]["records_retried"] == 3, "{status}");
+
+    let flush = || text(&dev.run(&["deliver", "flush", "lake", "--timeout", "120s"]).stderr).to_owned();
+    assert!(flush().contains("everything"));
+    dev.ok(&["deliver", "seek", "lake", "--to", "latest", "--yes"]);
+    assert!(flush().contains("may have records from before"), "a move resets the counts");
 }

@@ -91,6 +91,7 @@ pub fn object(health: &ReaderHealth) -> Value {
         "records_retried": health.records_retried,
         "records_dead": health.records_dead,
         "records_expired": health.records_expired,
+        "partial_counts": health.partial_counts,
         "last_success": instant(health.last_success_ms),
         "last_error": Some(&health.last_error).filter(|text| !text.is_empty()),
         "last_error_at": instant(health.last_error_ms),
@@ -113,9 +114,10 @@ pub fn facts(health: Option<&ReaderHealth>, is_paused: bool) -> Vec<(&'static st
     let conditions = health.conditions.iter().map(|one| format!("{}: {}\n", one.state().name(), visible(&one.reason)));
     let state = if health.conditions.is_empty() { health.state().name().to_owned() } else { conditions.collect() };
     let counts: Vec<_> = health.counts().map(|(outcome, records)| format!("{records} {outcome}")).collect();
+    let counts = format!("{}{}", if health.partial_counts { "at least " } else { "" }, counts.join(", "));
     let mut facts = vec![
         ("state", state),
-        (if health.kind() == ReaderKind::Schedule { "windows so far" } else { "records" }, counts.join(", ")),
+        (if health.kind() == ReaderKind::Schedule { "windows so far" } else { "records" }, counts),
         ("last success", instant(health.last_success_ms).unwrap_or_else(|| "none".to_owned())),
     ];
     facts.extend(

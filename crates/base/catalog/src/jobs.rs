@@ -83,6 +83,9 @@ pub struct Job {
     /// The caller that created it, as the event log names callers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub created_by: Option<String>,
+    /// Whether the shards have counted its records since its creation. An older or a restored job has done more.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_counted: bool,
     /// Whether the job is paused: it does nothing until it is resumed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_paused: bool,
@@ -173,6 +176,11 @@ pub enum JobChange {
 }
 
 impl ConsumerGroup {
+    /// Whether the counts in the shards may lack what the reader did before an upgrade, a restore or a move.
+    pub fn has_partial_counts(&self) -> bool {
+        self.first_start.is_some() || self.job.as_ref().is_some_and(|job| !job.is_counted)
+    }
+
     /// The name of the job that this group belongs to.
     pub fn job_name(&self) -> Option<&str> {
         self.job.as_ref()?;

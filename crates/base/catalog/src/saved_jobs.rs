@@ -102,7 +102,7 @@ impl SavedJob {
         // The tags of a queue may have any names.
         let masked = with_masked_addresses(&job.definition).filter(|_| job.kind != JobKind::Queue);
         let definition = masked.unwrap_or_else(|| job.definition.clone());
-        let saved = Job { definition, secret: None, flush_until: None, ..job.clone() };
+        let saved = Job { definition, secret: None, flush_until: None, is_counted: false, ..job.clone() };
         let group = ConsumerGroup { job: Some(Arc::new(saved)), ..group.clone() };
         Some(SavedJob { group, had_secret: job.secret.is_some() })
     }

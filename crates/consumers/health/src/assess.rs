@@ -18,6 +18,8 @@ pub(crate) struct Observation {
     pub(crate) name: String,
     pub(crate) stream: String,
     pub(crate) is_paused: bool,
+    /// Why it cannot be resumed as it is.
+    pub(crate) obstacle: Option<String>,
     pub(crate) is_held: bool,
     /// How long its settings make a record wait.
     pub(crate) gathers_ms: u64,
@@ -28,6 +30,7 @@ pub(crate) struct Observation {
     pub(crate) has_more_records: bool,
     pub(crate) millis_to_loss: Option<u64>,
     pub(crate) counts: ReaderCounts,
+    pub(crate) has_partial_counts: bool,
     /// Why its last attempt has failed.
     pub(crate) problem: Option<String>,
     pub(crate) lacks_workers: bool,
@@ -36,6 +39,9 @@ pub(crate) struct Observation {
     pub(crate) full_shards: u32,
     /// If dead letters wait, the command that lists them.
     pub(crate) dead_letters_command: Option<String>,
+    /// The streams of a schedule, and the beginning of its next window.
+    pub(crate) read_streams: Vec<String>,
+    pub(crate) oldest_needed: UnixMillis,
 }
 
 type Rule = fn(&Observation, UnixMillis) -> Option<String>;
@@ -78,6 +84,9 @@ pub(crate) fn assess(seen: Observation, now: UnixMillis) -> ReaderHealth {
         last_success_ms: done.last.max(retried.last).0,
         last_error_ms: error.as_ref().map_or(0, |error| error.at().0),
         last_error: error.map(|error| visible(error.text()).to_string()).unwrap_or_default(),
+        partial_counts: seen.has_partial_counts || seen.unknown.is_some(),
+        read_streams: seen.read_streams,
+        oldest_needed_ms: seen.oldest_needed.0,
     }
 }
 
@@ -124,7 +133,8 @@ fn paused(seen: &Observation, _: UnixMillis) -> Option<String> {
         ReaderKind::Schedule => "sql schedule",
         kind => kind.name(),
     };
-    seen.is_paused.then(|| format!("`thalweg {command} resume {}` lets it go on", seen.name))
+    let remedy = || format!("`thalweg {command} resume {}` lets it go on", seen.name);
+    seen.is_paused.then(|| seen.obstacle.clone().unwrap_or_else(remedy))
 }
 
 fn full(seen: &Observation, _: UnixMillis) -> Option<String> {

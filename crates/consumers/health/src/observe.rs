@@ -63,6 +63,8 @@ impl Health {
             let settings = group.job.as_deref().map(self.settings_of).unwrap_or_default();
             let mut seen = of_group(stream, group, facts, self.node.clock.now());
             seen.gathers_ms = settings.gathers_ms;
+            let paused = group.job.as_deref().filter(|job| job.is_paused);
+            seen.obstacle = paused.and_then(|job| catalog.obstacle_to_resuming(job));
             seen.is_held = self.node.holds_jobs() && matches!(seen.kind, ReaderKind::Delivery | ReaderKind::Trigger);
             let needs_counts = seen.kind == ReaderKind::Delivery || settings.dead_letters.is_some();
             seen.unknown = unknown.clone().or_else(|| (needs_counts && !has_counts).then(|| NOT_COUNTED.to_owned()));
@@ -120,6 +122,7 @@ fn of_group(stream: &Stream, group: &ConsumerGroup, facts: ReaderFacts, now: Uni
         has_more_records: waiting.has_more,
         millis_to_loss: age(facts.oldest_undone_ms).map(|age| group.keeps_records_ms(stream).saturating_sub(age)),
         counts: reader_counts(facts.counts.as_ref()),
+        has_partial_counts: group.has_partial_counts(),
         lacks_workers: facts.workers == Some(0),
         oldest_unacked_ms: facts.oldest_unacked_ms,
         ..Observation::default()

@@ -32,7 +32,7 @@ pub(crate) fn section(health: &ReaderHealth) -> Markup {
             }
             @if !health.name.is_empty() {
                 dl.facts {
-                    (fact("Records", counts.join(", ")))
+                    (fact("Records", html! { @if health.partial_counts { "at least " } (counts.join(", ")) }))
                     @if health.last_success_ms > 0 { (fact("Last success", units::instant(UnixMillis(health.last_success_ms)))) }
                     @if health.last_error_ms > 0 {
                         (fact("Last error", html! { (units::instant(UnixMillis(health.last_error_ms))) " " (text::line(&health.last_error)) }))

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use thalweg_types::{StreamName, UnixMillis};
 
 use crate::jobs::{self, JOBS_MAX, Job, JobChange};
-use crate::{Applied, Catalog, ConsumerGroup, Outcome, Refusal};
+use crate::{Applied, Catalog, ConsumerGroup, FeatureLevel, Outcome, Refusal};
 
 impl Catalog {
     pub(super) fn change_job(
@@ -78,6 +78,7 @@ impl Catalog {
             hold_ms,
             changed_at: now,
             created_by: created_by.clone(),
+            is_counted: self.feature_level() >= FeatureLevel::MANAGED_JOBS,
             is_paused: *is_paused,
             flush_until: None,
             secret: None,

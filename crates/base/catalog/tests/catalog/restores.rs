@@ -194,6 +194,7 @@ fn jobs_return_paused_in_generations_of_their_own_and_keep_their_names_meanwhile
 
     let restored: Vec<_> = catalog.stream(&name("copy")).unwrap().queues().collect();
     let [a, b] = restored[..] else { panic!("{restored:?}") };
+    assert!(a.has_partial_counts(), "a backup has no counts");
     assert!(before < a.generation && a.generation < b.generation && b.generation <= after);
     assert!(restored.iter().all(|queue| queue.job.as_ref().unwrap().is_paused));
 }

@@ -77,3 +77,15 @@ proptest! {
         prop_assert_eq!(health.state() == Active, health.reason().is_empty());
     }
 }
+
+#[test]
+fn a_job_that_cannot_be_resumed_says_why_in_place_of_the_command() {
+    let restored = Observation { is_paused: true, obstacle: Some("set the whole address".to_owned()), ..delivery() };
+    assert_eq!(assess(restored, NOW).reason(), "set the whole address");
+}
+
+#[test]
+fn counts_without_the_answer_of_a_leader_are_partial() {
+    assert!(!assess(delivery(), NOW).partial_counts);
+    assert!(assess(Observation { unknown: Some("no leader".to_owned()), ..delivery() }, NOW).partial_counts);
+}

@@ -147,6 +147,10 @@ pub(super) fn flushed(name: &str, health: Option<&ReaderHealth>) -> String {
     };
     let records = |count: u64| format!("{count} record{}", if count == 1 { "" } else { "s" });
     match (health.records_refused.saturating_sub(health.records_retried), health.records_expired) {
+        (0, 0) if health.partial_counts => format!(
+            "`{name}` has written what had arrived. Its error output may have records from before it was moved, restored \
+             or upgraded: `thalweg deliver retry {name}` finds them"
+        ),
         (0, 0) => format!("`{name}` has delivered everything that had arrived"),
         (0, expired) => format!("`{name}` has delivered what was left; {} had expired before", records(expired)),
         (refused, _) => format!(
