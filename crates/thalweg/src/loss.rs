@@ -5,8 +5,10 @@
 use std::io::IsTerminal;
 use std::time::Duration;
 
+use thalweg_client::readers::{ReaderHealth, ReaderKind};
 use thalweg_client::sizes::{JobKind, LossPreview, LossSubject, UnhandledRecords};
 use thalweg_client::{CallError, Client, StreamName, UnixMillis};
+use thalweg_types::visible;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::cli::ConnectArgs;
@@ -53,6 +55,22 @@ impl<'a> Deletion<'a> {
             && let Ok(preview) = self.preview(&client, self.before).await
         {
             preview.lost.iter().for_each(|unhandled| tell(&format!("at stake: {unhandled}")));
+            self.tell_schedules("at stake", &client).await;
+        }
+    }
+
+    /// Names the schedules that need the deleted records, or write to the deleted stream. No shard knows their positions.
+    pub(crate) async fn tell_schedules(&self, label: &str, client: &Client) {
+        let LossSubject::StreamName(stream) = &self.subject else { return };
+        let is_affected = |schedule: &&ReaderHealth| match self.before {
+            Some(before) => schedule.read_streams.contains(stream) && schedule.oldest_needed_ms < before.0,
+            None => schedule.read_streams.contains(stream) || schedule.stream_name == *stream,
+        };
+        // Only an administrator's key may list schedules, and only an upgraded cluster does.
+        let Ok(report) = self.impatient(client).readers().of_kind(ReaderKind::Schedule).health().await else { return };
+        report.problems.iter().for_each(|problem| tell(problem));
+        for schedule in report.readers.iter().filter(is_affected) {
+            tell(&format!("{label}: windows that the schedule `{}` has not computed", visible(&schedule.name)));
         }
     }
 
@@ -98,8 +116,11 @@ impl<'a> Deletion<'a> {
     }
 
     async fn preview(&self, client: &Client, before: Option<UnixMillis>) -> Result<LossPreview, CallError> {
-        let limit = self.connect.timeout.map_or(COUNT_TIMEOUT, |all| COUNT_TIMEOUT.min(all / 4));
-        client.with_request_timeout(limit).streams().preview_loss(self.subject.clone(), before).await
+        self.impatient(client).streams().preview_loss(self.subject.clone(), before).await
+    }
+
+    fn impatient(&self, client: &Client) -> Client {
+        client.with_request_timeout(self.connect.timeout.map_or(COUNT_TIMEOUT, |all| COUNT_TIMEOUT.min(all / 4)))
     }
 }
 

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use thalweg_catalog::SCHEDULES_TABLE;
 use thalweg_types::StreamName;
 
 use crate::policy::PolicyContext;
@@ -13,9 +14,6 @@ use crate::{ADMINISTER, Access, BadPolicy, Caller, Denial, Policy};
 
 /// Its name before the actions of policies.
 const SERVICE: &str = "dynamodb";
-
-/// The table in which `thalweg sql` keeps its schedules.
-const SCHEDULES: &str = "thalweg-sql-schedules";
 
 /// The policy of a table. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -56,7 +54,7 @@ impl Access {
         let (account, access_key, peer, now) = (&*self.config.account, &*caller.key, caller.peer, self.clock.now());
         let request = PolicyContext { account, access_key, action, resources: [None, None], peer, now };
         let administering = PolicyContext { action: ADMINISTER, ..request };
-        if table.is_some_and(|table| table.name.local() == SCHEDULES)
+        if table.is_some_and(|table| table.name.local() == SCHEDULES_TABLE)
             && rule::decide(key.as_deref(), &administering, None, &[]) != AccessDecision::Allowed
         {
             return Err(Denial::NotAllowed);

@@ -5,8 +5,8 @@
 use futures::{StreamExt, TryStreamExt};
 use object_store::path::Path;
 use serde::{Deserialize, Serialize};
-use serde_json::Value as Json;
-use thalweg_client::readers::SCHEDULES_TABLE;
+use serde_json::{Value as Json, json};
+use thalweg_client::readers::{SCHEDULE_PAUSED, SCHEDULES_TABLE};
 use thalweg_client::tables::{RefusalKind, TableError, Tables};
 use thalweg_client::{CallError, Client};
 
@@ -98,8 +98,20 @@ pub async fn schedules(store: &Store, table: &TableInBackup) -> Result<Vec<Strin
 }
 
 /// Restores a table in one step. Returns `false`, and changes nothing, if a table of that name exists.
-pub async fn restore(client: &Client, store: &Store, table: &TableInBackup) -> Result<bool, BackupError> {
-    match client.tables().load(&table.name, &read(store, table).await?, false).await {
+pub async fn restore(
+    client: &Client,
+    store: &Store,
+    table: &TableInBackup,
+    pauses_schedules: bool,
+) -> Result<bool, BackupError> {
+    let mut saved = read(store, table).await?;
+    if pauses_schedules && table.name == SCHEDULES_TABLE {
+        let items = saved.get_mut("Items").and_then(Json::as_array_mut).into_iter().flatten();
+        for item in items.filter_map(Json::as_object_mut) {
+            item.insert(SCHEDULE_PAUSED.to_owned(), json!({"BOOL": true}));
+        }
+    }
+    match client.tables().load(&table.name, &saved, false).await {
         Err(error) if error.kind() == Some(RefusalKind::ResourceInUse) => Ok(false),
         loaded => Ok(loaded.map(|_| true)?),
     }

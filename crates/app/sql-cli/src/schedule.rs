@@ -37,7 +37,11 @@ pub(super) async fn run(command: ScheduleCommand) -> anyhow::Result<()> {
                 let Ok(stored) = stored.inspect_err(|error| tell(&error.to_string())) else { continue };
                 let (Schedule { name, into, timing, .. }, end) =
                     (&stored.schedule, human::instant(stored.progress.end));
-                listing.push(vec![name.clone(), span(timing.every_ms), into.to_string(), end], object(&stored), false);
+                listing.push(
+                    vec![name.clone(), span(timing.every_ms), into.to_string(), end],
+                    object(&stored),
+                    stored.is_paused,
+                );
             }
             Ok(listing.print(output.format())?)
         }
@@ -47,6 +51,8 @@ pub(super) async fn run(command: ScheduleCommand) -> anyhow::Result<()> {
                 cluster.wait(format!("describing `{name}`"), Schedules::of(&cluster.client()).get(&name)).await?;
             describe(&cluster, &stored, common.output.format()).await
         }
+        ScheduleCommand::Pause(args) => set_paused(args, true).await,
+        ScheduleCommand::Resume(args) => set_paused(args, false).await,
         ScheduleCommand::Delete { args: NameArgs { name, common }, yes } => {
             confirm::by_typing("delete the schedule", &name, "no further window is computed", yes)?;
             let cluster = common.connect.open()?;
@@ -55,6 +61,15 @@ pub(super) async fn run(command: ScheduleCommand) -> anyhow::Result<()> {
             cluster.change(format!("deleting `{name}`"), "thalweg sql schedule ls", deleting).await
         }
     }
+}
+
+async fn set_paused(NameArgs { name, common }: NameArgs, is_paused: bool) -> anyhow::Result<()> {
+    let cluster = common.connect.open()?;
+    let schedules = Schedules::of(&cluster.client());
+    let changing =
+        async { schedules.set_paused(&name, is_paused).await.map_err(|error| super::with_exit(error.into())) };
+    let stored = cluster.change(format!("changing `{name}`"), "thalweg sql schedule ls", changing).await?;
+    describe(&cluster, &stored, common.output.format()).await
 }
 
 async fn create(args: CreateArgs) -> anyhow::Result<()> {
@@ -104,6 +119,7 @@ fn behind_ms(stored: &Stored, now: UnixMillis) -> u64 {
 fn state(stored: &Stored) -> (&'static str, String) {
     let now = SystemClock.now();
     match (&stored.progress.problem, stored.progress.owner.as_ref().filter(|owner| owner.until > now)) {
+        _ if stored.is_paused => ("paused", "no worker takes it".to_owned()),
         (Some(problem), _) => ("failing", visible(problem).to_string()),
         (None, Some(owner)) => ("running", format!("at {}", visible(&owner.name))),
         (None, None) if behind_ms(stored, now) > UNTAKEN_MS => {
@@ -160,7 +176,7 @@ async fn describe(cluster: &Connection, stored: &Stored, format: Format) -> anyh
     ];
     facts.extend(counts.into_iter().filter(|(_, count)| *count > 0).map(|(name, count)| (name, count.to_string())));
     let health = cluster.health_of(ReaderKind::Schedule, &schedule.name).await;
-    facts.extend(health::facts(health.as_ref(), false));
+    facts.extend(health::facts(health.as_ref(), stored.is_paused));
     let mut object = object(stored);
     object["health"] = health.as_ref().map(health::member).into();
     Ok(print_facts(format, &facts, &object)?)

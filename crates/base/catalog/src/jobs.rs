@@ -69,6 +69,11 @@ impl fmt::Display for JobKind {
     }
 }
 
+/// The lease table in which `thalweg sql` keeps its schedules.
+pub const SCHEDULES_TABLE: &str = "thalweg-sql-schedules";
+/// The boolean attribute that pauses a schedule in that table.
+pub const SCHEDULE_PAUSED: &str = "paused";
+
 /// Work that the nodes do by themselves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Job {

@@ -59,7 +59,10 @@ pub use events::{
 };
 pub use groups::{ConsumerGroup, GroupBacklog, GroupShardStart, GroupStart, GroupTrouble, HandledRecords};
 pub use invariants::Broken;
-pub use jobs::{DEFINITION_BYTES_MAX, JOB_NAME_CHARS_MAX, Job, JobChange, JobKind, Learned, RetentionHold};
+pub use jobs::{
+    DEFINITION_BYTES_MAX, JOB_NAME_CHARS_MAX, Job, JobChange, JobKind, Learned, RetentionHold, SCHEDULE_PAUSED,
+    SCHEDULES_TABLE,
+};
 pub use nodes::demands::{ClientDemands, Demand, Demands, Stance};
 pub use nodes::feature_level::FeatureLevel;
 pub use nodes::job_terms::{JOBS_HELD, JobTerms, OutgoingSettings};

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+pub use thalweg_catalog::{SCHEDULE_PAUSED, SCHEDULES_TABLE};
 use thalweg_proto::errors::WireError;
 use thalweg_proto::v1;
 pub use thalweg_proto::v1::{ReaderCondition, ReaderHealth, ReaderKind, ReaderState};
@@ -15,8 +16,6 @@ use crate::transport::stub;
 
 /// A reader is late if a record has waited this much longer than the reader's settings make it wait.
 pub const LATE_AFTER_MS: u64 = 10_000;
-/// The lease table in which `thalweg sql` keeps its schedules.
-pub const SCHEDULES_TABLE: &str = "thalweg-sql-schedules";
 
 /// Selects readers; at first all. Made by [`Client::readers`].
 #[derive(Clone, Debug)]

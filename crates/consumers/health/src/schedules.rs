@@ -8,8 +8,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
-use thalweg_catalog::Catalog;
-use thalweg_client::readers::SCHEDULES_TABLE;
+use thalweg_catalog::{Catalog, SCHEDULE_PAUSED, SCHEDULES_TABLE};
 use thalweg_client::tables::{Operation, RefusalKind, TableError};
 use thalweg_proto::v1::ReaderKind;
 use thalweg_types::{ReaderCounts, ReaderError, StreamName, Tally, UnixMillis, visible};
@@ -85,22 +84,26 @@ fn of_item(item: &Value, catalog: &Catalog, now: UnixMillis) -> Observation {
         (Ok(schedule), Ok(progress)) => of_schedule(schedule, progress, catalog, now),
         _ => Observation { unknown: Some("it is damaged, or of a newer version".to_owned()), ..Default::default() },
     };
-    Observation { kind: ReaderKind::Schedule, name: text("name").to_owned(), ..seen }
+    let is_paused = item[SCHEDULE_PAUSED]["BOOL"] == true;
+    Observation { kind: ReaderKind::Schedule, name: text("name").to_owned(), is_paused, ..seen }
 }
 
 fn of_schedule(schedule: Schedule, progress: Progress, catalog: &Catalog, now: UnixMillis) -> Observation {
     let Timing { every_ms, over_ms, delay_ms } = schedule.timing;
     let millis_behind = now.minus_ms(delay_ms).0.saturating_sub(progress.end.0);
-    let oldest_needed_ms = now.0.saturating_sub(progress.end.minus_ms(over_ms).minus_ms(delay_ms).0);
+    let oldest_needed = progress.end.minus_ms(over_ms).minus_ms(delay_ms);
+    let needed_age_ms = now.0.saturating_sub(oldest_needed.0);
     let retention_ms = schedule.tables.keys().filter_map(|name| Some(catalog.stream(name)?.retention_ms())).min();
     let done_at = progress.done_at.unwrap_or(progress.end.minus_ms(every_ms));
     Observation {
         stream: schedule.into,
+        read_streams: schedule.tables.keys().map(ToString::to_string).collect(),
+        oldest_needed,
         // A window may take until the next one is due.
         gathers_ms: every_ms,
         millis_behind,
         records_behind: millis_behind.div_ceil(every_ms.max(1)),
-        millis_to_loss: retention_ms.filter(|_| millis_behind > 0).map(|kept| kept.saturating_sub(oldest_needed_ms)),
+        millis_to_loss: retention_ms.filter(|_| millis_behind > 0).map(|kept| kept.saturating_sub(needed_age_ms)),
         counts: ReaderCounts {
             done: Tally::new(progress.windows, done_at),
             expired: Tally::new(progress.expired_windows, progress.expired_at.unwrap_or_default()),

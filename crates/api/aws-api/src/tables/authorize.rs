@@ -3,6 +3,7 @@
 use thalweg_access::{Caller, Denial, TablePolicy, TableResource};
 use thalweg_aws_protocol::error::excerpt;
 use thalweg_aws_protocol::{ApiError, ErrorKind};
+use thalweg_catalog::SCHEDULES_TABLE;
 use thalweg_client::tables::{Operation, Refusal, Request};
 use thalweg_proto::grant::Granted;
 use thalweg_types::StreamName;
@@ -66,6 +67,9 @@ impl TableCall<'_> {
     fn denied(&self, key: &str, action: &str, resource: &str, denial: &Denial) -> String {
         let because = match denial {
             Denial::ByPolicy { .. } => "with an explicit deny in a resource-based policy".to_owned(),
+            Denial::NotAllowed if resource.split('/').nth(1) == Some(SCHEDULES_TABLE) => {
+                "because the table of schedules needs a key that may administer the cluster.".to_owned()
+            }
             Denial::NotAllowed => format!(
                 "because no identity-based policy allows the {SERVICE}:{action} action. A restricted key needs the action \
                  or `leases` in --allow, and the name of the table in --streams."

@@ -20,6 +20,10 @@ pub enum ScheduleCommand {
     Ls(LsArgs),
     /// Show a schedule: how far it is, and what it waits for
     Describe(NameArgs),
+    /// Compute no further window of a schedule; its records go on expiring
+    Pause(NameArgs),
+    /// Let a paused schedule go on with its next window
+    Resume(NameArgs),
     /// Delete a schedule; its rows stay
     Delete {
         #[command(flatten)]

@@ -3,7 +3,7 @@
 //! Holds: progress is saved only over the version that its worker has read, so of two workers only one succeeds.
 
 use serde_json::{Value, json};
-use thalweg_client::readers::SCHEDULES_TABLE as TABLE;
+use thalweg_client::readers::{SCHEDULE_PAUSED, SCHEDULES_TABLE as TABLE};
 use thalweg_client::tables::{Operation, RefusalKind, TableError, Tables};
 use thalweg_client::{Client, UnixMillis};
 use thalweg_types::visible;
@@ -22,6 +22,8 @@ pub struct Stored {
     pub schedule: Schedule,
     /// How far it is.
     pub progress: Progress,
+    /// Whether workers leave it alone.
+    pub is_paused: bool,
     saves: u64,
 }
 
@@ -42,6 +44,7 @@ impl Stored {
         Ok(Stored {
             schedule: serde_json::from_str(text("schedule")).map_err(unreadable)?,
             progress: serde_json::from_str(text("progress")).map_err(unreadable)?,
+            is_paused: item[SCHEDULE_PAUSED]["BOOL"] == true,
             saves: text("version").rsplit('-').next().and_then(|saves| saves.parse().ok()).unwrap_or(0),
         })
     }
@@ -84,7 +87,8 @@ impl Schedules {
             "BillingMode": "PAY_PER_REQUEST",
         });
         unless(&[RefusalKind::ResourceInUse], self.0.call_json(Operation::CreateTable, &table).await)?;
-        let new = Stored { progress: Progress::new(schedule.timing.end_after(from)), schedule, saves: 0 };
+        let new =
+            Stored { progress: Progress::new(schedule.timing.end_after(from)), schedule, is_paused: false, saves: 0 };
         let Schedule { name, query, into, timing, .. } = &new.schedule;
         let (schedule, progress) = (attribute(&new.schedule), attribute(&new.progress));
         let item = json!({"name": {"S": name}, "schedule": schedule, "progress": progress, "version": new.version()});
@@ -117,6 +121,20 @@ impl Schedules {
         Ok(all)
     }
 
+    /// Pauses or resumes a schedule. A window that is being computed is finished.
+    pub async fn set_paused(&self, name: &str, is_paused: bool) -> Result<Stored, SqlError> {
+        let update = json!({
+            "TableName": TABLE,
+            "Key": key(name),
+            "UpdateExpression": format!("SET {SCHEDULE_PAUSED} = :paused"),
+            "ConditionExpression": "attribute_exists(version)",
+            "ExpressionAttributeValues": {":paused": {"BOOL": is_paused}},
+            "ReturnValues": "ALL_NEW",
+        });
+        let updated = unless(GONE_OR_CHANGED, self.0.call_json(Operation::UpdateItem, &update).await)?;
+        Stored::of(&updated.ok_or_else(|| missing(name))?["Attributes"])
+    }
+
     /// Deletes a schedule. The rows of a window that is being computed may still be written.
     pub async fn delete(&self, name: &str) -> Result<(), SqlError> {
         let delete = json!({"TableName": TABLE, "Key": key(name), "ConditionExpression": "attribute_exists(version)"});
@@ -126,7 +144,8 @@ impl Schedules {
 
     /// `None` if another worker was faster, or the schedule is deleted.
     pub(super) async fn save(&self, read: &Stored, progress: Progress) -> Result<Option<Stored>, SqlError> {
-        let saved = Stored { schedule: read.schedule.clone(), progress, saves: read.saves + 1 };
+        let saved =
+            Stored { schedule: read.schedule.clone(), progress, is_paused: read.is_paused, saves: read.saves + 1 };
         let update = json!({
             "TableName": TABLE,
             "Key": key(&read.schedule.name),

@@ -64,7 +64,7 @@ impl Worker {
                     let listed: BTreeSet<_> = waiting.iter().map(|stored| &stored.schedule.name).collect();
                     last_taken.retain(|name, _| listed.contains(name));
                     waiting.sort_by_key(|stored| last_taken.get(&stored.schedule.name).copied());
-                    for stored in waiting {
+                    for stored in waiting.into_iter().filter(|stored| !stored.is_paused) {
                         let free_at = stored.progress.free_at(&stored.schedule.timing);
                         if free_at > now {
                             next = next.min(free_at.0);

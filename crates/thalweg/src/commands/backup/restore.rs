@@ -120,7 +120,7 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
     }
     listing.print(args.output.format())?;
     let tables = if args.stream.is_none() { &backup.tables[..] } else { &[] };
-    let tables = restore_tables::all(&client, &store, tables, args.output.format()).await;
+    let tables = restore_tables::all(&client, &store, tables, args.with_jobs, args.output.format()).await;
     let jobs = if args.with_jobs { jobs.report(&client, &restored_now, args.output.format()).await } else { Ok(()) };
     if damaged > 0 {
         let remedy = match args.skip_damaged {

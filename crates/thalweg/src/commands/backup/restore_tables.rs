@@ -38,7 +38,7 @@ pub(super) async fn one(
     let table = backup.tables.iter().find(|table| has_it(table));
     let table = table.ok_or_else(|| missing(format!("backup {} does not have", backup.id)))?;
     tell(&format!("restoring {name} from backup {}", backup.id));
-    all(client, store, std::slice::from_ref(table), format).await
+    all(client, store, std::slice::from_ref(table), false, format).await
 }
 
 /// Restores all of these tables that are not damaged and do not exist, and fails if there are others.
@@ -46,6 +46,7 @@ pub(super) async fn all(
     client: &Client,
     store: &Store,
     wanted: &[TableInBackup],
+    pauses_schedules: bool,
     format: Format,
 ) -> anyhow::Result<()> {
     if wanted.is_empty() {
@@ -53,13 +54,15 @@ pub(super) async fn all(
     }
     let (mut listing, mut existing, mut damaged) = (Listing::new(&["TABLE", "RESULT", "ITEMS"]), 0, 0);
     for table in wanted {
-        let (result, items) = match tables::restore(client, store, table).await {
+        let (result, items) = match tables::restore(client, store, table, pauses_schedules).await {
             Ok(true) => {
                 for schedule in tables::schedules(store, table).await? {
                     let name = visible(&schedule);
-                    tell(&format!(
-                        "schedule `{name}` is restored, and goes on when `thalweg sql worker` runs for this cluster"
-                    ));
+                    let state = match pauses_schedules {
+                        true => format!("is paused until `thalweg sql schedule resume {name}`"),
+                        false => "goes on when `thalweg sql worker` runs for this cluster".to_owned(),
+                    };
+                    tell(&format!("schedule `{name}` is restored, and {state}"));
                 }
                 ("restored", table.items)
             }

@@ -1,0 +1,44 @@
+"""What an operator does to schedules: pausing them, restoring them, and deleting their records."""
+
+from contextlib import closing
+
+import pytest
+
+from cluster import Cluster, eventually
+
+
+@pytest.fixture
+def node(tmp_path):
+    with closing(Cluster(tmp_path, 1)) as started:
+        for stream in ("orders", "counts"):
+            started.run("stream", "create", stream, "--shards", "1")
+        started.put("orders", [("k", {"n": 1})])
+        for name in ("one", "other"):
+            options = ["--every", "1s", "--from", "-3s", "--into", "counts"]
+            started.run("sql", "schedule", "create", name, *options, "SELECT count(*) AS n FROM orders")
+        yield started
+
+
+def describe(node, name):
+    return node.run("sql", "schedule", "describe", name)[0]
+
+
+def test_a_restore_with_jobs_pauses_schedules_until_each_is_resumed(node, tmp_path_factory):
+    place = str(tmp_path_factory.mktemp("backups"))
+    node.run("stream", "delete", "ready", "--yes")
+    node.run("backup", "create", place)
+    with closing(Cluster(tmp_path_factory.mktemp("restored"), 1)) as restored:
+        assert "thalweg sql schedule resume one" in restored.attempt("backup", "restore", place, "--with-jobs").stderr
+        restored.start("sql", "worker")
+        restored.run("sql", "schedule", "resume", "other")
+        eventually(lambda: describe(restored, "other")["windows"] >= 3)
+        paused = describe(restored, "one")
+        assert (paused["health"]["state"], paused["windows"]) == ("paused", 0)
+        assert restored.run("sql", "schedule", "pause", "other")[0]["state"] == "paused"
+        assert "no schedule `third`" in restored.attempt("sql", "schedule", "pause", "third").stderr
+
+
+def test_a_trim_and_a_deletion_name_the_schedules_that_lose_windows(node):
+    assert "schedule" not in node.attempt("stream", "trim", "orders", "--before", "-1h", "--yes").stderr
+    assert "schedule `one`" in node.attempt("stream", "trim", "orders", "--before", "now", "--yes").stderr
+    assert "schedule `one`" in node.attempt("stream", "delete", "counts", "--yes").stderr
