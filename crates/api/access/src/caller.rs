@@ -29,7 +29,7 @@ pub struct Peer {
 /// The name of a caller for the event log: its access key, or its address if it has shown none.
 pub fn caller_name(key: Option<&str>, peer: Option<Peer>) -> Option<Arc<str>> {
     match key {
-        Some(OPERATOR_KEY) => Some("operator".into()),
+        Some(OPERATOR_KEY) => Some(thalweg_proto::origin::OPERATOR_CALLER.into()),
         Some(key) => Some(key.into()),
         None => peer.map(|peer| peer.ip.to_canonical().to_string().into()),
     }

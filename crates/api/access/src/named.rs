@@ -96,12 +96,8 @@ impl CalledBy {
         if !rule::has_name(key, function) && catalog.access_keys().any(|other| is_named_for(other, function)) {
             return CalledBy { own_streams: false, other_streams: true };
         }
-        let calls = |definition: &str| {
-            definition.contains(function)
-                && serde_json::from_str::<serde_json::Value>(definition).is_ok_and(|job| job["function"] == function)
-        };
         let mut called = CalledBy::default();
-        for (stream, _, _) in catalog.jobs().filter(|(_, _, job)| calls(&job.definition)) {
+        for stream in catalog.streams_calling(function) {
             match rule::has_stream(key, &stream.name) {
                 true => called.own_streams = true,
                 false => called.other_streams = true,

@@ -63,6 +63,9 @@ async fn names_in_the_settings_of_a_job_lead_to_nothing_of_another_team() {
     let answer = rest_of(a.aws("CreateChannel", &channel("a-new", "a-x", "b-x")).await).await;
     assert!(answer.contains("UsePlace:b-x"), "{answer}");
     assert_denied(a.client.deliveries().update("a-x", to_place(""), 0).await, "UsePlace:default");
+    let clash = a.client.deliveries().create("b-hose", &stream("a-x"), to_place("a-x"), GroupStart::Latest).await;
+    let clash = format!("{:?}", clash.unwrap_err());
+    assert!(clash.contains("for another stream") && !clash.contains("firehose.b-hose"), "{clash}");
     assert_eq!(world.state_of_b().await, before);
 
     a.done("firehose:TagDeliveryStream", &tag("a-hose")).await;
@@ -120,7 +123,8 @@ async fn a_limited_key_retries_its_own_error_objects_and_not_those_of_a_deleted_
         every_ms: Some(0),
         ..DeliverySettings::default()
     };
-    let (all, a) = (world.operator.deliveries(), world.team("a", &["*"]).await.client.deliveries());
+    let team = world.team("a", &["*"]).await;
+    let (all, a) = (world.operator.deliveries(), team.client.deliveries());
     tokio::join!(world.create_stream("a-x"), world.create_stream("b-x"));
     for (name, objects) in [("b-x", 1), ("a-x", 2)] {
         world.operator.append(&stream(name), vec![Record::new("k", name)]).await.unwrap();
@@ -139,5 +143,7 @@ async fn a_limited_key_retries_its_own_error_objects_and_not_those_of_a_deleted_
     assert_eq!(counts, (1, 1));
     let by_operator = all.retry("archive", "").await.unwrap();
     assert_eq!((by_operator.records, by_operator.skipped_objects), (0, 1), "the team would get them all the same");
+    world.operator.cluster().revoke_access_key(&team.key.id).await.unwrap();
+    assert_eq!(all.retry("archive", "").await.unwrap().skipped_objects, 1, "the destination is still the team's");
     world.cluster.shutdown().await;
 }

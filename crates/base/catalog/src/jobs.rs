@@ -194,6 +194,12 @@ impl ConsumerGroup {
 }
 
 impl Catalog {
+    /// The streams whose jobs call a function, one for each job.
+    pub fn streams_calling<'c>(&'c self, function: &'c str) -> impl Iterator<Item = &'c Arc<Stream>> {
+        let calls = move |job: &Job| job.definition.contains(function) && job.settings()["function"] == function;
+        self.jobs().filter(move |(_, _, job)| calls(job)).map(|(stream, _, _)| stream)
+    }
+
     /// The job of this kind and name, with its stream.
     pub fn find_job(&self, kind: JobKind, name: &str) -> Option<(&Arc<Stream>, &ConsumerGroup)> {
         let group = kind.group_name(name);

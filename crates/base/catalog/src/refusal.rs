@@ -171,7 +171,11 @@ pub enum Refusal {
     // Jobs and places.
     #[error("`{name}` is not a name for this: use 1 to {chars_max} characters of a-z A-Z 0-9 _ . -")]
     JobName { name: String, chars_max: usize },
-    #[error("`{name}` exists already, for stream `{stream}`; choose another name, or change that one")]
+    /// `stream` is empty if it is not that of the request, because the caller may have no right to know it.
+    #[error(
+        "`{name}` exists already, for {}; choose another name, or change that one",
+        if .stream.is_empty() { "another stream".to_owned() } else { format!("stream `{}`", .stream) }
+    )]
     JobExists { name: String, stream: String },
     #[error("stream `{stream}` has no `{name}`")]
     JobUnknown { name: String, stream: String },

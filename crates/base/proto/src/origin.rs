@@ -19,6 +19,14 @@ const CALLER_HEADER: &str = "x-thalweg-caller";
 /// Most characters of either.
 const CHARS_MAX: usize = 128;
 
+/// The name of the caller that has the operator's credentials.
+pub const OPERATOR_CALLER: &str = "operator";
+
+/// Whether the name of a caller is the id of an access key, which may be deleted by now.
+pub fn is_access_key(caller: &str) -> bool {
+    caller != OPERATOR_CALLER && caller.parse::<std::net::IpAddr>().is_err()
+}
+
 tokio::task_local! {
     static CURRENT: Origin;
 }

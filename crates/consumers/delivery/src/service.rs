@@ -162,8 +162,7 @@ impl DeliveryApi {
         let function = Transformer::of(&definition, (name, &found.stream.name), &self.functions);
         let source = Source { client: &self.client, stream: &found.stream, created_at: found.group.created_at };
         // The creator of the delivery gets the records, whichever key asks for the retry.
-        let is_limited = |id: &str| self.catalog.borrow().access_key(id).is_some_and(|key| key.streams.is_some());
-        let is_of_team = found.job.created_by.as_deref().is_some_and(is_limited);
+        let is_of_team = found.may_be_of_limited_key(&self.catalog.borrow());
         let only = (is_of_team || !permit.covers(Shown::AnyRecords)).then_some(&source);
         let retried =
             retry::retry((name, found.job.version), (&definition, function.as_ref()), &target, after, only).await;

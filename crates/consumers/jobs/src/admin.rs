@@ -12,7 +12,7 @@ use thalweg_consumer_groups::{ConsumerGroupApi, Parts};
 use thalweg_node_handles::{ChangeCatalog, NodeHandles, catalog_with};
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
-use thalweg_proto::origin::Origin;
+use thalweg_proto::origin::{Origin, is_access_key};
 use thalweg_proto::permit::{CallerPermit, Shown};
 use thalweg_proto::v1::DescribeGroupResponse;
 use thalweg_types::{ReaderCounts, StreamName, visible};
@@ -43,6 +43,15 @@ impl FoundJob {
     /// The name that its user gave it.
     pub fn name(&self) -> &str {
         self.group.job_name().unwrap_or_default()
+    }
+
+    /// Whether a key that is limited to streams may have created it. The rights of a deleted key are unknown, and so is the
+    /// creator of a job from an earlier version.
+    pub fn may_be_of_limited_key(&self, catalog: &Catalog) -> bool {
+        match self.job.created_by.as_deref() {
+            Some(caller) => catalog.access_key(caller).map_or(is_access_key(caller), |key| key.streams.is_some()),
+            None => catalog.access_keys().any(|key| key.streams.is_some()),
+        }
     }
 }
 

@@ -281,6 +281,14 @@ impl Dispatcher {
     }
 
     fn served(&self, function: &Arc<Function>) -> Result<Served, WireError> {
+        let served = self.served_with_settings(function)?;
+        let catalog = self.0.parts.catalog.borrow().clone();
+        let streams = || catalog.streams_calling(&function.name).map(|stream| stream.id).collect();
+        served.inbox.follow_sources(catalog.revision(), streams);
+        Ok(served)
+    }
+
+    fn served_with_settings(&self, function: &Arc<Function>) -> Result<Served, WireError> {
         let parts = &self.0.parts;
         if *parts.stopping.borrow() {
             return Err(stops());

@@ -3,7 +3,7 @@
 //! Holds: callers and runtimes are served in the order of their arrival. An invocation goes to at most one runtime, and a
 //! caller that has gone leaves nothing behind.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -12,6 +12,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use thalweg_client::functions::{FunctionDescription, Invocation, Outcome, Taken};
 use thalweg_memory::Loan;
+use thalweg_types::StreamId;
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::time::Instant;
 
@@ -76,6 +77,15 @@ pub(crate) struct Inbox {
     runtime_added: Notify,
     waiting: AtomicU32,
     running: AtomicU32,
+    sources: Mutex<Sources>,
+    source_left: Notify,
+}
+
+/// The streams whose jobs call the function, in a revision of the catalog.
+#[derive(Default)]
+struct Sources {
+    revision: u64,
+    streams: BTreeSet<StreamId>,
 }
 
 #[derive(Default)]
@@ -89,6 +99,19 @@ struct Runtimes {
 impl Inbox {
     pub(crate) fn new(name: &str) -> Arc<Inbox> {
         Arc::new(Inbox { name: name.to_owned(), ..Inbox::default() })
+    }
+
+    /// Sends the waiting invocations back to their callers if a stream has no job with this function any more. From then
+    /// on a key without a right to that stream may run the function.
+    pub(crate) fn follow_sources(&self, revision: u64, streams: impl FnOnce() -> BTreeSet<StreamId>) {
+        let mut known = self.sources.lock();
+        if known.revision < revision {
+            let streams = streams();
+            if !known.streams.is_subset(&streams) {
+                self.source_left.notify_waiters();
+            }
+            *known = Sources { revision, streams };
+        }
     }
 
     /// For a runtime: waits some seconds for an invocation.
@@ -134,6 +157,9 @@ impl Inbox {
         let waiting = Counted::among(&self.waiting);
         tokio::select! {
             biased;
+            () = self.source_left.notified() => {
+                return Outcome::NotStarted(format!("the jobs of function `{}` have changed: try again", self.name));
+            }
             handed = loan.during(self.hand_over(taken)) => if handed.is_err() {
                 return self.full();
             },
@@ -267,6 +293,18 @@ mod tests {
         let (texts, is_admitted) = tokio::join!(futures::future::join_all(["a", "b", "c"].map(&call)), other);
         assert!(is_admitted);
         assert_eq!(texts.iter().filter(|text| text.starts_with("not started: the inbox")).count(), 1, "{texts:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn no_runtime_gets_the_waiting_event_of_a_stream_whose_job_has_left() {
+        let (inbox, running) = (Inbox::new("mail"), Running::default());
+        inbox.follow_sources(1, || [StreamId(1)].into());
+        let runtime = async {
+            inbox.follow_sources(2, || [StreamId(2)].into());
+            inbox.take().await
+        };
+        let (outcome, taken) = tokio::join!(inbox.invoke(invocation("a"), Loan::default(), &running), runtime);
+        assert!(taken.is_none() && text(outcome).contains("have changed"));
     }
 
     #[tokio::test(start_paused = true)]

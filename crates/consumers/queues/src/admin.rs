@@ -78,6 +78,9 @@ impl QueueApi {
         let found = self.image(name).await?;
         let is_same = found.definition == QueueDefinition { id: found.definition.id.clone(), ..definition };
         let problem = match found.stream.id == stream.id {
+            false if permit.check(found.stream.id, RecordUse::Read).is_err() => {
+                "for another stream; choose another name".to_owned()
+            }
             false => format!("for stream `{}`; choose another name", found.stream.name),
             true if request.if_missing || (is_same && found.group.start == start) => {
                 return Ok(v1::CreateQueueResponse { queue: to_message(&found.stream, &found.group), existed: true });

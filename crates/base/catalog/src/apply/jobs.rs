@@ -66,7 +66,8 @@ impl Catalog {
             // The caller repeats the request, because the first answer was lost.
             let is_same = known.job.as_ref().is_some_and(|job| job.version == 1 && job.definition == *definition);
             let is_same = is_same && other == *stream && known.is_created_by(*start);
-            let (name, stream) = jobs::named(&other, group);
+            let (name, shown) = jobs::named(&other, group);
+            let stream = if other == *stream { shown } else { String::new() };
             return if is_same { Ok(Applied::Unchanged) } else { Err(Refusal::JobExists { name, stream }) };
         }
         let generation = self.revision + 1;
