@@ -4,7 +4,7 @@
 //!   total length 4 B │ length of headers 4 B │ CRC of the 8 B before │ headers │ payload │ CRC of all before
 //!   a header: length of name 1 B │ name │ 7 = a string │ length of value 2 B │ value      (big endian)
 //! ```
-//! Holds: a frame carries three string headers and a JSON payload; the first frame of a stream is
+//! Holds: a frame carries string headers and a JSON payload; the first frame of a stream is
 //! [`initial_response`], without which some SDKs refuse the stream.
 //!
 //! This crate writes the frames itself instead of using `aws-smithy-eventstream`, which would add a
@@ -14,7 +14,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use crc_fast::{CrcAlgorithm, checksum};
 
-use crate::error::ApiError;
+use crate::error::{ApiError, ErrorKind};
 
 /// The content type of an answer that is an event stream.
 pub const CONTENT_TYPE: &str = "application/vnd.amazon.eventstream";
@@ -22,6 +22,7 @@ pub const CONTENT_TYPE: &str = "application/vnd.amazon.eventstream";
 const JSON: &str = "application/json";
 const PRELUDE_BYTES: usize = 12;
 const CRC_BYTES: usize = 4;
+const HEADER_VALUE_BYTES_MAX: usize = 4_096;
 const HEADER_IS_STRING: u8 = 7;
 
 /// The frame that opens every stream.
@@ -31,7 +32,7 @@ pub fn initial_response() -> Bytes {
 
 /// An event; `payload` is JSON.
 pub fn event(name: &'static str, payload: &[u8]) -> Bytes {
-    frame([(":message-type", "event"), (":event-type", name), (":content-type", JSON)], payload)
+    frame(&[(":message-type", "event"), (":event-type", name), (":content-type", JSON)], payload)
 }
 
 /// An error that ends a stream after it has begun. Before that, errors are ordinary answers.
@@ -40,11 +41,18 @@ pub fn exception(error: &ApiError) -> Bytes {
         Some(message) => serde_json::json!({ error.kind.message_member(): message }).to_string(),
         None => "{}".to_owned(),
     };
-    let headers = [(":message-type", "exception"), (":exception-type", error.kind.name()), (":content-type", JSON)];
-    frame(headers, payload.as_bytes())
+    let mut headers =
+        vec![(":message-type", "exception"), (":exception-type", error.kind.name()), (":content-type", JSON)];
+    // The model of the stream lacks this exception, so boto3 looks for its code and its text in headers.
+    if error.kind == ErrorKind::AccessDenied {
+        let message = error.message.as_deref().filter(|message| message.len() <= HEADER_VALUE_BYTES_MAX);
+        headers.push((":error-code", error.kind.name()));
+        headers.extend(message.map(|message| (":error-message", message)));
+    }
+    frame(&headers, payload.as_bytes())
 }
 
-fn frame(headers: [(&'static str, &'static str); 3], payload: &[u8]) -> Bytes {
+fn frame(headers: &[(&'static str, &str)], payload: &[u8]) -> Bytes {
     let header_bytes: usize = headers.iter().map(|(name, value)| 1 + name.len() + 1 + 2 + value.len()).sum();
     let total = PRELUDE_BYTES + header_bytes + payload.len() + CRC_BYTES;
     let length = |length: usize| u32::try_from(length).expect("a payload is far below 4 GiB");
@@ -56,7 +64,7 @@ fn frame(headers: [(&'static str, &'static str); 3], payload: &[u8]) -> Bytes {
         out.put_u8(u8::try_from(name.len()).expect("header names are short constants"));
         out.put_slice(name.as_bytes());
         out.put_u8(HEADER_IS_STRING);
-        out.put_u16(u16::try_from(value.len()).expect("header values are short constants"));
+        out.put_u16(u16::try_from(value.len()).expect("header values are short"));
         out.put_slice(value.as_bytes());
     }
     out.put_slice(payload);

@@ -105,6 +105,7 @@ async fn the_open_calls_of_a_deleted_key_end_and_its_jobs_are_named() {
     for response in streaming.into_iter().chain(<[_; 3]>::from(waiting.await)) {
         let answer = rest_of(response).await;
         assert!(answer.contains("was deleted") && !answer.contains("too late"), "{answer}");
+        assert_eq!(answer.contains(":exception-type"), answer.contains(":error-message"), "boto3 reads that header");
     }
     let jobs = Vec::from_iter(jobs.iter().map(|job| format!("{} {}", job.kind, job.name)));
     let mapping = format!("trigger {}", names.mapping);
