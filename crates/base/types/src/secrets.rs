@@ -11,8 +11,18 @@ pub const MASK: &str = "***";
 /// A parameter of a query is a secret if its name contains one of these, or if its value is as long as a token.
 const SECRET_WORDS: [&str; 9] = ["auth", "code", "credential", "key", "pass", "pwd", "secret", "sig", "token"];
 const TOKEN_BYTES_MIN: usize = 16;
+/// A segment of a path is a secret, as in the webhooks of chat services, if it has a word of letters and digits this long.
+const PATH_TOKEN_BYTES_MIN: usize = 20;
 
-/// Where an address has its password, or a user without one, and the secret values of its query. In order.
+fn is_path_token(segment: &str) -> bool {
+    let is_random = |word: &str| {
+        let digits = word.bytes().filter(u8::is_ascii_digit).count();
+        word.len() >= PATH_TOKEN_BYTES_MIN && (1..word.len()).contains(&digits)
+    };
+    segment == MASK || segment.split(|letter: char| !letter.is_ascii_alphanumeric()).any(is_random)
+}
+
+/// Where an address has its password, or a user without one, and the tokens of its path and its query. In order.
 fn secret_ranges(address: &str) -> Vec<Range<usize>> {
     let (scheme, rest) = address.split_once("://").unwrap_or(("", address));
     let start = address.len() - rest.len();
@@ -21,6 +31,14 @@ fn secret_ranges(address: &str) -> Vec<Range<usize>> {
     if let Some((login, _)) = authority.rsplit_once('@') {
         let user = login.find(':').filter(|colon| colon + 1 < login.len()).map_or(0, |colon| colon + 1);
         ranges.push(start + user..start + login.len());
+    }
+    // The paths of other schemes name objects and indexes.
+    if ["http", "https"].iter().any(|web| scheme.trim().eq_ignore_ascii_case(web)) {
+        let mut at = start + authority.len();
+        for segment in address[at..].split(['?', '#']).next().unwrap_or_default().split('/') {
+            ranges.extend(is_path_token(segment).then(|| at..at + segment.len()));
+            at += segment.len() + 1;
+        }
     }
     // In the prefix of objects, a question mark is an ordinary character.
     let has_query = !["s3", "az", "file"].iter().any(|storage| scheme.trim().eq_ignore_ascii_case(storage));
@@ -46,7 +64,7 @@ pub fn secrets_of(address: &str) -> impl Iterator<Item = &str> {
     secret_ranges(address).into_iter().map(|range| &address[range])
 }
 
-/// The address with [`MASK`] in place of its password and of the tokens in its query.
+/// The address with [`MASK`] in place of its password and of its tokens.
 pub fn masked_address(address: &str) -> String {
     let mut masked = address.to_owned();
     secret_ranges(address).into_iter().rev().for_each(|range| masked.replace_range(range, MASK));
@@ -88,6 +106,8 @@ mod tests {
             ("https://logs/in?region=eu&API-Key=k&t=0123456789abcdef", "https://logs/in?region=eu&API-Key=***&t=***"),
             ("https://logs/a@b?to=c@d", "https://logs/a@b?to=c@d"),
             ("s3://lake/why?key=!{timestamp:yyyy}", "s3://lake/why?key=!{timestamp:yyyy}"),
+            ("https://chat/services/T01/B02/aB3dE6gH9jK2mN5pQ8sT1vW4?a=b", "https://chat/services/T01/B02/***?a=b"),
+            ("https://shop/2026-12-28/orders-of-the-whole-day", "https://shop/2026-12-28/orders-of-the-whole-day"),
             ("resize", "resize"),
         ] {
             assert_eq!(masked_address(given), shown);
@@ -103,7 +123,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_address_that_is_described_and_sent_back_is_unchanged(stored in "https://(key=|[aé:@/?&=#]){0,30}") {
+        fn an_address_that_is_described_and_sent_back_is_unchanged(stored in "https://(key=|a1{20}|[aé:@/?&=#]){0,30}") {
             prop_assert_eq!(unmasked_address(masked_address(&stored), &stored), Ok(stored));
         }
     }
