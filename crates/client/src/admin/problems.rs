@@ -9,14 +9,14 @@ impl ClusterDescription {
         let voters = || nodes().filter(|node| node.controller_voter);
         // A leader needs some seconds to notice that it has lost its majority.
         let lacks_majority = 2 * voters().filter(|node| !node.connected).count() >= voters().count().max(1);
+        let of_nodes = nodes().flat_map(|node| absence(node).into_iter().chain(reported_by(node)));
         if self.controller_leader.is_none() || lacks_majority {
             let first = "the controller has no leader, so nothing can be created or changed, and this node may not know the \
                          state of the others";
             let all = std::iter::once(first.to_owned()).chain(self.no_leader.iter().cloned());
-            return all.chain(nodes().flat_map(reported_by)).collect();
+            return all.chain(of_nodes).collect();
         }
-        let mut problems: Vec<_> =
-            nodes().flat_map(|node| absence(node).into_iter().chain(reported_by(node))).collect();
+        let mut problems: Vec<_> = of_nodes.collect();
         // On one node, no shard can have the three replicas that streams get by default.
         problems.extend(self.under_replicated_shards.filter(|shards| *shards > 0 && nodes().count() > 1).map(|shards| {
             format!(

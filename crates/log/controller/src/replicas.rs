@@ -37,6 +37,11 @@ impl<'i> Presence<'i> {
         Presence { image, alive }
     }
 
+    /// Whether a node is in contact.
+    pub(crate) fn is_alive(self, node: NodeId) -> bool {
+        self.alive.contains(&node)
+    }
+
     /// Nodes whose replica of the shard is present. While the shard moves, its previous hosts count as well.
     pub fn nodes(self, shard: &Shard) -> impl Iterator<Item = NodeId> {
         let followers = self.image.followers.as_ref().map(|all| all.get(&shard.group).map_or(&[][..], |nodes| nodes));

@@ -55,7 +55,9 @@ pub(super) fn plain(text: &str) -> String {
 pub(crate) fn message(text: &str) -> Markup {
     let is_paired = text.matches('`').count().is_multiple_of(2);
     let mut capital = text.to_owned();
-    if let Some(first) = capital.get_mut(..1) {
+    // An address or the id of a shard keeps its spelling.
+    let first_word = text.split(' ').next().unwrap_or_default().trim_end_matches([':', ',']);
+    if let Some(first) = capital.get_mut(..1).filter(|_| first_word.bytes().all(|byte| byte.is_ascii_lowercase())) {
         first.make_ascii_uppercase();
     }
     html! {

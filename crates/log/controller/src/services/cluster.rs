@@ -96,7 +96,9 @@ impl ClusterService for ClusterApi {
             let present_replica_count = Some(present_replicas.get(&known.id).copied().unwrap_or(0));
             let shown = present::node(&image, known);
             let problems = image.problems.get(&known.id).cloned().unwrap_or_default();
-            thalweg_proto::v1::Node { replica_count, leader_count, present_replica_count, problems, ..shown }
+            // Without a leader the image keeps its last connections, until this node has asked the others itself.
+            let connected = if leaderless.is_some() { shown.connected } else { presence.is_alive(known.id) };
+            thalweg_proto::v1::Node { connected, replica_count, leader_count, present_replica_count, problems, ..shown }
         };
         Ok(Response::new(DescribeClusterResponse {
             cluster_id: image.catalog.cluster().map_or_else(String::new, |cluster| cluster.id.clone()),
