@@ -116,8 +116,7 @@ impl Sizes {
                 let measuring = ShardMeasurement { stream, replica: &replica, request, deadline, read_bytes };
                 sizes.push(measuring.run().await);
             }
-            if request.before_ms.is_some() && request.groups.is_empty() {
-                // A trim asks this way until it is complete. The next write must not be refused by the size before it.
+            if request.after_trim {
                 self.host.size_gate().withdraw(stream.id);
             }
         }

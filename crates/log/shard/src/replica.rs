@@ -58,6 +58,8 @@ pub struct Replica {
     placed: Mutex<Option<Placed>>,
     meter: Mutex<Meter>,
     allowance: Mutex<Option<Box<Allowance>>>,
+    /// One trim at a time, so that no record counts as expired twice.
+    trims: tokio::sync::Mutex<()>,
     cursor_keeper: CursorKeeper,
     queue_keeper: QueueKeeper,
     compressed_part: CompressedPart,
@@ -92,6 +94,7 @@ impl Replica {
             placed: Mutex::default(),
             meter: Mutex::default(),
             allowance: Mutex::default(),
+            trims: tokio::sync::Mutex::default(),
             cursor_keeper: CursorKeeper::default(),
             queue_keeper: QueueKeeper::default(),
             compressed_part: CompressedPart::default(),
@@ -200,6 +203,7 @@ impl Replica {
 
     /// Trims everything up to and including `last`.
     pub(crate) async fn trim(&self, last: EntryFacts) -> Result<(), thalweg_raft::ProposeError> {
+        let _only_trim = self.trims.lock().await;
         let unhandled = self.unhandled_until(last).await;
         let trim = ShardCommand::Trim { last, at: self.node.clock.now() };
         let proposal = self.group.propose(trim.to_payload(Bytes::new(), self.node.feature_level())?).await?;

@@ -34,14 +34,19 @@ impl Sizes {
     /// Measures and grants while the node runs. It never waits for the controller, because writers wait for it.
     pub(crate) async fn grant_room(self, results: watch::Sender<Vec<Limited>>) {
         let mut known = Measured::default();
+        let mut streams: Vec<Arc<Stream>> = Vec::new();
+        let mut revision = None;
         loop {
-            let has_limit = |stream: &&Arc<Stream>| stream.serves() && stream.settings.size_limit.is_some();
-            let streams: Vec<Arc<Stream>> = self.catalog().streams().filter(has_limit).cloned().collect();
+            let catalog = self.catalog();
+            if revision.replace(catalog.revision()) != Some(catalog.revision()) {
+                let has_limit = |stream: &&Arc<Stream>| stream.serves() && stream.settings.size_limit.is_some();
+                streams = catalog.streams().filter(has_limit).cloned().collect();
+            }
             known = self.measure(&streams, MeasureShardsRequest::default()).await.or_earlier(known, &streams);
             let limited = |stream: Arc<Stream>| {
                 Some(Limited { limit: stream.settings.size_limit?, bytes: known.size(&stream).bytes, stream })
             };
-            let limited: Vec<Limited> = streams.into_iter().filter_map(limited).collect();
+            let limited: Vec<Limited> = streams.iter().cloned().filter_map(limited).collect();
             self.host.size_gate().grant(limited.iter().map(|it| (it.stream.id, self.grant(it, &known))).collect());
             results.send_replace(limited);
             if timeout(INTERVAL, self.host.size_gate().exhausted()).await.is_ok() {

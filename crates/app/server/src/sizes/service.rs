@@ -75,7 +75,8 @@ impl Sizes {
     /// Waits until no shard has records before the time. Returns the size, and how many shards still may have some.
     async fn trimmed(&self, stream: &Arc<Stream>, before: UnixMillis) -> (StreamSize, u32) {
         let deadline = Instant::now() + TRIM_TIMEOUT;
-        let request = MeasureShardsRequest { before_ms: Some(before.0), ..MeasureShardsRequest::default() };
+        let request =
+            MeasureShardsRequest { before_ms: Some(before.0), after_trim: true, ..MeasureShardsRequest::default() };
         loop {
             let measured = self.measure(slice::from_ref(stream), request.clone()).await;
             let pending = measured.shards(stream).filter(|shard| shard.is_none_or(|shard| shard.has_older)).count();
