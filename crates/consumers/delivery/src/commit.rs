@@ -33,7 +33,7 @@ use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
 use crate::compute::compute;
 use crate::contents::Contents;
 use crate::counts::{DeliveryCounts, Written};
-use crate::definition::{Definition, DefinitionError};
+use crate::definition::{Definition, DefinitionError, Parsed};
 use crate::function::Transformer;
 use crate::function::kept::KeptVerdicts;
 use crate::naming::Naming;
@@ -98,6 +98,7 @@ impl Committer<'_> {
     pub(crate) async fn write(
         &self,
         plan: ObjectPlan,
+        parsed: &Parsed,
         held: &Held,
         mut contents: Contents,
         target: &Target,
@@ -117,7 +118,7 @@ impl Committer<'_> {
             return Err(error.into());
         }
         self.save_each(held, std::slice::from_ref(home), noted(Note::Object(Box::new(plan.clone())).encode())).await?;
-        let written = self.put(&plan, contents, target).await?;
+        let written = self.put(&plan, parsed, contents, target).await?;
         self.move_past(held, &plan, written).await?;
         delete_verdicts(&plan, target).await;
         Ok(())
@@ -128,7 +129,7 @@ impl Committer<'_> {
         &self,
         shard: ShardId,
         note: Note,
-        open: impl Fn(&ObjectPlan) -> Result<Target, TargetError>,
+        open: impl Fn(&Parsed) -> Result<Target, TargetError>,
     ) -> Result<(), CommitError> {
         let object = note.object();
         let Some(mut plan) = self.gather_plan(note).await? else {
@@ -142,17 +143,18 @@ impl Committer<'_> {
             // The place may be gone for good, and the settings were changed because of that.
             (plan.version, plan.definition) = (version, definition.clone());
         }
+        let parsed = plan.definition.parse(&plan.delivery)?;
         let held = self.member.held();
         let written = match completion {
             Completion::Write => {
-                let target = open(&plan)?;
-                self.put(&plan, self.make_again(&held, &plan, &target).await?, &target).await?
+                let target = open(&parsed)?;
+                self.put(&plan, &parsed, self.make_again(&held, &plan, &parsed, &target).await?, &target).await?
             }
             // Only the attempt that wrote the object knew what was refused, so it is not counted.
             Completion::Move => Written::default(),
         };
         self.move_past(&held, &plan, written).await?;
-        if let Ok(target) = open(&plan) {
+        if let Ok(target) = open(&parsed) {
             delete_verdicts(&plan, &target).await;
         }
         Ok(())
@@ -206,9 +208,15 @@ impl Committer<'_> {
         }
     }
 
-    async fn make_again(&self, held: &Held, plan: &ObjectPlan, target: &Target) -> Result<Contents, CommitError> {
+    async fn make_again(
+        &self,
+        held: &Held,
+        plan: &ObjectPlan,
+        parsed: &Parsed,
+        target: &Target,
+    ) -> Result<Contents, CommitError> {
         let loan = self.memory.borrow(plan.memory_bytes as usize).await;
-        let mut contents = Contents::new(&plan.definition).within(loan.clone());
+        let mut contents = Contents::new(parsed).within(loan.clone());
         let Some(function) = Transformer::of(&plan.definition, (&plan.delivery, &self.stream.name), self.functions)
         else {
             return self.read_again(held, plan, contents).await;
@@ -244,9 +252,15 @@ impl Committer<'_> {
         Ok(contents)
     }
 
-    async fn put(&self, plan: &ObjectPlan, contents: Contents, target: &Target) -> Result<Written, CommitError> {
+    async fn put(
+        &self,
+        plan: &ObjectPlan,
+        parsed: &Parsed,
+        contents: Contents,
+        target: &Target,
+    ) -> Result<Written, CommitError> {
         let naming = Arc::new(Naming {
-            names: plan.definition.names(&plan.delivery)?,
+            names: parsed.names.clone(),
             delivery: plan.delivery.clone(),
             version: plan.version,
             number: plan.id,

@@ -10,6 +10,7 @@ mod parts;
 mod table;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use thalweg_client::{ConsumedRecord, HashRange, SequenceNumber, UserRecord};
@@ -17,7 +18,7 @@ use thalweg_formats::{FolderRules, Format, ObjectRecord, ObjectWriter, ParquetWr
 use thalweg_memory::Loan;
 use thalweg_types::UnixMillis;
 
-use crate::definition::{Definition, Names};
+use crate::definition::{Definition, Names, Parsed};
 use crate::failed::{Cause, Failed};
 use crate::function::{Verdict, Verdicts, record_id};
 use crate::layout::{self, TableColumns};
@@ -37,7 +38,7 @@ const RECORD_BYTES: u64 = 512;
 
 /// The records of one plan.
 pub(crate) struct Contents {
-    definition: Definition,
+    definition: Arc<Definition>,
     /// `None` if the records go to a service.
     folders: Option<Folders>,
     columns: TableColumns,
@@ -57,7 +58,7 @@ pub(crate) struct Contents {
 
 /// The objects that are being filled.
 struct Folders {
-    names: Names,
+    names: Arc<Names>,
     /// Finds the values by which records are divided.
     selector: Option<Selector>,
     /// The second in which the last record arrived, and its period.
@@ -75,23 +76,26 @@ struct Filling {
 }
 
 impl Contents {
-    /// No records yet. The settings have been checked.
-    pub(crate) fn new(definition: &Definition) -> Contents {
-        let is_service = definition.destination().is_ok_and(|destination| destination.is_service());
-        let folders = definition.names("").ok().filter(|_| !is_service).map(|names| Folders {
-            names,
-            selector: definition.selector().ok().flatten(),
+    /// No records yet.
+    pub(crate) fn new(parsed: &Parsed) -> Contents {
+        let folders = (!parsed.destination.is_service()).then(|| Folders {
+            names: parsed.names.clone(),
+            selector: parsed.selector.clone(),
             period: (None, String::new()),
             objects: BTreeMap::new(),
             count: 0,
         });
-        let (definition, unsorted, failed) = (definition.clone(), Vec::new(), Vec::new());
+        let columns = TableColumns::given(parsed.columns.clone(), &parsed.definition.table);
+        Contents { folders, columns, ..Contents::without_objects(parsed.definition.clone()) }
+    }
+
+    fn without_objects(definition: Arc<Definition>) -> Contents {
         Contents {
-            columns: TableColumns::given(definition.table_columns().unwrap_or_default(), &definition.table),
             definition,
-            folders,
-            unsorted,
-            failed,
+            folders: None,
+            columns: TableColumns::Own,
+            unsorted: Vec::new(),
+            failed: Vec::new(),
             verdicts: Verdicts::new(),
             originals: BTreeMap::new(),
             bytes: 0,
@@ -104,7 +108,7 @@ impl Contents {
 
     /// Empty contents that keep records as they are, for [`Contents::take_for_function`].
     pub(crate) fn for_function(&self) -> Contents {
-        Contents { folders: None, ..Contents::new(&self.definition) }
+        Contents::without_objects(self.definition.clone())
     }
 
     /// The contents are full when they outgrow this memory and no more is free.

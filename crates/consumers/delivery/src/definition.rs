@@ -1,19 +1,20 @@
-//! What a delivery does, as its user said.
+//! What a delivery does, as its user said, and as the catalog and the notes store it.
+
+mod destination;
+mod parsed;
 
 use std::collections::BTreeMap;
 
-use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 use thalweg_catalog::FeatureLevel;
-use thalweg_egress::{BucketName, StorageApi};
-use thalweg_formats::{
-    Column, Compression, FolderRules, ParquetWriter, Prefix, PrefixError, PrefixKind, SchemaError, Selector,
-    SelectorError, Unpack,
-};
-use thalweg_types::{trim_invisible, visible};
+use thalweg_egress::StorageApi;
+use thalweg_formats::{Compression, FolderRules, PrefixError, SchemaError, SelectorError, Unpack};
+use thalweg_types::visible;
 
 use crate::http_endpoint::RequestOptions;
 use crate::layout::{Accepts, Layout, TableOptions};
+pub use destination::Destination;
+pub(crate) use parsed::{Names, Parsed};
 
 /// How long a record waits for others by default, in milliseconds.
 const EVERY_MS_DEFAULT: u64 = 300_000;
@@ -129,70 +130,6 @@ impl Default for Definition {
     }
 }
 
-/// Where objects go.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Destination {
-    /// A bucket, and the template for the beginning of names.
-    Bucket {
-        /// Its name.
-        bucket: BucketName,
-        /// The template.
-        prefix: String,
-    },
-    /// The folder that the nodes have for deliveries.
-    Folder {
-        /// The template for names in it.
-        prefix: String,
-    },
-    /// A service that speaks the protocol of Amazon Data Firehose for HTTP endpoints.
-    Endpoint {
-        /// Its address.
-        url: String,
-    },
-    /// OpenSearch or Elasticsearch.
-    Search {
-        /// Its address without the index.
-        url: String,
-        /// The template for the name of the index.
-        index: String,
-    },
-}
-
-impl Destination {
-    /// Whether records go to a service, and not into objects.
-    pub(crate) fn is_service(&self) -> bool {
-        matches!(self, Destination::Endpoint { .. } | Destination::Search { .. })
-    }
-
-    fn parse(given: &str) -> Result<Destination, DefinitionError> {
-        let text = trim_invisible(given);
-        let unknown = || DefinitionError::Destination(without_secrets(given));
-        let (scheme, rest) = text.split_once("://").ok_or_else(unknown)?;
-        let scheme = scheme.to_ascii_lowercase();
-        if let Some(api) = StorageApi::of_scheme(&scheme) {
-            let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-            let is_name = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_');
-            if bucket.is_empty() || !bucket.bytes().all(is_name) || bucket.bytes().all(|b| b == b'.') {
-                return Err(unknown());
-            }
-            return Ok(Destination::Bucket { bucket: api.bucket(bucket), prefix: prefix.to_owned() });
-        }
-        match scheme.as_str() {
-            "file" => Ok(Destination::Folder { prefix: rest.trim_start_matches('/').to_owned() }),
-            "http" | "https" if !rest.is_empty() => Ok(Destination::Endpoint { url: text.to_owned() }),
-            _ => {
-                let (service, scheme) = scheme.split_once('+').ok_or_else(unknown)?;
-                let (host, index) = rest.trim_end_matches('/').rsplit_once('/').ok_or_else(unknown)?;
-                let is_known = matches!(service, "opensearch" | "elasticsearch") && matches!(scheme, "http" | "https");
-                if !is_known || host.is_empty() || index.is_empty() {
-                    return Err(unknown());
-                }
-                Ok(Destination::Search { url: format!("{scheme}://{host}"), index: index.to_owned() })
-            }
-        }
-    }
-}
-
 /// Why a delivery cannot be as its user said.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DefinitionError {
@@ -268,46 +205,20 @@ pub enum DefinitionError {
 }
 
 impl Definition {
-    /// Where the objects go.
-    pub fn destination(&self) -> Result<Destination, DefinitionError> {
-        Destination::parse(&self.to)
-    }
-
-    /// Where records go that cannot be delivered, and the template for their names. `None` if a service has no place for them.
-    pub(crate) fn errors(&self, delivery: &str) -> Result<Option<(Destination, String)>, DefinitionError> {
-        let own = self.destination()?;
-        if self.errors.contains("://") {
-            let errors = Destination::parse(&self.errors)?;
-            return match &errors {
-                Destination::Bucket { prefix, .. } | Destination::Folder { prefix } => {
-                    let prefix = prefix.clone();
-                    Ok(Some((errors, prefix)))
-                }
-                _ => Err(DefinitionError::Errors(self.errors.clone())),
-            };
-        }
-        Ok(match (own.is_service(), self.errors.is_empty()) {
-            (true, true) => None,
-            (true, false) => return Err(DefinitionError::Errors(self.errors.clone())),
-            (false, true) => Some((own, format!("errors/{delivery}/"))),
-            (false, false) => Some((own, self.errors.clone())),
-        })
-    }
-
     /// Checks everything that can be checked without the destination.
     pub fn check(&self) -> Result<(), DefinitionError> {
         bound("every_ms", self.every_ms, 0, EVERY_MS_MAX)?;
         bound("hold_ms", self.hold_ms, 0, HOLD_MS_MAX)?;
         bound("size_bytes", self.size_bytes, SIZE_BYTES_MIN, SIZE_BYTES_MAX)?;
         bound("function_retries", self.function_retries.unwrap_or_default().into(), 0, FUNCTION_RETRIES_MAX)?;
-        if !self.function.is_empty() && self.errors("")?.is_none() {
-            return Err(DefinitionError::FunctionErrors);
-        }
         let bytes = serde_json::to_vec(&Definition { aws: None, ..self.clone() }).map_or(usize::MAX, |json| json.len());
         if bytes > TEXT_BYTES_MAX {
             return Err(DefinitionError::Text(bytes));
         }
-        let columns = self.table_columns()?;
+        let Parsed { errors, columns, .. } = self.parse_unnamed()?;
+        if !self.function.is_empty() && errors.is_none() {
+            return Err(DefinitionError::FunctionErrors);
+        }
         if !columns.is_empty() {
             self.table.schema(columns)?;
         }
@@ -317,8 +228,7 @@ impl Definition {
         if self.format == Layout::Parquet && !matches!(self.compression, Compression::None | Compression::Zstd) {
             return Err(DefinitionError::ParquetCompression);
         }
-        self.selector()?;
-        self.names("x").map(drop)
+        Ok(())
     }
 
     /// The level from which on all nodes deliver as these settings say.
@@ -332,8 +242,10 @@ impl Definition {
 
     /// Refuses settings that would be ignored. Amazon's APIs have rules of their own, which allow some.
     pub(crate) fn check_effects(&self) -> Result<(), DefinitionError> {
-        let (is_service, is_table) = (self.destination()?.is_service(), self.format == Layout::Parquet);
-        let is_divided = !is_service && self.names("")?.records.partition_keys().next().is_some();
+        let parsed = self.parse_unnamed()?;
+        let is_service = parsed.destination.is_service();
+        let is_table = self.format == Layout::Parquet;
+        let is_divided = !is_service && parsed.names.records.partition_keys().next().is_some();
         let for_objects = "on a service: deliver to s3:// or file://";
         let ignored = [
             (self.function.is_empty() && self.function_retries.is_some(), "function_retries", "without a function"),
@@ -379,82 +291,6 @@ impl Definition {
         };
         Definition { folders, aws: None, ..self }
     }
-
-    /// The columns of tables; none if the records tell them.
-    pub(crate) fn table_columns(&self) -> Result<Vec<Column>, DefinitionError> {
-        Ok(thalweg_formats::parse_columns(&self.columns)?)
-    }
-
-    /// Finds the values by which records are divided; `None` if they are not.
-    pub(crate) fn selector(&self) -> Result<Option<Selector>, DefinitionError> {
-        if self.partition_by.is_empty() {
-            return Ok(None);
-        }
-        let queries: Vec<(&str, &str)> =
-            self.partition_by.iter().map(|(name, path)| (name.as_str(), path.as_str())).collect();
-        Ok(Some(Selector::from_queries(&queries)?))
-    }
-
-    /// The templates for names, and their time zone.
-    pub(crate) fn names(&self, delivery: &str) -> Result<Names, DefinitionError> {
-        let prefix = match self.destination()? {
-            Destination::Bucket { prefix, .. } | Destination::Folder { prefix } => prefix,
-            Destination::Search { index, .. } => index,
-            Destination::Endpoint { .. } => String::new(),
-        };
-        let records = match self.short_names {
-            true => Prefix::parse_whole(&prefix)?,
-            false => Prefix::parse(&prefix, PrefixKind::Records)?,
-        };
-        let errors = self.errors(delivery)?.map(|(_, prefix)| prefix).unwrap_or_default();
-        let errors = Prefix::parse(&errors, PrefixKind::Errors)?;
-        for key in records.partition_keys().filter(|key| !self.partition_by.contains_key(*key)) {
-            if prefix.contains(&format!("!{{partitionKeyFromQuery:{key}}}")) {
-                return Err(DefinitionError::PartitionKey(key.to_owned()));
-            }
-            if self.function.is_empty() {
-                return Err(DefinitionError::FunctionKey(key.to_owned()));
-            }
-        }
-        let zone = match self.time_zone.as_str() {
-            "" => TimeZone::UTC,
-            name => thalweg_formats::time_zone(name).map_err(|error| DefinitionError::TimeZone(error.to_string()))?,
-        };
-        let extension = match self.extension.as_str() {
-            "" if self.format == Layout::Parquet => ParquetWriter::EXTENSION.to_owned(),
-            "" => self.compression.extension().to_owned(),
-            given => given.to_owned(),
-        };
-        Ok(Names {
-            records,
-            plain: prefix,
-            errors,
-            zone,
-            extension,
-            is_short: self.short_names,
-            request: self.request.clone(),
-        })
-    }
-}
-
-/// How the objects of a delivery are called, and how its requests name their source.
-pub(crate) struct Names {
-    pub(crate) records: Prefix,
-    /// The template for records as it was written.
-    pub(crate) plain: String,
-    pub(crate) errors: Prefix,
-    pub(crate) zone: TimeZone,
-    pub(crate) extension: String,
-    /// Whether names lack the delivery and the time.
-    pub(crate) is_short: bool,
-    pub(crate) request: RequestOptions,
-}
-
-/// An address without the user, the password and the query, for errors.
-fn without_secrets(address: &str) -> String {
-    let address = address.split('?').next().unwrap_or_default();
-    let (scheme, rest) = address.split_at(address.find("://").map_or(0, |end| end + "://".len()));
-    format!("{scheme}{}", rest.rsplit('@').next().unwrap_or_default())
 }
 
 fn bound(name: &'static str, given: u64, min: u64, max: u64) -> Result<(), DefinitionError> {
@@ -485,7 +321,7 @@ mod tests {
                 Destination::Search { url: "http://search:9200".into(), index: "orders".into() },
             ),
         ] {
-            assert_eq!(to(given).destination(), Ok(destination), "{given}");
+            assert_eq!(Destination::parse(given), Ok(destination), "{given}");
             assert_eq!(to(given).check(), Ok(()), "{given}");
         }
         for given in ["", "orders", "/var/lake", "s3://", "s3://../x", "gs://lake", "opensearch+http://x"] {

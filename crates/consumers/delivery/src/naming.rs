@@ -5,6 +5,7 @@
 //! tells to which delivery it belongs.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use thalweg_catalog::JOB_NAME_CHARS_MAX;
 use thalweg_formats::{NameFacts, object_name, short_object_name};
@@ -24,7 +25,7 @@ pub(crate) type Values = BTreeMap<String, String>;
 
 /// From what the names of the objects of one plan are made.
 pub(crate) struct Naming {
-    pub(crate) names: Names,
+    pub(crate) names: Arc<Names>,
     pub(crate) delivery: String,
     pub(crate) version: u64,
     /// Makes the names unique.

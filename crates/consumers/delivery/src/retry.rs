@@ -16,7 +16,7 @@ use thalweg_types::{HashKey, ShardId, UnixMillis};
 
 use crate::compute::compute;
 use crate::contents::Contents;
-use crate::definition::Definition;
+use crate::definition::Parsed;
 use crate::failed::{Cause, Failed};
 use crate::function::kept::KeptVerdicts;
 use crate::function::{Transformer, Verdicts, record_id};
@@ -45,22 +45,22 @@ pub(crate) struct Retried {
 /// that may have the records of another stream are left alone.
 pub(crate) async fn retry(
     (delivery, version): (&str, u64),
-    (definition, function): (&Definition, Option<&Transformer>),
+    (parsed, function): (&Parsed, Option<&Transformer>),
     target: &Target,
     after: &str,
     only: Option<&Source<'_>>,
 ) -> Result<Retried, TargetError> {
-    let (Some(errors), Some((_, prefix))) = (&target.errors, definition.errors(delivery)?) else {
+    let (Some(errors), Some(output)) = (&target.errors, &parsed.errors) else {
         return Ok(Retried::default());
     };
-    let mut names = first_names(&**errors, &prefix, delivery, after).await?;
+    let mut names = first_names(&**errors, output.template(), delivery, after).await?;
     let (mut retried, mut bytes) = (Retried::default(), 0);
     for _ in 0..OBJECTS_MAX {
         let Some(name) = names.pop_first() else { break };
         retried.next = Some(name.clone()).filter(|_| !names.is_empty());
         if let Some(lines) = errors.get(&name).await? {
             bytes += lines.len();
-            let (source, read_lines, mut contents) = (name.clone(), lines.clone(), Contents::new(definition));
+            let (source, read_lines, mut contents) = (name.clone(), lines.clone(), Contents::new(parsed));
             let ErrorObject { records, causes, number, time } = compute(move || read(&source, &read_lines)).await?;
             if let Some(source) = only
                 && !source.has_produced(&records).await?
@@ -68,7 +68,7 @@ pub(crate) async fn retry(
                 retried.skipped_objects += 1;
                 break;
             }
-            let number = if definition.unpack.is_none() { number } else { number ^ hash_of_ids(&records) };
+            let number = if parsed.definition.unpack.is_none() { number } else { number ^ hash_of_ids(&records) };
             let (records, mut contents) = compute(move || (contents.unpack_retried(records, causes), contents)).await;
             let kept = KeptVerdicts::of(target, delivery, number);
             let contents = match function {
@@ -90,8 +90,7 @@ pub(crate) async fn retry(
                     .await
                 }
             };
-            let naming =
-                Naming { names: definition.names(delivery)?, delivery: delivery.to_owned(), version, number, time };
+            let naming = Naming { names: parsed.names.clone(), delivery: delivery.to_owned(), version, number, time };
             retried.records += contents.records();
             let refused = target.send_again(Arc::new(naming), contents).await?;
             retried.refused += refused.len() as u64;

@@ -91,7 +91,8 @@ impl DeliveryApi {
         if !definition.function.is_empty() {
             self.functions.find(&definition.function).await?;
         }
-        let target = Target::of(&definition, &self.catalog.borrow().clone(), &self.outside, None);
+        let parsed = definition.parse_unnamed().map_err(|error| invalid(error.to_string()))?;
+        let target = Target::of(&parsed, &self.catalog.borrow().clone(), &self.outside, None);
         target.map_err(|error| invalid(error.to_string()))?;
         Ok(definition)
     }
@@ -157,15 +158,15 @@ impl DeliveryApi {
             .map_err(|error| WireError::new(Reason::Internal, error.to_string()))?;
         let definition = definition.for_plan(self.catalog.borrow().feature_level());
         let failed = |error: TargetError| WireError::new(Reason::Unavailable, error.to_string());
-        let target = Target::of(&definition, &self.catalog.borrow().clone(), &self.outside, None).map_err(failed)?;
+        let parsed = definition.parse(name).map_err(|error| failed(error.into()))?;
+        let target = Target::of(&parsed, &self.catalog.borrow().clone(), &self.outside, None).map_err(failed)?;
         let target = target.with_columns_of(ColumnStore { catalog: self.catalog.clone(), change: self.change.clone() });
         let function = Transformer::of(&definition, (name, &found.stream.name), &self.functions);
         let source = Source { client: &self.client, stream: &found.stream, created_at: found.group.created_at };
         // The creator of the delivery gets the records, whichever key asks for the retry.
         let is_of_team = found.may_be_of_limited_key(&self.catalog.borrow());
         let only = (is_of_team || !permit.covers(Shown::AnyRecords)).then_some(&source);
-        let retried =
-            retry::retry((name, found.job.version), (&definition, function.as_ref()), &target, after, only).await;
+        let retried = retry::retry((name, found.job.version), (&parsed, function.as_ref()), &target, after, only).await;
         let Retried { records, refused, skipped_objects, next } = retried.map_err(failed)?;
         let retried = Tally::new(records.saturating_sub(refused), self.clock.now());
         self.jobs.add_counts(&found, &ReaderCounts { retried, ..ReaderCounts::default() }).await;
@@ -178,7 +179,8 @@ impl DeliveryApi {
         let stream = self.jobs.stream(&name).await?;
         let unread = |error: thalweg_client::ReadError| WireError::new(Reason::Unavailable, error.to_string());
         let (reader, now) = (Reader { client: &self.client, stream: &stream }, self.clock.now());
-        let mut contents = Contents::new(&definition);
+        let parsed = definition.parse(&request.name).map_err(|error| invalid(error.to_string()))?;
+        let mut contents = Contents::new(&parsed);
         for position in [Position::AtTime(now.minus_ms(PREVIEWED_MS)), Position::TrimHorizon] {
             for shard in stream.visible_shards().filter(|shard| shard.is_open()).take(PREVIEWED_SHARDS) {
                 let read =
@@ -190,19 +192,19 @@ impl DeliveryApi {
             }
         }
         let naming = Naming {
-            names: definition.names(&request.name).map_err(|error| invalid(error.to_string()))?,
+            names: parsed.names,
             delivery: request.name,
             version: 1,
             number: now.0,
             time: contents.oldest().unwrap_or(now),
         };
         let mut problems = Vec::new();
-        let objects = match definition.destination() {
-            Ok(Destination::Endpoint { url }) => vec![masked_address(&url)],
-            Ok(Destination::Search { url, .. }) => {
+        let objects = match parsed.destination {
+            Destination::Endpoint { url } => vec![masked_address(&url)],
+            Destination::Search { url, .. } => {
                 vec![format!("{}/{}", masked_address(&url), naming.names.index(naming.time))]
             }
-            _ => {
+            Destination::Bucket { .. } | Destination::Folder { .. } => {
                 let (objects, failed) = contents.into_objects(&naming);
                 problems = failed.into_iter().map(|failed| failed.message).collect();
                 objects.into_iter().map(|object| object.name).collect()

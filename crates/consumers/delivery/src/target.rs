@@ -12,7 +12,7 @@ use crate::columns::{ColumnStore, ColumnsError};
 use crate::compute::compute;
 use crate::contents::Contents;
 use crate::counts::Written;
-use crate::definition::{Definition, DefinitionError, Destination};
+use crate::definition::{DefinitionError, Destination, Parsed};
 use crate::failed::Failed;
 use crate::function::record_id;
 use crate::http_endpoint::HttpEndpoint;
@@ -150,18 +150,15 @@ impl Meaning {
 
     /// The destinations of the records and of the error output.
     fn of_both(
-        definition: &Definition,
+        parsed: &Parsed,
         catalog: &Catalog,
         outside: &Outside,
     ) -> Result<(Meaning, Option<Meaning>), TargetError> {
-        let mean = |destination: &Destination| Meaning::of(destination, &definition.place, catalog, outside);
-        let (records, errors) = (mean(&definition.destination()?)?, definition.errors("")?);
+        let Parsed { definition, destination, errors, .. } = parsed;
+        let records = Meaning::of(destination, &definition.place, catalog, outside)?;
         // The place of a service has no key for a bucket.
-        let is_service = matches!(records, Meaning::Service { .. });
-        let errors = errors.map(|(errors, _)| match is_service {
-            true => Meaning::of(&errors, &definition.errors_place, catalog, outside),
-            false => mean(&errors),
-        });
+        let place = if destination.is_service() { &definition.errors_place } else { &definition.place };
+        let errors = errors.as_ref().map(|errors| Meaning::of(errors, place, catalog, outside));
         Ok((records, errors.transpose()?))
     }
 
@@ -216,21 +213,21 @@ fn secret(place: &Place) -> Option<String> {
 
 impl Target {
     /// Whether a node with these settings may reach the destination and the error output. It opens neither.
-    pub(crate) fn is_allowed(definition: &Definition, catalog: &Catalog, settings: &OutgoingSettings) -> bool {
+    pub(crate) fn is_allowed(parsed: &Parsed, catalog: &Catalog, settings: &OutgoingSettings) -> bool {
         let outside = Outside { placeless: PlacelessBuckets::Folders, ..Outside::default() };
-        Meaning::of_both(definition, catalog, &outside).is_ok_and(|(records, errors)| {
+        Meaning::of_both(parsed, catalog, &outside).is_ok_and(|(records, errors)| {
             records.is_allowed(settings) && errors.is_none_or(|errors| errors.is_allowed(settings))
         })
     }
 
     /// The destination of a delivery. `open` is the one that was used before.
     pub(crate) fn of(
-        definition: &Definition,
+        parsed: &Parsed,
         catalog: &Catalog,
         outside: &Outside,
         open: Option<Target>,
     ) -> Result<Target, TargetError> {
-        let meanings = Meaning::of_both(definition, catalog, outside)?;
+        let meanings = Meaning::of_both(parsed, catalog, outside)?;
         if let Some(open) = open.filter(|open| open.meanings == meanings) {
             return Ok(open);
         }

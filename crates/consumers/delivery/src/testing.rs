@@ -3,7 +3,7 @@
 use thalweg_client::ConsumedRecord;
 use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
 
-use crate::definition::Definition;
+use crate::definition::{Definition, Parsed};
 use crate::naming::Naming;
 
 /// The record of this log index, which arrived so many milliseconds after 1970 began.
@@ -19,8 +19,13 @@ pub(crate) fn record(index: u64, arrived_ms: u64, data: &str) -> ConsumedRecord 
     }
 }
 
+/// The settings of the delivery `archive`.
+pub(crate) fn parsed(definition: &Definition) -> Parsed {
+    definition.parse("archive").unwrap()
+}
+
 /// The names of the first plan of the delivery `archive`.
 pub(crate) fn naming(definition: &Definition) -> Naming {
-    let names = definition.names("archive").unwrap();
+    let names = parsed(definition).names;
     Naming { names, delivery: "archive".to_owned(), version: 1, number: 7, time: UnixMillis(0) }
 }

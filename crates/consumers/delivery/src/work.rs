@@ -25,7 +25,7 @@ use crate::columns::ColumnStore;
 use crate::commit::{CommitError, Committer};
 use crate::contents::{COMPRESSOR_BYTES, Contents};
 use crate::counts::DeliveryCounts;
-use crate::definition::Definition;
+use crate::definition::{Definition, Parsed};
 use crate::function::Transformer;
 use crate::note::{Note, ObjectPlan, Part};
 use crate::plan::{self, Due, Noticed, Rules};
@@ -100,7 +100,9 @@ impl Work for Deliver {
     }
 
     fn is_allowed(&self, job: &Job, catalog: &Catalog, settings: &OutgoingSettings) -> bool {
-        serde_json::from_str(&job.definition).is_ok_and(|definition| Target::is_allowed(&definition, catalog, settings))
+        let parsed =
+            serde_json::from_str(&job.definition).ok().and_then(|stored: Definition| stored.parse_unnamed().ok());
+        parsed.is_some_and(|parsed| Target::is_allowed(&parsed, catalog, settings))
     }
 
     fn run(&self, member: Arc<NodeMember>) -> BoxFuture<'static, ()> {
@@ -133,7 +135,7 @@ struct Round {
     stream: Arc<Stream>,
     job: Arc<Job>,
     name: String,
-    definition: Definition,
+    parsed: Parsed,
 }
 
 /// What a round has achieved.
@@ -244,7 +246,8 @@ impl Delivering {
         let definition = serde_json::from_str(&job.definition)
             .map_err(|error| TargetError::Unreadable(error.to_string()))
             .map(|definition: Definition| definition.for_plan(self.parts.catalog.borrow().feature_level()))?;
-        let round = Round { stream, job, name: self.member.job_name(), definition };
+        let name = self.member.job_name();
+        let round = Round { parsed: definition.parse(&name)?, stream, job, name };
         self.complete_notes(&round, outcome).await;
         self.member.give_back().await;
         if outcome.ends_round() {
@@ -254,12 +257,12 @@ impl Delivering {
         for (shard, _) in waiting.iter().filter(|(_, waiting)| waiting.oldest.is_none()) {
             outcome.note(self.finish_if_read(&round, *shard).await);
         }
-        let size_max = if round.definition.destination()?.is_service() { SERVICE_BYTES_MAX } else { u64::MAX };
-        let (now, size_bytes) = (self.parts.clock.now(), round.definition.size_bytes.min(size_max));
+        let size_max = if round.parsed.destination.is_service() { SERVICE_BYTES_MAX } else { u64::MAX };
+        let (now, size_bytes) = (self.parts.clock.now(), round.parsed.definition.size_bytes.min(size_max));
         // A new flush takes all that waits, whichever clock has dated it.
         let is_new_flush = std::mem::replace(&mut memory.flush, round.job.flush_until) < round.job.flush_until;
         let flush_until = if is_new_flush { UnixMillis(u64::MAX) } else { round.job.flush_until.unwrap_or_default() };
-        let rules = Rules { every_ms: round.definition.every_ms, size_bytes, flush_until };
+        let rules = Rules { every_ms: round.parsed.definition.every_ms, size_bytes, flush_until };
         self.write_all(&round, plan::due(&waiting, &rules, now), size_bytes, outcome).await;
         Ok(if outcome.has_written { Duration::ZERO } else { plan::pause(&waiting, &rules, now) })
     }
@@ -293,16 +296,16 @@ impl Delivering {
         }
     }
 
-    fn target_of(&self, definition: &Definition) -> Result<Target, TargetError> {
+    fn target_of(&self, parsed: &Parsed) -> Result<Target, TargetError> {
         let (catalog, open) = (self.parts.catalog.borrow().clone(), self.target.lock().take());
-        let target = Target::of(definition, &catalog, &self.parts.outside, open)?.watched_by(&self.silence);
+        let target = Target::of(parsed, &catalog, &self.parts.outside, open)?.watched_by(&self.silence);
         let target = target.with_columns_of(self.parts.columns.clone());
         *self.target.lock() = Some(target.clone());
         Ok(target)
     }
 
     fn committer<'a>(&'a self, round: &'a Round) -> Committer<'a> {
-        let newest = (round.job.version, &round.definition);
+        let newest = (round.job.version, &*round.parsed.definition);
         let gives_up = self.fails_since.lock().is_some_and(|since| since.elapsed() >= GIVE_UP_AFTER);
         Committer {
             member: &self.member,
@@ -324,7 +327,7 @@ impl Delivering {
             let Some(held) = self.member.held().remove(&shard).filter(|held| !held.note.is_empty()) else { continue };
             let note = Note::decode(&held.note).ok_or(TargetError::UnknownNote(shard).into());
             let Some(note) = outcome.note(note).filter(|note| !failed.contains(&note.object())) else { continue };
-            let (object, open) = (note.object(), |plan: &ObjectPlan| self.target_of(&plan.definition));
+            let (object, open) = (note.object(), |parsed: &Parsed| self.target_of(parsed));
             match outcome.note(self.committer(round).complete(shard, note, open).await) {
                 Some(()) => outcome.has_written = true,
                 None => drop(failed.insert(object)),
@@ -340,7 +343,7 @@ impl Delivering {
     async fn finish_if_read(&self, round: &Round, shard: ShardId) -> Result<(), CommitError> {
         let is_closed = round.stream.visible_shard(shard).is_some_and(|shard| !shard.is_open());
         let Some(held) = is_closed.then(|| self.member.held().remove(&shard)).flatten() else { return Ok(()) };
-        let (position, contents) = (self.member.position(&held), Contents::new(&round.definition));
+        let (position, contents) = (self.member.position(&held), Contents::new(&round.parsed));
         let (_, rest) = self.reader(round).read(shard, position, Until::Full(0), contents).await?;
         if rest.is_end && rest.last.is_none() && held.note.is_empty() {
             let finished = Progress { done: held.done, is_finished: true, ..Progress::default() };
@@ -355,11 +358,12 @@ impl Delivering {
 
     /// Writes the records of these shards as one plan. Returns whether they had any.
     async fn write(&self, round: &Round, due: Due, size_bytes: u64) -> Result<bool, CommitError> {
-        let target = self.target_of(&round.definition)?;
+        let target = self.target_of(&round.parsed)?;
         let loan = self.memory.borrow((due.bytes.min(size_bytes) + COMPRESSOR_BYTES) as usize).await;
         let (committer, held) = (self.committer(round), self.member.held());
-        let (mut contents, mut parts) = (Contents::new(&round.definition).within(loan), Vec::new());
-        let function = Transformer::of(&round.definition, (&round.name, &round.stream.name), &self.parts.functions);
+        let (mut contents, mut parts) = (Contents::new(&round.parsed).within(loan), Vec::new());
+        let function =
+            Transformer::of(&round.parsed.definition, (&round.name, &round.stream.name), &self.parts.functions);
         for shard in due.shards {
             // A shard with a note has come from another node a moment ago, and that comes first.
             let is_free = |held: &&HeldShard| held.note.is_empty() && !contents.is_full(size_bytes);
@@ -379,13 +383,13 @@ impl Delivering {
             id: self.parts.random.lock().random(),
             delivery: round.name.clone(),
             version: round.job.version,
-            definition: round.definition.clone(),
+            definition: Definition::clone(&round.parsed.definition),
             time: oldest.0,
             records,
             memory_bytes: contents.memory_bytes(),
             parts,
         };
-        committer.write(plan, &held, contents, &target).await?;
+        committer.write(plan, &round.parsed, &held, contents, &target).await?;
         tracing::debug!(delivery = round.name, records, bytes, "an object is written");
         Ok(true)
     }

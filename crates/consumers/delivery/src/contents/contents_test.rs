@@ -8,7 +8,7 @@ use thalweg_egress::bucket::as_typed;
 use thalweg_memory::{Lender, Share};
 
 use super::*;
-use crate::testing::{naming, record};
+use crate::testing::{naming, parsed, record};
 
 const HOUR_MS: u64 = 3_600_000;
 
@@ -23,7 +23,7 @@ fn json(a: &str, b: &str) -> String {
 
 /// The objects as storage has them, and the number of records in the error output.
 fn stored(definition: &Definition, records: Vec<ConsumedRecord>) -> (BTreeMap<String, String>, usize) {
-    let mut contents = Contents::new(definition);
+    let mut contents = Contents::new(&parsed(definition));
     contents.add(records, &HashRange::FULL, None);
     let (objects, failed) = contents.into_objects(&naming(definition));
     let text =
@@ -74,14 +74,16 @@ fn a_value_that_no_storage_takes_as_a_folder_sends_only_its_record_to_the_error_
 fn a_plan_ends_at_the_record_that_reaches_its_size() {
     let records = || (1..=9).map(|index| record(index, 0, "ten bytes.")).collect();
     let definition = Definition { to: "s3://lake".to_owned(), ..Definition::default() };
-    let last = |bytes_max| Contents::new(&definition).add(records(), &HashRange::FULL, bytes_max).unwrap().raft_index();
+    let last = |bytes_max| {
+        Contents::new(&parsed(&definition)).add(records(), &HashRange::FULL, bytes_max).unwrap().raft_index()
+    };
     assert_eq!([Some(0), Some(30), Some(31), None].map(last), [1, 3, 4, 9]);
 }
 
 #[test]
 fn too_many_folders_end_the_plan_and_fail_no_record() {
     let records = (0..OBJECTS_MAX as u64 + 9).map(|index| record(index, 0, &json(&index.to_string(), "1"))).collect();
-    let mut contents = Contents::new(&to("s3://lake/!{partitionKeyFromQuery:a}/"));
+    let mut contents = Contents::new(&parsed(&to("s3://lake/!{partitionKeyFromQuery:a}/")));
     contents.add(records, &HashRange::FULL, Some(u64::MAX));
     assert_eq!((contents.records(), contents.failed.len()), (OBJECTS_MAX as u64, 0));
 }
@@ -90,7 +92,7 @@ fn too_many_folders_end_the_plan_and_fail_no_record() {
 async fn empty_records_fill_the_memory_too() {
     let definition = Definition { to: "https://logs.example".to_owned(), ..Definition::default() };
     let loan = Lender::new(Share::new(3 << 20)).borrower().borrow(0).await;
-    let mut contents = Contents::new(&definition).within(loan);
+    let mut contents = Contents::new(&parsed(&definition)).within(loan);
     contents.add((0..10_000).map(|index| record(index, 0, "")).collect(), &HashRange::FULL, Some(u64::MAX));
     assert!((1_000..3_000).contains(&contents.records()), "{}", contents.records());
 }
@@ -99,7 +101,7 @@ async fn empty_records_fill_the_memory_too() {
 fn a_function_gets_the_parts_and_what_cannot_be_unpacked_still_goes_to_the_error_output() {
     let mut definition = Definition { to: "s3://lake".to_owned(), ..Definition::default() };
     definition.unpack.split = "json".parse().ok();
-    let mut contents = Contents::new(&definition);
+    let mut contents = Contents::new(&parsed(&definition));
     let mut read = contents.for_function();
     read.add(vec![record(1, 0, "{}{}"), record(2, 0, "{")], &HashRange::FULL, None);
     let ids: BTreeSet<String> = contents.take_for_function(read).iter().map(record_id).collect();

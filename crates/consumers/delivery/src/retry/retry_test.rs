@@ -4,8 +4,9 @@ use thalweg_catalog::Catalog;
 use thalweg_client::HashRange;
 
 use super::*;
+use crate::definition::Definition;
 use crate::target::Outside;
-use crate::testing::{naming, record};
+use crate::testing::{naming, parsed, record};
 
 struct Lake {
     _folder: tempfile::TempDir,
@@ -26,11 +27,11 @@ impl Lake {
     fn new() -> Lake {
         let folder = tempfile::tempdir().unwrap();
         let outside = Outside { folder: Some(folder.path().to_owned()), ..Outside::default() };
-        Lake { target: Target::of(&by(".a"), &Catalog::default(), &outside, None).unwrap(), _folder: folder }
+        Lake { target: Target::of(&parsed(&by(".a")), &Catalog::default(), &outside, None).unwrap(), _folder: folder }
     }
 
     async fn deliver(&self, delivery: &str, number: u64, texts: &[&str]) {
-        let mut contents = Contents::new(&by(".a"));
+        let mut contents = Contents::new(&parsed(&by(".a")));
         contents.add(texts.iter().map(|text| record(1, 0, text)).collect(), &HashRange::FULL, None);
         let naming = Naming { delivery: delivery.to_owned(), number, ..naming(&by(".a")) };
         self.target.put(Arc::new(naming), contents, Existing::Replace).await.unwrap();
@@ -40,7 +41,7 @@ impl Lake {
     async fn retry(&self, path: &str) -> (u64, u64) {
         let (mut counts, mut next) = ((0, 0), Some(String::new()));
         while let Some(after) = next {
-            let retried = retry(("archive", 1), (&by(path), None), &self.target, &after, None).await.unwrap();
+            let retried = retry(("archive", 1), (&parsed(&by(path)), None), &self.target, &after, None).await.unwrap();
             (counts, next) = ((counts.0 + retried.records, counts.1 + retried.refused), retried.next);
         }
         counts
@@ -101,7 +102,7 @@ async fn a_record_that_leaves_a_part_behind_loses_none_in_the_next_retry() {
     for path in [".b", ".c"] {
         let mut splitting = by(path);
         splitting.unpack.split = "json".parse().ok();
-        retry(("archive", 1), (&splitting, None), &lake.target, "", None).await.unwrap();
+        retry(("archive", 1), (&parsed(&splitting), None), &lake.target, "", None).await.unwrap();
     }
     assert_eq!(lake.lines("orders").await, [r#"{"b":"x"}"#, r#"{"c":"x"}"#]);
 }
