@@ -13,6 +13,8 @@ use crate::output::tell;
 const SECRET_BYTES_MAX: usize = 4_096;
 /// After so long, the command says what it waits for.
 const SILENT_WAIT: Duration = Duration::from_secs(2);
+/// After so much longer, an open pipe counts as empty: `ssh` and other programs pass on one that they never write to.
+const OPEN_PIPE_WAIT: Duration = Duration::from_secs(30);
 
 /// A secret that must be given. On a terminal, prompts for it.
 pub(super) fn read() -> anyhow::Result<Secret> {
@@ -36,7 +38,10 @@ pub(super) async fn read_if_given() -> anyhow::Result<Option<Secret>> {
         return secret?;
     }
     tell("waiting for a secret on standard input; if there is none, add `< /dev/null`");
-    read.await?
+    match tokio::time::timeout(OPEN_PIPE_WAIT, read).await {
+        Ok(secret) => secret?,
+        Err(_) => Ok(None),
+    }
 }
 
 fn secret_from(input: impl BufRead) -> anyhow::Result<Secret> {
