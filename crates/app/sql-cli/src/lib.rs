@@ -114,7 +114,7 @@ fn with_exit(error: anyhow::Error) -> anyhow::Error {
         SqlError::Invalid(_) | SqlError::TooLarge { .. } | SqlError::Limit(_) => Exit::Usage,
         SqlError::NotFound(_) => Exit::NotFound,
         SqlError::Exists(_) => Exit::Conflict,
-        SqlError::Failed(_) | SqlError::Widened(_) => Exit::Generic,
+        SqlError::Failed(_) | SqlError::OutOfRange(_) | SqlError::Widened(_) => Exit::Generic,
     };
     // The engine quotes the values of records.
     let lines: Vec<_> = format!("{error:#}").lines().map(|line| thalweg_types::visible(line).to_string()).collect();

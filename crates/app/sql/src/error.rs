@@ -21,6 +21,9 @@ pub enum SqlError {
     /// A schedule of this name exists.
     #[error("{0}")]
     Exists(String),
+    /// A result does not fit its type.
+    #[error("{0}")]
+    OutOfRange(String),
     /// The query would read more than it may. Nothing but samples has been read.
     #[error(
         "the query would read about {}, and may read {}: add a condition such as _time > now() - interval '1 hour', or raise \

@@ -11,12 +11,13 @@
 //! reason, and never ends a query. This crate uses only the public client, and no node depends on it.
 //!
 //! Read in this order: [`session`], [`table`], [`bounds`], [`log`], [`rows`], [`widening`]; then [`history`] and [`schedule`].
-//! [`limits`] and [`process`] keep a statement from harming others.
+//! [`limits`] and [`process`] keep a statement from harming others, and [`dialect`] gives it the meaning that it has in Postgres.
 
 mod arrays;
 mod bounds;
 mod catalog;
 mod decode;
+mod dialect;
 mod error;
 mod history;
 mod limits;

@@ -1,16 +1,23 @@
 //! Postgres' protocol, so that psql, Grafana and the drivers of all languages can ask.
 //!
 //! ```text
-//!   connection ──► login: user and password are an access key ──► relay ──► a process with that key ──► statements
+//!   connection ──► login: user and password are an access key ──► relay ──► a process with that key ──► backend
 //! ```
 //! Holds: the listener has no key of its own, so a user reads only what the cluster lets that user read. It keeps nothing
 //! between connections, so any number of listeners may run. Connections without a login keep no user out.
 
+mod backend;
 mod cancel;
+mod catalog;
+mod command;
 mod connection;
+mod cursor;
+mod errors;
 mod login;
+mod parameters;
 mod relay;
-mod statements;
+mod settings;
+mod types;
 
 use std::pin::pin;
 use std::sync::Arc;

@@ -26,6 +26,7 @@ use thalweg_client::{Client, StreamName};
 
 use crate::arrays::UTC;
 use crate::catalog::{Histories, Streams};
+use crate::dialect::{self, SessionZone};
 use crate::limits::planning;
 use crate::schedule::WindowScope;
 use crate::statement::{Figures, Statement};
@@ -79,6 +80,7 @@ pub(crate) struct Context {
 pub struct Session {
     pub(crate) datafusion: SessionContext,
     pub(crate) streams: Arc<Streams>,
+    pub(crate) zone: SessionZone,
     context: Arc<Context>,
 }
 
@@ -124,7 +126,9 @@ impl Engine {
         settings.sql_parser.dialect = Dialect::PostgreSQL;
         settings.sql_parser.map_string_types_to_utf8view = false;
         let mut datafusion = SessionContext::new_with_config_rt(config, self.runtime.clone());
+        let zone = SessionZone::default();
         datafusion_functions_json::register_all(&mut datafusion)?;
+        dialect::install(&mut datafusion, &zone)?;
         limits::functions::bound(&datafusion, self.options.memory_bytes)?;
         let (options, read_bytes_max) = (self.options.clone(), self.options.read_bytes_max.into());
         let context = Arc::new(Context {
@@ -141,7 +145,7 @@ impl Engine {
             catalog.register_schema("history", Arc::new(Histories::new(context.clone())))?;
         }
         datafusion.register_catalog(DATABASE, Arc::new(catalog));
-        Ok(Session { datafusion, streams, context })
+        Ok(Session { datafusion, streams, zone, context })
     }
 }
 
@@ -195,6 +199,13 @@ impl Session {
         planning::watched(self.plan_reading(statement)).await
     }
 
+    /// The plan with the types that its rows will have. If these depend on the values of parameters, it stays as it is.
+    pub(crate) fn coerced(&self, plan: LogicalPlan) -> LogicalPlan {
+        let _step = planning::Step::begin();
+        let state = self.datafusion.state();
+        state.analyzer().execute_and_check(plan.clone(), state.config_options(), |_, _| ()).unwrap_or(plan)
+    }
+
     async fn plan_reading(&self, statement: Parsed) -> Result<LogicalPlan, SqlError> {
         let only_reads =
             || SqlError::invalid("only SELECT, EXPLAIN, SHOW and DESCRIBE are possible: `thalweg put` writes records");
@@ -212,7 +223,7 @@ impl Session {
         if is_listing {
             self.streams.list().await?;
         }
-        let plan = state.statement_to_plan(statement).await?;
+        let plan = dialect::plan(&state, statement, &self.zone.get()).await?;
         let nothing_else = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
         nothing_else.verify_plan(&plan).map_err(|_| only_reads())?;
         Ok(result::for_people(plan, &tables)?)
@@ -221,10 +232,6 @@ impl Session {
     /// Lets the scans that follow look for the ends of the shards anew.
     pub(crate) fn begin(&self, is_listing: bool) {
         *self.context.statement.lock() = Arc::new(Statement { is_listing, ..Statement::default() });
-    }
-
-    pub(crate) fn is_listing(&self) -> bool {
-        self.context.statement().is_listing
     }
 }
 

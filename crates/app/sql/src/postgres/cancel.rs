@@ -1,26 +1,21 @@
-//! Ends a query that its user has cancelled, or whose connection is gone.
-//!
-//! `pgwire` listens for a cancellation only until a statement has begun, and for the end of a connection only between
-//! statements. But nearly all the work is done while it waits for rows.
+//! Ends a statement that its user has cancelled, whose time is over, or whose connection is gone.
 
 use std::collections::HashMap;
-use std::panic::AssertUnwindSafe;
+use std::io;
 use std::sync::{Arc, Weak};
-use std::task::Poll;
 use std::time::Duration;
-use std::{io, mem};
 
-use datafusion_postgres::pgwire::api::results::Response;
 use datafusion_postgres::pgwire::api::{ClientInfo, ConnectionHandle};
-use datafusion_postgres::pgwire::error::PgWireError;
+use datafusion_postgres::pgwire::error::{PgWireError, PgWireResult};
 use datafusion_postgres::pgwire::messages::startup::SecretKey;
-use futures::{FutureExt, StreamExt, stream};
+use futures::channel::oneshot;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
+use tokio::time::Instant;
 
-use super::statements::refusal;
+use super::errors::{CANCELLED, error, refusal};
 use crate::SqlError;
 use crate::process::Process;
 
@@ -64,23 +59,57 @@ impl Cancellable {
     }
 }
 
-/// Lets a cancellation or a panic end the rows of these responses with an error.
-pub(super) async fn allow(peer: &(impl ClientInfo + Sync), responses: &mut [Response]) {
-    let Some(handle) = peer.session_extensions().get::<Arc<ConnectionHandle>>() else { return };
-    let cancelled = handle.start_query().await.shared();
-    for response in responses {
-        let Response::Query(query) = response else { continue };
-        let rows = AssertUnwindSafe(mem::replace(query.data_rows(), stream::empty().boxed())).catch_unwind();
-        let mut rows = rows.map(|row| row.unwrap_or_else(|_| Err(refusal(SqlError::panicked())))).boxed();
-        let mut cancelled = cancelled.clone().fuse();
-        let until_cancelled = stream::poll_fn(move |context| {
-            // An error only means that another statement has begun, while a portal keeps these rows.
-            if cancelled.poll_unpin(context) == Poll::Ready(Ok(())) {
-                rows = stream::iter([Err(PgWireError::QueryCanceled)]).boxed();
+/// Lets a cancellation, a timeout or a panic end a statement, which may take several messages, with an error.
+pub(super) struct Interruption {
+    handle: Arc<ConnectionHandle>,
+    cancelled: Option<oneshot::Receiver<()>>,
+    /// How long the steps of the statement have taken. Waiting for the client between them does not count.
+    spent: Duration,
+}
+
+impl Interruption {
+    pub(super) fn new(handle: Arc<ConnectionHandle>) -> Interruption {
+        Interruption { handle, cancelled: None, spent: Duration::ZERO }
+    }
+
+    pub(super) async fn step<T>(
+        &mut self,
+        timeout: Option<Duration>,
+        work: impl Future<Output = PgWireResult<T>>,
+    ) -> PgWireResult<T> {
+        let mut cancelled = match self.cancelled.take() {
+            Some(cancelled) => cancelled,
+            None => self.handle.start_query().await,
+        };
+        let began = Instant::now();
+        let left = timeout.unwrap_or_default().saturating_sub(self.spent);
+        let outcome = tokio::select! {
+            biased;
+            _ = &mut cancelled => return Err(PgWireError::QueryCanceled),
+            () = tokio::time::sleep(left), if timeout.is_some() => {
+                return Err(error(CANCELLED, "canceling statement due to statement timeout"));
             }
-            rows.poll_next_unpin(context)
-        });
-        *query.data_rows() = until_cancelled.boxed();
+            outcome = SqlError::catching(work) => outcome,
+        };
+        self.cancelled = Some(cancelled);
+        self.spent += began.elapsed();
+        outcome.map_err(refusal)?
+    }
+
+    pub(super) async fn last_step(
+        &mut self,
+        timeout: Option<Duration>,
+        work: impl Future<Output = PgWireResult<()>>,
+    ) -> PgWireResult<()> {
+        let outcome = self.step(timeout, work).await;
+        self.spent = Duration::ZERO;
+        outcome
+    }
+
+    /// A cancellation that comes while the connection is idle ends nothing.
+    pub(super) fn reset(&mut self) {
+        self.cancelled = None;
+        self.spent = Duration::ZERO;
     }
 }
 

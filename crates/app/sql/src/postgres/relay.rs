@@ -14,8 +14,8 @@ use thalweg_input::size;
 use tokio::io::{AsyncBufRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
+use super::errors;
 use super::login::{Peer, revocation};
-use super::statements;
 use crate::SqlError;
 use crate::process::Process;
 
@@ -33,7 +33,7 @@ pub(super) fn fatal(code: &str, why: impl ToString) -> PgWireError {
 
 /// The same with the code that Postgres has for the error.
 pub(super) fn fatal_of(error: SqlError) -> PgWireError {
-    fatal(statements::code(&error), error)
+    fatal(errors::code(&error), error)
 }
 
 pub(super) async fn tell(to: &mut (impl AsyncWrite + Unpin), message: impl Message) -> PgWireResult<()> {
