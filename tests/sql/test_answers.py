@@ -4,10 +4,13 @@ import contextlib
 import json
 import re
 from datetime import datetime
+from decimal import Decimal
 from pathlib import Path
 
 import duckdb
 import pytest
+
+from conftest import connect
 
 QUERIES = (Path(__file__).parent / "queries.sql").read_text().splitlines()[1:]
 
@@ -23,8 +26,10 @@ def plain(value):
         return {name: plain(member) for name, member in value.items()}
     if isinstance(value, list):
         return [plain(element) for element in value]
-    if isinstance(value, int | float) and not isinstance(value, bool):
+    if isinstance(value, int | float | Decimal) and not isinstance(value, bool):
         return round(float(value), 6)
+    if isinstance(value, datetime):
+        return value.timestamp()
     if isinstance(value, str) and re.match(r"\d{4}-\d\d-\d\d", value):
         with contextlib.suppress(ValueError):
             return datetime.fromisoformat(value).timestamp()
@@ -79,6 +84,18 @@ def test_a_hundred_queries_have_the_answers_of_duckdb(answers, duck, orders):
         if table(rows, query) != table(expected, query):
             differences[query] = (table(rows, query)[:3], table(expected, query)[:3])
     assert not differences, "\n".join(map(str, differences.items()))
+
+
+def test_a_hundred_queries_have_the_same_answers_over_postgres(answers, listener, orders, request):
+    # One run asks in the simple protocol for texts, the other in the extended one for binary values.
+    binary = request.node.callspec.id == "whole"
+    with connect(listener) as connection:
+        for query, rows in answers.items():
+            found = connection.execute(filled(query, orders), binary=binary)
+            assert [column.name for column in found.description] == list(rows[0]), query
+            # An object is a record, which has no names.
+            expected = [row | {"address": tuple(row["address"].values())} if "address" in row else row for row in rows]
+            assert table([dict(enumerate(row)) for row in found], query) == table(expected, query), query
 
 
 @pytest.mark.parametrize(

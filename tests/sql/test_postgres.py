@@ -5,38 +5,16 @@ import shutil
 import socket
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
-from datetime import UTC, datetime
+from datetime import UTC, date, datetime, timedelta
+from decimal import Decimal
 
 import psycopg
 import pytest
 
-from cluster import eventually, free_address
-from conftest import KEY
+from cluster import eventually
+from conftest import KEY, connect
 
 ENDLESS = "SELECT count(*) FROM range(1000000000000000) WHERE value % 7 = 9"
-
-
-@pytest.fixture(scope="module")
-def listener(cluster, orders):
-    """The settings of a connection, without a key."""
-    host, port = free_address().split(":")
-    tls = [str(cluster.folder / "listener.crt"), str(cluster.folder / "listener.key")]
-    request = f"openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=listener -addext subjectAltName=IP:{host}"
-    request += " -addext basicConstraints=critical,CA:FALSE"
-    subprocess.run([*request.split(), "-out", tls[0], "-keyout", tls[1]], check=True, capture_output=True)
-    process = cluster.start("sql", "--listen", f"{host}:{port}", "--certificate", tls[0], "--key", tls[1])
-
-    def listens():
-        with socket.socket() as probe:
-            return probe.connect_ex((host, int(port))) == 0
-
-    eventually(listens)
-    yield f"host={host} port={port} dbname=thalweg sslmode=verify-full sslrootcert={tls[0]}"
-    process.terminate()
-
-
-def connect(listener, key=KEY, **settings):
-    return psycopg.connect(listener, user=key[0], password=key[1], **({"autocommit": True} | settings))
 
 
 def test_a_driver_gets_typed_rows_for_parameters(listener, orders):
@@ -123,3 +101,104 @@ def test_psql_lists_describes_and_asks(listener):
     assert "public|orders|table" in psql(r"\dt")
     assert "isgift|boolean" in psql(r"\d orders")
     assert psql("SELECT count(*) FROM orders WHERE _data ->> 'customer' = _key") == "2000\n"
+
+
+@pytest.mark.parametrize("prepare", [False, True])
+def test_a_statement_ends_at_its_timeout(listener, prepare):
+    with connect(listener) as connection:
+        connection.execute("SET statement_timeout = '0.5s'")
+        with pytest.raises(psycopg.errors.QueryCanceled, match="statement timeout"):
+            connection.execute(ENDLESS, prepare=prepare)
+        connection.execute("RESET statement_timeout")
+        assert connection.execute("SHOW statement_timeout").fetchone() == ("0",)
+
+
+def test_a_setting_holds_from_the_login_and_follows_transactions(listener):
+    with connect(listener, options="-c TimeZone=Asia/Kolkata") as connection:
+        for statements, expected in [
+            ("SELECT 1", "05:30"),
+            ("BEGIN; SET LOCAL timezone = 'Asia/Tokyo'", "09:00"),
+            ("SAVEPOINT s; SET TIME ZONE -7", "17:00"),
+            ("ROLLBACK TO s", "09:00"),
+            ("COMMIT", "05:30"),
+            ("BEGIN; SET TIME ZONE 'UTC'; ROLLBACK", "05:30"),
+            ("SET SESSION TIMEZONE TO 'utc'", "00:00"),
+            ("DISCARD ALL", "05:30"),
+        ]:
+            connection.execute(statements)
+            found = connection.execute("SELECT to_char(to_timestamp(0), 'HH24:MI'), to_timestamp(0)").fetchone()
+            assert found == (expected, datetime.fromtimestamp(0, UTC)), statements
+
+
+def test_a_setting_that_would_not_be_honoured_is_refused(listener):
+    with connect(listener) as connection:
+        for rest in [
+            "TIME ZONE 'Mars'",
+            "statement_timeout = 'soon'",
+            "search_path = history",
+            "ROLE other",
+            "made_up = 1",
+        ]:
+            with pytest.raises(psycopg.DatabaseError, match=r"cannot be|SHOW ALL"):
+                connection.execute(f"SET {rest}")
+        assert ("TimeZone", "UTC") in connection.execute("SHOW ALL").fetchall()
+    with pytest.raises(psycopg.OperationalError, match="cannot be `Mars`"):
+        connect(listener, options="-c timezone=Mars")
+
+
+@pytest.mark.parametrize("mark", ["%t", "%b"])
+def test_a_parameter_arrives_unchanged(listener, mark):
+    values = [2**63 - 1, 94.95886283158103, Decimal("-0.005"), "it's $1", b"\0\xff", True, None, [1, None]]
+    values += [date(2026, 1, 2), datetime(9999, 1, 2, 3, 4, 5, 6, UTC), timedelta(days=2, microseconds=5)]
+    with connect(listener) as connection:
+        found = connection.execute(f"SELECT {', '.join([mark] * len(values))}", values, binary=mark == "%b")
+        assert list(found.fetchone()) == values
+        query = f"SELECT count(*) FROM orders WHERE id < {mark} AND status <> ALL({mark}) LIMIT %t"
+        assert connection.execute(query, [Decimal("2.5"), ["a,b"], "1"]).fetchone() == (3,)
+
+
+def test_all_shapes_of_values_arrive(cluster, listener):
+    record = {
+        "counts": {"a": 1},
+        "grid": [[1, 2], [3]],
+        "deep": {"grid": [[4]]},
+        "ids": [5],
+        "small": -3,
+        "wide": 10**37 + 1,
+    }
+    cluster.run("stream", "create", "shapes")
+    cluster.put("shapes", [("k", record), ("k", {})])
+    with connect(listener) as connection:
+        for binary in (False, True):
+            rows = connection.execute("SELECT * FROM shapes ORDER BY _seq", binary=binary).fetchall()
+            assert [list(row[:6]) for row in rows] == [list(record.values()), [None] * 6]
+        query = "SELECT udt_name FROM information_schema.columns WHERE table_name = 'shapes' ORDER BY ordinal_position"
+        assert [name for (name,) in connection.execute(query)][:6] == [
+            "json",
+            "json",
+            "json",
+            "_int8",
+            "int2",
+            "numeric",
+        ]
+
+
+def test_a_record_that_does_not_fit_is_a_notice(cluster, listener):
+    cluster.run("stream", "create", "torn")
+    cluster.put("torn", [("k", {"n": 1}), ("k", {"n": 2}), ("k", '{"n": ')])
+    query = "SELECT sum(n) FROM torn"
+    notices = []
+    with connect(listener, autocommit=False) as connection, connection.cursor("named") as cursor:
+        connection.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+        for rows in (connection.execute(query), connection.execute(query, prepare=True), cursor.execute(query)):
+            assert rows.fetchone() == (3,)
+    assert len(notices) == 3
+    assert all("do not fit" in notice for notice in notices)
+
+
+def test_a_cursor_that_has_failed_gives_no_more_rows(listener):
+    with connect(listener) as connection:
+        connection.execute("DECLARE failing CURSOR WITH HOLD FOR SELECT 1 / value FROM range(3)")
+        for reason in ("by zero", "has failed"):
+            with pytest.raises(psycopg.DatabaseError, match=reason):
+                connection.execute("FETCH ALL FROM failing")

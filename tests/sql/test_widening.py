@@ -24,7 +24,7 @@ def drifting(cluster):
 
 
 def test_numbers_outside_the_sample_are_never_left_out(cluster, drifting):
-    ended = cluster.attempt("sql", "SELECT sum(total) AS sum, max(id) AS id, min(items[1].n) AS n FROM drifting")
+    ended = cluster.attempt("sql", "SELECT sum(total) AS sum, max(id) AS id, min(items[1]['n']) AS n FROM drifting")
     assert (json.loads(ended.stdout), "do not fit" in ended.stderr) == ({"sum": 226_850, "id": LARGE, "n": 0.5}, False)
     assert sum(row["total"] for row in cluster.run("sql", "SELECT total FROM drifting")) == 226_850
     assert cluster.run("sql", "SELECT count(*) AS n FROM drifting WHERE total > 10") == [{"n": 300}]
