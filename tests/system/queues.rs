@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use thalweg_client::queue::{ReceiptFailure, ReceivedRecord};
-use thalweg_client::queues::{QueueCounts, QueueSettings};
+use thalweg_client::queues::{QueueCounts, QueueSettings, QueueTiming, UpdateQueueRequest};
 use thalweg_client::{
     Client, GroupStart, Queue, QueueRecord, Reason, Record, Rejection, ShardId, StreamName, Unhandled, WorkError,
 };
@@ -254,4 +254,78 @@ async fn records_that_expire_leave_the_queue_and_the_others_are_counted_again() 
     let has_expired = async || (counts(&client).await == [5, 0, 0]).then_some(());
     eventually("the first records expire", PATIENCE, has_expired).await.unwrap();
     assert!(receive(&queue, 1).await.iter().all(|received| number(&received.records[0].data) >= 10));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_job_that_kills_its_worker_is_the_only_dead_letter_and_has_a_reason() {
+    let (_cluster, client, jobs) = cluster(1, 4).await;
+    write(&client, &jobs, 0..16).await;
+    let queue = create(&client, &jobs, WAIT, 2).await;
+    let (kill, done) = (tokio::sync::Notify::new(), Mutex::new(BTreeSet::new()));
+    let handle = async |job: QueueRecord| {
+        let number = number(&job.record.data);
+        if number == 7 {
+            kill.notify_one();
+            std::future::pending::<()>().await;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        done.lock().unwrap().insert(number);
+        Ok::<_, Unhandled<String>>(())
+    };
+    let supervisor = async {
+        loop {
+            tokio::select! {
+                ended = queue.run(16, std::future::pending(), &handle) => panic!("{ended:?}"),
+                () = kill.notified() => {}
+            }
+        }
+    };
+    let is_empty = async || matches!(counts(&client).await, [0, 0, _]).then_some(());
+    tokio::select! {
+        () = supervisor => {}
+        emptied = eventually("all jobs are done or dead", PATIENCE, is_empty) => emptied.unwrap(),
+    }
+    assert_eq!(counts(&client).await, [0, 0, 1]);
+    assert_eq!(done.lock().unwrap().len(), 15);
+    assert!(receive(&queue.dead_letters(), 1).await[0].reason.starts_with("no answer"));
+}
+
+async fn set_timing(client: &Client, timing: QueueTiming) {
+    let request = UpdateQueueRequest { queue: "crm".to_owned(), timing: Some(timing), ..Default::default() };
+    client.queues().update(request).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_delayed_record_is_counted_as_such_and_comes_after_its_delay() {
+    let (_cluster, client, jobs) = cluster(1, 1).await;
+    let queue = create(&client, &jobs, HOUR, 6).await;
+    set_timing(&client, QueueTiming { delay_ms: Some(3_600_000), time_limit_ms: None }).await;
+    write(&client, &jobs, 0..3).await;
+    assert_eq!(queue.receive(9, WAIT).await.unwrap().records, []);
+    let counted = client.queues().describe("crm").await.unwrap().counts.unwrap();
+    assert_eq!(counted, QueueCounts { delayed: 3, ..QueueCounts::default() });
+
+    set_timing(&client, QueueTiming { delay_ms: Some(700), time_limit_ms: None }).await;
+    assert_eq!(counts(&client).await, [3, 0, 0]);
+    write(&client, &jobs, 3..4).await;
+    for job in receive(&queue, 4).await {
+        assert!(job.first_received_ms >= job.records[0].arrived_ms + 700, "{job:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_handler_that_hangs_or_panics_fails_only_its_own_job() {
+    let (_cluster, client, jobs) = cluster(1, 1).await;
+    let queue = create(&client, &jobs, HOUR, 1).await;
+    set_timing(&client, QueueTiming { delay_ms: None, time_limit_ms: Some(200) }).await;
+    write(&client, &jobs, 0..3).await;
+    let handle = async |job: QueueRecord| match number(&job.record.data) {
+        0 => std::future::pending().await,
+        1 => std::panic::resume_unwind(Box::new("one")),
+        _ => Ok::<_, Unhandled<String>>(()),
+    };
+    let is_empty = async || (counts(&client).await == [0, 0, 2]).then_some(());
+    queue.run(3, async { eventually("two are dead", PATIENCE, is_empty).await.unwrap() }, handle).await.unwrap();
+    let reasons = Vec::from_iter(receive(&queue.dead_letters(), 2).await.into_iter().map(|letter| letter.reason));
+    assert_eq!(reasons, ["the job has passed its time limit of 200ms", "the handler has panicked: one"]);
 }

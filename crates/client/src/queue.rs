@@ -43,6 +43,7 @@ pub struct Queue {
     dead_letters: bool,
     whole_records: bool,
     visibility: Option<Duration>,
+    time_limit: Option<Duration>,
 }
 
 /// What becomes of records that were not done.
@@ -68,7 +69,14 @@ pub enum Rejection {
 impl Client {
     /// The records of a queue that exists: see [`Queues::create`](crate::queues::Queues::create).
     pub fn queue(&self, name: impl Into<String>) -> Queue {
-        Queue { client: self.clone(), name: name.into(), dead_letters: false, whole_records: false, visibility: None }
+        Queue {
+            client: self.clone(),
+            name: name.into(),
+            dead_letters: false,
+            whole_records: false,
+            visibility: None,
+            time_limit: None,
+        }
     }
 }
 
@@ -93,6 +101,13 @@ impl Queue {
     #[must_use]
     pub fn visibility(self, visibility: Duration) -> Queue {
         Queue { visibility: Some(visibility), ..self }
+    }
+
+    /// How long a handler of [`Queue::run`] may run, in place of the queue's setting; zero for no limit. After that its
+    /// future is dropped, and the record has failed.
+    #[must_use]
+    pub fn time_limit(self, limit: Duration) -> Queue {
+        Queue { time_limit: Some(limit), ..self }
     }
 
     /// At most `limit` records, as soon as there are any; none after `wait`, which is from 1 to 20 s.
@@ -135,7 +150,8 @@ impl Queue {
         Ok(call_queues!(self.client, Idempotency::Idempotent, reject, request)?.failed)
     }
 
-    /// Makes dead letters visible in the queue again.
+    /// Makes dead letters visible in the queue again. Here and in [`Queue::ack`], the sequence number of a dead letter will
+    /// do as its receipt.
     pub async fn restore(&self, receipts: Vec<String>) -> Result<Vec<FailedReceipt>, CallError> {
         let request = v1::RestoreRequest { queue: self.name.clone(), receipts };
         Ok(call_queues!(self.client, Idempotency::Idempotent, restore, request)?.failed)

@@ -21,6 +21,7 @@ const WAIT: Duration = Duration::from_secs(1);
 const EMPTY_WITHIN: Duration = Duration::from_secs(80);
 /// How many records of each kind are in flight while the queue is counted.
 const HELD_MAX: usize = 3;
+const EMPTYING_AT_ONCE: usize = 16;
 
 /// The queue of a seed.
 #[derive(Clone, Copy, Debug)]
@@ -209,6 +210,8 @@ async fn count_and_empty(world: &World, client: &Client) {
     let (live, dead) = (Worker::new(world, queue.clone(), false), Worker::new(world, queue, true));
     let held = (live.receive(HELD_MAX).await.unwrap_or_default(), dead.receive(HELD_MAX).await.unwrap_or_default());
     take_census(world, client).await;
+    // Records of workers that died come one by one.
+    futures::future::join_all((0..EMPTYING_AT_ONCE).map(|_| live.empty(Vec::new()))).await;
     live.empty(held.0).await;
     dead.empty(held.1).await;
     take_census(world, client).await;

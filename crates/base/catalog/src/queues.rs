@@ -22,9 +22,19 @@ pub struct QueueDefinition {
     pub visibility_ms: u64,
     /// A record that was received this often becomes a dead letter; 0 for never.
     pub max_receives: u32,
+    /// How long after its arrival a record is first handed out, in milliseconds.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub delay_ms: u64,
+    /// How long the handler of a record may run, in milliseconds; 0 for no limit.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub time_limit_ms: u64,
     /// Its tags.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub tags: BTreeMap<String, String>,
+}
+
+fn is_zero(millis: &u64) -> bool {
+    *millis == 0
 }
 
 impl QueueDefinition {
@@ -32,7 +42,14 @@ impl QueueDefinition {
     pub fn new(id: u128) -> QueueDefinition {
         let hex = format!("{id:032x}");
         let id = [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-");
-        QueueDefinition { id, visibility_ms: 30_000, max_receives: 6, tags: BTreeMap::new() }
+        QueueDefinition {
+            id,
+            visibility_ms: 30_000,
+            max_receives: 6,
+            delay_ms: 0,
+            time_limit_ms: 0,
+            tags: BTreeMap::new(),
+        }
     }
 
     /// Removes and then sets tags, by the rules for those of streams.

@@ -2,10 +2,11 @@
 //!
 //! [`Client::queue`] works on the records of one.
 
+use thalweg_catalog::FeatureLevel;
 use thalweg_proto::v1;
 pub use thalweg_proto::v1::{
     CreateQueueRequest, DescribeQueueResponse as QueueDescription, PeekedDeadLetter, Queue as QueueSummary,
-    QueueCounts, QueueSettings, UpdateQueueRequest,
+    QueueCounts, QueueSettings, QueueTiming, UpdateQueueRequest,
 };
 use thalweg_proto::wire;
 use thalweg_types::StreamName;
@@ -14,6 +15,7 @@ use crate::GroupStart;
 use crate::client::Client;
 use crate::transport::retry::{CallError, Idempotency};
 use crate::transport::stub;
+use crate::transport::version::Needs;
 
 /// Calls about queues. Made by [`Client::queues`].
 #[derive(Clone, Debug)]
@@ -28,16 +30,25 @@ impl Client {
 
 /// Calls one method of the queue service. The request is cloned for each attempt.
 macro_rules! call_queues {
-    ($client:expr, $repeat:expr, $method:ident, $request:expr) => {{
+    ($client:expr, $repeat:expr, $method:ident, $request:expr) => {
+        call_queues!($client, $repeat, $method, $request, None)
+    };
+    ($client:expr, $repeat:expr, $method:ident, $request:expr, $needs:expr) => {{
+        let needs = $needs;
         let request = $request;
         let call = |line: crate::transport::retry::CallChannel| {
             let request = request.clone();
-            async move { stub::queues(line).$method(request).await }
+            async move { stub::queues(crate::transport::version::checked(line, needs).await?).$method(request).await }
         };
         $client.call($repeat, call).await
     }};
 }
 pub(crate) use call_queues;
+
+fn needs_of(timing: Option<QueueTiming>) -> Needs {
+    (timing.unwrap_or_default() != QueueTiming::default())
+        .then_some((FeatureLevel::MANAGED_JOBS, "delays and time limits of queues"))
+}
 
 fn known(queue: Option<QueueSummary>) -> Result<QueueSummary, CallError> {
     queue.ok_or_else(|| CallError::BadAnswer("the queue is missing".to_owned()))
@@ -65,13 +76,14 @@ impl Queues {
 
     /// Creates a queue with any options. Also returns whether it existed before.
     pub async fn create_with(&self, request: CreateQueueRequest) -> Result<(QueueSummary, bool), CallError> {
-        let answer = call_queues!(self.0, Idempotency::IdempotentAndSlow, create_queue, request)?;
+        let answer =
+            call_queues!(self.0, Idempotency::IdempotentAndSlow, create_queue, request, needs_of(request.timing))?;
         Ok((known(answer.queue)?, answer.existed))
     }
 
     /// Changes the settings or the tags of a queue.
     pub async fn update(&self, request: UpdateQueueRequest) -> Result<QueueSummary, CallError> {
-        known(call_queues!(self.0, Idempotency::Idempotent, update_queue, request)?.queue)
+        known(call_queues!(self.0, Idempotency::Idempotent, update_queue, request, needs_of(request.timing))?.queue)
     }
 
     /// Pauses a queue, or resumes it. A paused queue hands out no records but its dead letters, and takes all receipts.
@@ -108,6 +120,11 @@ impl Queues {
     pub async fn seek(&self, name: &str, start: GroupStart) -> Result<QueueSummary, CallError> {
         let request = v1::SeekQueueRequest { queue: name.to_owned(), start: Some(wire::to_group_start(start)) };
         known(call_queues!(self.0, Idempotency::NotIdempotent, seek_queue, request)?.queue)
+    }
+
+    /// Empties a queue: it goes on with the records that arrive from now on.
+    pub async fn purge(&self, name: &str) -> Result<QueueSummary, CallError> {
+        self.seek(name, GroupStart::Latest).await
     }
 
     /// Deletes a queue with its dead letters. The stream keeps the records.

@@ -4,10 +4,12 @@
 //!   receive, as many as can begin ──► handlers ──► acknowledgements, joined into calls
 //!                                        └── held: extended after each third of the visibility
 //! ```
-//! Holds: a record is held from its receive until the cluster has answered its acknowledgement or rejection.
+//! Holds: a record is held from its receive until the cluster has answered its acknowledgement or rejection. A
+//! record that comes `alone` is handled while the worker holds no other.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -60,7 +62,8 @@ impl QueueRecord {
 
 impl Queue {
     /// Calls `handle` for each record, for `at_once` records at a time and in no order. A record stays hidden while its
-    /// handler runs, and is done when that has returned `Ok`. After an error it comes again, or becomes a dead letter.
+    /// handler runs, and is done when that has returned `Ok`. After an error, a panic or the [time limit](Queue::time_limit)
+    /// it comes again, or becomes a dead letter.
     ///
     /// When `stop` resolves, the worker finishes the records that it has begun. It ends by itself only if the cluster
     /// refuses it for good, or if no node answers its first call.
@@ -78,9 +81,8 @@ impl Queue {
         let (mut receiving, mut is_stopping) = (None::<BoxFuture<'_, _>>, false);
         let at_once = at_once.max(1);
         while !is_stopping || !running.is_empty() {
-            // While acknowledgements do not get through, more records would only come again.
-            if !is_stopping && receiving.is_none() && running.len() < at_once && run.held.len() < at_once + RECORDS_MAX
-            {
+            running.extend(run.due().into_iter().map(|record| handle_all(record, &handle, run.time_limit)));
+            if !is_stopping && receiving.is_none() && running.len() < at_once && run.wants_more(at_once) {
                 receiving = Some(self.receive_or_pause((at_once - running.len()).min(RECORDS_MAX)).boxed());
             }
             run.send_acks();
@@ -100,13 +102,14 @@ impl Queue {
                 }
                 Some(received) = async { Some(receiving.as_mut()?.await) } => {
                     receiving = None;
-                    running.extend(run.hold(received).into_iter().map(|record| handle_all(record, &handle)));
+                    run.hold(received);
                 }
             }
             is_stopping |= run.error.is_some();
             if is_stopping {
                 // The node gives back what it has taken for a call that has ended.
                 receiving = None;
+                run.give_back();
             }
         }
         let _ = tokio::time::timeout(FLUSH_TIMEOUT, run.flush()).await;
@@ -127,6 +130,7 @@ impl Queue {
 async fn handle_all<E: Display, F: Future<Output = Result<(), Unhandled<E>>>>(
     received: ReceivedRecord,
     handle: &impl Fn(QueueRecord) -> F,
+    time_limit: Duration,
 ) -> (String, Option<Rejection>) {
     let reason = |error: &dyn Display| error.to_string().chars().take(REASON_CHARS_MAX).collect();
     let records = match QueueRecord::all_of(&received) {
@@ -134,7 +138,14 @@ async fn handle_all<E: Display, F: Future<Output = Result<(), Unhandled<E>>>>(
         Err(error) => return (received.receipt, Some(Rejection::Failed { reason: reason(&error) })),
     };
     for record in records {
-        let rejection = match handle(record).await {
+        let handled = match guarded(async { handle(record).await }, time_limit).await {
+            Ok(handled) => handled,
+            Err(failure) => {
+                tracing::warn!(failure, "a job has failed");
+                return (received.receipt, Some(Rejection::Failed { reason: reason(&failure) }));
+            }
+        };
+        let rejection = match handled {
             Ok(()) => continue,
             Err(Unhandled::Failed(error)) => Rejection::Failed { reason: reason(&error) },
             Err(Unhandled::Refused(error)) => Rejection::GiveUp { reason: reason(&error) },
@@ -143,6 +154,22 @@ async fn handle_all<E: Display, F: Future<Output = Result<(), Unhandled<E>>>>(
         return (received.receipt, Some(rejection));
     }
     (received.receipt, None)
+}
+
+/// The result of a handler, or why it has none. A time limit of zero is none.
+async fn guarded<T>(handler: impl Future<Output = T>, time_limit: Duration) -> Result<T, String> {
+    // A panic would otherwise end the other jobs too.
+    let caught = AssertUnwindSafe(handler).catch_unwind();
+    let late = |_| format!("the job has passed its time limit of {time_limit:?}");
+    let ended = if time_limit.is_zero() {
+        caught.await
+    } else {
+        tokio::time::timeout(time_limit, caught).await.map_err(late)?
+    };
+    ended.map_err(|panic| {
+        let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
+        format!("the handler has panicked: {}", text.unwrap_or("no text"))
+    })
 }
 
 /// What a call with receipts was for.
@@ -168,6 +195,11 @@ struct Run<'q> {
     held: BTreeMap<String, Option<Instant>>,
     extend_at: Option<Instant>,
     visibility: Duration,
+    time_limit: Duration,
+    /// Held records that no handler has got yet.
+    waiting: Vec<ReceivedRecord>,
+    /// Whether the last receive has brought a record that is to be handled alone.
+    is_alone: bool,
     done: Vec<String>,
     calls: FuturesUnordered<BoxFuture<'q, Answer>>,
     ack_calls: usize,
@@ -183,6 +215,9 @@ impl<'q> Run<'q> {
             held: BTreeMap::new(),
             extend_at: None,
             visibility: Duration::ZERO,
+            time_limit: Duration::ZERO,
+            waiting: Vec::new(),
+            is_alone: false,
             done: Vec::new(),
             calls: FuturesUnordered::new(),
             ack_calls: 0,
@@ -192,18 +227,38 @@ impl<'q> Run<'q> {
         }
     }
 
-    /// Returns the records of a receive, and keeps them hidden from now on.
-    fn hold(&mut self, received: Result<Received, CallError>) -> Vec<ReceivedRecord> {
-        let Received { records, visibility_ms, full } = match received {
+    /// While acknowledgements do not get through, more records would only come again.
+    fn wants_more(&self, at_once: usize) -> bool {
+        if self.is_alone { self.held.is_empty() } else { self.held.len() < at_once + RECORDS_MAX }
+    }
+
+    /// The records whose handlers begin now.
+    fn due(&mut self) -> Vec<ReceivedRecord> {
+        if self.is_alone && self.held.len() > self.waiting.len() {
+            Vec::new()
+        } else {
+            std::mem::take(&mut self.waiting)
+        }
+    }
+
+    fn give_back(&mut self) {
+        for record in std::mem::take(&mut self.waiting) {
+            self.finish(record.receipt, Some(Rejection::Unhandled { delay: Duration::ZERO }));
+        }
+    }
+
+    /// Keeps the records of a receive hidden from now on.
+    fn hold(&mut self, received: Result<Received, CallError>) {
+        let Received { records, visibility_ms, full, time_limit_ms } = match received {
             Ok(received) => received,
             Err(error @ CallError::Unreachable { .. }) if !self.has_received => {
                 self.error = Some(WireError::new(Reason::Unavailable, error.to_string()));
-                return Vec::new();
+                return;
             }
             Err(error) => {
                 tracing::debug!(%error, "cannot receive records; the worker tries again");
                 self.error = self.error.take().or(refusal(error));
-                return Vec::new();
+                return;
             }
         };
         if full && !self.is_full {
@@ -211,7 +266,9 @@ impl<'q> Run<'q> {
         }
         (self.has_received, self.is_full, self.visibility) = (true, full, Duration::from_millis(visibility_ms));
         records.iter().for_each(|record| self.extend_after(record.receipt.clone(), self.visibility / 3));
-        records
+        self.time_limit = self.queue.time_limit.unwrap_or(Duration::from_millis(time_limit_ms));
+        self.is_alone = records.iter().any(|record| record.alone);
+        self.waiting = records;
     }
 
     fn extend_after(&mut self, receipt: String, pause: Duration) {

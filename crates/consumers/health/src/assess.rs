@@ -145,7 +145,7 @@ fn full(seen: &Observation, _: UnixMillis) -> Option<String> {
 fn no_workers(seen: &Observation, _: UnixMillis) -> Option<String> {
     let is_due = seen.should_work() && seen.millis_behind > LATE_AFTER_MS;
     let reason = match seen.kind {
-        ReaderKind::Delivery | ReaderKind::Trigger if !seen.is_late() => return None,
+        ReaderKind::Delivery | ReaderKind::Trigger | ReaderKind::Queue if !seen.is_late() => return None,
         ReaderKind::Delivery | ReaderKind::Trigger => "no node works on it: see `thalweg admin nodes`",
         ReaderKind::Queue => "no worker receives its records",
         ReaderKind::Kcl => "no worker has reported for a minute",

@@ -62,7 +62,7 @@ impl Health {
         for (group, facts) in groups.into_iter().zip(measured.facts) {
             let settings = group.job.as_deref().map(self.settings_of).unwrap_or_default();
             let mut seen = of_group(stream, group, facts, self.node.clock.now());
-            seen.gathers_ms = settings.gathers_ms;
+            seen.gathers_ms = group.queue().map_or(settings.gathers_ms, |queue| queue.delay_ms);
             let paused = group.job.as_deref().filter(|job| job.is_paused);
             seen.obstacle = paused.and_then(|job| catalog.obstacle_to_resuming(job));
             seen.is_held = self.node.holds_jobs() && matches!(seen.kind, ReaderKind::Delivery | ReaderKind::Trigger);

@@ -54,6 +54,23 @@ impl QueueApi {
         }
     }
 
+    /// The definition with the times that are given.
+    async fn timed(
+        &self,
+        mut definition: QueueDefinition,
+        timing: Option<v1::QueueTiming>,
+    ) -> Result<QueueDefinition, WireError> {
+        let timing = timing.unwrap_or_default();
+        in_range("delay_ms", timing.delay_ms(), 0..=VISIBILITY_MS_MAX)?;
+        in_range("time_limit_ms", timing.time_limit_ms(), 0..=VISIBILITY_MS_MAX)?;
+        if timing.delay_ms().max(timing.time_limit_ms()) > 0 && !self.node.has_level(FeatureLevel::MANAGED_JOBS).await {
+            return Err(not_upgraded(Reason::InUse, "delays and time limits of queues"));
+        }
+        definition.delay_ms = timing.delay_ms.unwrap_or(definition.delay_ms);
+        definition.time_limit_ms = timing.time_limit_ms.unwrap_or(definition.time_limit_ms);
+        Ok(definition)
+    }
+
     pub(crate) async fn create(
         &self,
         request: v1::CreateQueueRequest,
@@ -64,6 +81,7 @@ impl QueueApi {
         let (name, start) = (&request.queue, self.start(request.start)?);
         let id = HashKey::of_partition_key(&format!("{}/{}/{name}", self.node.seed, self.node.clock.now().0));
         let definition = changed(QueueDefinition::new(id.0), request.settings, (&request.tags, &[]))?;
+        let definition = self.timed(definition, request.timing).await?;
         if QueueImage::of(&self.node.catalog.borrow(), name).is_err() {
             match self.jobs.create(&stream.name, name, (definition.to_json(), 0), start).await {
                 Ok(created) => {
@@ -103,7 +121,8 @@ impl QueueApi {
         loop {
             let found = self.jobs.find(&request.queue).await?;
             let before = found.group.queue().ok_or_else(|| invalid("the queue is of a newer version"))?;
-            let definition = changed(before, request.settings, (&request.set_tags, &request.remove_tags))?.to_json();
+            let definition = changed(before, request.settings, (&request.set_tags, &request.remove_tags))?;
+            let definition = self.timed(definition, request.timing).await?.to_json();
             let version = found.job.version;
             attempts += 1;
             match self.jobs.change(&found, JobChange::Define { definition, hold_ms: 0, version }).await {
@@ -154,6 +173,7 @@ impl QueueApi {
             all.full_shards.extend(full.then_some(shard.0));
             sum.visible += counts.visible;
             sum.has_more_visible |= counts.has_more_visible;
+            sum.delayed += counts.delayed;
             sum.in_flight += counts.in_flight;
             sum.visible_dead_letters += counts.visible_dead_letters;
             sum.in_flight_dead_letters += counts.in_flight_dead_letters;

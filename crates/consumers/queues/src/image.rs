@@ -27,6 +27,7 @@ impl QueueImage {
             generation: group.generation,
             start_ms: group.since.map_or(0, |since| since.0),
             max_receives: definition.max_receives,
+            delay_ms: definition.delay_ms,
             open_shards: stream.open_shards().count() as u32,
             known: Some(known_queues(catalog, stream)),
         };
@@ -74,11 +75,12 @@ pub(crate) fn known_queues(catalog: &Catalog, stream: &Stream) -> v1::KnownQueue
 
 /// A queue as clients see it.
 pub(crate) fn to_message(stream: &Stream, group: &ConsumerGroup) -> Option<v1::Queue> {
-    let QueueDefinition { id, visibility_ms, max_receives, tags } = group.queue()?;
+    let QueueDefinition { id, visibility_ms, max_receives, delay_ms, time_limit_ms, tags } = group.queue()?;
     Some(v1::Queue {
         name: group.job_name()?.to_owned(),
         stream_name: stream.name.to_string(),
         settings: Some(v1::QueueSettings { visibility_ms: Some(visibility_ms), max_receives: Some(max_receives) }),
+        timing: Some(v1::QueueTiming { delay_ms: Some(delay_ms), time_limit_ms: Some(time_limit_ms) }),
         id,
         created_ms: group.created_at.0,
         created_by: group.job.as_ref()?.created_by.clone().unwrap_or_default(),

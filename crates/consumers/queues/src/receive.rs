@@ -60,9 +60,11 @@ impl QueueApi {
             let image = self.image(&request.queue).await?;
             let watch = self.watches.of(&self.node, &image, request.dead_letters);
             let visibility_ms = request.visibility_ms.unwrap_or(image.definition.visibility_ms);
+            let time_limit_ms = image.definition.time_limit_ms;
             let respond = |records| ReceiveResponse {
                 records,
                 visibility_ms,
+                time_limit_ms,
                 full: watch.with(|supply| !supply.full().is_empty()),
             };
             if is_late || Instant::now() >= deadline {

@@ -9,7 +9,7 @@ use thalweg_proto::errors::WireError;
 use thalweg_proto::receipt::{RECEIPTS_MAX, Receipt};
 use thalweg_proto::v1::settle_request::What;
 use thalweg_proto::v1::{self, FailedReceipt, ReceiptFailure, ReceiptsResponse};
-use thalweg_types::ShardId;
+use thalweg_types::{SequenceNumber, ShardId};
 
 use crate::image::QueueImage;
 use crate::service::{QueueApi, SHARDS_AT_ONCE, in_range, invalid};
@@ -42,8 +42,12 @@ fn check(what: &What) -> Result<(), WireError> {
     }
 }
 
-/// The shard of a receipt of this queue.
+/// The shard of a receipt of this queue, or of the sequence number of a dead letter.
 fn shard_of(text: &str, image: &QueueImage, dead_letters: bool) -> Result<ShardId, (ReceiptFailure, &'static str)> {
+    if dead_letters && let Ok(number) = text.parse::<SequenceNumber>() {
+        let shard = image.stream.visible_shard(number.shard()).map(|shard| shard.id);
+        return shard.ok_or((ReceiptFailure::NotInFlight, "the record has expired, or is of another stream"));
+    }
     let receipt =
         Receipt::parse(text).ok_or((ReceiptFailure::Invalid, "this is no receipt; give one from a receive"))?;
     match (receipt.is_dead_letter, dead_letters) {

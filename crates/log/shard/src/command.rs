@@ -182,6 +182,9 @@ impl ShardCommand {
             ShardCommand::Queues { change: QueueChange::Reopen(_), at: _ } => {
                 (FeatureLevel::MANAGED_JOBS, "restores of queues")
             }
+            ShardCommand::Queues { change: QueueChange::Turn(turn), at: _ } if turn.counts_answers() => {
+                (FeatureLevel::MANAGED_JOBS, "counts of unanswered receives")
+            }
             ShardCommand::Queues { change: _, at: _ } => (FeatureLevel::JOBS, "queues"),
         }
     }

@@ -26,7 +26,7 @@ pub use change::QueueChange;
 pub use count::QueueTally;
 pub use state::QueueTable;
 
-use thalweg_types::SequenceNumber;
+use thalweg_types::{SequenceNumber, UnixMillis};
 
 use crate::command::EntryFacts;
 use crate::cursor::lag::CursorStart;
@@ -76,6 +76,16 @@ pub(crate) struct QueueSpec {
     pub(crate) max_receives: u32,
     /// The open shards of the stream, which share the queue's bounds.
     pub(crate) open_shards: u32,
+    /// How long after its arrival a record is first handed out.
+    pub(crate) delay_ms: u64,
+}
+
+impl QueueSpec {
+    /// Until when a record is still delayed, if it is.
+    pub(crate) fn delays(&self, arrived: UnixMillis, now: UnixMillis) -> Option<UnixMillis> {
+        // Without a delay, an arrival time from a clock that was ahead holds no record back.
+        Some(UnixMillis(arrived.0.saturating_add(self.delay_ms))).filter(|due| self.delay_ms > 0 && *due > now)
+    }
 }
 
 /// The generations of all queues of the stream at a revision of the catalog.

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use thalweg_cli::confirm;
-use thalweg_client::queues::{CreateQueueRequest, QueueSettings, UpdateQueueRequest};
+use thalweg_client::queues::{CreateQueueRequest, QueueSettings, QueueTiming, UpdateQueueRequest};
 use thalweg_client::readers::ReaderKind;
 use thalweg_client::sizes::LossSubject;
-use thalweg_client::wire;
+use thalweg_client::{GroupStart, wire};
 use thalweg_input::duration;
 
 use super::group::group_start;
@@ -44,12 +44,14 @@ pub(crate) enum QueueCommand {
     Resume(NameArgs),
     /// List the dead letters of a queue, with their reasons
     DeadLetters(dead_letters::ListArgs),
-    /// Make all dead letters visible in the queue again
-    Restore(NameArgs),
-    /// Delete all dead letters from the queue; the stream keeps their records
-    DropDeadLetters(ConfirmedArgs),
+    /// Make dead letters visible in the queue again: all, or those that are named
+    Restore(dead_letters::ChosenArgs),
+    /// Delete dead letters from the queue: all, or those that are named; the stream keeps their records
+    DropDeadLetters(dead_letters::DropArgs),
     /// Start a queue anew at another position; `--to latest` empties it
     Seek(SeekArgs),
+    /// Empty a queue, as `seek --to latest` does; the stream keeps the records
+    Purge(ConfirmedArgs),
     /// Delete a queue with its dead letters; the stream keeps the records
     Delete(DeleteArgs),
 }
@@ -58,19 +60,30 @@ pub(crate) enum QueueCommand {
 #[derive(Args, Debug)]
 struct SettingsArgs {
     /// How long a received record is hidden unless its worker extends that, up to 12h [default: 30s]
-    #[arg(long, value_name = "TIME", value_parser = visibility)]
+    #[arg(long, value_name = "TIME", value_parser = hidden_time)]
     visibility: Option<Duration>,
     /// A record that was received this often without success becomes a dead letter, up to 1000; 0 for never [default: 6]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(..=1_000))]
     max_receives: Option<u32>,
+    /// How long after its arrival a record is first handed out, up to 12h [default: 0]
+    #[arg(long, value_name = "TIME", value_parser = hidden_time)]
+    delay: Option<Duration>,
+    /// A job has failed when its handler has run this long, up to 12h; 0 for no limit [default: 0]
+    #[arg(long, value_name = "TIME", value_parser = hidden_time)]
+    time_limit: Option<Duration>,
 }
 
-fn visibility(given: &str) -> Result<Duration, String> {
+pub(super) fn hidden_time(given: &str) -> Result<Duration, String> {
     let time = if given == "0" { Duration::ZERO } else { duration::parse(given).map_err(|error| error.to_string())? };
     if time > Duration::from_secs(12 * 3_600) { Err("a record is hidden for at most 12h".to_owned()) } else { Ok(time) }
 }
 
 impl SettingsArgs {
+    fn timing(&self) -> QueueTiming {
+        let millis = |time: Duration| time.as_millis() as u64;
+        QueueTiming { delay_ms: self.delay.map(millis), time_limit_ms: self.time_limit.map(millis) }
+    }
+
     fn settings(&self) -> QueueSettings {
         let visibility_ms = self.visibility.map(|time| time.as_millis() as u64);
         QueueSettings { visibility_ms, max_receives: self.max_receives }
@@ -187,19 +200,25 @@ pub(crate) async fn run(command: QueueCommand) -> anyhow::Result<()> {
         QueueCommand::Resume(args) => pause(args, false).await,
         QueueCommand::DeadLetters(args) => dead_letters::list(args).await,
         QueueCommand::Restore(args) => dead_letters::restore(args).await,
-        QueueCommand::DropDeadLetters(args) => dead_letters::drop_all(args).await,
+        QueueCommand::DropDeadLetters(args) => dead_letters::discard(args).await,
         QueueCommand::Seek(SeekArgs { confirmed: ConfirmedArgs { queue: args, yes }, to }) => {
             let effect = "workers get all records after the new position again, and none of those before it; dead \
                           letters are forgotten";
             confirm::by_typing("move the queue", &args.name, effect, yes)?;
-            let cluster = args.connect.open()?;
-            let (queues, doing) = (cluster.client().queues(), format!("moving `{}`", args.name));
-            let moved = cluster.change(doing, LOOK, queues.seek(&args.name, group_start(to))).await?;
-            show::queues(&[moved], None, args.output.format())
+            seek(args, group_start(to)).await
+        }
+        QueueCommand::Purge(ConfirmedArgs { queue: args, yes }) => {
+            let effect = "workers get none of the records that wait now, and dead letters are forgotten";
+            confirm::by_typing("empty the queue", &args.name, effect, yes)?;
+            seek(args, GroupStart::Latest).await
         }
         QueueCommand::Delete(DeleteArgs { name, yes, connect }) => {
             let deletion = Deletion::of_job(LossSubject::Queue(name.clone()), &connect);
             deletion.warn_unless(yes).await;
+            tell(&format!(
+                "warning: a worker that starts creates `{name}` anew, and runs all finished jobs again that the stream \
+                 still has. To empty a queue, use `thalweg queue purge {name}`, which is `queue seek --to latest`"
+            ));
             confirm::by_typing("delete the queue", &name, "it is forgotten which records are done or dead", yes)?;
             let cluster = connect.open()?;
             let loss = deletion.count(&cluster).await;
@@ -217,11 +236,18 @@ async fn create(CreateArgs { queue: args, stream, from, settings }: CreateArgs) 
         queue: args.name,
         stream_name: stream.to_string(),
         settings: Some(settings.settings()),
+        timing: Some(settings.timing()),
         start: Some(wire::to_group_start(group_start(from))),
         ..CreateQueueRequest::default()
     };
     let (created, _) = cluster.change(doing, LOOK, cluster.client().queues().create_with(request)).await?;
     show::queues(&[created], None, args.output.format())
+}
+
+async fn seek(NameArgs { name, connect, output }: NameArgs, to: GroupStart) -> anyhow::Result<()> {
+    let cluster = connect.open()?;
+    let moved = cluster.change(format!("moving `{name}`"), LOOK, cluster.client().queues().seek(&name, to)).await?;
+    show::queues(&[moved], None, output.format())
 }
 
 async fn pause(NameArgs { name, connect, output }: NameArgs, paused: bool) -> anyhow::Result<()> {
@@ -232,12 +258,13 @@ async fn pause(NameArgs { name, connect, output }: NameArgs, paused: bool) -> an
 }
 
 async fn change(ChangeArgs { queue: args, settings }: ChangeArgs) -> anyhow::Result<()> {
+    let timing = Some(settings.timing()).filter(|timing| *timing != QueueTiming::default());
     let settings = Some(settings.settings()).filter(|settings| *settings != QueueSettings::default());
-    if settings.is_none() {
-        return Err(Failure::usage("say what to change: --visibility or --max-receives").into());
+    if settings.is_none() && timing.is_none() {
+        return Err(Failure::usage("say what to change: --visibility, --max-receives, --delay or --time-limit").into());
     }
     let (cluster, doing) = (args.connect.open()?, format!("changing `{}`", args.name));
-    let request = UpdateQueueRequest { queue: args.name, settings, ..UpdateQueueRequest::default() };
+    let request = UpdateQueueRequest { queue: args.name, settings, timing, ..UpdateQueueRequest::default() };
     let changed = cluster.change(doing, LOOK, cluster.client().queues().update(request)).await?;
     show::queues(&[changed], None, args.output.format())
 }

@@ -62,6 +62,7 @@ pub(crate) async fn create(gateway: &Gateway, call: &Call, input: &Struct) -> Re
         start: Some(wire::to_group_start(start)),
         tags: settings::tags(input).into_iter().collect(),
         if_missing: false,
+        timing: None,
     };
     let (created, _) = gateway.client().queues().create_with(request).await.map_err(|error| match error.refusal() {
         Some(Refusal::JobExists { .. }) => exists(),
@@ -123,7 +124,7 @@ pub(super) async fn tag(
 ) -> Result<(), ApiError> {
     let queue = confirmed(gateway, call, input).await?;
     let (set_tags, remove_tags) = (set_tags.into_iter().collect(), remove_tags.into_iter().collect());
-    let request = UpdateQueueRequest { queue: queue.name.clone(), settings: None, set_tags, remove_tags };
+    let request = UpdateQueueRequest { queue: queue.name.clone(), settings: None, set_tags, remove_tags, timing: None };
     let changed = gateway.client().queues().update(request).await;
     changed.map(drop).map_err(|error| failed(gateway, call, &queue, &error))
 }

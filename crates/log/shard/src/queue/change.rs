@@ -77,6 +77,8 @@ pub(crate) struct Run {
 pub(crate) enum Action {
     /// It is received, and hidden. Fresh records are received in their order.
     Deliver { hidden_ms: u64 },
+    /// The same, and the delivery counts as unanswered until another action ends it. Needs feature level 4.
+    DeliverCounted { hidden_ms: u64 },
     /// It is done.
     Ack,
     /// Its receiver needs another time.
@@ -87,11 +89,17 @@ pub(crate) enum Action {
     Release { hidden_ms: u64 },
     /// It becomes a dead letter.
     SetAside { reason: String },
+    /// The same, because its last delivery had no answer. Needs feature level 4.
+    SetAsideUnanswered,
     /// It is no dead letter any more.
     Restore,
 }
 
 impl Turn {
+    pub(crate) fn counts_answers(&self) -> bool {
+        self.runs.iter().any(|run| matches!(run.action, Action::DeliverCounted { .. } | Action::SetAsideUnanswered))
+    }
+
     /// Adds an action for one record.
     pub(crate) fn push(&mut self, place: Place, action: Action) {
         match self.runs.last_mut() {

@@ -8,23 +8,33 @@
 //!          3 turn     generation │ version │ count │ [place step │ records │ action] …
 //!          4 counted  generation │ since │ missing
 //!          5 reopen   generation │ count │ [place step │ receives │ first received step │ is dead │ text] …
-//! action:  1 deliver, 3 extend, 4 retry, 5 release: hidden ms;  2 ack;  6 set aside: text;  7 restore
+//! action:  1 deliver, 3 extend, 4 retry, 5 release, 8 deliver counted: hidden ms
+//!          2 ack;  6 set aside: text;  7 restore;  9 set aside unanswered
 //! table:   applied │ revision │ count │ queue …
-//! queue:   generation │ version │ next │ fresh step │ uncounted or 0 │ has lost │ count │ record … │ count │ [place │ text] …
+//! queue:   generation │ version │ next │ fresh step │ uncounted or 0 │ flags │ count │ record … │ count │ [place │ text] …
 //! record:  place step │ receives × 2 + is dead │ first received step │ received step │ hidden until step
+//! flags:   1 has lost;  2 the second number of each record is multiplied by 4, plus its unanswered deliveries
 //! text = length │ bytes
 //! ```
 
 use bytes::{Buf, BufMut, BytesMut};
 
 use super::change::{Action, Counted, Opening, QueueChange, ReopenedRecord, Reopening, Run, Turn};
-use super::state::{OpenRecord, QueueState, QueueTable};
+use super::state::{OpenRecord, QueueState, QueueTable, UNANSWERED_MAX};
 use super::{KnownQueues, Place};
 
 /// The most bytes of a run, without a reason.
 pub(crate) const RUN_BYTES_MAX: usize = 10 + 3 + 1 + 10;
 /// The most bytes of a reopened record, without the text of its reason.
 pub(crate) const REOPENED_BYTES_MAX: usize = 10 + 5 + 10 + 1 + 2;
+
+const HAS_LOST: u64 = 1;
+const HAS_UNANSWERED: u64 = 2;
+
+/// How many values the count of unanswered deliveries has in the records of a queue with these flags.
+fn unanswered_values(flags: u64) -> u64 {
+    if flags & HAS_UNANSWERED == 0 { 1 } else { u64::from(UNANSWERED_MAX) + 1 }
+}
 
 pub(crate) fn put_change(to: &mut BytesMut, change: &QueueChange) {
     match change {
@@ -100,6 +110,8 @@ fn put_action(to: &mut BytesMut, action: &Action) {
             put_text(to, reason);
         }
         Action::Restore => put(to, 7),
+        Action::DeliverCounted { hidden_ms } => put_all(to, [8, *hidden_ms]),
+        Action::SetAsideUnanswered => put(to, 9),
     }
 }
 
@@ -112,6 +124,8 @@ fn get_action(from: &mut &[u8]) -> Option<Action> {
         5 => Action::Release { hidden_ms: get(from)? },
         6 => Action::SetAside { reason: get_text(from)? },
         7 => Action::Restore,
+        8 => Action::DeliverCounted { hidden_ms: get(from)? },
+        9 => Action::SetAsideUnanswered,
         _ => return None,
     })
 }
@@ -120,11 +134,15 @@ pub(crate) fn put_table(to: &mut BytesMut, table: &QueueTable) {
     put_all(to, [table.applied, table.revision, table.queues.len() as u64]);
     for (generation, queue) in &table.queues {
         put_all(to, [*generation, queue.version, queue.next.0, step(&mut 0, queue.fresh as u64)]);
-        put_all(to, [queue.uncounted.unwrap_or(0), u64::from(queue.has_lost), queue.open.len() as u64]);
+        let has_unanswered = queue.open.values().any(|record| record.unanswered > 0);
+        let flags = u64::from(queue.has_lost) * HAS_LOST + u64::from(has_unanswered) * HAS_UNANSWERED;
+        put_all(to, [queue.uncounted.unwrap_or(0), flags, queue.open.len() as u64]);
         let mut before = [0; 4];
         for (place, record) in &queue.open {
-            let OpenRecord { receives, first_received, received, hidden_until, is_dead } = *record;
-            put_all(to, [step(&mut before[0], place.0), u64::from(receives) << 1 | u64::from(is_dead)]);
+            let OpenRecord { receives, first_received, received, hidden_until, is_dead, unanswered } = *record;
+            let counts =
+                (u64::from(receives) << 1 | u64::from(is_dead)) * unanswered_values(flags) + u64::from(unanswered);
+            put_all(to, [step(&mut before[0], place.0), counts]);
             let times = before[1..].iter_mut().zip([first_received, received, hidden_until]);
             put_all(to, times.map(|(before, time)| step(before, time)));
         }
@@ -145,17 +163,21 @@ pub(crate) fn get_table(from: &mut &[u8]) -> Option<QueueTable> {
 
 fn get_queue(from: &mut &[u8]) -> Option<QueueState> {
     let (version, next, fresh) = (get(from)?, Place(get(from)?), get_step(from, &mut 0)? as i64);
-    let (uncounted, has_lost) = (Some(get(from)?).filter(|index| *index > 0), get(from)? != 0);
+    let uncounted = Some(get(from)?).filter(|index| *index > 0);
+    let flags = get(from)?;
+    let has_lost = flags & HAS_LOST != 0;
+    let values = unanswered_values(flags);
     let mut queue = QueueState { version, next, fresh, uncounted, has_lost, ..QueueState::default() };
     let mut before = [0; 4];
     get_list(from, |from| {
-        let (place, flags) = (Place(get_step(from, &mut before[0])?), get(from)?);
+        let (place, counts) = (Place(get_step(from, &mut before[0])?), get(from)?);
         let record = OpenRecord {
-            receives: u32::try_from(flags >> 1).ok()?,
+            receives: u32::try_from((counts / values) >> 1).ok()?,
             first_received: get_step(from, &mut before[1])?,
             received: get_step(from, &mut before[2])?,
             hidden_until: get_step(from, &mut before[3])?,
-            is_dead: flags & 1 != 0,
+            is_dead: (counts / values) & 1 != 0,
+            unanswered: (counts % values) as u8,
         };
         queue.set(place, Some(record));
         Some(())

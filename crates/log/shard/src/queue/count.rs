@@ -44,6 +44,8 @@ pub struct QueueTally {
 pub(crate) struct Count {
     pub(crate) tally: QueueTally,
     pub(crate) has_more: bool,
+    /// Fresh records that wait for the delay. The tally does not have them.
+    pub(crate) delayed: u64,
     pub(crate) oldest_visible: Option<UnixMillis>,
 }
 
@@ -90,14 +92,42 @@ impl Replica {
                     (queue.fresh + scan.missing).max(queue.fresh).max(0) as u64 - queue.fresh.max(0) as u64;
             }
             let fresh = queue.has_fresh(state.last()).then_some(queue.next);
-            Some((tally, queue.uncounted.is_some(), queue.open_records(false).visible(now).min().or(fresh)))
+            let again = queue.open_records(false);
+            let fresh_records = tally.visible + tally.in_flight - again.len() as u64;
+            let count = Count { tally, has_more: queue.uncounted.is_some(), delayed: 0, oldest_visible: None };
+            Some((count, fresh.map(|first| (first, fresh_records)), again.visible(now).min().or(fresh)))
         });
-        let (tally, has_more, oldest) = counted.ok_or(QueueError::Gone)?;
-        let oldest_visible = match oldest {
-            Some(place) => self.arrival_from(place).await?,
-            None => None,
-        };
-        Ok(Count { tally, has_more, oldest_visible })
+        let (mut count, fresh, oldest) = counted.ok_or(QueueError::Gone)?;
+        if let Some((first, records)) = fresh.filter(|_| spec.delay_ms > 0) {
+            let (due, has_more) = self.count_due(spec, first, now).await?;
+            count.delayed = records.saturating_sub(due);
+            count.tally.visible -= count.delayed;
+            count.has_more |= has_more;
+        }
+        if let Some(place) = oldest.filter(|_| count.tally.visible > 0 || count.delayed == 0) {
+            count.oldest_visible = self.arrival_from(place).await?;
+        }
+        Ok(count)
+    }
+
+    /// The records from `first` on whose delay has passed, and whether there are more than one call reads.
+    async fn count_due(&self, spec: &QueueSpec, first: Place, now: UnixMillis) -> Result<(u64, bool), ReadError> {
+        let mut due = 0;
+        let mut index = first.index();
+        for _ in 0..SCAN_BYTES_MAX / SCAN_PAGE_BYTES {
+            let page = data_from(self, index, SCAN_PAGE_BYTES).await?;
+            for batch in page.entries.iter().map(|entry| entry.facts) {
+                if spec.delays(batch.arrived, now).is_some() {
+                    return Ok((due, false));
+                }
+                due += Place::after_batch(batch).0.saturating_sub(first.max(Place::new(batch.index, 0)).0);
+            }
+            index = page.next_index;
+            if self.state().with(|state| state.last().is_none_or(|last| last.index < index)) {
+                return Ok((due, false));
+            }
+        }
+        Ok((due, true))
     }
 
     /// A record whose last receive has passed is a dead letter, also if no worker is left whose receive would find that.
@@ -156,16 +186,26 @@ impl Replica {
         Ok(Some(*scan))
     }
 
+    /// Until when the first fresh record is delayed. If it cannot be read, a receive reports that.
+    async fn delayed_until(&self, spec: &QueueSpec, now: UnixMillis) -> Option<UnixMillis> {
+        let next = self.state().with(|state| {
+            state.queues().get(spec.generation).filter(|queue| queue.has_fresh(state.last())).map(|queue| queue.next)
+        })?;
+        spec.delays(self.arrival_from(next).await.ok()??, now)
+    }
+
     /// What a receive would find now.
-    pub(crate) fn queue_supply(&self, spec: &QueueSpec, dead_letters: bool) -> Supply {
+    pub(crate) async fn queue_supply(&self, spec: &QueueSpec, dead_letters: bool) -> Supply {
         let now = self.node().clock.now();
+        let delayed_until = if spec.delay_ms == 0 || dead_letters { None } else { self.delayed_until(spec, now).await };
         self.state().with(|state| {
             let Some(queue) = state.queues().get(spec.generation) else {
                 return Supply { visible: usize::from(!dead_letters && has_begun(state, spec)), ..Supply::default() };
             };
             let open = queue.open_records(dead_letters);
             let (again, next_visible_at) = (open.visible(now).take(SUPPLY_MAX).count(), open.next_visible_at(now));
-            if dead_letters || !queue.has_fresh(state.last()) {
+            if dead_letters || delayed_until.is_some() || !queue.has_fresh(state.last()) {
+                let next_visible_at = next_visible_at.into_iter().chain(delayed_until).min();
                 return Supply { visible: again, is_full: false, next_visible_at };
             }
             let room = rules::room(state.queues(), queue, spec.open_shards);

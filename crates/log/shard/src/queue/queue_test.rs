@@ -18,6 +18,8 @@ const GENERATION: u64 = 7;
 fn any_action() -> impl Strategy<Value = Action> {
     prop_oneof![
         any::<u64>().prop_map(|hidden_ms| Action::Deliver { hidden_ms }),
+        any::<u64>().prop_map(|hidden_ms| Action::DeliverCounted { hidden_ms }),
+        Just(Action::SetAsideUnanswered),
         Just(Action::Ack),
         any::<u64>().prop_map(|hidden_ms| Action::Extend { hidden_ms }),
         any::<u64>().prop_map(|hidden_ms| Action::Retry { hidden_ms }),
@@ -102,7 +104,11 @@ impl Shard {
     fn receive(&mut self, dead_letters: bool) -> Option<Receipt> {
         let again = self.queue().open_records(dead_letters).visible(self.now).next();
         let place = again.or_else(|| self.fresh().first().copied().filter(|_| !dead_letters))?;
-        self.act([place], &Action::Deliver { hidden_ms: 30_000 });
+        let hidden_ms = 30_000;
+        self.act(
+            [place],
+            &if dead_letters { Action::Deliver { hidden_ms } } else { Action::DeliverCounted { hidden_ms } },
+        );
         let received_ms = self.queue().record(place)?.received;
         let (is_dead_letter, shard) = (dead_letters, ShardId(0));
         Some(Receipt { is_dead_letter, shard, generation: GENERATION, place: place.0, received_ms })
@@ -297,4 +303,18 @@ fn a_full_queue_takes_few_bytes_and_has_room_again_after_an_acknowledgement() {
     assert_eq!(shard.room(), 1);
     shard.act(taken[6..100_006].iter().copied(), &Action::SetAside { reason: String::new() });
     assert_eq!(shard.room(), 0, "no dead letter is dropped to make room");
+}
+
+#[test]
+fn only_a_record_that_workers_leave_unanswered_goes_alone() {
+    let mut shard = Shard::new();
+    shard.spec.max_receives = 6;
+    shard.append(1);
+    let alone = [None, None, Some(failed()), Some(failed()), None].map(|answer| {
+        let receipt = shard.receive(false).unwrap();
+        answer.iter().for_each(|verdict| shard.settle(&receipt, verdict).unwrap());
+        shard.now.0 += 60_000;
+        rules::goes_alone(&shard.queue().record(Place(receipt.place)).unwrap(), &shard.spec)
+    });
+    assert_eq!(alone, [false, true, false, false, true], "before the last receive, one missing answer is enough");
 }

@@ -20,6 +20,10 @@ const SHARE_MIN: usize = 1_000;
 const SHARD_OPEN_MAX: usize = 500_000;
 /// The pause after the first failure of a record, and the longest one to which it doubles.
 const RETRY_PAUSES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
+/// After so many unanswered deliveries in a row, a record is handed out alone. One is usual when a machine dies.
+const UNANSWERED_BEFORE_ALONE: u8 = 2;
+/// The time of a receipt that was made from the sequence number of a dead letter.
+pub(crate) const ANY_DELIVERY: u64 = u64::MAX;
 
 /// What a receiver says about a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,6 +45,8 @@ pub(crate) enum ReceiptError {
     HiddenTooLong,
     #[error("the record is not in flight under this receipt any more; receive it again")]
     NotInFlight,
+    #[error("the queue has no dead letter with this sequence number")]
+    NoDeadLetter,
 }
 
 /// The action for a receipt; `None` if there is nothing left to do.
@@ -51,6 +57,14 @@ pub(crate) fn settle(
     now: UnixMillis,
 ) -> Result<Option<Action>, ReceiptError> {
     let place = Place(receipt.place);
+    if receipt.received_ms == ANY_DELIVERY {
+        return match (verdict, queue.record(place).is_some_and(|record| record.is_dead)) {
+            (Verdict::Ack, true) => Ok(Some(Action::Ack)),
+            (Verdict::Restore, true) => Ok(Some(Action::Restore)),
+            (_, true) => Err(ReceiptError::NotInFlight),
+            (_, false) => Err(ReceiptError::NoDeadLetter),
+        };
+    }
     if place >= queue.next {
         return Err(ReceiptError::NeverReceived);
     }
@@ -83,6 +97,13 @@ pub(crate) fn settle(
 /// Whether a record becomes a dead letter in place of its next delivery.
 pub(crate) fn is_exhausted(record: &OpenRecord, spec: &QueueSpec) -> bool {
     !record.is_dead && spec.max_receives > 0 && record.receives >= spec.max_receives
+}
+
+/// Whether the next delivery of a record is the only one of its receive. A worker that dies leaves all its records
+/// unanswered, so each has to fail by itself before it becomes a dead letter.
+pub(crate) fn goes_alone(record: &OpenRecord, spec: &QueueSpec) -> bool {
+    let is_last = spec.max_receives.checked_sub(1) == Some(record.receives);
+    !record.is_dead && record.unanswered >= if is_last { 1 } else { UNANSWERED_BEFORE_ALONE }
 }
 
 /// The records whose last receive has passed without an acknowledgement, and that are not set aside yet.

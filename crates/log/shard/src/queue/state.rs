@@ -16,6 +16,9 @@ use crate::command::EntryFacts;
 const REASONS_MAX: usize = 256;
 /// By how much the clocks of two leaders may differ without showing a record early that is hidden for the longest time.
 const CLOCKS_DIFFER_MS: u64 = 60 * 60 * 1_000;
+/// Where the count of unanswered deliveries stops. The stored format depends on it.
+pub(super) const UNANSWERED_MAX: u8 = 3;
+const UNANSWERED_REASON: &str = "no answer within the visibility: the worker has died or hung while it had the record";
 
 /// A record that was handed out and is not acknowledged. Times are milliseconds since the epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -26,6 +29,8 @@ pub(crate) struct OpenRecord {
     pub(crate) received: u64,
     pub(crate) hidden_until: u64,
     pub(crate) is_dead: bool,
+    /// Its last deliveries in a row that no receiver has answered, with the present one.
+    pub(crate) unanswered: u8,
 }
 
 impl OpenRecord {
@@ -36,24 +41,33 @@ impl OpenRecord {
             first_received: if self.receives == 0 { now } else { self.first_received },
             received: now.max(self.received.saturating_add(1)),
             hidden_until: now.saturating_add(hidden_ms),
-            is_dead: self.is_dead,
+            ..self
         }
     }
 
     /// The record after an action; `None` if it is done.
     fn after(self, action: &Action, now: u64) -> Option<OpenRecord> {
-        let ended = OpenRecord { received: self.received.saturating_add(1), ..self };
+        // For a dead letter, the count is its reason.
+        let unanswered = if self.is_dead { self.unanswered } else { 0 };
+        let ended = OpenRecord { received: self.received.saturating_add(1), unanswered, ..self };
         Some(match *action {
             Action::Ack => return None,
             Action::Deliver { hidden_ms } => self.delivered(now, hidden_ms),
+            Action::DeliverCounted { hidden_ms } => {
+                OpenRecord { unanswered: (self.unanswered + 1).min(UNANSWERED_MAX), ..self.delivered(now, hidden_ms) }
+            }
             Action::Extend { hidden_ms } => OpenRecord { hidden_until: now.saturating_add(hidden_ms), ..self },
             Action::Retry { hidden_ms } => OpenRecord { hidden_until: now.saturating_add(hidden_ms), ..ended },
             Action::Release { hidden_ms } => {
                 let receives = self.receives.saturating_sub(1);
-                OpenRecord { receives, hidden_until: now.saturating_add(hidden_ms), ..ended }
+                let unanswered = unanswered.max(self.unanswered.saturating_sub(1));
+                OpenRecord { receives, unanswered, hidden_until: now.saturating_add(hidden_ms), ..ended }
             }
             Action::SetAside { .. } => OpenRecord { is_dead: true, hidden_until: 0, ..ended },
-            Action::Restore => OpenRecord { is_dead: false, receives: 0, hidden_until: 0, ..ended },
+            Action::SetAsideUnanswered => {
+                OpenRecord { is_dead: true, hidden_until: 0, unanswered: self.unanswered, ..ended }
+            }
+            Action::Restore => OpenRecord { is_dead: false, receives: 0, unanswered: 0, hidden_until: 0, ..ended },
         })
     }
 }
@@ -112,7 +126,10 @@ impl QueueState {
     }
 
     pub(crate) fn reason(&self, place: Place) -> &str {
-        self.reasons.get(&place).map_or("", String::as_str)
+        match self.record(place) {
+            Some(OpenRecord { is_dead: true, unanswered: 1.., .. }) => UNANSWERED_REASON,
+            _ => self.reasons.get(&place).map_or("", String::as_str),
+        }
     }
 
     /// The dead letters, or the other open records.
@@ -148,7 +165,7 @@ impl QueueState {
     }
 
     fn act(&mut self, place: Place, action: &Action, now: u64) {
-        let is_fresh = place >= self.next && matches!(action, Action::Deliver { .. });
+        let is_fresh = place >= self.next && matches!(action, Action::Deliver { .. } | Action::DeliverCounted { .. });
         if is_fresh {
             (self.next, self.fresh) = (place.plus(1), self.fresh - 1);
         }

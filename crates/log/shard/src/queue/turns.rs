@@ -75,6 +75,8 @@ pub(crate) struct Delivery {
     pub(crate) record: Record,
     pub(crate) state: OpenRecord,
     pub(crate) reason: String,
+    /// See [`goes_alone`](super::rules::goes_alone).
+    pub(crate) is_alone: bool,
 }
 
 /// What became of each receipt.

@@ -19,9 +19,9 @@ use super::{Directory, LeaderCheck, MESSAGE_BYTES_MAX};
 use crate::cursor::lag::CursorStart;
 use crate::host::ShardHost;
 use crate::queue::count::Count;
-use crate::queue::rules::{ReceiptError, Verdict};
+use crate::queue::rules::{ANY_DELIVERY, ReceiptError, Verdict};
 use crate::queue::turns::{Delivery, QueueError, Take};
-use crate::queue::{KnownQueues, QueueSpec};
+use crate::queue::{KnownQueues, Place, QueueSpec};
 use crate::read::first_from;
 use crate::replica::Replica;
 use crate::replica::spec::ReplicaRules;
@@ -48,8 +48,8 @@ struct Led {
 }
 
 impl Led {
-    fn supply(&self, dead_letters: bool) -> v1::ShardSupply {
-        let supply = self.replica.queue_supply(&self.spec, dead_letters);
+    async fn supply(&self, dead_letters: bool) -> v1::ShardSupply {
+        let supply = self.replica.queue_supply(&self.spec, dead_letters).await;
         v1::ShardSupply { shard: self.replica.spec().shard.0, visible: supply.visible as u32, full: supply.is_full }
     }
 
@@ -58,7 +58,7 @@ impl Led {
         let (mut events, mut status) = (self.replica.reader_events(), self.replica.status_changes());
         loop {
             events.ignore_past();
-            let supply = self.replica.queue_supply(&self.spec, dead_letters);
+            let supply = self.replica.queue_supply(&self.spec, dead_letters).await;
             if supply.visible > 0 || supply.is_full != was_full || self.replica.is_removed() {
                 return;
             }
@@ -78,8 +78,8 @@ impl QueueShardApi {
         let replica = self.0.replica(shard.shard.as_ref())?;
         let since = (queue.start_ms > 0).then_some(UnixMillis(queue.start_ms));
         let start = CursorStart { after: number(&shard.start_after, &replica.spec())?, since };
-        let v1::QueueRef { generation, max_receives, open_shards, .. } = *queue;
-        Ok(Led { replica, spec: QueueSpec { generation, start, max_receives, open_shards } })
+        let v1::QueueRef { generation, max_receives, open_shards, delay_ms, .. } = *queue;
+        Ok(Led { replica, spec: QueueSpec { generation, start, max_receives, open_shards, delay_ms } })
     }
 
     async fn open(&self, queue: Option<v1::QueueRef>, shard: Option<v1::QueueShardRef>) -> Result<Led, WireError> {
@@ -106,7 +106,7 @@ impl QueueShardApi {
         let taken = led.replica.take(led.spec.clone(), take).await.map_err(|error| self.error(&led.replica, error))?;
         let shard = led.replica.spec();
         let records = taken.into_iter().map(|delivery| to_message(delivery, led.spec.generation, &shard)).collect();
-        Ok(v1::TakeResponse { records, supply: Some(led.supply(dead_letters)) })
+        Ok(v1::TakeResponse { records, supply: Some(led.supply(dead_letters).await) })
     }
 
     async fn settle_records(&self, request: v1::SettleRequest) -> Result<v1::ReceiptsResponse, WireError> {
@@ -114,7 +114,8 @@ impl QueueShardApi {
         let (receipts, verdict) = verdict(request.what.ok_or_else(|| invalid("`what` is missing"))?);
         let is_of_queue =
             |receipt: &Receipt| (receipt.shard, receipt.generation) == (replica.spec().shard, spec.generation);
-        let receipts: Option<Vec<_>> = receipts.iter().map(|text| Receipt::parse(text).filter(is_of_queue)).collect();
+        let receipts: Option<Vec<_>> =
+            receipts.iter().map(|text| Some(receipt_of(text, spec.generation, &replica)).filter(is_of_queue)).collect();
         let receipts = receipts.filter(|receipts| receipts.len() <= RECEIPTS_MAX);
         let receipts = receipts.ok_or_else(|| invalid("the receipts are too many, or not of this queue and shard"))?;
         let settled = replica.settle(spec, receipts, verdict).await.map_err(|error| self.error(&replica, error))?;
@@ -125,10 +126,11 @@ impl QueueShardApi {
     async fn count_records(&self, request: v1::CountRequest) -> Result<v1::CountResponse, WireError> {
         let Led { replica, spec } = self.open(request.queue, request.shard).await?;
         let count = replica.count_queue(&spec).await.map_err(|error| self.error(&replica, error))?;
-        let Count { tally, has_more, oldest_visible } = count;
+        let Count { tally, has_more, delayed, oldest_visible } = count;
         let counts = v1::QueueCounts {
             visible: tally.visible,
             has_more_visible: has_more,
+            delayed,
             in_flight: tally.in_flight,
             visible_dead_letters: tally.visible_dead_letters,
             in_flight_dead_letters: tally.in_flight_dead_letters,
@@ -179,12 +181,24 @@ impl QueueShardApi {
             }
         }
         let still_led = led.iter().filter(|led| led.replica.status().leading && !led.replica.is_removed());
-        Ok(v1::WatchQueueResponse { supplies: still_led.map(|led| led.supply(dead_letters)).collect() })
+        let supplies: Vec<_> = still_led.map(|led| led.supply(dead_letters)).collect();
+        Ok(v1::WatchQueueResponse { supplies: futures::future::join_all(supplies).await })
     }
 }
 
 fn invalid(text: &str) -> WireError {
     WireError::new(Reason::InvalidArgument, text)
+}
+
+/// A receipt, or one for the dead letter with this sequence number.
+fn receipt_of(text: &str, generation: u64, replica: &Replica) -> Receipt {
+    Receipt::parse(text).unwrap_or_else(|| {
+        let shard = replica.spec();
+        // A number of another stream names no record.
+        let named = number(text, &shard).ok().flatten();
+        let place = named.map_or(u64::MAX, |named| Place::new(named.raft_index(), named.record()).0);
+        Receipt { is_dead_letter: true, shard: shard.shard, generation, place, received_ms: ANY_DELIVERY }
+    })
 }
 
 fn known_queues(known: Option<v1::KnownQueues>) -> Result<KnownQueues, WireError> {
@@ -216,13 +230,13 @@ fn verdict(what: What) -> (Vec<String>, Verdict) {
 fn to_failure(index: u32, error: ReceiptError) -> v1::FailedReceipt {
     let failure = match error {
         ReceiptError::NeverReceived | ReceiptError::HiddenTooLong => ReceiptFailure::Invalid,
-        ReceiptError::NotInFlight => ReceiptFailure::NotInFlight,
+        ReceiptError::NotInFlight | ReceiptError::NoDeadLetter => ReceiptFailure::NotInFlight,
     };
     v1::FailedReceipt { index, failure: failure.into(), message: error.to_string() }
 }
 
 fn to_message(delivery: Delivery, generation: u64, spec: &ReplicaSpec) -> v1::ReceivedRecord {
-    let Delivery { place, batch, record, state, reason } = delivery;
+    let Delivery { place, batch, record, state, reason, is_alone } = delivery;
     let (shard, received_ms) = (spec.shard, state.received);
     let receipt = Receipt { is_dead_letter: state.is_dead, shard, generation, place: place.0, received_ms };
     let record = v1::WorkRecord {
@@ -239,6 +253,7 @@ fn to_message(delivery: Delivery, generation: u64, spec: &ReplicaSpec) -> v1::Re
         records: vec![record],
         receive_count: state.receives,
         first_received_ms: state.first_received,
+        alone: is_alone,
         reason,
     }
 }

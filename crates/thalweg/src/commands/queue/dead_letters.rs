@@ -1,4 +1,5 @@
-//! Lists, restores and drops the dead letters of a queue. Each command receives them, which hides them for a moment.
+//! Lists, restores and drops the dead letters of a queue. A command for all of them receives them, which hides them for a
+//! moment.
 //!
 //! Holds: a command handles at most as many as there were when it began, although restored ones may fail again at once.
 
@@ -7,11 +8,11 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::json;
 use thalweg_cli::confirm;
-use thalweg_client::queue::{RECORDS_MAX, ReceivedRecord};
-use thalweg_client::{Queue, QueueRecord};
+use thalweg_client::queue::{FailedReceipt, RECORDS_MAX, ReceiptFailure, ReceivedRecord};
+use thalweg_client::{CallError, Queue, QueueRecord, SequenceNumber};
 use thalweg_types::visible;
 
-use super::{ConfirmedArgs, NameArgs};
+use super::NameArgs;
 use crate::commands::tail::object;
 use crate::connection::Connection;
 use crate::exit::{Exit, Failure};
@@ -31,6 +32,26 @@ pub(crate) struct ListArgs {
     /// Most dead letters to list; `-o json` shows their data
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     limit: u64,
+}
+
+/// Names dead letters of a queue.
+#[derive(Args, Debug)]
+pub(crate) struct ChosenArgs {
+    #[command(flatten)]
+    queue: NameArgs,
+    /// Only these dead letters, as `thalweg queue dead-letters` lists them [default: all]
+    #[arg(value_name = "SEQUENCE_NUMBER")]
+    numbers: Vec<SequenceNumber>,
+}
+
+/// Arguments of `thalweg queue drop-dead-letters`.
+#[derive(Args, Debug)]
+pub(crate) struct DropArgs {
+    #[command(flatten)]
+    chosen: ChosenArgs,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    yes: bool,
 }
 
 /// The dead letters that a command has not received yet.
@@ -87,35 +108,84 @@ pub(super) async fn list(ListArgs { queue: args, limit }: ListArgs) -> anyhow::R
         lines.extend(QueueRecord::all_of(received)?.into_iter().map(|line| (line.record, received)));
     }
     lines.sort_by_key(|(record, _)| (record.arrived, record.sequence_number));
-    let mut listing = Listing::new(&["ARRIVED", "KEY", "REASON"]);
+    let mut listing = Listing::new(&["ARRIVED", "KEY", "REASON", "SEQUENCE NUMBER"]);
     for (record, received) in lines {
         let reason = if received.reason.is_empty() { "-" } else { &received.reason };
         let cells = [human::instant(record.arrived), visible(&record.partition_key).to_string()];
         let mut object = object(&record);
         object["reason"] = Some(&*received.reason).filter(|reason| !reason.is_empty()).into();
-        listing.push(cells.into_iter().chain([visible(reason).to_string()]).collect(), object);
+        listing.push(
+            cells.into_iter().chain([visible(reason).to_string(), record.sequence_number.to_string()]).collect(),
+            object,
+        );
     }
     Ok(listing.print(args.output.format())?)
 }
 
-pub(super) async fn restore(args: NameArgs) -> anyhow::Result<()> {
-    settle_all(&args, "restored", async |queue, receipts| Ok(queue.restore(receipts).await?.len())).await
+/// What becomes of dead letters.
+#[derive(Clone, Copy)]
+enum Fate {
+    Restored,
+    Dropped,
 }
 
-pub(super) async fn drop_all(ConfirmedArgs { queue: args, yes }: ConfirmedArgs) -> anyhow::Result<()> {
-    confirm::by_typing("drop the dead letters of", &args.name, "they count as done, and cannot be restored", yes)?;
-    settle_all(&args, "dropped", async |queue, receipts| Ok(queue.ack(receipts).await?.len())).await
+impl Fate {
+    fn word(self) -> &'static str {
+        match self {
+            Fate::Restored => "restored",
+            Fate::Dropped => "dropped",
+        }
+    }
+
+    async fn apply(self, letters: &Queue, receipts: Vec<String>) -> Result<Vec<FailedReceipt>, CallError> {
+        match self {
+            Fate::Restored => letters.restore(receipts).await,
+            Fate::Dropped => letters.ack(receipts).await,
+        }
+    }
 }
 
-/// Gives the receipts of all dead letters to `settle`, which returns for how many it has failed.
-async fn settle_all(
-    args: &NameArgs,
-    done_word: &'static str,
-    settle: impl AsyncFn(&Queue, Vec<String>) -> anyhow::Result<usize>,
-) -> anyhow::Result<()> {
+pub(super) async fn restore(args: ChosenArgs) -> anyhow::Result<()> {
+    settle(args, Fate::Restored).await
+}
+
+pub(super) async fn discard(DropArgs { chosen, yes }: DropArgs) -> anyhow::Result<()> {
+    let what = if chosen.numbers.is_empty() { "drop the dead letters of" } else { "drop these dead letters of" };
+    confirm::by_typing(what, &chosen.queue.name, "they count as done, and cannot be restored", yes)?;
+    settle(chosen, Fate::Dropped).await
+}
+
+async fn settle(ChosenArgs { queue: args, mut numbers }: ChosenArgs, fate: Fate) -> anyhow::Result<()> {
+    if numbers.is_empty() {
+        return settle_all(&args, fate).await;
+    }
+    numbers.sort();
+    numbers.dedup();
+    let cluster = args.connect.open()?;
+    let letters = cluster.client().queue(&args.name).dead_letters();
+    let mut failures = Vec::new();
+    for numbers in numbers.chunks(RECORDS_MAX) {
+        let applying = fate.apply(&letters, numbers.iter().map(ToString::to_string).collect());
+        for failed in cluster.wait("changing dead letters", applying).await? {
+            tell(&format!("{}: {}", numbers[failed.index as usize], failed.message));
+            failures.push(failed.failure());
+        }
+    }
+    let done = numbers.len() - failures.len();
+    print_facts(args.output.format(), &[(fate.word(), done.to_string())], &json!({ fate.word(): done }))?;
+    if failures.is_empty() {
+        return Ok(());
+    }
+    let is_missing = failures.iter().all(|failure| *failure == ReceiptFailure::NotInFlight);
+    let text = format!("not all are {}; `thalweg queue dead-letters {}` lists what is left", fate.word(), args.name);
+    Err(Failure::new(if is_missing { Exit::NotFound } else { Exit::Generic }, text).into())
+}
+
+async fn settle_all(args: &NameArgs, fate: Fate) -> anyhow::Result<()> {
+    let done_word = fate.word();
     let (mut letters, mut done, mut failed) = (Letters::open(args).await?, 0, 0);
     while let Some(records) = letters.next().await? {
-        let failures = settle(&letters.queue, receipts(&records)).await?;
+        let failures = fate.apply(&letters.queue, receipts(&records)).await?.len();
         (done, failed) = (done + records.len() - failures, failed + failures);
     }
     print_facts(args.output.format(), &[(done_word, done.to_string())], &json!({ done_word: done }))?;

@@ -34,6 +34,8 @@ fn object(queue: &QueueSummary) -> Value {
         "paused": queue.paused,
         "visibility_ms": settings.visibility_ms,
         "max_receives": settings.max_receives,
+        "delay_ms": queue.timing.unwrap_or_default().delay_ms(),
+        "time_limit_ms": queue.timing.unwrap_or_default().time_limit_ms(),
         "created_by": Some(&queue.created_by).filter(|key| !key.is_empty()),
         "created": human::instant(UnixMillis(queue.created_ms)),
     })
@@ -57,9 +59,14 @@ pub(super) fn description(
     let since = oldest.as_ref().map(|oldest| format!(", the oldest from {oldest}")).unwrap_or_default();
     let (dead, name) = (counts.visible_dead_letters + counts.in_flight_dead_letters, &queue.name);
     let look = if dead > 0 { format!("; `thalweg queue dead-letters {name}` shows them") } else { String::new() };
+    let timing = queue.timing.unwrap_or_default();
+    for (what, millis) in [("delay", timing.delay_ms()), ("time limit", timing.time_limit_ms())] {
+        facts.extend((millis > 0).then(|| (what, duration::format(Duration::from_millis(millis)))));
+    }
     facts.extend((!queue.created_by.is_empty()).then(|| ("created by", queue.created_by.clone())));
     facts.extend(health::facts(health, queue.paused));
     facts.push(("visible", format!("{}{more}{since}", counts.visible)));
+    facts.extend((timing.delay_ms() > 0).then(|| ("delayed", counts.delayed.to_string())));
     facts.push(("in flight", counts.in_flight.to_string()));
     facts.push(("dead letters", format!("{dead}{look}")));
     let problems = [
@@ -76,6 +83,7 @@ pub(super) fn description(
     object["visible"] = counts.visible.into();
     object["has_more_visible"] = counts.has_more_visible.into();
     object["oldest_visible"] = oldest.into();
+    object["delayed"] = counts.delayed.into();
     object["in_flight"] = counts.in_flight.into();
     object["dead_letters"] = dead.into();
     object["unknown_shards"] = described.unknown_shards.clone().into();

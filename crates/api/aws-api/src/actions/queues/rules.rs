@@ -68,7 +68,7 @@ fn max_receives(dead_letters: &Struct) -> Result<u32, ApiError> {
 /// The definition of a queue that the native API has returned, without its tags.
 pub(super) fn definition(id: String, settings: QueueSettings) -> QueueDefinition {
     let (visibility_ms, max_receives) = (settings.visibility_ms(), settings.max_receives());
-    QueueDefinition { id, visibility_ms, max_receives, tags: Default::default() }
+    QueueDefinition { id, visibility_ms, max_receives, ..QueueDefinition::new(0) }
 }
 
 fn shown_attributes(definition: &QueueDefinition) -> Struct {

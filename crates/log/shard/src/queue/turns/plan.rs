@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
+use thalweg_catalog::FeatureLevel;
 use thalweg_proto::receipt::{RECEIPTS_MAX, Receipt};
 use thalweg_types::{ReaderCounts, ReaderError, Record, Tally, UnixMillis};
 
@@ -81,6 +82,8 @@ pub(super) struct Plan<'r> {
     pub(super) decided: Vec<Decided>,
     /// What it adds to the counts of the queue.
     pub(super) counts: ReaderCounts,
+    /// Whether all replicas know the actions that count unanswered deliveries.
+    counts_answers: bool,
     touched: BTreeSet<Place>,
     /// After the last fresh record that it hands out, and how many those are.
     next: Place,
@@ -104,6 +107,7 @@ impl<'r> Plan<'r> {
             at: replica.node().clock.now(),
             decided: Vec::new(),
             counts: ReaderCounts::default(),
+            counts_answers: replica.node().feature_level() >= FeatureLevel::MANAGED_JOBS,
             touched: BTreeSet::new(),
             next: Place::default(),
             fresh: 0,
@@ -222,9 +226,18 @@ impl<'r> Plan<'r> {
             untouched.take(RECEIPTS_MAX).collect()
         });
         for place in places.ok_or(QueueError::Gone)? {
-            self.act(place, Action::SetAside { reason: String::new() });
+            self.set_aside(place);
         }
         Ok(())
+    }
+
+    fn set_aside(&mut self, place: Place) {
+        let unanswered = self.queue(|_, queue| queue.record(place)).flatten().map_or(0, |record| record.unanswered);
+        let action = match self.counts_answers && unanswered > 0 {
+            true => Action::SetAsideUnanswered,
+            false => Action::SetAside { reason: String::new() },
+        };
+        self.act(place, action);
     }
 
     async fn take_open(&mut self, spec: &QueueSpec, taken: &mut Taken, window: &mut Window) -> Result<(), QueueError> {
@@ -237,17 +250,26 @@ impl<'r> Plan<'r> {
         });
         for (place, (state, reason)) in visible.ok_or(QueueError::Gone)? {
             if rules::is_exhausted(&state, spec) {
-                self.act(place, Action::SetAside { reason: String::new() });
+                self.set_aside(place);
                 continue;
             }
             if window.read_bytes >= TURN_BYTES_MAX {
                 break;
+            }
+            let is_alone = rules::goes_alone(&state, spec);
+            if is_alone && !taken.deliveries.is_empty() {
+                continue;
             }
             let batch = window.batch_from(self.replica, place.index()).await?;
             // Otherwise it has just expired.
             let Some((batch, records)) = batch.filter(|(batch, _)| batch.index == place.index()) else { continue };
             let Some(record) = records.get(place.record() as usize) else { continue };
             if !self.deliver(taken, (place, batch, record), (state, reason)) {
+                break;
+            }
+            if is_alone {
+                taken.deliveries[0].is_alone = true;
+                taken.take.limit = 1;
                 break;
             }
         }
@@ -261,6 +283,9 @@ impl<'r> Plan<'r> {
         let (mut place, end) = (self.next.max(next), last.map(Place::after_batch).unwrap_or_default());
         while place < end && self.fresh < room && taken.deliveries.len() < taken.take.limit {
             let Some((batch, records)) = window.batch_from(self.replica, place.index()).await? else { break };
+            if spec.delays(batch.arrived, self.at).is_some() {
+                break;
+            }
             place = place.max(Place::new(batch.index, 0));
             for record in records.iter().skip(place.record() as usize).take(room - self.fresh) {
                 if !self.deliver(taken, (place, batch, record), Default::default()) {
@@ -287,9 +312,11 @@ impl<'r> Plan<'r> {
         }
         // A part of the batch would keep all of it in memory until the answer is sent.
         let record = Record { data: Bytes::copy_from_slice(&record.data), ..record.clone() };
-        taken.deliveries.push(Delivery { place, batch, record, state: state.delivered(self.at.0, hidden_ms), reason });
+        let state = state.delivered(self.at.0, hidden_ms);
+        taken.deliveries.push(Delivery { place, batch, record, state, reason, is_alone: false });
         (taken.bytes, self.bytes) = (taken.bytes + bytes, self.bytes + bytes);
-        self.act(place, Action::Deliver { hidden_ms });
+        let is_counted = self.counts_answers && !state.is_dead;
+        self.act(place, if is_counted { Action::DeliverCounted { hidden_ms } } else { Action::Deliver { hidden_ms } });
         true
     }
 }
