@@ -20,6 +20,7 @@ mod fences;
 mod full_disk;
 mod functions;
 mod groups;
+mod groups_heartbeats;
 mod groups_packed;
 mod groups_scale;
 mod groups_unopened;

@@ -143,6 +143,7 @@ impl ConsumerBuilder {
             group: name.into(),
             max_unacked_bytes: self.max_buffered_bytes.unwrap_or(0) as u64,
             whole_records: self.whole_records,
+            heartbeats: true,
             ..Join::default()
         };
         WorkerBuilder::new(self.client, self.stream, join)

@@ -162,6 +162,9 @@ impl Call<'_> {
                             send(requests.as_ref(), release(lease));
                         }
                     }
+                    Ok(Some(WorkResponse { what: Some(What::Heartbeat(heartbeat)) })) => {
+                        send(requests.as_ref(), work_request::What::Heartbeat(heartbeat));
+                    }
                     Ok(Some(response)) => self.handle(response)?,
                     Ok(None) if requests.is_none() => return Ok(()),
                     Ok(None) => return Err(WireError::new(Reason::Unavailable, "the node ended the call")),
@@ -196,8 +199,8 @@ impl Call<'_> {
             }
             Some(What::Lost(lost)) => self.leases.lock().end(lost.lease),
             Some(What::Finished(finished)) => self.leases.lock().end(finished.lease),
-            // `follow` answers the one that revokes. Later versions may send further messages.
-            Some(What::Revoking(_) | What::Committed(_)) | None => {}
+            // `follow` answers the first two. Later versions may send further messages.
+            Some(What::Revoking(_) | What::Heartbeat(_) | What::Committed(_)) | None => {}
         }
         Ok(())
     }

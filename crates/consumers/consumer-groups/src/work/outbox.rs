@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use thalweg_proto::errors::{Reason, WireError};
-use thalweg_proto::v1::WorkResponse;
 use thalweg_proto::v1::work_response::What;
+use thalweg_proto::v1::{Heartbeat, WorkResponse};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Notify, mpsc};
 use tonic::Status;
@@ -38,6 +38,13 @@ impl Outbox {
     pub(super) fn send(&self, what: What) {
         if let Err(TrySendError::Full(_)) = self.sender.try_send(Ok(WorkResponse { what: Some(what) })) {
             self.overflow.notify_one();
+        }
+    }
+
+    /// Only if no message waits, so that heartbeats do not fill the outbox of a client that is busy.
+    pub(super) fn send_heartbeat(&self) {
+        if self.sender.capacity() == MESSAGES_MAX {
+            self.send(What::Heartbeat(Heartbeat {}));
         }
     }
 

@@ -19,7 +19,7 @@ use thalweg_proto::v1::{
 use thalweg_types::ShardId;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, MissedTickBehavior};
 use tonic::{Status, Streaming};
 
 use super::lease::{Lease, LeaseEnd};
@@ -36,6 +36,8 @@ const REVOKE_TIMEOUT: Duration = Duration::from_secs(30);
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the end of a call may wait for the leaders of its shards.
 const END_TIMEOUT: Duration = Duration::from_secs(5);
+/// Well below the idle time of any proxy.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 const UNACKED_BYTES_DEFAULT: u64 = 8 * 1024 * 1024;
 const UNACKED_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// Most bytes of a member's name.
@@ -179,6 +181,8 @@ impl MemberSession {
         let (mut catalog, mut calls_end) =
             (self.context.parts.node.catalog.clone(), self.context.parts.node.calls_end.clone());
         let (outbox, mut ending) = (self.outbox.clone(), self.context.parts.worker_calls.ending());
+        let mut heartbeats = tokio::time::interval(HEARTBEAT_INTERVAL);
+        heartbeats.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while !self.is_ending || !self.leases.is_empty() {
             tokio::select! {
                 request = requests.message() => match request {
@@ -197,6 +201,7 @@ impl MemberSession {
                     self.advising.extend(report);
                     self.report_at = Instant::now() + REPORT_INTERVAL;
                 }
+                _ = heartbeats.tick(), if self.join.heartbeats => outbox.send_heartbeat(),
                 changed = catalog.changed() => match changed {
                     Ok(()) => self.follow_catalog()?,
                     Err(_) => return Err(calls_ended("stops")),
@@ -216,7 +221,7 @@ impl MemberSession {
     }
 
     fn handle(&mut self, request: WorkRequest) -> Result<(), WireError> {
-        use work_request::What::{Ack as Acked, Join as Joined, Release as Released};
+        use work_request::What::{Ack as Acked, Heartbeat, Join as Joined, Release as Released};
         match request.what {
             Some(Acked(ack)) => match self.lease(ack.lease)? {
                 Some(lease) => lease.acknowledge(&ack),
@@ -228,6 +233,7 @@ impl MemberSession {
                 }
                 Ok(())
             }
+            Some(Heartbeat(_)) => Ok(()),
             Some(Joined(_)) => Err(invalid("`join` is the first message of a call, and only that")),
             None => Err(invalid("this version does not know the message")),
         }
