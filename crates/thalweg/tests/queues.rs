@@ -55,3 +55,74 @@ fn a_broken_program_leaves_the_backlog_in_the_queue() {
     assert!(output.status.code() == Some(1) && text(&output.stderr).contains("20 records in a row"), "{output:?}");
     assert_eq!(object(&dev.ok(&["queue", "describe", "crm"]))["dead_letters"], 0);
 }
+
+/// A stream `jobs` with these records.
+fn with_jobs(records: &[&str]) -> Dev {
+    let dev = Dev::start(1, &[]);
+    dev.ok(&["stream", "create", "jobs", "--shards", "1"]);
+    records.iter().for_each(|record| drop(dev.ok(&["put", "jobs", record, "--key", "k"])));
+    dev
+}
+
+fn work(dev: &Dev, options: &[&str], script: &str) -> std::process::Output {
+    dev.run(&[&["work", "jobs", "--timeout", "120s"], options, &["--", "sh", "-c", script]].concat())
+}
+
+#[test]
+fn a_surplus_line_acknowledges_no_later_job_and_ends_the_command() {
+    let dev = with_jobs(&["job"; 4]);
+    for (queue, script, left) in [
+        ("before", "while read -r r; do echo begun; sleep 0.3; echo; done", 3),
+        ("together", "while read -r r; do printf 'begun\\n\\n'; done", 3),
+        ("banner", "sleep 0.5; echo ready; while read -r r; do echo; done", 4),
+    ] {
+        let output = work(&dev, &["--queue", queue], script);
+        assert!(output.status.code() == Some(1) && text(&output.stderr).contains("more lines"), "{output:?}");
+        assert_eq!(object(&dev.ok(&["queue", "describe", queue]))["visible"], left, "{script}");
+    }
+}
+
+#[test]
+fn a_handler_that_answers_while_it_reads_a_large_record_writes_no_surplus_line() {
+    let large = "x".repeat(100_000);
+    let dev = with_jobs(&[&large, "small", &large, "last"]);
+    let script = "{ tee /dev/fd/3 | { grep -q last; kill -TERM $PPID; cat > /dev/null; }; } 3>&1";
+    let output = work(&dev, &["--queue", "crm"], script);
+    assert_eq!(output.status.code(), Some(130), "{output:?}");
+    assert_eq!(object(&dev.ok(&["queue", "describe", "crm"]))["visible"], 0);
+}
+
+/// Prints, fails at `poison`, hangs in a child at `hang`, and interrupts the command at `last`.
+const JOB: &str =
+    "echo one; echo two; case $(cat) in *poison*) exit 7;; *hang*) sleep 600; true;; *last*) kill $PPID;; esac";
+
+#[test]
+fn with_a_process_for_each_job_only_the_exit_code_counts() {
+    let dev = with_jobs(&["first", "poison", "hang", "last"]);
+    for (reader, list) in [
+        (&["--queue", "crm"][..], ["queue", "dead-letters", "crm"]),
+        (&["--group", "crm", "--dead-letters", "dead"], ["dead-letters", "ls", "dead"]),
+    ] {
+        let output = work(&dev, &[reader, &["--each", "--retries", "0", "--time-limit", "2s"]].concat(), JOB);
+        assert!(output.status.code() == Some(130) && text(&output.stdout) == "one\ntwo\n".repeat(4), "{output:?}");
+        let reasons = Vec::from_iter(dev.ok(&list).lines().map(|line| object(line)["reason"].clone()));
+        assert_eq!(reasons, ["the handler ended (exit status: 7)", "the job has passed its time limit of 2s"]);
+    }
+}
+
+#[test]
+fn one_dead_letter_is_restored_or_dropped_by_itself_and_a_purge_empties_the_queue() {
+    let dev = with_jobs(&["poison", "poison", "poison", "last"]);
+    work(&dev, &["--queue", "crm", "--each", "--retries", "0"], JOB);
+    let letters = Vec::from_iter(dev.ok(&["queue", "dead-letters", "crm"]).lines().map(object));
+    let number = |index: usize| letters[index]["sequence_number"].as_str().unwrap();
+    dev.ok(&["queue", "restore", "crm", number(1)]);
+    dev.ok(&["queue", "drop-dead-letters", "crm", number(0), "--yes"]);
+    assert_eq!(dev.run(&["queue", "drop-dead-letters", "crm", number(1), "--yes"]).status.code(), Some(3));
+    assert_eq!(object(&dev.ok(&["queue", "dead-letters", "crm"])), letters[2]);
+    let visible = || object(&dev.ok(&["queue", "describe", "crm"]))["visible"].clone();
+    assert_eq!(visible(), 1);
+    dev.ok(&["queue", "purge", "crm", "--yes"]);
+    assert_eq!(visible(), 0);
+    assert!(text(&dev.run(&["queue", "delete", "crm", "--yes"]).stderr).contains("runs all finished jobs again"));
+}

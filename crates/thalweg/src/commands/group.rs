@@ -186,6 +186,10 @@ pub(crate) async fn run(command: GroupCommand) -> anyhow::Result<()> {
         }
         GroupCommand::Seek(args) => seek(args).await,
         GroupCommand::Delete(args) => {
+            tell(
+                "warning: a worker that starts creates the group anew, and handles all records again that the stream still \
+                 has. To pass over those that wait, use `thalweg group seek --to latest`",
+            );
             confirm::by_typing("delete the consumer group", &args.group, "its positions are lost", args.yes)?;
             let cluster = args.connect.open_for(&args.stream).await?;
             let (groups, look) = (cluster.client().groups(), format!("thalweg group ls {}", args.stream));

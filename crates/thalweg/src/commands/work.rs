@@ -1,4 +1,5 @@
-//! `thalweg work`: runs any program as a worker of a consumer group, or of a [`queue`].
+//! `thalweg work`: runs any program as a worker of a consumer group, or of a [`queue`]. With `--each`, each record gets
+//! a [`job_process`]. Otherwise, for a group:
 //!
 //! ```text
 //!   cluster ──► worker ──► a JSON object a line ──► stdin of the handler
@@ -10,7 +11,10 @@
 //! With retries, a handler that has ended without an answer is started again.
 
 mod backlog;
+mod group_jobs;
 mod input;
+mod job_process;
+mod line_handler;
 mod pace;
 mod queue;
 
@@ -52,13 +56,19 @@ const SILENCE: Duration = Duration::from_secs(30);
 const SIGNALS_APART: Duration = Duration::from_millis(200);
 /// Retries of a record if there is a stream for dead letters, and no number is given.
 const RETRIES_DEFAULT: u32 = 5;
+/// Most handlers of one command.
+const HANDLERS_MAX: u32 = 256;
 
 /// Arguments of `thalweg work`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-The handler gets one record a line on its standard input, as `thalweg tail -o json` prints it. For each record, in the \
+With --each, the handler is started for each record. It gets the record on its standard input, as `thalweg tail -o json` \
+prints it, and may print anything. The exit code 0 means that the record is done, and any other that it has failed.
+
+Without --each, which is faster, the handler keeps running and gets one record a line. For each record, in the \
 same order, it writes a line to its standard output when it has handled it; the text does not matter. Messages belong on \
-its standard error. Many languages keep the lines in a buffer unless the output is a terminal: let the handler flush \
+its standard error: one on its standard output acknowledges a record too early, and ends the command when it is noticed. \
+Many languages keep the lines in a buffer unless the output is a terminal: let the handler flush \
 them, such as with `python3 -u`.
 
 If the handler ends without an answer, so does this command. With --retries or --dead-letters it starts the handler \
@@ -68,9 +78,10 @@ With --queue, any worker gets any record, in no order. The handler gets one reco
 answer, the record comes again later or becomes a dead letter of the queue, and the handler is started again.
 
 SIGTERM ends the handler's input. It finishes the records that it has begun, and other workers get the rest. A second \
-signal ends it at once. Ctrl-C in a terminal interrupts the handler too.
+signal ends it at once. Without --each, Ctrl-C in a terminal interrupts the handler too.
 
 Examples:
+  thalweg work signups --queue crm --each --time-limit 5min -- ./job
   thalweg work orders --group billing -- ./handler
   thalweg work orders --group billing --retries 3 --dead-letters orders.dead -- ./handler
   thalweg work signups --queue crm --in-flight 8 -- ./handler
@@ -94,10 +105,17 @@ pub(crate) struct WorkArgs {
         value_parser = for_all_shards)]
     from: Start,
     /// Maximum number of records that the handler has not answered. It gets more when it has read all earlier ones. With
-    /// --queue, the number of handlers that run at a time, by default 1
+    /// --queue or --each, the number of handlers that run at a time, by default 1
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..),
-        default_value_if("queue", ArgPredicate::IsPresent, "1"))]
+        default_value_if("queue", ArgPredicate::IsPresent, "1"), default_value_if("each", "true", "1"))]
     in_flight: u32,
+    /// Start the handler for each record, and take its exit code as the answer
+    #[arg(long)]
+    each: bool,
+    /// With --queue or --each: a handler that takes longer for a record is killed, and the record has failed; 0 for no limit
+    /// [default: that of the queue]
+    #[arg(long, value_name = "TIME", value_parser = super::queue::hidden_time)]
+    time_limit: Option<Duration>,
     /// Do not unpack records that the Kinesis Producer Library has aggregated
     #[arg(long)]
     aggregated: bool,
@@ -120,6 +138,25 @@ pub(crate) struct WorkArgs {
 }
 
 impl WorkArgs {
+    fn check(&self) -> Result<(), Failure> {
+        let has_one_record_each = self.each || self.queue.is_some();
+        if has_one_record_each && self.in_flight > HANDLERS_MAX {
+            return Err(Failure::usage(format!(
+                "with --queue or --each, --in-flight is the number of handlers: at most {HANDLERS_MAX}"
+            )));
+        }
+        if !has_one_record_each && self.time_limit.is_some() {
+            return Err(Failure::usage(
+                "--time-limit needs --each or --queue, where a handler has one record at a time",
+            ));
+        }
+        if self.each { job_process::check(&self.handler) } else { Ok(()) }
+    }
+
+    fn group_retries(&self) -> u32 {
+        self.retries.unwrap_or(if self.dead_letters.is_some() { RETRIES_DEFAULT } else { 0 })
+    }
+
     /// Without a queue, there is one.
     fn group(&self) -> &str {
         self.group.as_deref().unwrap_or_default()
@@ -145,22 +182,19 @@ enum End {
 
 /// Works until the handler ends or the command is interrupted.
 pub(crate) async fn run(args: WorkArgs) -> anyhow::Result<ExitCode> {
+    args.check()?;
     if let Some(name) = &args.queue {
         return queue::run(&args, name).await;
+    }
+    if args.each {
+        return group_jobs::run(&args).await;
     }
     let mut signals = Signals::listen();
     let connection = args.connect.open_for(&args.stream).await?;
     let mut handler = Handler::start(&args.handler)?;
     // Not earlier: a mistake in the command must leave no group.
     let mut backlog = backlog(&connection, &args).await?;
-    create_group(&connection, &args).await?;
-    let member = args.member.clone().unwrap_or_else(made_up_member);
-    let consumer = connection.watcher().consumer(&args.stream);
-    let consumer = if args.aggregated { consumer.whole_records() } else { consumer };
-    let worker = consumer.group(args.group()).max_records(1);
-    let worker = if args.member.is_some() { worker.member(&member) } else { worker.member_of_one_process(&member) };
-    let mut worker = worker.start();
-    tell(&format!("working on `{}` in the consumer group `{}` as `{member}`", args.stream, args.group()));
+    let mut worker = join_group(&connection, &args).await?;
     let doing = format!("working on `{}`", args.stream);
     let work = async {
         let end = serve(&args, &mut handler, (&mut worker, &mut backlog), &mut signals).await?;
@@ -198,6 +232,34 @@ pub(crate) async fn run(args: WorkArgs) -> anyhow::Result<ExitCode> {
     }
 }
 
+fn cannot_start(words: &[String], cause: impl std::fmt::Display) -> Failure {
+    Failure::usage(format!("cannot start `{}`: {cause}", words[0]))
+}
+
+fn surplus_line() -> Failure {
+    let text = "the handler wrote more lines than it got records: messages belong on its standard error. Its last record may \
+                have been acknowledged too early. With --each, a handler may print anything, and answers by its exit code";
+    Failure::new(Exit::Generic, text)
+}
+
+/// Calls `stop` at the first signal. Returns `None` at the second.
+async fn until_interrupted_twice<T>(
+    work: impl Future<Output = T>,
+    signals: &mut Signals,
+    stop: impl FnOnce(),
+) -> Option<T> {
+    let interrupt = async {
+        signals.next().await;
+        tell("waiting until the handler has finished what it has begun; interrupt again to end it");
+        stop();
+        signals.next().await;
+    };
+    tokio::select! {
+        worked = work => Some(worked),
+        () = interrupt => None,
+    }
+}
+
 fn is_interrupt(status: ExitStatus) -> bool {
     status.signal() == Some(SignalKind::interrupt().as_raw_value())
 }
@@ -230,9 +292,20 @@ async fn backlog(connection: &Connection, args: &WorkArgs) -> anyhow::Result<Bac
         }
         None => None,
     };
-    let retries = Some(args.retries.unwrap_or(if letters.is_some() { RETRIES_DEFAULT } else { 0 }));
+    let retries = Some(args.group_retries());
     let rules = Rules { pipeline: args.in_flight as usize, retries, age_max: args.max_age, ..Rules::default() };
     Ok(Backlog::new(rules, letters))
+}
+
+async fn join_group(connection: &Connection, args: &WorkArgs) -> anyhow::Result<Worker> {
+    create_group(connection, args).await?;
+    let member = args.member.clone().unwrap_or_else(made_up_member);
+    let consumer = connection.watcher().consumer(&args.stream);
+    let consumer = if args.aggregated { consumer.whole_records() } else { consumer };
+    let worker = consumer.group(args.group()).max_records(1);
+    let worker = if args.member.is_some() { worker.member(&member) } else { worker.member_of_one_process(&member) };
+    tell(&format!("working on `{}` in the consumer group `{}` as `{member}`", args.stream, args.group()));
+    Ok(worker.start())
 }
 
 async fn create_group(connection: &Connection, args: &WorkArgs) -> anyhow::Result<()> {
@@ -252,7 +325,7 @@ impl Handler {
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]).stdin(stdin).stdout(Stdio::piped()).kill_on_drop(true);
         let started = command.spawn();
-        let mut process = started.map_err(|error| Failure::usage(format!("cannot start `{}`: {error}", words[0])))?;
+        let mut process = started.map_err(|error| cannot_start(words, error))?;
         let Some(output) = process.stdout.take() else { anyhow::bail!("the handler has no output") };
         let answers = BufReader::new(output).lines();
         Ok(Handler { process, input: Some(input), answers })
@@ -289,6 +362,7 @@ impl Handler {
                 }
                 () = backlog.due(), if wants_more => {}
                 answer = self.answers.next_line() => match answer? {
+                    Some(_) if input.has_unread(unanswered) => return Err(surplus_line().into()),
                     Some(_) => {
                         backlog.acknowledge(worker)?;
                         answered_at = Instant::now();

@@ -16,8 +16,9 @@ use thalweg_lanes::{Answer, GivenUp, Incoming, Lanes, Rules, Task, Work};
 use thalweg_types::{Clock, SystemClock};
 use tokio::time::Instant;
 
+use super::surplus_line;
 use crate::commands::tail;
-use crate::exit::{Exit, Failure};
+use crate::exit::Failure;
 use crate::output::tell;
 
 /// Where dead letters go, and where they come from.
@@ -114,8 +115,7 @@ impl Backlog {
     /// Takes an answer for the oldest record.
     pub(super) fn acknowledge(&mut self, worker: &Worker) -> Result<(), Failure> {
         if self.unanswered.pop_front().is_none() {
-            let text = "the handler wrote more lines than it got records: messages belong on its standard error";
-            return Err(Failure::new(Exit::Generic, text));
+            return Err(surplus_line());
         }
         self.finish(Answer::Done, worker);
         Ok(())

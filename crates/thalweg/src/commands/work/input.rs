@@ -15,13 +15,21 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 /// The smallest pipe. While it has content, it takes no more, so it can be written only when it is empty.
-const PIPE_BYTES: usize = 4096;
+pub(super) const PIPE_BYTES: usize = 4096;
+
+/// Lets the runtime wait for a file.
+#[expect(deprecated, reason = "its successor is unsafe, for types that may change their file; ours do not")]
+pub(super) fn watched<F: AsRawFd>(file: F, interest: Interest) -> std::io::Result<AsyncFd<F>> {
+    AsyncFd::with_interest(file, interest)
+}
 
 /// Writes to the handler.
 pub(super) struct Input {
     pipe: AsyncFd<PipeWriter>,
     /// The newest lines.
     newest: Vec<u8>,
+    /// Where each of them begins.
+    starts: Vec<usize>,
     /// How many of their bytes are written.
     written: usize,
 }
@@ -33,16 +41,13 @@ impl Input {
         // Where the system refuses it, the handler gets some lines ahead.
         let _ = rustix::pipe::fcntl_setpipe_size(&writer, PIPE_BYTES);
         rustix::io::ioctl_fionbio(&writer, true)?;
-        #[expect(
-            deprecated,
-            reason = "its successor is unsafe, for types that may change their file; this one does not"
-        )]
-        let pipe = AsyncFd::with_interest(writer, Interest::WRITABLE)?;
-        Ok((Input { pipe, newest: Vec::new(), written: 0 }, reader))
+        let pipe = watched(writer, Interest::WRITABLE)?;
+        Ok((Input { pipe, newest: Vec::new(), starts: Vec::new(), written: 0 }, reader))
     }
 
     /// Gives the handler lines. To be called when [`Self::is_read`] has returned.
     pub(super) fn write(&mut self, lines: Vec<u8>) {
+        self.starts = (0..lines.len()).filter(|at| *at == 0 || lines[at - 1] == b'\n').collect();
         (self.newest, self.written) = (lines, 0);
     }
 
@@ -75,7 +80,17 @@ impl Input {
             if is_within_line { unread.iter().position(|byte| *byte == b'\n').map_or(0, |end| end + 1) } else { 0 };
         let taken = unread.split_off(begun);
         self.write(unread);
+        self.starts.clear();
         taken.iter().filter(|byte| **byte == b'\n').count()
+    }
+
+    /// Whether the handler has not begun to read any of so many last lines.
+    pub(super) fn has_unread(&self, lines: usize) -> bool {
+        let Some(start) = self.starts.len().checked_sub(lines).and_then(|first| self.starts.get(first)) else {
+            return false;
+        };
+        let in_pipe = rustix::io::ioctl_fionread(self.pipe.get_ref()).unwrap_or(0) as usize;
+        self.written <= start + in_pipe
     }
 
     /// Empties the pipe.

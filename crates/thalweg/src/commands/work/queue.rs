@@ -7,17 +7,16 @@
 //! next record.
 
 use std::cell::RefCell;
-use std::process::{ExitCode, Stdio};
+use std::process::ExitCode;
 use std::time::Duration;
 
 use futures::FutureExt;
 use thalweg_client::queues::QueueSettings;
-use thalweg_client::{QueueRecord, Reason, Unhandled};
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-use tokio::process::{Child, ChildStdin, ChildStdout, Command};
+use thalweg_client::{QueueRecord, Reason, SequenceNumber, Unhandled};
 use tokio::sync::Notify;
 
-use super::{END_TIMEOUT, SILENCE, WorkArgs, is_interrupt};
+use super::line_handler::{LineHandler, Reply};
+use super::{SILENCE, WorkArgs, cannot_start, is_interrupt, job_process, surplus_line, until_interrupted_twice};
 use crate::commands::group::group_start;
 use crate::commands::signals::Signals;
 use crate::commands::tail::object;
@@ -25,51 +24,26 @@ use crate::connection::Connection;
 use crate::exit::{Exit, Failure};
 use crate::output::tell;
 
-/// Most handlers of one command.
-const HANDLERS_MAX: u32 = 256;
 /// If so many new records fail in a row, the program is taken for broken. It would make dead letters of all records.
 const FAILURES_MAX: usize = 20;
 
-/// One run of the program.
-struct Handler {
-    process: Child,
-    input: ChildStdin,
-    answers: BufReader<ChildStdout>,
-    has_answered: bool,
-}
+/// Names the record of a handler that the worker cancels.
+struct CancelNotice(Option<SequenceNumber>);
 
-impl Handler {
-    fn start(words: &[String]) -> Result<Handler, Failure> {
-        let mut command = Command::new(&words[0]);
-        command.args(&words[1..]).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
-        let cannot_start =
-            |error: &dyn std::fmt::Display| Failure::usage(format!("cannot start `{}`: {error}", words[0]));
-        let mut process = command.spawn().map_err(|error| cannot_start(&error))?;
-        let (input, output) =
-            process.stdin.take().zip(process.stdout.take()).ok_or_else(|| cannot_start(&"no pipes"))?;
-        Ok(Handler { process, input, answers: BufReader::new(output), has_answered: false })
-    }
-
-    /// Returns whether the handler has answered the line.
-    async fn ask(&mut self, line: &[u8]) -> bool {
-        let mut answer = Vec::new();
-        // A handler may write while it reads, and may answer without reading all.
-        let (_, read) = tokio::join!(self.input.write_all(line), self.answers.read_until(b'\n', &mut answer));
-        read.is_ok_and(|bytes| bytes > 0)
-    }
-
-    /// Ends its input, and waits until it has ended.
-    async fn end(self) -> Option<std::process::ExitStatus> {
-        let Handler { mut process, input, .. } = self;
-        drop(input);
-        tokio::time::timeout(END_TIMEOUT, process.wait()).await.ok()?.ok()
+impl Drop for CancelNotice {
+    fn drop(&mut self) {
+        if let Some(number) = self.0 {
+            tell(&format!("the handler of record {number} is killed, because of the time limit or a second signal"));
+        }
     }
 }
 
 /// The handlers of the command.
 struct Handlers<'a> {
     words: &'a [String],
-    idle: RefCell<Vec<Handler>>,
+    /// Whether each record gets a process of its own.
+    is_each: bool,
+    idle: RefCell<Vec<LineHandler>>,
     /// The new records that have failed since the last answer.
     failures: RefCell<usize>,
     is_told: RefCell<bool>,
@@ -89,36 +63,67 @@ impl Handlers<'_> {
         let mut object = object(&received.record);
         object["receive_count"] = received.receive_count.into();
         let line = format!("{object}\n");
+        let mut job = CancelNotice(Some(received.record.sequence_number));
+        let handled =
+            if self.is_each { self.run_process(line.as_bytes()).await } else { self.ask(line.as_bytes()).await };
+        job.0.take();
+        match &handled {
+            Ok(()) => *self.failures.borrow_mut() = 0,
+            Err(Unhandled::Failed(reason)) => self.note_failure(&received, reason),
+            Err(_) => {}
+        }
+        handled
+    }
+
+    fn note_failure(&self, received: &QueueRecord, reason: &str) {
+        let how = if self.is_each { "at" } else { "without an answer to" };
+        tell(&format!("{reason} {how} record {}", received.record.sequence_number));
+        if received.receive_count == 1 && self.failures.replace_with(|failures| *failures + 1) + 1 >= FAILURES_MAX {
+            let text = format!(
+                "the handler has failed at {FAILURES_MAX} records in a row; they and all others stay in the queue"
+            );
+            self.stop(Err(Failure::new(Exit::Generic, text)));
+        }
+    }
+
+    async fn run_process(&self, line: &[u8]) -> Result<(), Unhandled<String>> {
+        let status = job_process::run(self.words, line).await.map_err(|error| self.stop(Err(error)))?;
+        if status.success() { Ok(()) } else { Err(Unhandled::Failed(format!("the handler ended ({status})"))) }
+    }
+
+    async fn ask(&self, line: &[u8]) -> Result<(), Unhandled<String>> {
         loop {
             let idle = self.idle.borrow_mut().pop();
             let mut handler =
-                idle.map_or_else(|| Handler::start(self.words), Ok).map_err(|error| self.stop(Err(error)))?;
-            if self.with_hint(handler.ask(line.as_bytes())).await {
-                (handler.has_answered, *self.failures.borrow_mut()) = (true, 0);
-                self.idle.borrow_mut().push(handler);
-                return Ok(());
+                idle.map_or_else(|| LineHandler::start(self.words), Ok).map_err(|error| self.stop(Err(error)))?;
+            match self.with_hint(handler.ask(line)).await {
+                Ok(Reply::Answer) => {
+                    handler.has_answered = true;
+                    self.idle.borrow_mut().push(handler);
+                    return Ok(());
+                }
+                Ok(Reply::Surplus) => {
+                    let unhandled = self.stop(Err(surplus_line()));
+                    // It may still work on the record that it has acknowledged too early.
+                    handler.end().await;
+                    return Err(unhandled);
+                }
+                Ok(Reply::None) => {}
+                Err(error) => return Err(self.stop(Err(cannot_start(self.words, error)))),
             }
             let has_answered = handler.has_answered;
-            let reason = match handler.end().await {
-                Some(status) if is_interrupt(status) => return Err(self.stop(Ok(Exit::Interrupted))),
+            return Err(match handler.end().await {
+                Some(status) if is_interrupt(status) => self.stop(Ok(Exit::Interrupted)),
                 // A program that handles one record and ends has not seen this one.
                 Some(status) if status.success() && has_answered => continue,
-                Some(status) => format!("the handler ended ({status})"),
-                None => "the handler closed its output".to_owned(),
-            };
-            tell(&format!("{reason} without an answer to record {}", received.record.sequence_number));
-            if received.receive_count == 1 && self.failures.replace_with(|failures| *failures + 1) + 1 >= FAILURES_MAX {
-                let text = format!(
-                    "the handler has failed at {FAILURES_MAX} records in a row; they and all others stay in the queue"
-                );
-                self.stop(Err(Failure::new(Exit::Generic, text)));
-            }
-            return Err(Unhandled::Failed(reason));
+                Some(status) => Unhandled::Failed(format!("the handler ended ({status})")),
+                None => Unhandled::Failed("the handler closed its output".to_owned()),
+            });
         }
     }
 
     /// Says once what a long silence may mean.
-    async fn with_hint(&self, answer: impl Future<Output = bool>) -> bool {
+    async fn with_hint<T>(&self, answer: impl Future<Output = T>) -> T {
         let mut answer = std::pin::pin!(answer);
         if let Ok(answered) = tokio::time::timeout(SILENCE, &mut answer).await {
             return answered;
@@ -136,17 +141,12 @@ impl Handlers<'_> {
 
 /// Works until the command is interrupted, or the handler seems broken.
 pub(super) async fn run(args: &WorkArgs, name: &str) -> anyhow::Result<ExitCode> {
-    if args.in_flight > HANDLERS_MAX {
-        return Err(Failure::usage(format!(
-            "--in-flight is the number of handlers for a queue: at most {HANDLERS_MAX}"
-        ))
-        .into());
-    }
     let mut signals = Signals::listen();
     let connection = args.connect.open_for(&args.stream).await?;
     let handlers = Handlers {
         words: &args.handler,
-        idle: RefCell::new(vec![Handler::start(&args.handler)?]),
+        is_each: args.each,
+        idle: RefCell::new(if args.each { Vec::new() } else { vec![LineHandler::start(&args.handler)?] }),
         failures: RefCell::default(),
         is_told: RefCell::default(),
         end: RefCell::default(),
@@ -157,18 +157,17 @@ pub(super) async fn run(args: &WorkArgs, name: &str) -> anyhow::Result<ExitCode>
     tell(&format!("working on `{}` in the queue `{name}`", args.stream));
     let queue = connection.watcher().queue(name);
     let queue = if args.aggregated { queue.whole_records() } else { queue };
-    let work = queue.run(args.in_flight as usize, handlers.ended.notified(), |received| handlers.handle(received));
-    let interrupt = async {
-        signals.next().await;
-        tell("waiting until the handler has finished what it has begun; interrupt again to end it");
-        handlers.stop(Ok(Exit::Interrupted));
-        signals.next().await;
+    let queue = match args.time_limit {
+        Some(limit) => queue.time_limit(limit),
+        None => queue,
     };
-    tokio::select! {
-        worked = connection.attend(format!("working on `{}`", args.stream), work) => worked?,
-        () = interrupt => return Ok(Exit::Interrupted.into()),
+    let work = queue.run(args.in_flight as usize, handlers.ended.notified(), |received| handlers.handle(received));
+    let work = connection.attend(format!("working on `{}`", args.stream), work);
+    match until_interrupted_twice(work, &mut signals, || drop(handlers.stop(Ok(Exit::Interrupted)))).await {
+        Some(worked) => worked?,
+        None => return Ok(Exit::Interrupted.into()),
     }
-    let ending = futures::future::join_all(handlers.idle.take().into_iter().map(Handler::end)).map(drop);
+    let ending = futures::future::join_all(handlers.idle.take().into_iter().map(LineHandler::end)).map(drop);
     tokio::select! {
         () = ending => {}
         () = signals.next() => {}

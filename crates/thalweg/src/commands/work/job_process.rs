@@ -1,0 +1,59 @@
+//! `thalweg work --each`: one process for a record, whose exit code is its answer.
+//!
+//! Holds: only the exit code 0 acknowledges a record. When a job is cancelled, its process ends with all that it has
+//! started.
+
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::{ExitStatus, Stdio};
+
+use rustix::process::{Pid, Signal, kill_process_group};
+use tokio::io::AsyncWriteExt;
+use tokio::process::{Child, Command};
+
+use super::cannot_start;
+use crate::exit::Failure;
+
+/// The leader of a process group.
+struct JobProcess(Child);
+
+impl Drop for JobProcess {
+    fn drop(&mut self) {
+        // A process that has ended by itself has no id.
+        if let Some(group) = self.0.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
+            let _ = kill_process_group(group, Signal::KILL);
+        }
+    }
+}
+
+/// Finds a mistake in the name of the program before the first record comes.
+pub(super) fn check(words: &[String]) -> Result<(), Failure> {
+    let is_program =
+        |path: &Path| path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0);
+    let folders = match std::env::var_os("PATH") {
+        _ if words[0].contains('/') => vec![PathBuf::new()],
+        Some(path) => std::env::split_paths(&path).collect(),
+        None => return Ok(()),
+    };
+    match folders.iter().any(|folder| is_program(&folder.join(&words[0]))) {
+        true => Ok(()),
+        false => Err(cannot_start(words, "there is no such program, or it is not executable")),
+    }
+}
+
+/// Runs the program with `line` as its whole input. Its output is that of the command.
+pub(super) async fn run(words: &[String], line: &[u8]) -> Result<ExitStatus, Failure> {
+    let started = Command::new(&words[0]).args(&words[1..]).stdin(Stdio::piped()).process_group(0).spawn();
+    let mut job = JobProcess(started.map_err(|error| cannot_start(words, error))?);
+    let mut input = job.0.stdin.take().expect("it is piped");
+    let feed = async {
+        // The program need not read it.
+        let _ = input.write_all(line).await;
+        drop(input);
+        std::future::pending().await
+    };
+    tokio::select! {
+        status = job.0.wait() => status.map_err(|error| cannot_start(words, error)),
+        never = feed => never,
+    }
+}
