@@ -44,5 +44,6 @@ mod small_memory;
 mod table_faults;
 mod table_load;
 mod trigger_memory;
+mod trigger_receivers;
 mod triggers;
 mod upgrade;

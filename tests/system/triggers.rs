@@ -20,7 +20,7 @@ use thalweg_types::{Clock, SystemClock};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-const PATIENCE: Duration = Duration::from_secs(180);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(180);
 pub(crate) const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 const KEYS: u64 = 7;
 
@@ -94,7 +94,7 @@ async fn hook(State(seen): State<Shared>, headers: HeaderMap, body: String) -> R
     }
 }
 
-async fn cluster(nodes: usize, shards: u32) -> (TestCluster, Client, [StreamName; 2]) {
+pub(crate) async fn cluster(nodes: usize, shards: u32) -> (TestCluster, Client, [StreamName; 2]) {
     let options = ClusterOptions::new(env!("CARGO_BIN_EXE_test-node")).set("THALWEG_OUTGOING_HOSTS", "127.0.0.1");
     let cluster = TestCluster::start(options.nodes(nodes as _)).await.unwrap();
     let (client, [orders, dead]) = (cluster.client(), ["orders", "dead"].map(|name| name.parse().unwrap()));
@@ -119,7 +119,7 @@ fn write(client: &Client, stream: &StreamName, stop: watch::Receiver<bool>) -> J
     })
 }
 
-async fn all_done(client: &Client) {
+pub(crate) async fn all_done(client: &Client) {
     let is_done = async || {
         let shards = client.triggers().describe("mail").await.ok()?.shards;
         shards.iter().all(|shard| shard.state() != GroupShardState::Unknown && shard.records_behind == 0).then_some(())
@@ -127,7 +127,7 @@ async fn all_done(client: &Client) {
     eventually("the trigger has caught up", PATIENCE, is_done).await.unwrap();
 }
 
-async fn letters(client: &Client, dead: &StreamName) -> Vec<DeadLetter> {
+pub(crate) async fn letters(client: &Client, dead: &StreamName) -> Vec<DeadLetter> {
     let read = async || {
         let (mut waiting, mut letters) = (client.dead_letters(dead).waiting().await.ok()?, Vec::new());
         while let Some((_, letter)) = waiting.next().await.transpose().ok()? {

@@ -8,6 +8,7 @@
 //! Holds: a letter counts as put back only after its record is durable. So after a failure a record may be put back
 //! twice, and none is passed over.
 
+mod for_trigger;
 mod letter;
 mod plan;
 
@@ -65,13 +66,21 @@ pub enum DeadLetterError {
     /// The letters name too many streams and groups to check them. Nothing was put back.
     #[error("the letters name more than {} groups: put them into a stream of their own", plan::ORIGINS_MAX)]
     TooManyOrigins,
+    /// The receiver of a trigger is down, busy or set up wrongly.
+    #[error("{reason}; it has taken {taken} records, and the other letters go on waiting")]
+    ReceiverDown {
+        /// Records that it has taken before.
+        taken: u64,
+        /// Its answer.
+        reason: String,
+    },
 }
 
 /// What [`DeadLetters::put_back`] has done.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PutBack {
-    /// Records that were written.
+    /// Records that were written, or taken by the receiver of a trigger.
     pub records: u64,
     /// Letters without data whose records have expired.
     pub expired: u64,
@@ -79,6 +88,8 @@ pub struct PutBack {
     pub others: u64,
     /// Letters that were passed over because of [`PutBackOptions::skipped`].
     pub skipped: u64,
+    /// Records at which the receiver of a trigger has failed again. Their letters go on waiting.
+    pub failed: u64,
 }
 
 /// The letters that existed when reading began, and were not put back. Made by [`DeadLetters::waiting`].
@@ -203,10 +214,16 @@ impl DeadLetters {
             for (stream, records) in records {
                 self.client.append(&stream, records).await.map_err(|error| DeadLetterError::Append(stream, error))?;
             }
-            for (shard, number) in positions {
-                self.client.groups().seek_shard(&self.stream, PUT_BACK_GROUP, shard, ShardStart::After(number)).await?;
-            }
+            self.save(positions).await?;
         }
+    }
+
+    /// Notes that the letters up to these do not wait any more.
+    async fn save(&self, positions: BTreeMap<ShardId, SequenceNumber>) -> Result<(), CallError> {
+        for (shard, number) in positions {
+            self.client.groups().seek_shard(&self.stream, PUT_BACK_GROUP, shard, ShardStart::After(number)).await?;
+        }
+        Ok(())
     }
 
     /// The record of a letter; `None` if the letter has no data and the record has expired.

@@ -10,6 +10,9 @@ use std::time::Duration;
 
 use crate::{Answer, Cause, GivenUp, Rules, Work};
 
+/// Most probes after one attempt of the first batch.
+const PROBES_MAX: u32 = 16;
+
 /// An unfinished record.
 #[derive(Debug)]
 pub(crate) struct Entry<S, R> {
@@ -23,6 +26,7 @@ pub(crate) struct Entry<S, R> {
     /// Whether it was in a batch that has to go out again, and whether it is the last record of that batch.
     is_repeated: bool,
     ends_batch: bool,
+    was_dropped: bool,
     attempts: u32,
     reason: Option<Arc<str>>,
     given_up: Option<Cause>,
@@ -31,7 +35,20 @@ pub(crate) struct Entry<S, R> {
 impl<S, R> Entry<S, R> {
     pub(crate) fn new(number: u64, source: S, (record, bytes): (R, usize), age: Duration, now: Duration) -> Self {
         let (is_repeated, ends_batch, attempts, reason, given_up) = Default::default();
-        Entry { number, source, bytes, record, added_at: now, age, is_repeated, ends_batch, attempts, reason, given_up }
+        Entry {
+            number,
+            source,
+            bytes,
+            record,
+            added_at: now,
+            age,
+            is_repeated,
+            ends_batch,
+            was_dropped: false,
+            attempts,
+            reason,
+            given_up,
+        }
     }
 
     /// When the record has this age; not before it was added.
@@ -58,6 +75,16 @@ impl Pause {
     }
 }
 
+/// The search for a record that the handler takes: see [`Answer::Doubtful`].
+#[derive(Debug, Default)]
+struct Probes {
+    /// The number of the record that is tried next.
+    next: u64,
+    /// How many follow before the first batch is tried again.
+    left: u32,
+    is_out: bool,
+}
+
 #[derive(Debug)]
 pub(crate) struct Lane<S, R> {
     entries: VecDeque<Entry<S, R>>,
@@ -70,6 +97,7 @@ pub(crate) struct Lane<S, R> {
     handler_pause: Pause,
     /// The pause after dead letters could not be written.
     letters_pause: Pause,
+    probes: Probes,
     /// The lane's key in the schedule, if it is in there.
     pub(crate) slot: Option<(Duration, u64)>,
 }
@@ -77,7 +105,7 @@ pub(crate) struct Lane<S, R> {
 impl<S: Clone + PartialEq, R: Clone> Lane<S, R> {
     pub(crate) fn new() -> Self {
         let (entries, open, out, waiting_bytes, handler_pause, letters_pause, slot) = Default::default();
-        Lane { entries, open, out, waiting_bytes, handler_pause, letters_pause, slot }
+        Lane { entries, open, out, waiting_bytes, handler_pause, letters_pause, probes: Probes::default(), slot }
     }
 
     pub(crate) fn push(&mut self, entry: Entry<S, R>) {
@@ -96,6 +124,9 @@ impl<S: Clone + PartialEq, R: Clone> Lane<S, R> {
     /// When the next task is due, and the number of its first record; `None` if it has to wait for an answer.
     pub(crate) fn due(&self, rules: &Rules) -> Option<(Duration, u64)> {
         let (first, next) = (self.entries.front()?, self.entries.get(self.out)?);
+        if self.next_probe().is_some() {
+            return (!self.probes.is_out).then_some((first.added_at, first.number));
+        }
         let goes_alone = |entry: &Entry<S, R>| entry.is_repeated || entry.given_up.is_some();
         if self.out > 0 && (self.open.len() >= rules.pipeline || goes_alone(first) || goes_alone(next)) {
             return None;
@@ -110,6 +141,11 @@ impl<S: Clone + PartialEq, R: Clone> Lane<S, R> {
 
     /// Opens the task that is due. `None` if its records turn out too old, and have to wait for the open tasks.
     pub(crate) fn start(&mut self, rules: &Rules, now: Duration) -> Option<(S, Work<R>)> {
+        if let Some(entry) = self.next_probe() {
+            let task = (entry.source.clone(), Work::Handle(vec![entry.record.clone()]));
+            self.probes = Probes { next: entry.number, is_out: true, ..self.probes };
+            return Some(task);
+        }
         let batch = self.next_batch(rules);
         let is_over = |entry: &&mut Entry<S, R>| entry.given_up.is_some() || entry.expires_at(rules) <= now;
         let mut given_up = Vec::new();
@@ -128,6 +164,49 @@ impl<S: Clone + PartialEq, R: Clone> Lane<S, R> {
         self.open.push_back(count);
         self.out += count;
         Some((source, work))
+    }
+
+    fn next_probe(&self) -> Option<&Entry<S, R>> {
+        if self.probes.left == 0 {
+            return None;
+        }
+        self.entries.get(self.entries.partition_point(|entry| entry.number < self.probes.next))
+    }
+
+    /// Goes on where the last probes ended, after a batch of `count` records has failed.
+    fn begin_probes(&mut self, count: usize) {
+        let first = self.entries[0].number + u64::from(count == 1);
+        self.probes.left = self.handler_pause.failures.saturating_pow(2).min(PROBES_MAX);
+        if self.probes.next < first || self.next_probe().is_none() {
+            self.probes.next = first;
+        }
+        self.end_probes_at_last_record();
+    }
+
+    /// A record that comes later waits for the next attempt of the first batch, which may succeed.
+    fn end_probes_at_last_record(&mut self) {
+        if self.next_probe().is_none() {
+            self.probes.left = 0;
+        }
+    }
+
+    fn finish_probe(&mut self, answer: &Answer, rules: &Rules, now: Duration) {
+        let Probes { next, left, .. } = self.probes;
+        self.probes = Probes { next, ..Probes::default() };
+        match answer {
+            Answer::Done => self.handler_pause = Pause::default(),
+            Answer::Later { pause, .. } => self.handler_pause.begin(*pause, rules, now),
+            Answer::Doubtful { probes: true, .. } => {
+                self.probes = Probes { next: next + 1, left: left - 1, is_out: false }
+            }
+            _ => self.probes.next += 1,
+        }
+        self.end_probes_at_last_record();
+    }
+
+    /// The bytes of the oldest open task, if it has several records.
+    pub(crate) fn open_batch_bytes(&self) -> Option<usize> {
+        self.open.front().filter(|count| **count > 1).map(|count| self.bytes_of(0..*count))
     }
 
     fn next_batch(&self, rules: &Rules) -> Range<usize> {
@@ -151,6 +230,9 @@ impl<S: Clone + PartialEq, R: Clone> Lane<S, R> {
 
     /// Ends the oldest open task, and returns the records that are finished. Any answer but `Done` ends the others too.
     pub(crate) fn finish(&mut self, answer: Answer, rules: &Rules, now: Duration) -> Vec<Entry<S, R>> {
+        if self.probes.is_out {
+            self.finish_probe(&answer, rules, now);
+        }
         let Some(&count) = self.open.front() else { return Vec::new() };
         let (was_alone, were_letters) = (self.open.len() == 1, self.gives_up());
         if answer == Answer::Done {
@@ -167,11 +249,26 @@ impl<S: Clone + PartialEq, R: Clone> Lane<S, R> {
                 self.note_reason(count, reason);
                 self.handler_pause.begin(pause, rules, now);
             }
+            Answer::Doubtful { reason, probes } => {
+                self.note_reason(count, reason);
+                self.handler_pause.begin(Duration::ZERO, rules, now);
+                if probes {
+                    self.begin_probes(count);
+                }
+            }
+            // A connection also breaks when the handler restarts, or closes it as idle.
+            Answer::Dropped(reason) if !self.entries[0].was_dropped => {
+                self.note_reason(count, reason);
+                self.entries.range_mut(..count).for_each(|entry| entry.was_dropped = true);
+                self.handler_pause.begin(Duration::ZERO, rules, now);
+            }
             // With other batches out, the handler may have failed at one of those.
             Answer::Failed(reason) if !was_alone => self.note_reason(count, reason),
             Answer::Failed(reason) if rules.halves && count > 1 => self.halve(count, reason),
-            Answer::TooLarge(reason) if count > 1 => self.halve(count, reason),
-            Answer::Failed(reason) | Answer::TooLarge(reason) => self.fail(count, reason, rules, now),
+            Answer::TooLarge(reason) | Answer::Dropped(reason) if count > 1 => self.halve(count, reason),
+            Answer::Failed(reason) | Answer::TooLarge(reason) | Answer::Dropped(reason) => {
+                self.fail(count, reason, rules, now)
+            }
             Answer::FailedAt(index, reason) => {
                 let index = index.min(count - 1);
                 self.waiting_bytes -= self.bytes_of(0..index);

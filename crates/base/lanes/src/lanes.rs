@@ -10,10 +10,15 @@ use crate::lane::{Entry, Lane};
 use crate::positions::Positions;
 use crate::{Answer, Finished, Incoming, Rules, Task};
 
+/// How long batches stay smaller after one was too large. The limit of the handler may be raised meanwhile.
+const LOWERED_FOR: Duration = Duration::from_secs(600);
+
 /// Unfinished records `R` in lanes `K`. They come from sources `S`, which have positions `P`.
 #[derive(Debug)]
 pub struct Lanes<K, S, P, R> {
     rules: Rules,
+    /// While [`Rules::batch_bytes`] is lowered: its own value, and when that holds again.
+    lowered: Option<(usize, Duration)>,
     lanes: HashMap<K, Lane<S, R>>,
     /// The lanes that can start a task, by its time and the number of its first record.
     schedule: BTreeMap<(Duration, u64), K>,
@@ -27,7 +32,7 @@ impl<K: Clone + Eq + Hash, S: Clone + Ord, P: Clone, R: Clone> Lanes<K, S, P, R>
     /// Without records.
     pub fn new(rules: Rules) -> Self {
         let (lanes, schedule, positions) = (HashMap::new(), BTreeMap::new(), Positions::new());
-        Lanes { rules, lanes, schedule, positions, next_number: 0, records: 0, bytes: 0 }
+        Lanes { rules, lowered: None, lanes, schedule, positions, next_number: 0, records: 0, bytes: 0 }
     }
 
     /// Adds the next record of a source.
@@ -49,6 +54,9 @@ impl<K: Clone + Eq + Hash, S: Clone + Ord, P: Clone, R: Clone> Lanes<K, S, P, R>
 
     /// The task that has been due the longest, if one is due.
     pub fn start(&mut self, now: Duration) -> Option<Task<K, S, R>> {
+        if let Some((bytes, _)) = self.lowered.take_if(|(_, until)| *until <= now) {
+            self.rules.batch_bytes = bytes;
+        }
         loop {
             let key = self.schedule.first_entry().filter(|first| first.key().0 <= now)?.remove();
             let lane = self.lanes.get_mut(&key)?;
@@ -70,6 +78,13 @@ impl<K: Clone + Eq + Hash, S: Clone + Ord, P: Clone, R: Clone> Lanes<K, S, P, R>
     /// records come again.
     pub fn finish(&mut self, key: &K, answer: Answer, now: Duration) -> Finished<S, P> {
         let Some(lane) = self.lanes.get_mut(key) else { return Finished { position: None, gives_up: false } };
+        if let Answer::TooLarge(_) = answer
+            && let Some(bytes) = lane.open_batch_bytes()
+        {
+            let own = self.lowered.map_or(self.rules.batch_bytes, |(own, _)| own);
+            self.lowered = Some((own, now.saturating_add(LOWERED_FOR)));
+            self.rules.batch_bytes = self.rules.batch_bytes.min(bytes / 2);
+        }
         let entries = lane.finish(answer, &self.rules, now);
         let mut finished = Finished { position: None, gives_up: lane.gives_up() };
         for Entry { number, source, bytes, .. } in entries {

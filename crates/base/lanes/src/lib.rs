@@ -10,7 +10,7 @@
 //! The caller does all I/O. It chooses the lane of each record: its partition key, a hash of it, or one lane for all. It
 //! also bounds the calls that run at a time and the records that it adds.
 //!
-//! Holds: the records of a lane are handed out in order, and none is finished before an earlier one of its lane. A
+//! Holds: the records of a lane are first handed out in order, and none is finished before an earlier one of its lane. A
 //! position never passes a record that is neither done nor written as a dead letter. Memory is proportional to the
 //! unfinished records.
 //!

@@ -85,7 +85,19 @@ pub enum Answer {
         /// The shortest pause.
         pause: Duration,
     },
-    /// The batch is too large for the handler. It is halved, and no retry is used up. A single record has failed.
+    /// The batch has failed, but so have all others lately. It comes again, and no retry is used up.
+    Doubtful {
+        /// The failure.
+        reason: String,
+        /// Whether single later records are handed out first, to see if the handler takes any. They are not finished by
+        /// that, and come again in their order. Needs a [pipeline](crate::Rules::pipeline) of one.
+        probes: bool,
+    },
+    /// The handler went away without an answer. The first time, the batch only comes again. Then it is halved, and a single
+    /// record has failed.
+    Dropped(String),
+    /// The batch is too large for the handler. It is halved, later ones are smaller, and no retry is used up. A single record
+    /// has failed.
     TooLarge(String),
     /// The batch has failed, and it is unknown at which record.
     Failed(String),
@@ -93,6 +105,22 @@ pub enum Answer {
     FailedAt(usize, String),
     /// All records become dead letters without a retry.
     Refused(String),
+}
+
+impl Answer {
+    /// Why the task is not done; empty if it is, or if the handler has not said why.
+    pub fn reason(&self) -> &str {
+        match self {
+            Answer::Done => "",
+            Answer::Later { reason, .. }
+            | Answer::Doubtful { reason, .. }
+            | Answer::Dropped(reason)
+            | Answer::TooLarge(reason)
+            | Answer::Failed(reason)
+            | Answer::FailedAt(_, reason)
+            | Answer::Refused(reason) => reason,
+        }
+    }
 }
 
 /// The effects of an answer.

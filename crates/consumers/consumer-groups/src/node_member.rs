@@ -212,9 +212,14 @@ impl NodeMember {
 
     /// Gives the shards back that other nodes should have.
     pub async fn give_back(&self) {
+        self.give_back_unless(|_| false).await;
+    }
+
+    /// The same, but keeps those on which the node still works.
+    pub async fn give_back_unless(&self, is_busy: impl Fn(&ShardId) -> bool) {
         let unwanted: Vec<(ShardId, HeldShard)> = {
             let state = self.state.lock();
-            let unwanted = state.held.iter().filter(|(_, held)| held.is_unwanted);
+            let unwanted = state.held.iter().filter(|(shard, held)| held.is_unwanted && !is_busy(shard));
             unwanted.map(|(shard, held)| (*shard, held.clone())).collect()
         };
         self.release(unwanted).await;

@@ -34,10 +34,19 @@ pub(crate) fn meaning_of_call(protocol: Protocol, result: &Result<Reply, NoReply
     match (api.meaning(CallOutcome::of(result)), result) {
         (Meaning::Done, Ok(reply)) => meaning_of_body(protocol, reply, records),
         (Meaning::TooLarge, _) => Answer::TooLarge(reason()),
+        (Meaning::Record, Err(NoReply::Dropped(_))) => Answer::Dropped(reason()),
+        (Meaning::Record, Ok(reply)) if is_from_proxy(reply) => {
+            Answer::Later { reason: reason(), pause: reply.retry_after() }
+        }
         (Meaning::Record, _) => Answer::Failed(reason()),
         (Meaning::Destination, Ok(reply)) => Answer::Later { reason: reason(), pause: reply.retry_after() },
         (_, Err(_)) => Answer::Later { reason: reason(), pause: Duration::ZERO },
     }
+}
+
+/// The emulator's own 502 has JSON, or no body.
+fn is_from_proxy(reply: &Reply) -> bool {
+    reply.status == 502 && reply.body.first().is_some_and(|first| *first != b'{')
 }
 
 fn meaning_of_body(protocol: Protocol, reply: &Reply, records: &[&UserRecord]) -> Answer {
@@ -135,6 +144,8 @@ mod tests {
             (429, "", "later", "later"),
             (500, "", "failed", "failed"),
             (502, "", "later", "failed"),
+            (502, "<html>Bad Gateway</html>", "later", "later"),
+            (504, "", "later", "later"),
         ] {
             let meanings = [Protocol::Webhook, Protocol::Function].map(|kind| meaning(kind, status, body));
             assert_eq!(meanings, [of_webhook, of_function], "{status} {body}");

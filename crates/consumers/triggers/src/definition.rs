@@ -15,10 +15,12 @@ use thalweg_lanes::Rules;
 use thalweg_proto::v1::TriggerSettings;
 use thalweg_types::{StreamName, StreamNameError};
 
+use crate::event::ENVELOPE_BYTES_MAX;
 use crate::filter::{FilterError, Filters};
 
-/// Most bytes of the records of a call. In Base64 they stay below the 6 MB that Lambda allows an event.
-const BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// Most bytes of the body of a call with several records: what Lambda allows an event.
+const BATCH_BYTES_MAX: u64 = 6_000_000;
+const WEBHOOK_BYTES_DEFAULT: u64 = 4 * 1024 * 1024;
 const RETRIES_DEFAULT: u32 = 5;
 /// The longest pause before a function with a name is called again. A runtime that starts gets its records soon.
 const NAMED_PAUSE_MAX: Duration = Duration::from_secs(5);
@@ -40,6 +42,8 @@ pub(crate) struct Definition {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) function: Option<String>,
     pub(crate) batch_size: u32,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) batch_bytes: Option<u64>,
     pub(crate) window_ms: u64,
     pub(crate) filters: Vec<String>,
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -111,11 +115,14 @@ impl Definition {
         let time: fn(u64) -> String = |millis| duration::format(Duration::from_millis(millis));
         let dead_letters: Option<StreamName> =
             (!settings.dead_letters.is_empty()).then(|| settings.dead_letters.parse()).transpose()?;
+        let batch_bytes =
+            |bytes| within("the number of bytes of a call", bytes, 1_000..=BATCH_BYTES_MAX, |bytes| bytes.to_string());
         let definition = Definition {
             protocol,
             url,
             function,
             batch_size: within("the batch size", settings.batch_size.unwrap_or(100), 1..=10_000, number)?,
+            batch_bytes: settings.batch_bytes.map(batch_bytes).transpose()?,
             window_ms: within("the window", settings.window_ms, 0..=300_000, time)?,
             filters: settings.filters,
             sql_filter: settings.sql_filter,
@@ -159,6 +166,7 @@ impl Definition {
             url,
             function,
             batch_size: Some(self.batch_size),
+            batch_bytes: self.batch_bytes,
             window_ms: self.window_ms,
             filters: self.filters,
             sql_filter: self.sql_filter,
@@ -185,10 +193,16 @@ impl Definition {
         }
     }
 
+    /// Whether it is an event source mapping, which counts failures as Lambda does.
+    pub(crate) fn is_mapping(&self) -> bool {
+        !self.aws.is_empty()
+    }
+
     pub(crate) fn rules(&self) -> Rules {
+        let usual_bytes = if self.protocol == Protocol::Webhook { WEBHOOK_BYTES_DEFAULT } else { BATCH_BYTES_MAX };
         Rules {
             batch_records: self.batch_size as usize,
-            batch_bytes: BATCH_BYTES_MAX,
+            batch_bytes: (self.batch_bytes.unwrap_or(usual_bytes) as usize).saturating_sub(ENVELOPE_BYTES_MAX),
             window: Duration::from_millis(self.window_ms),
             retries: self.retries.filter(|retries| *retries != RETRIES_ENDLESS),
             pause_max: if self.function.is_some() { NAMED_PAUSE_MAX } else { Rules::default().pause_max },

@@ -11,6 +11,33 @@ use thalweg_client::UserRecord;
 use thalweg_lambda::Account;
 use thalweg_types::{StreamId, StreamName};
 
+use crate::definition::Protocol;
+
+/// Most bytes of a body beside its records.
+pub(crate) const ENVELOPE_BYTES_MAX: usize = 320;
+/// Most bytes of a record in a body beside its key and its data. An event also names the stream in each.
+const WEBHOOK_MEMBERS_BYTES_MAX: usize = 360;
+const EVENT_MEMBERS_BYTES_MAX: usize = 580;
+
+/// At least the bytes that a record of this stream has in the body of a call.
+pub(crate) fn body_bytes(record: &UserRecord, protocol: Protocol, stream: &StreamName) -> usize {
+    let escaped = |text: &str| {
+        text.bytes()
+            .map(|byte| match byte {
+                b'"' | b'\\' | b'\n' | b'\r' | b'\t' => 2,
+                ..b' ' => 6,
+                _ => 1,
+            })
+            .sum::<usize>()
+    };
+    let in_base64 = BASE64.encoded_length(record.data.len());
+    let rest = match protocol {
+        Protocol::Webhook => WEBHOOK_MEMBERS_BYTES_MAX + std::str::from_utf8(&record.data).map_or(in_base64, escaped),
+        Protocol::Function => EVENT_MEMBERS_BYTES_MAX + stream.as_str().len() + in_base64,
+    };
+    escaped(&record.partition_key) + rest
+}
+
 /// The trigger that makes a call.
 #[derive(Clone, Debug)]
 pub(crate) struct Origin {
@@ -154,6 +181,23 @@ pub(crate) mod tests {
             [&body["trigger"], &body["records"][0]["data"], &body["records"][1]["data_base64"]],
             ["mail", "hi", "/w=="]
         );
+    }
+
+    #[test]
+    fn no_body_is_larger_than_its_records_were_counted() {
+        let origin = Origin { trigger: "t".repeat(64), ..origin(&format!("{}@ap-southeast-1", "s".repeat(128)), 1) };
+        for data in [&b""[..], &[b'"'; 999], &[1; 999], &[255; 1_000]] {
+            let mut record = record(1, data);
+            record.partition_key = "\u{1}".repeat(256);
+            record.sub_sequence_number = Some(999_999);
+            record.explicit_hash_key = Some(thalweg_types::HashKey(u128::MAX));
+            for records in [vec![&record], vec![&record; 999]] {
+                let counted =
+                    |protocol| ENVELOPE_BYTES_MAX + records.len() * body_bytes(&record, protocol, &origin.stream);
+                assert!(origin.webhook_body(&records).len() <= counted(Protocol::Webhook));
+                assert!(origin.lambda_event(&records).len() <= counted(Protocol::Function));
+            }
+        }
     }
 
     #[test]

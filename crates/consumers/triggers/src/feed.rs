@@ -22,7 +22,7 @@ use crate::read_ahead::ShardEnd;
 use crate::work::{Setup, Subject};
 
 const PAGE_BYTES: u32 = 128 * 1024;
-/// What a record takes besides its key and its data, in memory and in the body of a call.
+/// What a record takes besides its key and its data in memory.
 const RECORD_OVERHEAD_BYTES: usize = 512;
 /// How long a read may keep other shards from theirs.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
@@ -72,7 +72,7 @@ impl Page {
     }
 }
 
-pub(crate) fn record_bytes(record: &UserRecord) -> usize {
+fn record_bytes(record: &UserRecord) -> usize {
     record.data.len() + record.partition_key.len() + RECORD_OVERHEAD_BYTES
 }
 

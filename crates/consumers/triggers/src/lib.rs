@@ -7,23 +7,27 @@
 //! Holds: the position of a shard passes a record only after a successful call, a durable dead letter, or a filter that
 //! drops it. The records of a key are first called in order.
 //!
-//! Read in this order: [`definition`], [`work`], [`shard`], [`unfinished`], [`feed`], [`read_ahead`],
-//! [`receiver`], [`answer`], [`service`].
+//! Read in this order: [`definition`], [`work`], [`supervisor`], [`shard`], [`unfinished`], [`feed`], [`read_ahead`],
+//! [`receiver`], [`answer`], [`outage`], [`service`].
 
 mod answer;
 mod counts;
+mod credentials;
 mod definition;
 mod event;
 mod feed;
 mod filter;
+mod outage;
 mod read_ahead;
 mod receiver;
 mod service;
 mod shard;
 mod signature;
+mod supervisor;
 mod unfinished;
 mod work;
 
 pub use counts::{TriggerCounts, Triggered};
+pub use outage::GIVEN_UP_MAX;
 pub use service::{TriggerApi, settings_of, trigger_service};
 pub use work::{StandIn, Trigger, TriggerOptions};

@@ -2,6 +2,7 @@
 //!
 //! Holds: only hosts that [`Outgoing`] allows are called. The time of a call and the bytes of its response are bounded.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,9 +16,12 @@ use thalweg_memory::Loan;
 use thalweg_types::Clock;
 
 use crate::answer::{BODY_BYTES_MAX, meaning_of_call, meaning_of_outcome};
+use crate::credentials::Credentials;
 use crate::definition::{Definition, Protocol};
 use crate::event::Origin;
 use crate::signature::Signer;
+
+const EVENT_BYTES_MAX: usize = 6 * 1024 * 1024;
 
 /// Why a node cannot call a receiver.
 #[derive(Debug, thiserror::Error)]
@@ -78,7 +82,7 @@ impl Receiver {
 
     fn body(&self, records: &[&UserRecord]) -> Vec<u8> {
         match self {
-            Receiver::Address(Address { signer: Some(_), origin, .. }) => origin.webhook_body(records),
+            Receiver::Address(Address { protocol: Protocol::Webhook, origin, .. }) => origin.webhook_body(records),
             Receiver::Address(Address { origin, .. }) | Receiver::Named { origin, .. } => origin.lambda_event(records),
         }
     }
@@ -88,8 +92,9 @@ impl Receiver {
 pub(crate) struct Address {
     caller: Caller,
     protocol: Protocol,
-    /// `None` for a function.
-    signer: Option<Signer>,
+    /// None for a function.
+    signers: Vec<Signer>,
+    headers: BTreeMap<String, String>,
     origin: Origin,
     clock: Arc<dyn Clock>,
 }
@@ -102,26 +107,36 @@ impl Address {
         clock: Arc<dyn Clock>,
     ) -> Result<Address, ReceiverError> {
         let limits = CallLimits { timeout: Duration::from_millis(definition.timeout_ms), reply_bytes: BODY_BYTES_MAX };
-        let secrets =
-            SentSecrets::new(&definition.url, None, secret.map(|secret| secret.reveal().trim_start_matches("whsec_")));
+        let credentials = Credentials::of(secret);
+        let secrets = SentSecrets::new(&definition.url, None, None).and(credentials.tokens());
         let caller = Caller::new(outgoing, definition.call_url(), limits, secrets)?;
-        let signer = secret.and_then(|secret| Signer::new(secret.reveal()).ok());
-        if definition.protocol == Protocol::Webhook && signer.is_none() {
+        let signers: Vec<_> = credentials.secrets.iter().filter_map(|secret| Signer::new(secret).ok()).collect();
+        if definition.protocol == Protocol::Webhook && signers.is_empty() {
             return Err(ReceiverError::NoSecret);
         }
-        Ok(Address { caller, protocol: definition.protocol, signer, origin, clock })
+        Ok(Address { caller, protocol: definition.protocol, signers, headers: credentials.headers, origin, clock })
     }
 
     async fn call(&self, records: &[&UserRecord], body: Bytes) -> Answer {
+        if self.protocol == Protocol::Function && body.len() > EVENT_BYTES_MAX {
+            return Answer::TooLarge(format!(
+                "the event has {} bytes, and the emulator would cut it at {EVENT_BYTES_MAX}",
+                body.len()
+            ));
+        }
         meaning_of_call(self.protocol, &self.caller.post(self.request(records, body)).await, records)
     }
 
     fn request(&self, records: &[&UserRecord], body: Bytes) -> Request {
-        let Some(signer) = &self.signer else { return emulator::request(body) };
+        if self.protocol == Protocol::Function {
+            return emulator::request(body);
+        }
         let id = self.origin.call_id(records);
         let seconds = self.clock.now().secs();
-        let signature = signer.sign(&id, seconds, &body);
-        Request::new("application/json", body)
+        let signature = Vec::from_iter(self.signers.iter().map(|signer| signer.sign(&id, seconds, &body))).join(" ");
+        self.headers
+            .iter()
+            .fold(Request::new("application/json", body), |request, (name, value)| request.header(name, value))
             .header("webhook-signature", &signature)
             .header("webhook-id", &id)
             .header("webhook-timestamp", &seconds.to_string())

@@ -4,41 +4,76 @@
 //! the stream and to write the dead-letter stream. No answer contains a secret.
 
 use std::fmt::Display;
+use std::sync::Arc;
 
-use thalweg_catalog::{Job, JobChange, JobKind, Secret, Stream};
-use thalweg_egress::Outgoing;
+use thalweg_catalog::{FeatureLevel, JOBS_HELD, Job, JobChange, JobKind, Secret, Stream};
+use thalweg_client::UserRecord;
+use thalweg_consumer_groups::Parts;
+use thalweg_egress::origin;
 use thalweg_jobs::{FoundJob, JobAdmin};
-use thalweg_lambda::Dispatcher;
 use thalweg_proto::convert::stream_name;
-use thalweg_proto::errors::{Reason, WireError};
+use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_proto::permit::{CallerPermit, RecordUse};
 use thalweg_proto::v1::trigger_service_server::{TriggerService, TriggerServiceServer};
 use thalweg_proto::v1::*;
 use thalweg_proto::wire;
+use thalweg_types::ShardId;
 use thalweg_types::secrets::{masked_address, unmasked_address};
 use tonic::{Request, Response, Status};
 
+use crate::credentials::{Credentials, CredentialsChange};
 use crate::definition::{Definition, Protocol};
-use crate::signature::Signer;
+use crate::event::body_bytes;
+use crate::unfinished::CALL_BYTES_PER_BYTE;
+use crate::work::Node;
 
 /// Answers clients.
 #[derive(Clone)]
 pub struct TriggerApi {
     jobs: JobAdmin,
-    outgoing: Outgoing,
-    functions: Dispatcher,
+    parts: Parts,
+    node: Arc<Node>,
 }
 
-/// The public service for triggers.
-pub fn trigger_service(
-    parts: thalweg_consumer_groups::Parts,
-    outgoing: Outgoing,
-    functions: Dispatcher,
-) -> TriggerServiceServer<TriggerApi> {
-    TriggerServiceServer::new(TriggerApi { jobs: JobAdmin::new(JobKind::Trigger, parts), outgoing, functions })
+/// The public service for the triggers on which `work` works.
+pub fn trigger_service(parts: Parts, work: &crate::Trigger) -> TriggerServiceServer<TriggerApi> {
+    TriggerServiceServer::new(TriggerApi {
+        jobs: JobAdmin::new(JobKind::Trigger, parts.clone()),
+        parts,
+        node: work.0.clone(),
+    })
 }
 
 impl TriggerApi {
+    /// Refuses what a node of an earlier version would ignore or misread.
+    async fn must_be_upgraded(&self, what: &'static str) -> Result<(), WireError> {
+        if self.parts.node.has_level(FeatureLevel::MANAGED_JOBS).await {
+            Ok(())
+        } else {
+            Err(not_upgraded(Reason::InUse, what))
+        }
+    }
+
+    /// The secret of a job after a change; `None` for a function.
+    async fn secret(
+        &self,
+        protocol: Protocol,
+        present: Credentials,
+        change: CredentialsChange,
+    ) -> Result<Option<Secret>, WireError> {
+        let changed = match protocol {
+            Protocol::Webhook => present.changed(change).map_err(invalid)?,
+            Protocol::Function if change == CredentialsChange::default() => return Ok(None),
+            Protocol::Function => {
+                return Err(invalid("the calls of a function are not signed: give no secret, and no header"));
+            }
+        };
+        if !changed.is_single_secret() {
+            self.must_be_upgraded("headers and second secrets of webhooks").await?;
+        }
+        Ok(Some(changed.encode()))
+    }
+
     /// The settings as they are kept. Everything is checked that can be checked without a call of the receiver.
     async fn define(
         &self,
@@ -48,9 +83,12 @@ impl TriggerApi {
     ) -> Result<Definition, WireError> {
         permit.check(stream.id, RecordUse::Read)?;
         let definition = Definition::of(settings, &stream.name).map_err(invalid)?;
+        if definition.batch_bytes.is_some() {
+            self.must_be_upgraded("limits for the bytes of a call").await?;
+        }
         match &definition.function {
-            Some(name) => drop(self.functions.find(name).await?),
-            None => self.outgoing.check(&definition.url).map_err(invalid)?,
+            Some(name) => drop(self.node.functions.find(name).await?),
+            None => self.node.outgoing.check(&definition.url).map_err(invalid)?,
         }
         if let Some(letters) = &definition.dead_letters {
             permit.check(self.jobs.stream(letters).await?.id, RecordUse::Append)?;
@@ -62,7 +100,8 @@ impl TriggerApi {
         let stream = self.jobs.stream(&stream_name(&request.stream_name)?).await?;
         let definition = self.define(request.settings.unwrap_or_default(), &stream, permit).await?;
         unmasked_address(definition.url.clone(), "").map_err(invalid)?;
-        let secret = secret_for(definition.protocol, request.secret)?;
+        let given = CredentialsChange { secret: request.secret, headers: request.headers, ..Default::default() };
+        let secret = self.secret(definition.protocol, Credentials::default(), given).await?;
         let start = wire::group_start(request.start);
         let defined = (definition.encode(), 0);
         let found = self.jobs.create_in_state(&stream.name, &request.name, defined, start, request.paused).await?;
@@ -80,7 +119,12 @@ impl TriggerApi {
     async fn update(&self, request: UpdateTriggerRequest, permit: &CallerPermit) -> Result<FoundJob, WireError> {
         let mut found = self.jobs.find(&request.name).await?;
         let Definition { protocol, aws, url, .. } = definition_of(&found)?;
-        let secret = if request.secret.is_empty() { None } else { secret_for(protocol, request.secret)? };
+        let present = Credentials::of(found.job.secret.as_ref());
+        let has_headers = !present.headers.is_empty();
+        let UpdateTriggerRequest { secret, headers, keep_old_secret, drop_old_secret, .. } = request;
+        let given = CredentialsChange { secret, headers, keep_old_secret, drop_old_secret };
+        let secret =
+            if given == CredentialsChange::default() { None } else { self.secret(protocol, present, given).await? };
         let mut changes = Vec::new();
         if let Some(mut settings) = request.settings {
             settings.url = unmasked_address(settings.url, &url).map_err(invalid)?;
@@ -89,6 +133,11 @@ impl TriggerApi {
             let definition = self.define(settings, &found.stream, permit).await?;
             if definition.protocol != protocol {
                 return Err(invalid("a webhook cannot become a function, nor the reverse: create another trigger"));
+            }
+            if has_headers && origin(&definition.url) != origin(&url) {
+                return Err(invalid(
+                    "another host would get the secret headers: remove them first, and then set them again",
+                ));
             }
             let version = if request.version == 0 { found.job.version } else { request.version };
             let definition = Some(definition.encode()).filter(|definition| *definition != found.job.definition);
@@ -101,18 +150,32 @@ impl TriggerApi {
         }
         Ok(found)
     }
+
+    async fn call(&self, request: CallTriggerRequest, permit: &CallerPermit) -> Result<CallTriggerResponse, WireError> {
+        let found = self.jobs.find(&request.name).await?;
+        // The receiver takes the record for one of the stream.
+        permit.check(found.stream.id, RecordUse::Append)?;
+        if self.parts.node.holds_jobs() {
+            return Err(WireError::new(Reason::InUse, JOBS_HELD));
+        }
+        if found.job.is_paused {
+            return Err(WireError::new(Reason::InUse, format!("`{}` is paused: resume it first", found.name())));
+        }
+        let record = UserRecord::from_wire(ShardId(request.shard), request.record.unwrap_or_default())?;
+        let definition = definition_of(&found)?;
+        let receiver = self.node.receiver(found.name(), &found.stream, &found.job, &definition).map_err(invalid)?;
+        let bytes = body_bytes(&record, definition.protocol, &found.stream.name) * CALL_BYTES_PER_BYTE;
+        let memory = self.node.call_memory.borrower();
+        let answer = receiver.call(&mut [record], memory.borrow(bytes).await).await;
+        Ok(CallTriggerResponse {
+            failure: answer.reason().to_owned(),
+            is_down: matches!(answer, thalweg_lanes::Answer::Later { .. }),
+        })
+    }
 }
 
 fn invalid(error: impl Display) -> WireError {
     WireError::new(Reason::InvalidArgument, error.to_string())
-}
-
-fn secret_for(protocol: Protocol, given: String) -> Result<Option<Secret>, WireError> {
-    match protocol {
-        Protocol::Webhook => Signer::new(&given).map(|_| Some(Secret::new(given))).map_err(invalid),
-        Protocol::Function if given.is_empty() => Ok(None),
-        Protocol::Function => Err(invalid("the calls of a function are not signed: give no secret")),
-    }
 }
 
 fn definition_of(found: &FoundJob) -> Result<Definition, WireError> {
@@ -126,6 +189,7 @@ pub fn settings_of(job: &Job) -> Option<TriggerSettings> {
 }
 
 fn to_message(found: &FoundJob) -> Trigger {
+    let Credentials { secrets, headers } = Credentials::of(found.job.secret.as_ref());
     Trigger {
         name: found.name().to_owned(),
         stream_name: found.stream.name.to_string(),
@@ -136,6 +200,8 @@ fn to_message(found: &FoundJob) -> Trigger {
         created_by: found.job.created_by.clone().unwrap_or_default(),
         changed_ms: found.job.changed_at.0,
         start: Some(wire::to_group_start(found.group.start)),
+        header_names: headers.into_keys().collect(),
+        has_old_secret: secrets.len() > 1,
     }
 }
 
@@ -170,6 +236,11 @@ impl TriggerService for TriggerApi {
         let SeekTriggerRequest { name, start } = request.into_inner();
         let found = self.jobs.seek(&name, wire::group_start(start)).await?;
         Ok(Response::new(SeekTriggerResponse { trigger: Some(to_message(&found)) }))
+    }
+
+    async fn call_trigger(&self, request: Request<CallTriggerRequest>) -> Answer<CallTriggerResponse> {
+        let permit = CallerPermit::of(&request);
+        Ok(Response::new(self.call(request.into_inner(), &permit).await?))
     }
 
     async fn delete_trigger(&self, request: Request<DeleteTriggerRequest>) -> Answer<DeleteTriggerResponse> {

@@ -17,6 +17,7 @@ use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::time::Instant;
 
 use crate::feed::Feed;
+use crate::outage::is_ambiguous;
 use crate::unfinished::{CALL_BYTES_PER_BYTE, Held, Unfinished};
 use crate::work::{Setup, Subject};
 
@@ -75,7 +76,8 @@ impl ShardWork {
         let (mut open, mut is_stopping) = (FuturesUnordered::new(), false);
         while !is_stopping || !open.is_empty() {
             while !is_stopping && let Some(Task { lane, work, .. }) = unfinished.lanes.start(unfinished.now()) {
-                open.push(async move { (lane, self.perform(feed, work).await) });
+                let called = Instant::now();
+                open.push(async move { (lane, called, self.perform(feed, work).await) });
             }
             // A feed that is not wanted is dropped, and its tail with it.
             pages = (!is_stopping && unfinished.wants_page())
@@ -88,11 +90,7 @@ impl ShardWork {
                     setup.note(shard, Subject::Reading, None);
                     unfinished.add(page, room);
                 }
-                Some((lane, answer)) = open.next() => {
-                    setup.note(shard, Subject::Lane(lane), problem_of(&answer));
-                    unfinished.taken_at = (answer == Answer::Done).then(Instant::now);
-                    done = unfinished.lanes.finish(&lane, answer, unfinished.now()).position.and_then(|((), done)| done);
-                }
+                Some((lane, called, answer)) = open.next() => done = self.finish(&mut unfinished, lane, called, answer),
                 Some(()) = self.room_wanted(gives_room_at) => unfinished.give_room(),
                 () = tokio::time::sleep(pause.unwrap_or_default()), if pause.is_some() => {}
                 () = self.stopped(), if !is_stopping => is_stopping = true,
@@ -100,6 +98,27 @@ impl ShardWork {
             let done = unfinished.fill_lanes().or(done);
             self.report(progress, done, unfinished.is_shard_finished());
         }
+    }
+
+    /// Ends the task of a lane, which began at `called`. Returns the new position, if it has moved.
+    fn finish(
+        &self,
+        unfinished: &mut Unfinished<'_>,
+        lane: u32,
+        called: Instant,
+        answer: Answer,
+    ) -> Option<SequenceNumber> {
+        let now = Instant::now();
+        let mut outage = self.setup.outage.lock();
+        let answer = outage.judge(answer, called, now);
+        let counts = is_ambiguous(&answer) && !self.setup.definition.is_mapping();
+        self.setup.note(self.shard, Subject::Lane(lane), problem_of(&answer));
+        unfinished.taken_at = (answer == Answer::Done).then_some(now);
+        let finished = unfinished.lanes.finish(&lane, answer, unfinished.now());
+        if counts && finished.gives_up {
+            outage.note_given_up(now);
+        }
+        finished.position.and_then(|((), done)| done)
     }
 
     fn report(&self, progress: &watch::Sender<Progress>, done: Option<SequenceNumber>, is_finished: bool) {
@@ -182,6 +201,9 @@ impl ShardWork {
             Answer::FailedAt(index, _) => index,
             _ => 0,
         };
+        if taken > 0 {
+            setup.outage.lock().note_success(Instant::now());
+        }
         setup.node.counts.count(&setup.name, |counts| {
             counts.calls += 1;
             counts.failed_calls += u64::from(answer != Answer::Done);
@@ -216,13 +238,5 @@ impl ShardWork {
 }
 
 fn problem_of(answer: &Answer) -> Option<String> {
-    let (Answer::Later { reason, .. }
-    | Answer::TooLarge(reason)
-    | Answer::Failed(reason)
-    | Answer::FailedAt(_, reason)
-    | Answer::Refused(reason)) = answer
-    else {
-        return None;
-    };
-    Some(reason.clone()).filter(|reason| !reason.is_empty())
+    Some(answer.reason().to_owned()).filter(|reason| !reason.is_empty())
 }

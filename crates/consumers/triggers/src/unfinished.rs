@@ -18,7 +18,8 @@ use thalweg_memory::Reservation;
 use thalweg_types::{HashKey, SequenceNumber};
 use tokio::time::Instant;
 
-use crate::feed::{Page, RecordId, record_bytes};
+use crate::event::body_bytes;
+use crate::feed::{Page, RecordId};
 use crate::work::Setup;
 
 /// How many records the lanes take if their batches are small, so that they stay busy while the next page is read.
@@ -127,7 +128,8 @@ impl<'a> Unfinished<'a> {
                 continue;
             }
             let lane = (HashKey::of_partition_key(&record.partition_key).0 % u128::from(setup.definition.lanes)) as u32;
-            let (bytes, age) = (record_bytes(record), Duration::from_millis(time.0.saturating_sub(record.arrived.0)));
+            let bytes = body_bytes(record, setup.definition.protocol, &setup.stream);
+            let age = Duration::from_millis(time.0.saturating_sub(record.arrived.0));
             let record = Held { id: (number, part), bytes, page: page.clone() };
             self.lanes.add(Incoming { lane, source: (), position: self.read, bytes, age, record }, now);
         }

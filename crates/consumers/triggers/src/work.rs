@@ -1,38 +1,30 @@
-//! The work of one node on one trigger: a task for each shard that it holds.
-//!
-//! Holds: a shard has one task at a time. Before a shard is given back or the settings change, its task completes the
-//! calls that it has begun.
+//! What the triggers of a node share, and what the shards of one trigger share.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use thalweg_catalog::{Catalog, Job, JobKind, OutgoingSettings};
+use thalweg_catalog::{Catalog, Job, JobKind, OutgoingSettings, Stream};
 use thalweg_client::{Client, UserRecord};
-use thalweg_consumer_groups::{HeldShard, NodeMember};
+use thalweg_consumer_groups::NodeMember;
 use thalweg_egress::Outgoing;
 use thalweg_jobs::Work;
 use thalweg_lambda::Dispatcher;
 use thalweg_lanes::Answer;
 use thalweg_memory::{Borrower, Budget, Lender, Purpose, Share};
 use thalweg_types::{Clock, ShardId, StreamId, StreamName};
-use tokio::sync::{Semaphore, watch};
-use tokio::task::JoinHandle;
+use tokio::sync::Semaphore;
 
 use crate::counts::TriggerCounts;
 use crate::definition::Definition;
 use crate::event::Origin;
 use crate::filter::Filters;
+use crate::outage::Outage;
 use crate::read_ahead::ReadAhead;
 use crate::receiver::Receiver;
-use crate::shard::ShardWork;
+use crate::supervisor::supervise;
 
-/// How often a node looks whether its shards or the settings have changed. Records do not wait for this.
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
-/// A new webhook gets its secret by a second change. For this long, the lack of it is not reported as a failure.
-const SECRET_DELAY: Duration = Duration::from_secs(1);
 /// Most writes of dead letters of one trigger at a time.
 const LETTER_WRITES_MAX: usize = 8;
 
@@ -40,6 +32,9 @@ const LETTER_WRITES_MAX: usize = 8;
 pub trait StandIn: Send + Sync {
     /// One call, with at least one record.
     fn call<'a>(&'a self, records: &'a [&'a UserRecord]) -> BoxFuture<'a, Answer>;
+
+    /// The node begins with a trigger, or with new settings, and knows of no outage.
+    fn begin(&self) {}
 }
 
 /// What a node gives to its triggers.
@@ -52,7 +47,7 @@ pub struct TriggerOptions {
 }
 
 /// Calls the receivers of triggers.
-pub struct Trigger(Arc<Node>);
+pub struct Trigger(pub(crate) Arc<Node>);
 
 /// What all triggers use of their node.
 pub(crate) struct Node {
@@ -62,8 +57,29 @@ pub(crate) struct Node {
     pub(crate) read_ahead: ReadAhead,
     pub(crate) call_memory: Lender,
     pub(crate) stand_in: Option<Arc<dyn StandIn>>,
-    outgoing: Outgoing,
-    functions: Dispatcher,
+    pub(crate) outgoing: Outgoing,
+    pub(crate) functions: Dispatcher,
+}
+
+impl Node {
+    /// The receiver of the trigger `name`. The error is a text for operators.
+    pub(crate) fn receiver(
+        &self,
+        name: &str,
+        stream: &Stream,
+        job: &Job,
+        definition: &Definition,
+    ) -> Result<Receiver, String> {
+        let origin = Origin {
+            trigger: name.to_owned(),
+            stream: stream.name.clone(),
+            stream_id: stream.id,
+            generation: stream.groups.get(&JobKind::Trigger.group_name(name)).map_or(0, |group| group.generation),
+            account: self.functions.account().clone(),
+        };
+        Receiver::new((definition, job.secret.as_ref()), origin, (&self.outgoing, &self.functions), self.clock.clone())
+            .map_err(|error| error.to_string())
+    }
 }
 
 impl Trigger {
@@ -108,16 +124,7 @@ impl Work for Trigger {
     }
 
     fn run(&self, member: Arc<NodeMember>) -> BoxFuture<'static, ()> {
-        let node = self.0.clone();
-        Box::pin(async move {
-            while let (_, Some(job)) = member.image() {
-                let setup = Setup::new(&node, &member, &job).map(Arc::new);
-                if setup.is_err() && job.secret.is_none() {
-                    tokio::time::sleep(SECRET_DELAY).await;
-                }
-                Supervisor { member: &member, job, setup, tasks: BTreeMap::new(), problem: String::new() }.run().await;
-            }
-        })
+        Box::pin(supervise(self.0.clone(), member))
     }
 }
 
@@ -144,29 +151,19 @@ pub(crate) struct Setup {
     pub(crate) call_memory: Borrower,
     pub(crate) reads: Semaphore,
     pub(crate) letter_writes: Semaphore,
+    pub(crate) outage: Mutex<Outage>,
     problems: Mutex<BTreeMap<(ShardId, Subject), String>>,
 }
 
 impl Setup {
     /// The error is a text for operators.
-    fn new(node: &Arc<Node>, member: &Arc<NodeMember>, job: &Job) -> Result<Setup, String> {
+    pub(crate) fn new(node: &Arc<Node>, member: &Arc<NodeMember>, job: &Job) -> Result<Setup, String> {
         let unreadable = |error| format!("this node cannot read the settings: {error}");
         let definition: Definition = serde_json::from_str(&job.definition).map_err(unreadable)?;
         let ((stream, _), name) = (member.image(), member.job_name());
         let group = JobKind::Trigger.group_name(&name);
-        let origin = Origin {
-            trigger: name.clone(),
-            stream: stream.name.clone(),
-            stream_id: stream.id,
-            generation: stream.groups.get(&group).map_or(0, |group| group.generation),
-            account: node.functions.account().clone(),
-        };
-        let receiver = Receiver::new(
-            (&definition, job.secret.as_ref()),
-            origin,
-            (&node.outgoing, &node.functions),
-            node.clock.clone(),
-        );
+        let receiver = node.receiver(&name, &stream, job, &definition);
+        node.stand_in.iter().for_each(|stand_in| stand_in.begin());
         node.counts.count(&name, |_| {});
         Ok(Setup {
             node: node.clone(),
@@ -176,12 +173,13 @@ impl Setup {
             stream_id: stream.id,
             group,
             filters: Filters::parse(&definition.filters, &definition.sql_filter).map_err(|error| error.to_string())?,
-            receiver: receiver.map_err(|error| error.to_string())?,
+            receiver: receiver?,
             calls: Semaphore::new(definition.concurrency as usize),
             definition,
             call_memory: node.call_memory.borrower(),
             reads: Semaphore::new(node.read_ahead.trigger_reads_max),
             letter_writes: Semaphore::new(LETTER_WRITES_MAX),
+            outage: Mutex::default(),
             problems: Mutex::default(),
         })
     }
@@ -196,7 +194,7 @@ impl Setup {
     }
 
     /// The first problem of the shards that have a task; empty if there is none.
-    fn problem(&self, has_task: impl Fn(&ShardId) -> bool) -> String {
+    pub(crate) fn problem(&self, has_task: impl Fn(&ShardId) -> bool) -> String {
         let mut problems = self.problems.lock();
         problems.retain(|(shard, _), _| has_task(shard));
         let shards: BTreeSet<ShardId> = problems.keys().map(|(shard, _)| *shard).collect();
@@ -205,78 +203,5 @@ impl Setup {
             Some(((shard, _), problem)) if shards.len() == 1 => format!("{shard}: {problem}"),
             Some(((shard, _), problem)) => format!("{shard} and {} more: {problem}", shards.len() - 1),
         }
-    }
-}
-
-/// The task of a shard. It is aborted when this is dropped.
-struct ShardTask {
-    held: HeldShard,
-    stop: watch::Sender<bool>,
-    task: JoinHandle<()>,
-}
-
-impl Drop for ShardTask {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
-}
-
-/// Starts and stops the tasks of one version of a trigger.
-struct Supervisor<'a> {
-    member: &'a NodeMember,
-    job: Arc<Job>,
-    setup: Result<Arc<Setup>, String>,
-    tasks: BTreeMap<ShardId, ShardTask>,
-    problem: String,
-}
-
-impl Supervisor<'_> {
-    /// Ends when the job has changed and all tasks have ended.
-    async fn run(mut self) {
-        loop {
-            // After an error the runner ends this work.
-            let is_over = self.member.follow_catalog().is_err();
-            let has_changed = self.member.image().1.as_ref() != Some(&self.job);
-            // In this order, a task that has ended has left its last position in `held`.
-            self.tasks.retain(|_, task| !task.task.is_finished());
-            let held = self.member.held();
-            self.tasks.retain(|shard, task| held.get(shard).is_some_and(|held| held.is_same_claim(&task.held)));
-            if has_changed && self.tasks.is_empty() {
-                return;
-            }
-            self.adjust(&held, is_over || has_changed || self.job.is_paused);
-            self.report_problem();
-            if !held.iter().any(|(shard, held)| held.is_unwanted() && self.tasks.contains_key(shard)) {
-                self.member.give_back().await;
-            }
-            tokio::time::sleep(LOOK_INTERVAL).await;
-        }
-    }
-
-    fn adjust(&mut self, held: &BTreeMap<ShardId, HeldShard>, stops_all: bool) {
-        let Ok(setup) = &self.setup else { return };
-        for (shard, held) in held {
-            match (self.tasks.get(shard), stops_all || held.is_unwanted()) {
-                (Some(task), true) => drop(task.stop.send_replace(true)),
-                (None, false) => {
-                    let (stop, stopped) = watch::channel(false);
-                    let work = ShardWork { setup: setup.clone(), shard: *shard, held: held.clone(), stop: stopped };
-                    self.tasks.insert(*shard, ShardTask { held: held.clone(), stop, task: tokio::spawn(work.run()) });
-                }
-                _ => {}
-            }
-        }
-    }
-
-    fn report_problem(&mut self) {
-        let problem = match &self.setup {
-            Ok(setup) => setup.problem(|shard| self.tasks.contains_key(shard)),
-            Err(problem) => problem.clone(),
-        };
-        if self.problem.is_empty() && !problem.is_empty() {
-            tracing::warn!(trigger = self.member.job_name(), problem, "a trigger waits");
-        }
-        self.member.set_problem(problem.clone());
-        self.problem = problem;
     }
 }

@@ -51,7 +51,7 @@ pub struct Caller {
 #[must_use]
 pub struct Request {
     /// `None` for a value that cannot stand in a header.
-    headers: Vec<(&'static str, Option<HeaderValue>)>,
+    headers: Vec<(String, Option<HeaderValue>)>,
     body: Bytes,
     timeout: Option<Duration>,
 }
@@ -107,7 +107,7 @@ impl Caller {
         let mut builder = self.client.post(&self.url).timeout(timeout);
         for (name, value) in request.headers {
             let unfit = || format!("the value for `{name}` has a control character: give it again without");
-            builder = builder.header(name, value.ok_or_else(|| NoReply::Unreachable(unfit()))?);
+            builder = builder.header(&name, value.ok_or_else(|| NoReply::Unreachable(unfit()))?);
         }
         self.exchange(builder, request.body).await.map_err(|error| match error {
             _ if error.is_connect() || error.is_builder() => NoReply::Unreachable(cause_of(error)),
@@ -141,17 +141,17 @@ impl Request {
     }
 
     /// Adds a header. Any value may be a key, so the HTTP client neither logs nor indexes it.
-    pub fn header(mut self, name: &'static str, value: &str) -> Request {
+    pub fn header(mut self, name: &str, value: &str) -> Request {
         let mut value = HeaderValue::from_bytes(value.as_bytes()).ok();
         if let Some(value) = &mut value {
             value.set_sensitive(true);
         }
-        self.headers.push((name, value));
+        self.headers.push((name.to_owned(), value));
         self
     }
 
     /// Adds a header if it has a value.
-    pub fn optional_header(self, name: &'static str, value: Option<&str>) -> Request {
+    pub fn optional_header(self, name: &str, value: Option<&str>) -> Request {
         match value {
             Some(value) => self.header(name, value),
             None => self,

@@ -30,10 +30,17 @@ impl SentSecrets {
             let parts = url.path().split('/').chain([url.username()]).chain(url.query()).map(str::to_owned);
             secrets.extend(parts.chain(values).filter(|part| part.len() >= PART_BYTES_MIN));
         }
+        SentSecrets::default().and(secrets)
+    }
+
+    /// These and further secrets.
+    #[must_use]
+    pub fn and(&self, secrets: impl IntoIterator<Item = String>) -> SentSecrets {
         let forms = |secret: String| {
             [decoded(&secret), secret.replace('\\', r"\\").replace('"', "\\\""), secret.replace('/', r"\/"), secret]
         };
         let mut secrets: Vec<String> = secrets.into_iter().flat_map(forms).filter(|form| !form.is_empty()).collect();
+        secrets.extend_from_slice(&self.0);
         // A secret may contain a shorter one.
         secrets.sort_by(|one, other| (other.len(), other).cmp(&(one.len(), one)));
         secrets.dedup();

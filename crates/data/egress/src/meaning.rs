@@ -74,20 +74,21 @@ impl Api {
             (BulkCreate, Status(409)) => Meaning::Done,
             (_, Status(413)) => Meaning::TooLarge,
 
-            (_, Unreachable | Dropped) => Meaning::Destination,
+            (_, Unreachable) => Meaning::Destination,
             (_, Status(300..=399 | 401 | 403..=405 | 407 | 408 | 410 | 429 | 503)) => Meaning::Destination,
 
-            // A proxy reports that the webhook is down. The emulator answers the same if the function has died.
-            (Webhook, Status(502 | 504)) => Meaning::Destination,
+            // A proxy reports that the service is down; Cloudflare has statuses of its own for that. The emulator answers 502
+            // if the function has died.
+            (_, Status(504 | 520..=527 | 530)) | (Webhook, Status(502)) => Meaning::Destination,
             // The emulator has another call.
             (Function, Status(400)) => Meaning::Destination,
-            // The user's own code runs there, and a record can make it fail or hang.
-            (Webhook | Function, Status(_) | TimedOut) => Meaning::Record,
+            // The user's own code runs there, and a record can make it fail, hang or crash.
+            (Webhook | Function, Status(_) | TimedOut | Dropped) => Meaning::Record,
 
             // Vector answers 406 if its sink rejects an event.
             (Firehose, Status(400 | 406 | 415 | 422)) => Meaning::Record,
             (BulkIndex | BulkCreate, Status(400..=499)) => Meaning::Record,
-            (Firehose | Bulk | BulkIndex | BulkCreate, Status(_) | TimedOut) => Meaning::Destination,
+            (Firehose | Bulk | BulkIndex | BulkCreate, Status(_) | TimedOut | Dropped) => Meaning::Destination,
         }
     }
 }
@@ -110,11 +111,12 @@ mod tests {
             (Status(413), [TooLarge; 6]),
             (Status(500), [Record, Record, Destination, Destination, Destination, Destination]),
             (Status(502), [Destination, Record, Destination, Destination, Destination, Destination]),
+            (Dropped, [Record, Record, Destination, Destination, Destination, Destination]),
             (TimedOut, [Record, Record, Destination, Destination, Destination, Destination]),
         ] {
             assert_eq!(apis.map(|api| api.meaning(outcome)), meanings, "{outcome:?}");
         }
-        for outcome in [302, 401, 403, 404, 407, 429, 503].map(Status).into_iter().chain([Unreachable, Dropped]) {
+        for outcome in [302, 401, 403, 404, 407, 429, 503, 504, 521].map(Status).into_iter().chain([Unreachable]) {
             assert_eq!(apis.map(|api| api.meaning(outcome)), [Destination; 6], "{outcome:?}");
         }
     }

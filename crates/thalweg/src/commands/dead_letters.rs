@@ -11,9 +11,9 @@ use thalweg_types::visible;
 
 use crate::cli::{ConnectArgs, OutputArgs};
 use crate::connection::Connection;
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 use crate::human;
-use crate::names::StreamArg;
+use crate::names::{self, StreamArg};
 use crate::output::{Listing, print_facts, tell};
 
 /// Most characters of a reason in a table.
@@ -27,7 +27,7 @@ pub(crate) enum DeadLettersCommand {
     Ls(LsArgs),
     /// Count the letters that were not put back, by origin and cause
     Count(StreamArgs),
-    /// Write their records to a stream again; every reader of that stream gets them
+    /// Write their records to a stream again, where every reader gets them, or give them to one trigger
     PutBack(PutBackArgs),
 }
 
@@ -60,6 +60,9 @@ pub(crate) struct PutBackArgs {
     /// The stream for the records [default: the one that each came from]
     #[arg(long, value_name = "STREAM")]
     to: Option<StreamArg>,
+    /// Call the receiver of this trigger with the records that it gave up; no other reader gets them
+    #[arg(long, value_name = "NAME", value_parser = names::plain, conflicts_with_all = ["to", "trust", "skip"])]
+    trigger: Option<String>,
     /// Read and write this stream although it lacks the group or trigger that its letters name
     #[arg(long, value_name = "STREAM", value_delimiter = ',')]
     trust: Vec<StreamArg>,
@@ -173,7 +176,10 @@ async fn count(args: StreamArgs) -> anyhow::Result<()> {
     Ok(print_facts(args.output.format(), &facts, &json!({"letters": letters, "origins": origins}))?)
 }
 
-async fn put_back(PutBackArgs { letters: args, to, trust, skip, yes }: PutBackArgs) -> anyhow::Result<()> {
+async fn put_back(PutBackArgs { letters: args, to, trigger, trust, skip, yes }: PutBackArgs) -> anyhow::Result<()> {
+    if let Some(trigger) = trigger {
+        return put_back_for(&trigger, &args).await;
+    }
     if to.as_deref() == Some(&*args.stream) {
         return Err(Failure::usage("--to names the dead-letter stream itself: give another stream").into());
     }
@@ -186,7 +192,7 @@ async fn put_back(PutBackArgs { letters: args, to, trust, skip, yes }: PutBackAr
         tell(&format!("putting back will {step}"));
     }
     let effect = "every reader of these streams gets the records again, not only the one that gave them up (--to writes \
-                  them to another stream)";
+                  them to another stream, and --trigger gives them to one trigger)";
     confirm::by_typing("put back the letters of", &args.stream.to_string(), effect, yes || to.is_some())?;
     let done = cluster.wait("putting records back", letters.put_back_planned(&plan)).await?;
     tell_others(done.others, &args.stream);
@@ -201,6 +207,27 @@ async fn put_back(PutBackArgs { letters: args, to, trust, skip, yes }: PutBackAr
         "streams_written": Vec::from_iter(plan.writes().keys().map(ToString::to_string)),
     });
     Ok(print_facts(args.output.format(), &facts, &object)?)
+}
+
+async fn put_back_for(trigger: &str, args: &StreamArgs) -> anyhow::Result<()> {
+    let cluster = args.connect.open_for(&args.stream).await?;
+    let letters = cluster.watcher().dead_letters(&args.stream);
+    let done =
+        cluster.wait(format!("calling the receiver of `{trigger}`"), letters.put_back_for_trigger(trigger)).await?;
+    tell_others(done.others, &args.stream);
+    let facts = [("put back", done.records), ("failed", done.failed), ("expired", done.expired)]
+        .map(|(what, count)| (what, count.to_string()));
+    print_facts(
+        args.output.format(),
+        &facts,
+        &json!({"records": done.records, "failed": done.failed, "expired": done.expired}),
+    )?;
+    if done.failed > 0 {
+        let text =
+            format!("records have failed again, and go on waiting: `thalweg dead-letters ls {}` says why", args.stream);
+        return Err(Failure::new(Exit::Generic, text).into());
+    }
+    Ok(())
 }
 
 fn with_remedy(error: DeadLetterError) -> anyhow::Error {

@@ -10,8 +10,8 @@ use thalweg_cli::confirm;
 use thalweg_cli::unread;
 use thalweg_client::readers::ReaderKind;
 use thalweg_client::sizes::LossSubject;
-use thalweg_client::triggers::{Trigger, TriggerSettings};
-use thalweg_client::{CallError, Reason, StreamName};
+use thalweg_client::triggers::{CreateTriggerRequest, Trigger, TriggerSettings, UpdateTriggerRequest};
+use thalweg_client::{CallError, Reason, StreamName, wire};
 
 use self::settings::{SettingsArgs, new_secret};
 use super::dead_letters;
@@ -91,6 +91,15 @@ pub(crate) struct ChangeArgs {
     /// Sign the calls with a new secret, which is printed
     #[arg(long, conflicts_with = "secret_file")]
     new_secret: bool,
+    /// With --new-secret or --secret-file: the old secret signs too, until --drop-old-secret
+    #[arg(long)]
+    keep_old_secret: bool,
+    /// Sign only with the newer of two secrets
+    #[arg(long, conflicts_with = "keep_old_secret")]
+    drop_old_secret: bool,
+    /// Do not send this header any more
+    #[arg(long, value_name = "NAME", value_parser = names::plain)]
+    remove_header: Vec<String>,
     /// Forget all settings but the address, so that those that are not given have their defaults
     #[arg(long)]
     reset: bool,
@@ -202,9 +211,17 @@ async fn create(args: CreateArgs) -> anyhow::Result<()> {
     let CreateArgs { name, stream, from, settings: given, connect, output } = args;
     let (settings, secret) = (given.applied_to(TriggerSettings::default()), given.secret()?);
     let made = (secret.is_none() && !settings.url.is_empty()).then(new_secret);
-    let (cluster, start) = (connect.open_for(&stream).await?, group_start(from));
-    let secret = secret.as_deref().or(made.as_deref()).unwrap_or_default();
-    let creating = async || cluster.client().triggers().create(&name, &stream, settings.clone(), secret, start).await;
+    let request = CreateTriggerRequest {
+        name: name.clone(),
+        stream_name: stream.to_string(),
+        settings: Some(settings.clone()),
+        start: Some(wire::to_group_start(group_start(from))),
+        secret: secret.or_else(|| made.clone()).unwrap_or_default(),
+        headers: given.headers()?,
+        paused: false,
+    };
+    let cluster = connect.open_for(&stream).await?;
+    let creating = async || cluster.client().triggers().create_as(request.clone()).await;
     let doing = format!("creating the trigger `{name}`");
     let created = with_dead_letters(&cluster, doing, (&stream, &settings), creating).await?;
     show::changed(&created, made.as_deref(), output.format())
@@ -228,29 +245,41 @@ async fn with_dead_letters(
 }
 
 async fn change(args: ChangeArgs) -> anyhow::Result<()> {
-    let ChangeArgs { trigger: NameArgs { name, connect, output }, settings: given, new_secret: is_wanted, reset } =
-        args;
-    let (secret, made) = (given.secret()?, is_wanted.then(new_secret));
-    let secret = secret.as_deref().or(made.as_deref());
+    let ChangeArgs { trigger: NameArgs { name, connect, output }, settings: given, reset, .. } = args;
+    let made = args.new_secret.then(new_secret);
+    let removed = args.remove_header.iter().map(|name| (name.to_ascii_lowercase(), String::new()));
+    let mut request = UpdateTriggerRequest {
+        secret: given.secret()?.or_else(|| made.clone()).unwrap_or_default(),
+        headers: removed.chain(given.headers()?).collect(),
+        keep_old_secret: args.keep_old_secret,
+        drop_old_secret: args.drop_old_secret,
+        ..Default::default()
+    };
     let changes_settings = reset || given.has_settings();
-    if !changes_settings && secret.is_none() {
+    if !changes_settings && request == UpdateTriggerRequest::default() {
         return Err(Failure::usage("say what to change, such as --url or --batch-size").into());
     }
     let (cluster, doing) = (connect.open()?, format!("changing `{name}`"));
     let triggers = cluster.client().triggers();
-    let mut trigger = cluster.wait(describing(&name), triggers.describe(&name)).await?.trigger.unwrap_or_default();
-    if changes_settings {
-        let (stream, version) = (trigger.stream_name.parse()?, trigger.version);
-        let present = trigger.settings.unwrap_or_default();
-        let (url, function) = (present.url.clone(), present.function.clone());
-        let settings =
-            given.applied_to(if reset { TriggerSettings { url, function, ..Default::default() } } else { present });
-        let updating = async || triggers.update(&name, settings.clone(), version).await;
-        trigger = with_dead_letters(&cluster, doing.clone(), (&stream, &settings), updating).await?;
+    let trigger = cluster.wait(describing(&name), triggers.describe(&name)).await?.trigger.unwrap_or_default();
+    if let Some(unknown) =
+        args.remove_header.iter().find(|name| !trigger.header_names.contains(&name.to_ascii_lowercase()))
+    {
+        tell(&format!("warning: `{name}` has no header `{unknown}`"));
     }
-    if let Some(secret) = secret {
-        trigger = cluster.change(doing, LOOK, triggers.set_secret(&name, secret)).await?;
-    }
+    let stream = trigger.stream_name.parse()?;
+    let present = trigger.settings.unwrap_or_default();
+    let (url, function) = (present.url.clone(), present.function.clone());
+    let settings =
+        given.applied_to(if reset { TriggerSettings { url, function, ..Default::default() } } else { present });
+    request = UpdateTriggerRequest {
+        name,
+        settings: changes_settings.then(|| settings.clone()),
+        version: trigger.version,
+        ..request
+    };
+    let updating = async || triggers.update_as(request.clone()).await;
+    let trigger = with_dead_letters(&cluster, doing, (&stream, &settings), updating).await?;
     show::changed(&trigger, made.as_deref(), output.format())
 }
 

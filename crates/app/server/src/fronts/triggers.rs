@@ -16,7 +16,7 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
         triggers.clone(),
     );
     Front::default()
-        .service(trigger_service(parts.consumer_groups.clone(), outside.outgoing.clone(), parts.functions.clone()))
+        .service(trigger_service(parts.consumer_groups.clone(), &trigger))
         .metrics(Some("trigger"), TriggerMetrics { counts: trigger.counts(), image: core.image() })
         .job(trigger)
 }

@@ -161,3 +161,40 @@ fn a_batch_that_is_too_large_is_halved_at_once_and_without_a_retry() {
     finish(&mut lanes, Answer::Done, 0);
     assert_eq!(batch(&mut lanes, 0), [2]);
 }
+
+#[test]
+fn after_a_batch_that_was_too_large_the_next_ones_are_smaller_for_a_while() {
+    let mut lanes = with(rules(4), 12);
+    batch(&mut lanes, 0);
+    finish(&mut lanes, Answer::TooLarge("413".to_owned()), 0);
+    for (now, size) in [(0, 2), (0, 2), (599, 2), (600, 4)] {
+        assert_eq!(batch(&mut lanes, now).len(), size);
+        finish(&mut lanes, Answer::Done, now);
+    }
+}
+
+#[test]
+fn a_record_at_which_the_handler_goes_away_twice_is_singled_out() {
+    let mut lanes = with(Rules { retries: Some(0), ..rules(2) }, 2);
+    let dropped = || Answer::Dropped("lost".to_owned());
+    for (now, records, answer) in
+        [(0, &[1, 2][..], dropped()), (1, &[1, 2], dropped()), (1, &[1], Answer::Done), (1, &[2], dropped())]
+    {
+        assert_eq!(batch(&mut lanes, now), records);
+        finish(&mut lanes, answer, now);
+    }
+    assert_eq!(letters(&mut lanes, 1), [(2, Cause::Failed, 1)]);
+}
+
+#[test]
+fn probes_try_later_records_in_order_and_finish_none() {
+    let mut lanes = with(Rules { retries: Some(0), ..rules(1) }, 4);
+    for (now, record) in [(0, 1), (0, 2), (1, 1), (1, 3), (1, 4), (3, 1), (3, 2)] {
+        assert_eq!([batch(&mut lanes, now), batch(&mut lanes, now)], [vec![record], vec![]]);
+        finish(&mut lanes, Answer::Doubtful { reason: "500".to_owned(), probes: true }, now);
+    }
+    assert_eq!((batch(&mut lanes, 3), finish(&mut lanes, Answer::Done, 3)), (vec![3], None));
+    for record in 1..=4 {
+        assert_eq!((batch(&mut lanes, 3), finish(&mut lanes, Answer::Done, 3)), (vec![record], Some(record)));
+    }
+}

@@ -25,6 +25,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         3 => Just(Answer::Done),
         3 => Just(Answer::Failed("failed".to_owned())),
         1 => Just(Answer::TooLarge("large".to_owned())),
+        1 => Just(Answer::Dropped("lost".to_owned())),
         1 => Just(Answer::Refused("refused".to_owned())),
         1 => (0..6_usize).prop_map(|index| Answer::FailedAt(index, "failed".to_owned())),
         1 => (0..50_u64).prop_map(|ms| Answer::Later { reason: "down".to_owned(), pause: Duration::from_millis(ms) }),

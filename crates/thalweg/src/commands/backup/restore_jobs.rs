@@ -199,7 +199,7 @@ async fn job_row(
     let set_address = |masked| format!("set what is *** in {masked}: {}", address_command(job.kind, name, &settings));
     let mut to_do: Vec<String> = job.masked_address().map(set_address).into_iter().collect();
     if saved.had_secret && present.is_some_and(|present| !present.had_secret) {
-        to_do.push(format!("set its secret: thalweg trigger change {name} --secret-file FILE (or --new-secret)"));
+        to_do.push(format!("set its secret: thalweg trigger change {name} --secret-file FILE (or --new-secret), with each --header that it had"));
     }
     if let Some(letters) = jobs::dead_letters(saved)
         && client.streams().describe(&letters).await.is_err_and(|error| error.reason() == Some(Reason::StreamNotFound))

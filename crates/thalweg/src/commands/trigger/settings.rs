@@ -1,7 +1,8 @@
 //! The options of `thalweg trigger create` and `change`, and the secret of a webhook.
 
+use std::collections::HashMap;
 use std::io::Read;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base64_simd::STANDARD as BASE64;
@@ -9,15 +10,15 @@ use clap::Args;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use thalweg_client::triggers::TriggerSettings;
-use thalweg_input::{duration, text};
+use thalweg_input::{duration, size, text};
 use thalweg_sql_filter::Filter;
 use thalweg_types::trim_invisible;
 
 use crate::exit::Failure;
 use crate::names::{self, StreamArg};
 
-/// Most bytes that are read of a file with a secret.
-const SECRET_FILE_BYTES_MAX: u64 = 1_024;
+/// Most bytes that are read of a file with secrets. The cluster takes far fewer.
+const SECRET_FILE_BYTES_MAX: u64 = 64 * 1024;
 
 /// What a trigger calls, and how.
 #[derive(Args, Debug)]
@@ -32,6 +33,13 @@ pub(super) struct SettingsArgs {
     /// File with the secret that signs the calls of a webhook; `-` is standard input [default: a new secret, which is printed]
     #[arg(long, value_name = "FILE", conflicts_with = "function")]
     secret_file: Option<PathBuf>,
+    /// A header for each call of a webhook, which is kept as a secret: 'Authorization: Bearer TOKEN', or @FILE with one a line,
+    /// or @- for standard input. May be repeated
+    #[arg(long, value_name = "HEADER|@FILE", conflicts_with = "function")]
+    header: Vec<String>,
+    /// Most bytes of the body of a call, such as 100kB; a larger record comes alone [default: 4MiB, for a function 6MB]
+    #[arg(long, value_name = "SIZE", value_parser = size::parse)]
+    batch_bytes: Option<u64>,
     /// Most records of a call, up to 10000 [default: 100]
     #[arg(long, value_name = "N")]
     batch_size: Option<u32>,
@@ -83,6 +91,7 @@ impl SettingsArgs {
             url,
             function,
             batch_size: self.batch_size.or(present.batch_size),
+            batch_bytes: self.batch_bytes.or(present.batch_bytes),
             window_ms: millis(self.window).unwrap_or(present.window_ms),
             filters: if self.filter.is_empty() { present.filters } else { self.filter.clone() },
             sql_filter: self.sql_filter.as_ref().map_or(present.sql_filter, |filter| filter.text().to_owned()),
@@ -99,21 +108,47 @@ impl SettingsArgs {
 
     /// The secret in the file, if one is named.
     pub(super) fn secret(&self) -> Result<Option<String>, Failure> {
-        let Some(path) = &self.secret_file else { return Ok(None) };
-        let unread = |why: String| Failure::usage(format!("cannot read the secret in `{}`: {why}", path.display()));
-        let mut bytes = Vec::new();
-        let read = match path.as_os_str() == "-" {
-            true => std::io::stdin().take(SECRET_FILE_BYTES_MAX).read_to_end(&mut bytes),
-            false => {
-                std::fs::File::open(path).and_then(|file| file.take(SECRET_FILE_BYTES_MAX).read_to_end(&mut bytes))
+        self.secret_file.as_deref().map(read_secret).transpose()
+    }
+
+    /// The headers that are given, by their names in lower case.
+    pub(super) fn headers(&self) -> Result<HashMap<String, String>, Failure> {
+        let mut headers = HashMap::new();
+        for given in &self.header {
+            let text =
+                given.strip_prefix('@').map_or_else(|| Ok(given.clone()), |path| read_secret(Path::new(path)))?;
+            let is_file = given.starts_with('@');
+            for line in text
+                .split(|c| is_file && matches!(c, '\r' | '\n'))
+                .map(trim_invisible)
+                .filter(|line| !is_file || !line.is_empty())
+            {
+                // The line may be a bare token, so the error does not repeat it.
+                let parts = line.split_once(':').filter(|(_, value)| !value.is_empty());
+                let (name, value) = parts.ok_or_else(|| Failure::usage("write each header as `NAME: VALUE`"))?;
+                if headers.insert(trim_invisible(name).to_ascii_lowercase(), trim_invisible(value).to_owned()).is_some()
+                {
+                    return Err(Failure::usage("two headers have the same name: join their values with a comma"));
+                }
             }
-        };
-        read.map_err(|error| unread(error.to_string()))?;
-        let secret = text::decode(&bytes).map_err(|error| unread(error.to_string()))?;
-        match trim_invisible(&secret) {
-            "" => Err(unread("the file is empty".to_owned())),
-            secret => Ok(Some(secret.to_owned())),
         }
+        Ok(headers)
+    }
+}
+
+/// The text of a file, or of standard input for `-`.
+fn read_secret(path: &Path) -> Result<String, Failure> {
+    let unread = |why: String| Failure::usage(format!("cannot read the secret in `{}`: {why}", path.display()));
+    let mut bytes = Vec::new();
+    let read = match path.as_os_str() == "-" {
+        true => std::io::stdin().take(SECRET_FILE_BYTES_MAX).read_to_end(&mut bytes),
+        false => std::fs::File::open(path).and_then(|file| file.take(SECRET_FILE_BYTES_MAX).read_to_end(&mut bytes)),
+    };
+    read.map_err(|error| unread(error.to_string()))?;
+    let secret = text::decode(&bytes).map_err(|error| unread(error.to_string()))?;
+    match trim_invisible(&secret) {
+        "" => Err(unread("the file is empty".to_owned())),
+        secret => Ok(secret.to_owned()),
     }
 }
 

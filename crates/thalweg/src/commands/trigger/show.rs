@@ -7,7 +7,7 @@ use thalweg_cli::health::{self, ReaderListing};
 use thalweg_client::GroupShardState;
 use thalweg_client::readers::ReaderHealth;
 use thalweg_client::triggers::{RETRIES_ENDLESS, Trigger, TriggerDescription, TriggerSettings};
-use thalweg_input::duration;
+use thalweg_input::{duration, size};
 use thalweg_types::UnixMillis;
 
 use crate::cli::Format;
@@ -35,6 +35,9 @@ fn object(trigger: &Trigger) -> Value {
         "url": given(settings.url),
         "function": given(settings.function),
         "batch_size": settings.batch_size,
+        "batch_bytes": settings.batch_bytes,
+        "headers": trigger.header_names,
+        "has_old_secret": trigger.has_old_secret,
         "window_ms": settings.window_ms,
         "filters": settings.filters,
         "where": settings.sql_filter,
@@ -63,6 +66,11 @@ fn facts(trigger: &Trigger) -> Vec<(&'static str, String)> {
         ("batches", format!("up to {} records, window {}", settings.batch_size(), time(settings.window_ms))),
         ("calls", format!("{lanes} a shard and {concurrency} a node at a time, up to {}", time(settings.timeout_ms()))),
     ];
+    facts.extend(settings.batch_bytes.map(|bytes| ("bodies", format!("up to {}", size::format(bytes)))));
+    facts.extend((!trigger.header_names.is_empty()).then(|| ("headers", trigger.header_names.join(", "))));
+    facts.extend(
+        trigger.has_old_secret.then(|| ("old secret", "signs too, until `change --drop-old-secret`".to_owned())),
+    );
     facts.extend((!settings.sql_filter.is_empty()).then(|| ("where", settings.sql_filter.clone())));
     facts.extend(settings.filters.iter().map(|filter| ("filter", filter.clone())));
     let halved = if settings.halve { "halved, then " } else { "" };

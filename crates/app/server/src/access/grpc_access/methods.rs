@@ -310,6 +310,8 @@ const METHODS: &[Method] = &[
     question("thalweg.v1.TriggerService/DescribeTrigger", of_trigger!(DescribeTriggerRequest, "DescribeTrigger")),
     question("thalweg.v1.TriggerService/ListTriggers", of_list!(ListTriggersRequest, "ListTriggers")),
     change("thalweg.v1.TriggerService/SeekTrigger", of_trigger!(SeekTriggerRequest, "UpdateTrigger")),
+    // The service asks the permit whether the caller may write the stream.
+    change("thalweg.v1.TriggerService/CallTrigger", of_trigger!(CallTriggerRequest, "UpdateTrigger")),
     change("thalweg.v1.TriggerService/DeleteTrigger", of_trigger!(DeleteTriggerRequest, "DeleteTrigger")),
     // The service asks the permit whether the caller may read the stream.
     change("thalweg.v1.QueueService/CreateQueue", of_stream!(CreateQueueRequest, stream_name, &["CreateQueue"])),

@@ -1,0 +1,92 @@
+//! Tells a receiver that fails for all records from records that fail. Pure: time is an argument.
+//!
+//! Holds: between two successful calls, a node gives up at most [`GIVEN_UP_MAX`] batches of a trigger for their failures.
+
+use std::time::Duration;
+
+use thalweg_lanes::Answer;
+use tokio::time::Instant;
+
+/// After so many batches in a row that were given up, the receiver counts as broken.
+pub const GIVEN_UP_MAX: u32 = 3;
+/// A call that has taken this long may have failed because of an outage that is over now.
+const SLOW_CALL: Duration = Duration::from_millis(100);
+/// A probe after a slow call would then overtake good records, so it is made only in an outage that has lasted this long.
+const SLOW_PROBES_AFTER: Duration = Duration::from_secs(300);
+
+/// What the shards of a trigger on one node know of their receiver.
+#[derive(Debug, Default)]
+pub(crate) struct Outage {
+    given_up: u32,
+    began: Option<Instant>,
+    last_ended: Option<Instant>,
+}
+
+/// Whether an answer may have its cause in the receiver as well as in the first record.
+pub(crate) fn is_ambiguous(answer: &Answer) -> bool {
+    matches!(answer, Answer::Failed(_) | Answer::Dropped(_) | Answer::FailedAt(0, _))
+}
+
+impl Outage {
+    /// The receiver has taken a record.
+    pub(crate) fn note_success(&mut self, now: Instant) {
+        self.given_up = 0;
+        if self.began.take().is_some() {
+            self.last_ended = Some(now);
+        }
+    }
+
+    /// A batch is given up after an [ambiguous](is_ambiguous) answer.
+    pub(crate) fn note_given_up(&mut self, now: Instant) {
+        self.given_up += 1;
+        if self.given_up >= GIVEN_UP_MAX {
+            self.began.get_or_insert(now);
+        }
+    }
+
+    /// The answer of a call that began at `called`, as it counts for its records.
+    pub(crate) fn judge(&self, answer: Answer, called: Instant, now: Instant) -> Answer {
+        if !is_ambiguous(&answer) {
+            return answer;
+        }
+        match self.began {
+            Some(began) => Answer::Doubtful {
+                reason: format!(
+                    "{GIVEN_UP_MAX} batches in a row were given up, so no more are until a call succeeds: {}",
+                    answer.reason()
+                ),
+                probes: now - called < SLOW_CALL || now - began >= SLOW_PROBES_AFTER,
+            },
+            None if self.last_ended > Some(called) => {
+                Answer::Doubtful { reason: answer.reason().to_owned(), probes: false }
+            }
+            None => answer,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_call_that_overlaps_an_outage_counts_against_its_records() {
+        let (mut outage, start) = (Outage::default(), Instant::now());
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let probes =
+            |outage: &Outage, called, now| match outage.judge(Answer::Failed("500".to_owned()), at(called), at(now)) {
+                Answer::Doubtful { probes, .. } => Some(probes),
+                _ => None,
+            };
+        for _ in 0..GIVEN_UP_MAX {
+            assert_eq!(probes(&outage, 0, 0), None);
+            outage.note_given_up(at(0));
+        }
+        assert_eq!(
+            [probes(&outage, 1, 1), probes(&outage, 1, 31), probes(&outage, 290, 320)],
+            [true, false, true].map(Some)
+        );
+        outage.note_success(at(400));
+        assert_eq!([probes(&outage, 390, 420), probes(&outage, 420, 450)], [Some(false), None]);
+    }
+}
