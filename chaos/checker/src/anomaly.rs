@@ -50,6 +50,8 @@ pub enum AnomalyKind {
     Retention,
     /// A queue repeats the receive count of a record, or its counts differ from what it has.
     Miscounted,
+    /// A good record became a dead letter although its receiver was known to fail for all.
+    Blamed,
 }
 
 impl fmt::Display for AnomalyKind {

@@ -6,6 +6,9 @@ use crate::anomaly::{AnomalyKind, Figures, Findings, Report};
 use crate::contents::{Contents, RecordPlace};
 use crate::history::{Hash, History};
 
+/// How many batches a node may give up before it recognises an outage.
+const GIVEN_UP_MAX: usize = 3;
+
 /// A record in a call or in a dead letter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CalledRecord {
@@ -24,6 +27,9 @@ pub struct Call {
     pub records: Vec<CalledRecord>,
     /// How many of the first ones the receiver has taken.
     pub taken: usize,
+    /// Set if it has failed because the receiver failed for all records. Calls have the same number if one node made them
+    /// with the same settings, and got no success between them.
+    pub outage: Option<u64>,
 }
 
 /// Compares the calls of a trigger without filters, in the order of their arrival, and its dead letters with what clients
@@ -46,7 +52,25 @@ pub fn check_calls(history: &History, calls: &[Call], letters: &[CalledRecord]) 
     let done: BTreeSet<RecordPlace> = taken.chain(letters).map(|record| record.place).collect();
     let detail = "the record is in no successful call and in no dead letter";
     contents.find_lost(|place| done.contains(place), detail, &mut findings);
+    let dead = letters.iter().map(|letter| letter.place).filter(|place| !contents.has_expired(*place));
+    find_blamed(calls, dead.collect(), &mut findings);
     findings.report(Figures { records_read: done.len() as u64, ..Figures::default() })
+}
+
+/// Finds dead letters that were made after an outage had to be recognised. The last call of a record has given it up.
+fn find_blamed(calls: &[Call], mut dead: BTreeSet<RecordPlace>, findings: &mut Findings) {
+    let mut given_up = BTreeMap::<u64, usize>::new();
+    for call in calls.iter().rev() {
+        let last_called: Vec<_> = call.records.iter().filter_map(|record| dead.take(&record.place)).collect();
+        let Some((outage, place)) = call.outage.zip(last_called.first()) else { continue };
+        let batches = given_up.entry(outage).or_default();
+        *batches += 1;
+        if *batches > GIVEN_UP_MAX {
+            findings.add(AnomalyKind::Blamed, place.0, Some(place.1), || {
+                format!("{batches} batches were given up in one outage")
+            });
+        }
+    }
 }
 
 #[cfg(test)]
@@ -68,6 +92,7 @@ mod tests {
         let call = |(records, taken): &(&[u64], usize)| Call {
             records: records.iter().copied().map(record).collect(),
             taken: *taken,
+            outage: (*taken == 0).then_some(0),
         };
         check_calls(&three_records(trimmed_before), &calls.iter().map(call).collect::<Vec<_>>(), letters).kinds()
     }
@@ -86,6 +111,13 @@ mod tests {
         assert_eq!(kinds(&[(&[1, 2, 3, 4], 4)], &[], 0), [AnomalyKind::Phantom]);
         let changed = CalledRecord { hash: Hash(9), ..record(3) };
         assert_eq!(kinds(&[(&[1, 2, 3], 2)], &[changed], 0), [AnomalyKind::Changed]);
+    }
+
+    #[test]
+    fn a_fourth_batch_that_is_given_up_in_an_outage_is_an_anomaly() {
+        let calls: [(&[u64], usize); 4] = [(&[1], 0), (&[2], 0), (&[3], 0), (&[4], 0)];
+        assert_eq!(kinds(&calls[..3], &[1, 2, 3].map(record), 0), []);
+        assert!(kinds(&calls, &[1, 2, 3, 4].map(record), 0).contains(&AnomalyKind::Blamed));
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! A trigger on the stream under load. An operator pauses and changes it. During the load its receiver is down, hangs,
-//! fails as a whole or in part, loses answers, and always refuses some records.
+//! fails as a whole or in part, drops connections, refuses large calls, fails for all records for a while, and always
+//! refuses some records.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,6 +30,9 @@ pub(super) const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 const LETTERS_RETENTION_HOURS: u32 = 365 * 24;
 /// The longest time for which a call hangs.
 const HANG_MS_MAX: u64 = 8_000;
+/// With every third seed, the receiver fails for all records during the first part of each period.
+const OUTAGE_MS: u64 = 12_000;
+const OUTAGE_PERIOD_MS: u64 = 50_000;
 /// Maximum time in which everything must be called after the readers have read it.
 const CALLED_WITHIN: Duration = Duration::from_secs(70);
 
@@ -86,7 +90,7 @@ pub(crate) fn node_options(world: &Arc<World>, machine: &Arc<Machine>) -> Trigge
     let Some(plan) = world.plan.extras.trigger else { return TriggerOptions::default() };
     let random = Mutex::new(StdRng::seed_from_u64(world.plan.seed ^ (machine.id.0 << 32) ^ world.time.now_ms()));
     let receiver: Arc<dyn StandIn> = match world.is_original(machine) {
-        true => Arc::new(Receiver { world: world.clone(), plan, random }),
+        true => Arc::new(Receiver { world: world.clone(), plan, random, outage: Mutex::default() }),
         false => Arc::new(Elsewhere::of(world, machine)),
     };
     TriggerOptions { read_ahead_bytes: Some(plan.room_bytes as usize), stand_in: Some(receiver) }
@@ -97,6 +101,8 @@ struct Receiver {
     world: Arc<World>,
     plan: TriggerPlan,
     random: Mutex<StdRng>,
+    /// See [`Call::outage`].
+    outage: Mutex<Option<u64>>,
 }
 
 fn called(record: &UserRecord) -> CalledRecord {
@@ -111,8 +117,15 @@ impl StandIn for Receiver {
             if millis > 0 {
                 sleep(Duration::from_millis(millis)).await;
             }
+            if let Answer::Done | Answer::FailedAt(1.., _) = answer {
+                self.begin();
+            }
             answer
         })
+    }
+
+    fn begin(&self) {
+        *self.outage.lock() = None;
     }
 }
 
@@ -121,6 +134,13 @@ impl Receiver {
     fn answer(&self, records: Vec<CalledRecord>) -> (Answer, u64) {
         let (world, mut random) = (&*self.world, self.random.lock());
         let is_loaded = *world.phase.borrow() == Phase::Load;
+        if is_loaded && world.plan.seed % 3 == 0 && world.time.now_ms() % OUTAGE_PERIOD_MS < OUTAGE_MS {
+            world.cover("call in an outage");
+            let mut calls = world.calls.lock();
+            let outage = Some(*self.outage.lock().get_or_insert(calls.len() as u64));
+            calls.push(Call { records, taken: 0, outage });
+            return (Answer::Failed("broken".to_owned()), 0);
+        }
         let fails = is_loaded && random.random_range(0..100) < self.plan.faults_percent;
         let poison = records.iter().position(|record| is_loaded && record.hash.0 % self.plan.poison_one_in == 0);
         let later = |reason: &str| Answer::Later { reason: reason.to_owned(), pause: Duration::ZERO };
@@ -129,7 +149,10 @@ impl Receiver {
         let usual_ms = if is_loaded { random.random_range(0..60) } else { 0 };
         let (what, taken, answer, millis) = match (fails.then(|| random.random_range(0..5)), poison) {
             (Some(0), _) => return (later("down"), 0),
-            (Some(1), _) => ("lost its answer", all, later("cut off"), usual_ms),
+            (Some(1), _) => ("lost its answer", all, Answer::Dropped("cut off".to_owned()), usual_ms),
+            (Some(4), _) if records.len() > 2 * self.plan.batch_size as usize => {
+                ("too large", 0, Answer::TooLarge("too large".to_owned()), usual_ms)
+            }
             (Some(2), _) => ("hung", 0, Answer::Failed("no answer".to_owned()), random.random_range(0..HANG_MS_MAX)),
             (Some(3), _) => ("failed in part", some, Answer::FailedAt(some, "named".to_owned()), usual_ms),
             (None, None) => ("taken", all, Answer::Done, usual_ms),
@@ -140,7 +163,7 @@ impl Receiver {
         };
         world.trace(format_args!("call of {} from {:?}: {what}, {taken} taken", records.len(), records[0].place));
         world.cover(format!("call {what}"));
-        world.calls.lock().push(Call { records, taken });
+        world.calls.lock().push(Call { records, taken, outage: None });
         (answer, millis)
     }
 }

@@ -28,6 +28,5 @@ mod unfinished;
 mod work;
 
 pub use counts::{TriggerCounts, Triggered};
-pub use outage::GIVEN_UP_MAX;
 pub use service::{TriggerApi, settings_of, trigger_service};
 pub use work::{StandIn, Trigger, TriggerOptions};

@@ -8,7 +8,7 @@ use thalweg_lanes::Answer;
 use tokio::time::Instant;
 
 /// After so many batches in a row that were given up, the receiver counts as broken.
-pub const GIVEN_UP_MAX: u32 = 3;
+const GIVEN_UP_MAX: u32 = 3;
 /// A call that has taken this long may have failed because of an outage that is over now.
 const SLOW_CALL: Duration = Duration::from_millis(100);
 /// A probe after a slow call would then overtake good records, so it is made only in an outage that has lasted this long.
