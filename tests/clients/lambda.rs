@@ -44,6 +44,16 @@ async fn the_runtime_for_node_js_is_served_by_a_node_and_by_the_command() {
 }
 
 #[tokio::test]
+async fn a_runtime_may_close_its_connection_and_is_told_a_true_memory_size() {
+    passes("habits", false).await;
+}
+
+#[tokio::test]
+async fn an_emulator_gets_no_event_that_it_would_cut_and_only_its_killer_is_blamed() {
+    passes("emulator", false).await;
+}
+
+#[tokio::test]
 async fn boto3_manages_mappings_and_invokes() {
     passes("mappings", true).await;
 }

@@ -1,8 +1,9 @@
 //! Calls a function behind AWS's Runtime Interface Emulator, or behind another server of Lambda's `Invoke`.
 //!
 //! Holds: only hosts that [`Outgoing`] allows are called. A status that says nothing about the event is no failure of the
-//! function.
+//! function. No event is sent that the emulator would cut.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,6 +16,10 @@ use crate::payload::{self, ANSWER_BYTES_MAX, error_text};
 
 /// Where the emulator takes calls, whatever the function's name is.
 const INVOKE_PATH: &str = "/2015-03-31/functions/function/invocations";
+/// Most bytes of an event, as in Lambda. The emulator cuts a larger one, and reports nothing.
+const EVENT_BYTES_MAX: usize = 6 * 1024 * 1024;
+/// How long an address may take to show that a server is behind it.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The address of the calls. The one that a user gives needs no path.
 pub fn call_url(given: &str) -> String {
@@ -42,23 +47,51 @@ pub fn has_failed(reply: &Reply) -> bool {
 }
 
 /// One address.
-pub(crate) struct Emulator(Caller);
+pub(crate) struct Emulator {
+    caller: Caller,
+    url: String,
+    prober: reqwest::Client,
+    /// Whether the last call has lost its connection.
+    has_dropped: AtomicBool,
+}
 
 impl Emulator {
     /// The error is a text for operators.
     pub(crate) fn new(given: &str, timeout: Duration, outgoing: &Outgoing) -> Result<Emulator, String> {
         let limits = CallLimits { timeout, reply_bytes: ANSWER_BYTES_MAX };
         let caller = Caller::new(outgoing, call_url(given), limits, SentSecrets::new(given, None, None));
-        caller.map(Emulator).map_err(|error| error.to_string())
+        let caller = caller.map_err(|error| error.to_string())?;
+        let prober = outgoing.http_client(given, PROBE_TIMEOUT).map_err(|error| error.to_string())?;
+        Ok(Emulator { caller, url: call_url(given), prober, has_dropped: AtomicBool::new(false) })
     }
 
     pub(crate) async fn call(&self, event: Bytes, timeout: Duration) -> Outcome {
-        match self.0.post(request(event).timeout(timeout)).await {
+        if event.len() > EVENT_BYTES_MAX {
+            let remedy = "use `thalweg function run` for larger ones";
+            let text =
+                format!("the event has {} bytes, and an emulator takes {EVENT_BYTES_MAX}: {remedy}", event.len());
+            return Outcome::Error(payload::error("RequestTooLarge", &text));
+        }
+        if self.has_dropped.load(Ordering::Relaxed) && self.is_down().await {
+            return Outcome::NotStarted("the function's address answers no request: start its emulator".to_owned());
+        }
+        let replied = self.caller.post(request(event).timeout(timeout)).await;
+        self.has_dropped.store(matches!(replied, Err(NoReply::Dropped(_))), Ordering::Relaxed);
+        match replied {
             Ok(reply) => outcome(reply),
             Err(NoReply::TimedOut(_)) => Outcome::Error(payload::timed_out(timeout)),
             Err(error @ NoReply::Unreachable(_)) => Outcome::NotStarted(error.told_of("the function")),
-            Err(error @ NoReply::Dropped(_)) => Outcome::Lost(error.told_of("the function")),
+            Err(error @ NoReply::Dropped(_)) => {
+                Outcome::Error(payload::error("Runtime.ExitError", &error.told_of("the function")))
+            }
         }
+    }
+
+    /// A forwarded port, such as Docker's, drops every connection while its server is down. No event is at fault then.
+    /// The probe has another path than calls, because the emulator invokes the function whatever the method is.
+    async fn is_down(&self) -> bool {
+        let Ok(root) = Url::parse(&self.url).and_then(|url| url.join("/")) else { return false };
+        self.prober.get(root).send().await.is_err()
     }
 }
 

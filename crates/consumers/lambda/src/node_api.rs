@@ -29,6 +29,8 @@ use crate::runtime_api::{self, Asked, ROOT, accepted, refusal};
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// For so long, AWS's runtimes keep a connection that they do not use. That of Go closes it after 90 s.
 const CONNECTION_KEPT: Duration = Duration::from_secs(60);
+/// The languages whose runtimes by AWS keep their connection during an invocation. That of Ruby closes it at once.
+const KEEPING_LANGUAGES: [&str; 6] = ["dotnet", "go", "java", "nodejs", "python", "rust"];
 /// Headers that a proxy adds.
 const PROXY_HEADERS: [&str; 3] = ["forwarded", "via", "x-forwarded-for"];
 
@@ -59,9 +61,11 @@ fn named<'a>(before: &'a str, host: &'a str) -> (&'a str, &'a str) {
 
 /// Whether the end of the connection means that the runtime has ended. Proxies and scripts close theirs at any time.
 fn keeps_its_connection(version: Version, headers: &HeaderMap) -> bool {
-    let is_of_aws = headers.get(header::USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"aws-lambda-"));
+    let agent = headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok()).unwrap_or_default();
+    let language = agent.strip_prefix("aws-lambda-").and_then(|rest| rest.split('/').next());
+    let is_known = language.is_some_and(|language| KEEPING_LANGUAGES.contains(&language));
     let closes = headers.get(header::CONNECTION).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"close"));
-    is_of_aws && version == Version::HTTP_11 && !closes && !PROXY_HEADERS.iter().any(|name| headers.contains_key(*name))
+    is_known && version == Version::HTTP_11 && !closes && !PROXY_HEADERS.iter().any(|name| headers.contains_key(*name))
 }
 
 fn is_admitted(function: &Function, shown: &str, auth: Auth) -> bool {
@@ -204,7 +208,9 @@ mod tests {
         };
         let python = ("user-agent", "aws-lambda-python/3.11.7-4.2.3");
         assert!(keeps(&[python]));
-        assert!(!keeps(&[("user-agent", "curl/8.5.0")]));
+        for agent in ["curl/8.5.0", "aws-lambda-ruby/3.3", "aws-lambda-unknown/1.0"] {
+            assert!(!keeps(&[("user-agent", agent)]), "{agent}");
+        }
         assert!(!keeps(&[python, ("connection", "Close")]) && !keeps(&[python, ("x-forwarded-for", "10.0.0.1")]));
     }
 }

@@ -14,6 +14,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use thalweg_client::functions::Functions;
 use thalweg_client::{CallError, Reason, WireError};
 use thalweg_lambda::Relay;
+use thalweg_server::available_memory_bytes;
 use thalweg_types::{Backoff, SystemClock};
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
@@ -28,6 +29,8 @@ use crate::output::tell;
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 /// How long a new access key may be unknown to a node.
 const REFUSAL_PATIENCE: Duration = Duration::from_secs(2);
+/// The least memory size of a function in Lambda.
+const MEMORY_MIB_MIN: u64 = 128;
 
 /// Arguments of `thalweg function run`.
 #[derive(Args, Debug)]
@@ -54,6 +57,7 @@ struct Supervisor {
     functions: Functions,
     name: String,
     command: Vec<OsString>,
+    memory_mib: u64,
     trouble: watch::Sender<Option<WireError>>,
     is_ending: watch::Sender<bool>,
 }
@@ -82,7 +86,8 @@ pub(crate) async fn run(RunArgs { function, runtimes, command }: RunArgs) -> any
         () = signals.next() => return Ok(()),
     }
     let (functions, (trouble, is_ending)) = (cluster.client().functions(), Default::default());
-    let supervisor = Supervisor { functions, name: function.name, command, trouble, is_ending };
+    let memory_mib = memory_mib(available_memory_bytes(), runtimes);
+    let supervisor = Supervisor { functions, name: function.name, command, memory_mib, trouble, is_ending };
     tell(&format!("running `{}`; Ctrl-C ends it", supervisor.name));
     let second_signal = async {
         signals.next().await;
@@ -94,6 +99,11 @@ pub(crate) async fn run(RunArgs { function, runtimes, command }: RunArgs) -> any
         refusal = supervisor.refusal() => Err(CallError::Refused(refusal).into()),
         () = second_signal => Ok(()),
     }
+}
+
+/// The memory size that each runtime is told. That of .NET takes it as the limit of its heap.
+fn memory_mib(available_bytes: u64, runtimes: u16) -> u64 {
+    (available_bytes / (1024 * 1024) / u64::from(runtimes)).max(MEMORY_MIB_MIN)
 }
 
 impl Supervisor {
@@ -158,7 +168,7 @@ impl Supervisor {
         command.env("AWS_LAMBDA_RUNTIME_API", relay.address().to_string()).env("AWS_LAMBDA_FUNCTION_NAME", &self.name);
         let defaults = [
             ("AWS_LAMBDA_FUNCTION_VERSION", "$LATEST".into()),
-            ("AWS_LAMBDA_FUNCTION_MEMORY_SIZE", "128".into()),
+            ("AWS_LAMBDA_FUNCTION_MEMORY_SIZE", self.memory_mib.to_string().into()),
             ("AWS_LAMBDA_LOG_GROUP_NAME", format!("/aws/lambda/{}", self.name).into()),
             ("AWS_LAMBDA_LOG_STREAM_NAME", "thalweg".into()),
             ("LAMBDA_TASK_ROOT", std::env::current_dir().unwrap_or_default().into_os_string()),
@@ -167,5 +177,15 @@ impl Supervisor {
         let not_started = |error| Failure::usage(format!("cannot start `{}`: {error}", self.command[0].display()));
         let child = command.spawn().map_err(not_started)?;
         Ok(Runtime { group: child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)), child })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_runtimes_share_the_memory_that_is_there() {
+        assert_eq!([1, 4, 256].map(|runtimes| memory_mib(8 << 30, runtimes)), [8_192, 2_048, 128]);
     }
 }
