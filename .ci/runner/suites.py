@@ -113,7 +113,7 @@ SUITES = (
     ),
     Suite(
         "kcl",
-        "versions 2 and 3 of the Kinesis Client Library, with faults",
+        "versions 1 to 3 of the Kinesis Client Library, with faults",
         subject=(*AWS_API, "crates/base/lease-tables", *in_client_tests("kcl", "kcl.rs")),
         tools=("java",),
         tests={"kcl": EVERY_TEST},

@@ -77,6 +77,30 @@ async fn kcl_3_and_2_read_everything_in_order_with_nothing_beside_them() {
     }
     stage.check(&mut applications).await;
     stage.check_reports().await;
+    assert_nothing_refused(&applications);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kcl_1_saves_its_checkpoints_and_follows_a_split() {
+    let Some(mut stage) = Stage::start().await else { return };
+    let mut application = KclWorkers::new("logs", &stage.server).unwrap();
+    let worker = application.start("1.15.3", &[]).unwrap();
+    application.wait_working(&worker).await.unwrap();
+    let mut tables = DynamoDb::new(&stage.server.endpoint, KCL_PATIENCE);
+    let saved = async || {
+        sleep(Duration::from_millis(250)).await;
+        assert_nothing_refused(std::slice::from_ref(&application));
+        let (_, answer) = tables.call("Scan", &json!({ "TableName": "logs" })).await.ok()?;
+        let leases = answer["Items"].as_array()?;
+        leases.iter().any(|lease| lease["checkpoint"]["S"] != "TRIM_HORIZON").then_some(())
+    };
+    eventually("a checkpoint is saved", KCL_PATIENCE, saved).await.unwrap();
+    stage.scale(6).await;
+    stage.check(std::slice::from_mut(&mut application)).await;
+    assert_nothing_refused(&[application]);
+}
+
+fn assert_nothing_refused(applications: &[KclWorkers]) {
     for (worker, log) in applications.iter().flat_map(KclWorkers::logs) {
         let refused = ["ValidationException", "UnknownOperation", "is not supported", "Unable to unmarshall"];
         let line = log.lines().find(|line| refused.iter().any(|text| line.contains(text)));

@@ -9,13 +9,14 @@
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <!-- `install` builds the program for each version of the KCL. -->
     <kcl>3.5.1</kcl>
+    <kcl.group>software.amazon.kinesis</kcl.group>
     <!-- Where everything is built: outside the checkout. -->
     <out>${env.OUT}/${kcl}</out>
   </properties>
 
   <dependencies>
     <dependency>
-      <groupId>software.amazon.kinesis</groupId>
+      <groupId>${kcl.group}</groupId>
       <artifactId>amazon-kinesis-client</artifactId>
       <version>${kcl}</version>
       <exclusions>
@@ -35,6 +36,18 @@
   </dependencies>
 
   <profiles>
+    <profile>
+      <id>kcl-1</id>
+      <activation>
+        <property>
+          <name>kcl</name>
+          <value>1.15.3</value>
+        </property>
+      </activation>
+      <properties>
+        <kcl.group>com.amazonaws</kcl.group>
+      </properties>
+    </profile>
     <profile>
       <id>kcl-2</id>
       <activation>

@@ -24,6 +24,8 @@ pub(crate) enum Comparison {
     Gt,
     Ge,
     BeginsWith,
+    /// In a write, it needs feature level 4.
+    Contains,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +50,15 @@ impl Operand {
 }
 
 impl Condition {
+    pub(crate) fn uses(&self, wanted: Comparison) -> bool {
+        match self {
+            Condition::Exists(_) | Condition::Absent(_) => false,
+            Condition::Compare(_, comparison, _) => *comparison == wanted,
+            Condition::Not(condition) => condition.uses(wanted),
+            Condition::All(parts) | Condition::Any(parts) => parts.iter().any(|part| part.uses(wanted)),
+        }
+    }
+
     /// Whether the item meets the condition. An item that does not exist counts as one without attributes.
     pub(crate) fn holds(&self, item: &Item) -> bool {
         match self {
@@ -76,6 +87,15 @@ impl Comparison {
             Comparison::BeginsWith => match (left, right) {
                 (Value::S(text), Value::S(prefix)) => text.starts_with(prefix),
                 (Value::B(bytes), Value::B(prefix)) => bytes.0.starts_with(&prefix.0),
+                _ => false,
+            },
+            Comparison::Contains => match (left, right) {
+                (Value::S(text), Value::S(part)) => text.contains(part.as_str()),
+                (Value::B(bytes), Value::B(part)) => memchr::memmem::find(&bytes.0, &part.0).is_some(),
+                (Value::Strings(set), Value::S(element)) => set.contains(element),
+                (Value::Numbers(set), Value::N(element)) => set.contains(element),
+                (Value::Binaries(set), Value::B(element)) => set.contains(element),
+                (Value::L(list), element) => list.contains(element),
                 _ => false,
             },
         }

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use thalweg_types::StreamName;
 
-use crate::condition::Condition;
+use crate::condition::{Comparison, Condition};
 use crate::limits::{REQUEST_BYTES_MAX, TABLE_BYTES_MAX};
 use crate::members::{Members, violation};
 use crate::packed::{self, PackedItem};
@@ -199,6 +199,16 @@ impl Change {
 }
 
 impl Write {
+    /// Whether a condition has `CONTAINS` or `NOT_CONTAINS`, which a replica below feature level 4 cannot read.
+    pub fn uses_contains(&self) -> bool {
+        let writes = match &self.0 {
+            Command::Item(write, _) => std::slice::from_ref(write),
+            Command::Transaction { writes, .. } => writes.as_slice(),
+            _ => return false,
+        };
+        writes.iter().filter_map(|write| write.condition.as_ref()).any(|condition| condition.uses(Comparison::Contains))
+    }
+
     /// The bytes of an entry with these writes.
     pub fn encode_all(writes: &[Write]) -> Vec<u8> {
         crate::value::to_json(writes).into_bytes()

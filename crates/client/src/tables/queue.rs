@@ -82,6 +82,10 @@ impl WriteQueue {
                         .zip(response.answers)
                         .for_each(|(write, answer)| drop(write.answer.send(Ok(answer))));
                 }
+                // During an upgrade, the leader may refuse a call for one write that this version accepts.
+                Err(CallError::Refused(error)) if error.reason == Reason::InvalidArgument && batch.len() > 1 => {
+                    self.0.lock().put_back_singly(batch);
+                }
                 Err(error) => batch.into_iter().for_each(|write| drop(write.answer.send(Err(error.clone())))),
             }
             if others_wait {
@@ -92,6 +96,13 @@ impl WriteQueue {
 }
 
 impl State {
+    /// Gives each write of a refused call a call of its own, before all that wait.
+    fn put_back_singly(&mut self, batch: Vec<PendingWrite>) {
+        for write in batch.into_iter().rev() {
+            self.waiting.push_front(PendingWrite { may_share: false, ..write });
+        }
+    }
+
     /// The writes of the next call, without those whose callers have left. If there are none, the task must end.
     fn next_batch(&mut self) -> Vec<PendingWrite> {
         let (mut batch, mut bytes) = (Vec::<PendingWrite>::new(), 0);

@@ -1,6 +1,7 @@
 //! Reads the requests that write items.
 
-use super::{Change, Command, ItemWrite, Returned, old_style, table_name};
+use super::old_style::{self, either};
+use super::{Change, Command, ItemWrite, Returned, table_name};
 use crate::expression::Placeholders;
 use crate::limits::{REQUEST_BYTES_MAX, TRANSACTION_ITEMS_MAX};
 use crate::members::{Members, violation};
@@ -70,7 +71,8 @@ fn part(mut from: Members) -> Result<ItemWrite, Refusal> {
 fn write(kind: Kind, from: &mut Members) -> Result<ItemWrite, Refusal> {
     let table = table_name(from)?;
     let mut placeholders = Placeholders::read(from)?;
-    let condition = either(placeholders.condition(from, "ConditionExpression")?, old_style::expected(from)?)?;
+    let condition =
+        either(placeholders.condition(from, "ConditionExpression")?, old_style::condition(from, "Expected")?)?;
     let change = match kind {
         Kind::Put => Change::Put(from.required("Item")?),
         Kind::Delete => Change::Delete(from.required("Key")?),
@@ -84,11 +86,4 @@ fn write(kind: Kind, from: &mut Members) -> Result<ItemWrite, Refusal> {
     placeholders.finish()?;
     let shows_item = from.word("ReturnValuesOnConditionCheckFailure", &RETURNED[..2])? == Some(Returned::AllOld);
     Ok(ItemWrite { table, change, condition, shows_item })
-}
-
-fn either<T>(expression: Option<T>, old_style: Option<T>) -> Result<Option<T>, Refusal> {
-    if expression.is_some() && old_style.is_some() {
-        return Err(Refusal::invalid("Can not use both expression and non-expression parameters in the same request"));
-    }
-    Ok(expression.or(old_style))
 }

@@ -1,5 +1,6 @@
 //! Reads the requests that read items. Every read is consistent, whatever `ConsistentRead` says.
 
+use super::old_style::{self, either};
 use super::{Page, Question, table_name};
 use crate::condition::{Comparison, Condition, Operand};
 use crate::expression::Placeholders;
@@ -18,7 +19,7 @@ pub(super) fn get(from: &mut Members) -> Result<Question, Refusal> {
 
 pub(super) fn scan(from: &mut Members) -> Result<Question, Refusal> {
     let placeholders = Placeholders::read(from)?;
-    let page = page(from, placeholders)?;
+    let page = page(from, placeholders, "ScanFilter")?;
     match (from.within("Segment", 0, SEGMENTS_MAX)?, from.within("TotalSegments", 1, SEGMENTS_MAX)?) {
         (None, None) => Ok(Question::Scan { page, segment: 0, segments: 1 }),
         (Some(segment), Some(segments)) if segment < segments => Ok(Question::Scan { page, segment, segments }),
@@ -30,18 +31,19 @@ pub(super) fn query(from: &mut Members) -> Result<Question, Refusal> {
     let index = from.optional("IndexName")?.ok_or_else(|| Refusal::unsupported("A query without IndexName"))?;
     let mut placeholders = Placeholders::read(from)?;
     let Some(Condition::Compare(Operand::Name(attribute), Comparison::Eq, Operand::Value(Value::S(value)))) =
-        placeholders.condition(from, "KeyConditionExpression")?
+        either(placeholders.condition(from, "KeyConditionExpression")?, old_style::key_condition(from)?)?
     else {
         return Err(Refusal::unsupported("Another KeyConditionExpression than `attribute = :string`"));
     };
     if from.optional("ScanIndexForward")? == Some(false) {
         return Err(Refusal::unsupported("A query in descending order"));
     }
-    Ok(Question::Query { page: page(from, placeholders)?, index, attribute, value })
+    Ok(Question::Query { page: page(from, placeholders, "QueryFilter")?, index, attribute, value })
 }
 
-fn page(from: &mut Members, mut placeholders: Placeholders) -> Result<Page, Refusal> {
-    let (filter, projection) = (placeholders.condition(from, "FilterExpression")?, placeholders.projection(from)?);
+fn page(from: &mut Members, mut placeholders: Placeholders, old_filter: &str) -> Result<Page, Refusal> {
+    let filter = either(placeholders.condition(from, "FilterExpression")?, old_style::condition(from, old_filter)?)?;
+    let projection = placeholders.projection(from)?;
     placeholders.finish()?;
     from.optional::<bool>("ConsistentRead")?;
     let selections = [

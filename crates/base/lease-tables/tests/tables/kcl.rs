@@ -116,7 +116,11 @@ fn what_is_wrong_or_beyond_lease_tables_is_refused_by_name() {
         ("CreateTable", create("a@b", "k"), "Member must have 3 to 128 characters"),
         ("UpdateTable", json!({ "TableName": "app", "GlobalSecondaryIndexUpdates": [{ "Delete": {} }] }), "Delete is"),
         ("Query", json!({ "TableName": "app" }), "A query without IndexName is not supported"),
-        ("Scan", json!({ "TableName": "app", "ScanFilter": {} }), "The parameter ScanFilter is not supported"),
+        (
+            "Scan",
+            json!({ "TableName": "app", "AttributesToGet": [] }),
+            "The parameter AttributesToGet is not supported",
+        ),
         ("Scan", json!({ "TableName": "app", "Limit": 0 }), "Value at 'Limit' failed"),
         ("Scan", json!({ "TableName": "app", "Segment": 1, "TotalSegments": 1 }), "Segment must be the lower"),
         ("Scan", json!({ "TableName": 7 }), "SerializationException: TableName: expected a string"),
@@ -133,7 +137,7 @@ fn what_is_wrong_or_beyond_lease_tables_is_refused_by_name() {
             "part of the key",
         ),
         ("DeleteItem", about("0", &json!({ "Expected": { "a": { "Exists": true } } })), "Value must be provided"),
-        ("DeleteItem", about("0", &json!({ "Expected": { "a": { "ComparisonOperator": "LT" } } })), "LT is not"),
+        ("DeleteItem", about("0", &json!({ "Expected": { "a": { "ComparisonOperator": "XY" } } })), "XY is not"),
         ("DeleteItem", about("0", &json!({ "ReturnValues": "ALL_NEW" })), "use NONE, ALL_OLD"),
     ];
     let mut node = Node::with_app();

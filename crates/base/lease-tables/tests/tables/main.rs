@@ -4,6 +4,7 @@ mod expressions;
 mod hostile;
 mod kcl;
 mod limits;
+mod old_style;
 mod pages;
 mod stored;
 mod support;

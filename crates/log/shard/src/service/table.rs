@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use thalweg_catalog::FeatureLevel;
 use thalweg_lease_tables::limits::{REQUEST_BYTES_MAX, WRITES_PER_ENTRY_MAX};
-use thalweg_lease_tables::{Operation, Request as TableRequest};
+use thalweg_lease_tables::{Operation, Request as TableRequest, Write};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::table_service_server::{TableService, TableServiceServer};
 use thalweg_proto::v1::{
@@ -64,6 +65,9 @@ impl TableApi {
             (operation, _) => Err(invalid(format!("{} belongs to another method", operation.name()))),
         };
         let writes: Vec<_> = decoding(bytes, || request.calls.into_iter().map(write).collect::<Result<_, _>>())?;
+        if replica.node().feature_level() < FeatureLevel::MANAGED_JOBS && writes.iter().any(Write::uses_contains) {
+            return Err(invalid("CONTAINS and NOT_CONTAINS need feature level 4: finish the upgrade of all nodes"));
+        }
         let answers = replica.write_tables(writes).await.map_err(|error| self.check.append_error(&replica, error))?;
         Ok(WriteTablesResponse { answers })
     }
