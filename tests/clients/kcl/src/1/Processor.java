@@ -54,7 +54,9 @@ final class Processor implements IRecordProcessor {
             checkpointer.checkpoint();
         } catch (ShutdownException lost) {
             System.err.println("another worker has " + shard);
-        } catch (InvalidStateException failed) {
+        } catch (InvalidStateException | RuntimeException failed) {
+            // The log of this KCL leaves the exception out.
+            failed.printStackTrace();
             throw new IllegalStateException(failed);
         }
     }
