@@ -17,7 +17,7 @@ use crate::payload::{self, ANSWER_BYTES_MAX, error_text};
 /// Where the emulator takes calls, whatever the function's name is.
 const INVOKE_PATH: &str = "/2015-03-31/functions/function/invocations";
 /// Most bytes of an event, as in Lambda. The emulator cuts a larger one, and reports nothing.
-const EVENT_BYTES_MAX: usize = 6 * 1024 * 1024;
+pub const EVENT_BYTES_MAX: usize = 6 * 1024 * 1024;
 /// How long an address may take to show that a server is behind it.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -10,7 +10,8 @@ use bytes::Bytes;
 use thalweg_catalog::Secret;
 use thalweg_client::UserRecord;
 use thalweg_egress::{CallLimits, Caller, CallerError, Outgoing, Request, SentSecrets};
-use thalweg_lambda::{ADMISSION_WAIT, Dispatcher, emulator};
+use thalweg_lambda::emulator::{self, EVENT_BYTES_MAX};
+use thalweg_lambda::{ADMISSION_WAIT, Dispatcher};
 use thalweg_lanes::Answer;
 use thalweg_memory::Loan;
 use thalweg_types::Clock;
@@ -20,8 +21,6 @@ use crate::credentials::Credentials;
 use crate::definition::{Definition, Protocol};
 use crate::event::Origin;
 use crate::signature::Signer;
-
-const EVENT_BYTES_MAX: usize = 6 * 1024 * 1024;
 
 /// Why a node cannot call a receiver.
 #[derive(Debug, thiserror::Error)]
