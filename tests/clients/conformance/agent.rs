@@ -21,6 +21,11 @@ const PREPARE_TIMEOUT: Duration = Duration::from_secs(1200);
 /// An agent that runs longer after its input has ended hangs.
 const END_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The exit code of an agent whose handler crashes as told.
+const CRASH_CODE: i32 = 70;
+/// So begins a line that a handler prints.
+const PRINTED: char = '#';
+
 /// A language with a client library.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Language {
@@ -114,6 +119,9 @@ impl Agent {
         let events = tokio::spawn(async move {
             while let Some(line) = output.next_line().await? {
                 events_log.transcribe(&format!("process {number}: {line}"));
+                if line.starts_with(PRINTED) {
+                    continue;
+                }
                 let event = serde_json::from_str(&line).with_context(|| format!("no event: {line}"));
                 events_log.note(number, event)?;
             }
@@ -149,6 +157,13 @@ impl Agent {
         self.child.kill().await?;
         // The last line may be cut off.
         let _ = self.events.await?;
+        Ok(())
+    }
+
+    /// Waits until a handler has ended its process.
+    pub(crate) async fn crashed(&mut self) -> anyhow::Result<()> {
+        let status = self.child.wait().await?;
+        ensure!(status.code() == Some(CRASH_CODE), "the agent has ended with {status}");
         Ok(())
     }
 

@@ -129,6 +129,8 @@ struct Play<'s> {
     client: Client,
     stream: StreamName,
     agents: BTreeMap<String, Agent>,
+    /// By the name of the agent.
+    last_commands: BTreeMap<String, Command>,
     processes: usize,
     began: Instant,
     log: Arc<Log>,
@@ -147,6 +149,7 @@ impl<'s> Play<'s> {
             client,
             stream,
             agents: BTreeMap::new(),
+            last_commands: BTreeMap::new(),
             processes: 0,
             began: Instant::now(),
             log: Arc::default(),
@@ -169,6 +172,7 @@ impl<'s> Play<'s> {
     async fn try_take(&mut self, step: &Step) -> anyhow::Result<()> {
         match step {
             Step::Tell { agent, command } => self.tell(agent, command.clone().with_stream(self.stream.as_str())).await,
+            Step::Await(what) if what.event == "drained" => self.drain(what).await,
             Step::Await(what) => self.wait_for(what).await,
             Step::Fault(Fault::KillAgent { agent }) => self.agents.remove(agent).context("no such agent")?.kill().await,
             Step::Fault(Fault::PauseAgent { agent }) => self.agent(agent)?.signal(Signal::STOP),
@@ -193,14 +197,29 @@ impl<'s> Play<'s> {
         if let Command::Produce { id, keys, records, .. } = &command {
             self.produced.push(Produced { id: id.clone(), keys: *keys, records: *records, at: now() });
         }
+        self.last_commands.insert(agent.to_owned(), command.clone());
         self.agent(agent)?.send(&serde_json::to_value(&command)?).await
+    }
+
+    async fn drain(&mut self, what: &Await) -> anyhow::Result<()> {
+        let client = self.client.clone();
+        let stream = self.stream.clone();
+        let mut drained = std::pin::pin!(queue::drain(&client, stream.as_str(), what));
+        let Some(name) = &what.restarting else { return drained.await };
+        let command = self.last_commands.get(name).context("the agent has had no command")?.clone();
+        loop {
+            let agent = self.agent(name)?;
+            tokio::select! {
+                result = &mut drained => return result,
+                result = agent.crashed() => result?,
+            }
+            self.agents.remove(name);
+            self.tell(name, command.clone()).await?;
+        }
     }
 
     async fn wait_for(&self, what: &Await) -> anyhow::Result<()> {
         let id = &what.id;
-        if what.event == "drained" {
-            return queue::drain(&self.client, self.stream.as_str(), what.dead_letters).await;
-        }
         if what.event == "all_handled" {
             let all =
                 eventually("all records are handled", STEP_TIMEOUT, async || (self.log.missing() == 0).then_some(()));

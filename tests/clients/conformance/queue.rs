@@ -9,13 +9,17 @@ use thalweg_test_cluster::eventually;
 
 use crate::log::{Event, Noted};
 use crate::play::STEP_TIMEOUT;
+use crate::scenario::Await;
 use crate::verdict::{COMPLAINTS_MAX, failures};
 
 /// What agents give as the reason for a record that they do not finish.
 const REASON: &str = "as told";
+/// Data that begins so fails at each receive, while its worker goes on.
+const FAILING: [&str; 3] = ["fail", "hang", "cancel"];
 
-/// Waits until each record is acknowledged or a dead letter. So many dead letters must be there, and are removed.
-pub(crate) async fn drain(client: &Client, queue: &str, dead_letters: u64) -> anyhow::Result<()> {
+/// Waits until each record is acknowledged or a dead letter. The awaited dead letters must be there, and are removed.
+pub(crate) async fn drain(client: &Client, queue: &str, what: &Await) -> anyhow::Result<()> {
+    let reason = what.reason.as_deref().unwrap_or(REASON);
     let mut last = None;
     let drained = eventually("the queue is empty", STEP_TIMEOUT, async || {
         let described = client.queues().describe(queue).await.ok()?;
@@ -24,12 +28,18 @@ pub(crate) async fn drain(client: &Client, queue: &str, dead_letters: u64) -> an
         (counts.visible + counts.in_flight == 0 && !counts.has_more_visible).then_some(counts.visible_dead_letters)
     });
     let mut left = drained.await.with_context(|| format!("{last:?}"))?;
-    ensure!(left == dead_letters, "the queue has {left} dead letters");
+    ensure!(left == what.dead_letters, "the queue has {left} dead letters");
     let dead = client.queue(queue).dead_letters();
     while left > 0 {
         let letters = dead.receive(1, Duration::from_secs(20)).await?.records;
         let letter = letters.into_iter().next().context("a dead letter is counted and does not come")?;
-        ensure!(letter.reason.contains(REASON), "the reason of a dead letter is `{}`", letter.reason);
+        // A library that rejects a record gives its own reason.
+        let is_unanswered = letter.reason.is_empty() || letter.reason.starts_with("no answer");
+        ensure!(
+            is_unanswered == what.restarting.is_some() && letter.reason.contains(reason),
+            "the reason of a dead letter is `{}`",
+            letter.reason
+        );
         dead.ack(vec![letter.receipt]).await?;
         left -= 1;
     }
@@ -48,7 +58,7 @@ pub(crate) fn judge(events: &[Noted], receives_max: u32, may_repeat: bool) -> Ve
         let Event::Written { id, n, shard, sequence_number } = &noted.event else { return None };
         let data = format!("{id} {n}");
         let counts = counts.get(&(*shard, sequence_number.as_str(), data.as_str())).cloned().unwrap_or_default();
-        let due = if id.starts_with("fail") { receives_max as usize } else { 1 };
+        let due = if FAILING.iter().any(|kind| id.starts_with(*kind)) { receives_max as usize } else { 1 };
         let has_number = if may_repeat { !counts.is_empty() } else { counts.len() == due };
         let are_distinct = counts.iter().collect::<HashSet<_>>().len() == counts.len() && !counts.contains(&0);
         (!has_number || !are_distinct).then(|| format!("`{data}` was handled with the receive counts {counts:?}"))

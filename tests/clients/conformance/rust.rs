@@ -18,6 +18,8 @@ use tokio::task::JoinSet;
 
 /// Longer than a busy machine needs for anything.
 const TIMEOUT: Duration = Duration::from_secs(60);
+const QUEUE_HANDLERS: usize = 16;
+const CRASH_CODE: i32 = 70;
 
 #[derive(Deserialize)]
 #[serde(tag = "do", rename_all = "snake_case")]
@@ -53,6 +55,7 @@ struct Work {
 struct Queue {
     visibility_ms: u64,
     max_receives: u32,
+    time_limit_ms: u64,
 }
 
 #[derive(Clone, Copy, Deserialize)]
@@ -204,7 +207,7 @@ async fn work(client: &Client, id: &str, what: Work, running: watch::Receiver<()
 async fn handle_queue(
     client: &Client,
     what: &Work,
-    Queue { visibility_ms, max_receives }: Queue,
+    Queue { visibility_ms, max_receives, time_limit_ms }: Queue,
     handling: Handling,
     mut running: watch::Receiver<()>,
 ) -> Result<(), Failure> {
@@ -215,6 +218,7 @@ async fn handle_queue(
         let handling = &handling;
         async move {
             handling.tell(&record, 0, receive_count);
+            misbehave(&record.data).await;
             tokio::time::sleep(handling.time).await;
             match &record.data {
                 data if data.starts_with(b"fail") => Err(Unhandled::Failed("as told")),
@@ -223,8 +227,24 @@ async fn handle_queue(
             }
         }
     };
-    let at_once = if matches!(what.form, Form::Loop) { 1 } else { 8 };
-    Ok(client.queue(what.stream.as_str()).run(at_once, stop, handle).await?)
+    let at_once = if matches!(what.form, Form::Loop) { 1 } else { QUEUE_HANDLERS };
+    let mut queue = client.queue(what.stream.as_str());
+    if time_limit_ms > 0 {
+        queue = queue.time_limit(Duration::from_millis(time_limit_ms));
+    }
+    Ok(queue.run(at_once, stop, handle).await?)
+}
+
+/// Does what the beginning of the data asks for.
+#[expect(clippy::disallowed_methods, reason = "a crash runs no destructor")]
+async fn misbehave(data: &[u8]) {
+    match data.split(|byte| *byte == b' ').next().unwrap_or_default() {
+        b"print" => println!("# as told"),
+        b"crash" => std::process::exit(CRASH_CODE),
+        b"hang" => std::future::pending::<()>().await,
+        b"cancel" => panic!("as told"),
+        _ => {}
+    }
 }
 
 /// Handles one batch after the other.

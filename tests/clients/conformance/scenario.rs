@@ -101,6 +101,9 @@ pub(crate) enum Command {
 pub(crate) struct QueueSettings {
     visibility_ms: u64,
     pub(crate) max_receives: u32,
+    /// Of the worker; 0 for none.
+    #[serde(default)]
+    time_limit_ms: u64,
 }
 
 /// How a worker gives its records to the program. Each library has all of these forms.
@@ -153,13 +156,15 @@ pub(crate) struct Await {
     pub(crate) id: String,
     /// How many more of them than before this step; absent for at least one since the beginning.
     pub(crate) more: Option<usize>,
-    /// What the `error` must have as `reason`.
+    /// What the `error` must have as `reason`, or what that of each dead letter of `drained` must contain.
     pub(crate) reason: Option<String>,
     /// What its message must contain.
     pub(crate) message: Option<String>,
     /// How many new dead letters `drained` must find.
     #[serde(default)]
     pub(crate) dead_letters: u64,
+    /// An agent that `drained` starts again with its last command whenever it ends, as a supervisor does.
+    pub(crate) restarting: Option<String>,
 }
 
 /// A fault, or a change of the stream, that agents must get over.
@@ -210,7 +215,11 @@ impl Scenario {
 
     /// Whether records may be delivered more than once.
     pub(crate) fn has_faults(&self) -> bool {
-        self.steps.iter().any(|step| matches!(step, Step::Fault(fault) if !matches!(fault, Fault::Reshard { .. })))
+        self.steps.iter().any(|step| match step {
+            Step::Fault(fault) => !matches!(fault, Fault::Reshard { .. }),
+            Step::Await(what) => what.restarting.is_some(),
+            Step::Tell { .. } => false,
+        })
     }
 
     /// The settings of its queue, if its workers have one.
