@@ -16,6 +16,7 @@
 pub(crate) mod change;
 pub(crate) mod codec;
 pub(crate) mod count;
+pub(crate) mod offers;
 pub(crate) mod rules;
 pub(crate) mod saved;
 pub(crate) mod state;

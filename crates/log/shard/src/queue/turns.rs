@@ -23,6 +23,7 @@ use tokio::sync::{mpsc, oneshot};
 use self::plan::{Plan, Windows};
 use super::change::{Opening, QueueChange};
 use super::count::Scan;
+use super::offers::Offers;
 use super::rules::{ReceiptError, Verdict};
 use super::state::OpenRecord;
 use super::{KnownQueues, Place, QueueSpec};
@@ -42,6 +43,7 @@ const WAITING_MAX: usize = 4_096;
 #[derive(Default)]
 pub(crate) struct QueueKeeper {
     tasks: Mutex<BTreeMap<u64, mpsc::Sender<Call>>>,
+    pub(crate) offers: Mutex<Offers>,
     pub(super) scans: tokio::sync::Mutex<BTreeMap<u64, Scan>>,
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use parking_lot::MutexGuard;
 use thalweg_catalog::{ReplicaSpec, VISIBILITY_MS_MAX};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::receipt::{RECEIPTS_MAX, Receipt};
@@ -12,6 +13,7 @@ use thalweg_proto::v1::queue_shard_service_server::{QueueShardService, QueueShar
 use thalweg_proto::v1::settle_request::What;
 use thalweg_proto::v1::{self, ReceiptFailure};
 use thalweg_types::UnixMillis;
+use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use super::cursor::number;
@@ -19,6 +21,7 @@ use super::{Directory, LeaderCheck, MESSAGE_BYTES_MAX};
 use crate::cursor::lag::CursorStart;
 use crate::host::ShardHost;
 use crate::queue::count::Count;
+use crate::queue::offers::Offers;
 use crate::queue::rules::{ANY_DELIVERY, ReceiptError, Verdict};
 use crate::queue::turns::{Delivery, QueueError, Take};
 use crate::queue::{KnownQueues, Place, QueueSpec};
@@ -53,20 +56,33 @@ impl Led {
         v1::ShardSupply { shard: self.replica.spec().shard.0, visible: supply.visible as u32, full: supply.is_full }
     }
 
-    /// Returns when records are visible, or the replica does not lead, or `was_full` is wrong.
+    fn offers(&self) -> MutexGuard<'_, Offers> {
+        self.replica.queue_keeper().offers.lock()
+    }
+
+    /// The supply for a node that watches, without records that are offered to another one.
+    async fn offer(&self, dead_letters: bool) -> v1::ShardSupply {
+        let supply = self.supply(dead_letters).await;
+        let is_told =
+            dead_letters || supply.visible == 0 || self.offers().try_begin(self.spec.generation, Instant::now());
+        if is_told { supply } else { v1::ShardSupply { visible: 0, ..supply } }
+    }
+
+    /// Returns when records can be offered, or the replica does not lead, or `was_full` is wrong.
     async fn news(&self, dead_letters: bool, was_full: bool) {
         let (mut events, mut status) = (self.replica.reader_events(), self.replica.status_changes());
         loop {
             events.ignore_past();
             let supply = self.replica.queue_supply(&self.spec, dead_letters).await;
-            if supply.visible > 0 || supply.is_full != was_full || self.replica.is_removed() {
+            let offered = self.offers().time_left(self.spec.generation, Instant::now()).filter(|_| !dead_letters);
+            if (supply.visible > 0 && offered.is_none()) || supply.is_full != was_full || self.replica.is_removed() {
                 return;
             }
             let now = self.replica.node().clock.now();
             let hidden = supply.next_visible_at.map(|at| Duration::from_millis(at.0.saturating_sub(now.0)));
             tokio::select! {
                 () = events.next() => {}
-                () = tokio::time::sleep(hidden.unwrap_or(WATCH_MAX).min(WATCH_MAX)) => {}
+                () = tokio::time::sleep(offered.or(hidden).unwrap_or(WATCH_MAX).min(WATCH_MAX)) => {}
                 () = async { drop(status.wait_for(|status| !status.leading).await) } => return,
             }
         }
@@ -104,9 +120,15 @@ impl QueueShardApi {
         let (limit, dead_letters) = ((request.limit as usize).clamp(1, RECEIPTS_MAX), request.dead_letters);
         let take = Take { limit, hidden_ms: request.visibility_ms.min(VISIBILITY_MS_MAX), dead_letters };
         let taken = led.replica.take(led.spec.clone(), take).await.map_err(|error| self.error(&led.replica, error))?;
+        let supply = led.supply(dead_letters).await;
+        // The node keeps the offer while one receive at a time has room for all records.
+        match !dead_letters && taken.len() < limit && (1..=limit).contains(&(supply.visible as usize)) {
+            true => led.offers().renew(led.spec.generation, Instant::now()),
+            false => led.offers().end(led.spec.generation),
+        }
         let shard = led.replica.spec();
         let records = taken.into_iter().map(|delivery| to_message(delivery, led.spec.generation, &shard)).collect();
-        Ok(v1::TakeResponse { records, supply: Some(led.supply(dead_letters).await) })
+        Ok(v1::TakeResponse { records, supply: Some(supply) })
     }
 
     async fn settle_records(&self, request: v1::SettleRequest) -> Result<v1::ReceiptsResponse, WireError> {
@@ -181,7 +203,7 @@ impl QueueShardApi {
             }
         }
         let still_led = led.iter().filter(|led| led.replica.status().leading && !led.replica.is_removed());
-        let supplies: Vec<_> = still_led.map(|led| led.supply(dead_letters)).collect();
+        let supplies: Vec<_> = still_led.map(|led| led.offer(dead_letters)).collect();
         Ok(v1::WatchQueueResponse { supplies: futures::future::join_all(supplies).await })
     }
 }
