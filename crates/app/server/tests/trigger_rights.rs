@@ -34,10 +34,13 @@ async fn a_key_sets_up_a_trigger_only_if_it_may_read_the_stream_and_write_the_de
         let key = operator.cluster().create_access_key(NewAccessKey { allowed, ..Default::default() }).await.unwrap();
         connect(Some(Credentials::new(key.id, key.secret))).triggers()
     };
-    // The stream stays empty, so no call is made.
+    // It answers no call.
     let function = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let plain =
-        TriggerSettings { function: format!("http://{}", function.local_addr().unwrap()), ..Default::default() };
+    let plain = TriggerSettings {
+        function: format!("http://{}", function.local_addr().unwrap()),
+        timeout_ms: Some(100),
+        ..Default::default()
+    };
     let (with_letters, start) =
         (TriggerSettings { dead_letters: dead.to_string(), ..plain.clone() }, GroupStart::TrimHorizon);
 
@@ -53,6 +56,9 @@ async fn a_key_sets_up_a_trigger_only_if_it_may_read_the_stream_and_write_the_de
     };
     tokio::time::timeout(Duration::from_secs(120), created).await.expect("the feature level rises");
 
+    let back = TriggerSettings { dead_letters: orders.to_string(), ..plain.clone() };
+    assert!(writer.create("back", &dead, back, "", start).await.unwrap_err().to_string().contains("without end"));
+
     let reader = with_key(&["*Trigger", "Get*"]).await;
     assert_denied(reader.create("mine", &orders, with_letters.clone(), "", start).await, "does not allow PutRecords");
     assert_denied(reader.update("mail", with_letters, 0).await, "does not allow PutRecords");
@@ -61,6 +67,13 @@ async fn a_key_sets_up_a_trigger_only_if_it_may_read_the_stream_and_write_the_de
     let blind = with_key(&["*Trigger"]).await;
     assert_denied(blind.create("mine", &orders, plain.clone(), "", start).await, "does not allow GetShardIterator");
     assert_denied(blind.update("mail", plain.clone(), 0).await, "does not allow GetShardIterator");
+    operator.append(&orders, vec![thalweg_client::Record::new("k", "private")]).await.unwrap();
+    for (key, shown) in [(&reader, "has not answered"), (&blind, "a key that may read the stream sees why")] {
+        let fails = async {
+            while !key.describe("mail").await.unwrap().nodes.iter().any(|node| node.problem.contains(shown)) {}
+        };
+        tokio::time::timeout(Duration::from_secs(120), fails).await.expect(shown);
+    }
     assert!(blind.pause("mail", true).await.unwrap().paused, "that sends no record elsewhere");
 
     let other = with_key(&["Get*", "PutRecords"]).await;

@@ -11,6 +11,9 @@ use thalweg_types::StreamId;
 
 use crate::errors::{Reason, WireError};
 
+/// Stands for the problem of a job, which may quote a record, if the caller may not read its stream.
+pub const PROBLEM_HIDDEN: &str = "its last attempt has failed; a key that may read the stream sees why";
+
 /// What a message does with the records of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordUse<'a> {

@@ -127,9 +127,9 @@ impl DeliveryApi {
         Ok(to_message(&found))
     }
 
-    async fn describe(&self, name: &str) -> Result<DescribeDeliveryResponse, WireError> {
+    async fn describe(&self, name: &str, permit: &CallerPermit) -> Result<DescribeDeliveryResponse, WireError> {
         let found = self.jobs.find(name).await?;
-        let described = self.jobs.describe(&found).await?;
+        let described = self.jobs.describe(&found, permit).await?;
         let node = |member: GroupMember| DeliveryNode {
             name: member.name,
             address: member.node_address,
@@ -237,7 +237,7 @@ impl DeliveryService for DeliveryApi {
     }
 
     async fn describe_delivery(&self, request: Request<DescribeDeliveryRequest>) -> Answer<DescribeDeliveryResponse> {
-        Ok(Response::new(self.describe(&request.into_inner().name).await?))
+        Ok(Response::new(self.describe(&request.get_ref().name, &CallerPermit::of(&request)).await?))
     }
 
     async fn list_deliveries(&self, request: Request<ListDeliveriesRequest>) -> Answer<ListDeliveriesResponse> {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use thalweg_catalog::JOBS_HELD;
 use thalweg_client::readers::LATE_AFTER_MS;
 use thalweg_input::duration;
+use thalweg_proto::permit::PROBLEM_HIDDEN;
 use thalweg_proto::v1::{ReaderCondition, ReaderHealth, ReaderKind, ReaderState};
 use thalweg_types::{ReaderCounts, ReaderError, Tally, UnixMillis, visible};
 
@@ -94,6 +95,7 @@ impl Observation {
     /// For a caller that may not read the stream: an error may quote a record.
     pub(crate) fn without_error_text(mut self) -> Observation {
         self.counts.error = self.counts.error.map(|error| ReaderError::new("", error.at()));
+        self.problem = self.problem.map(|_| PROBLEM_HIDDEN.to_owned());
         self
     }
 

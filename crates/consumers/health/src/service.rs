@@ -52,7 +52,7 @@ impl Selection {
             ReaderKind::Delivery => &["ListDeliveries", "DescribeDelivery"],
             ReaderKind::Trigger => &["ListTriggers", "DescribeTrigger"],
             ReaderKind::Queue => &["ListQueues", "DescribeQueue"],
-            ReaderKind::Schedule | ReaderKind::Unspecified => &["Administer"],
+            ReaderKind::Schedule | ReaderKind::Unspecified => &["AdministerCluster"],
         };
         [ReaderKind::Unspecified, kind].contains(&self.request.kind())
             && actions.iter().any(|action| self.permit.covers(Shown::Action(action, stream.map(|stream| stream.id))))

@@ -13,7 +13,7 @@ use thalweg_node_handles::{ChangeCatalog, NodeHandles, catalog_with};
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_proto::origin::{Origin, is_access_key};
-use thalweg_proto::permit::{CallerPermit, Shown};
+use thalweg_proto::permit::{CallerPermit, PROBLEM_HIDDEN, Shown};
 use thalweg_proto::v1::DescribeGroupResponse;
 use thalweg_types::{ReaderCounts, StreamName, visible};
 use tokio::sync::watch;
@@ -167,8 +167,14 @@ impl JobAdmin {
     }
 
     /// The nodes that work on a job, and its position in each shard.
-    pub async fn describe(&self, found: &FoundJob) -> Result<DescribeGroupResponse, WireError> {
-        self.groups.describe_image(&found.stream.name, &found.group.name).await
+    pub async fn describe(&self, found: &FoundJob, permit: &CallerPermit) -> Result<DescribeGroupResponse, WireError> {
+        let mut described = self.groups.describe_image(&found.stream.name, &found.group.name).await?;
+        if !permit.covers(Shown::Action("GetRecords", Some(found.stream.id))) {
+            for member in described.members.iter_mut().filter(|member| !member.problem.is_empty()) {
+                member.problem = PROBLEM_HIDDEN.to_owned();
+            }
+        }
+        Ok(described)
     }
 
     /// Adds to the counts of a job what was done outside its shards.

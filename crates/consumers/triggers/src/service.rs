@@ -3,10 +3,11 @@
 //! Holds: the nodes read and write with their own rights, so a caller that gives settings must itself be allowed to read
 //! the stream and to write the dead-letter stream. No answer contains a secret.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::sync::Arc;
 
-use thalweg_catalog::{FeatureLevel, JOBS_HELD, Job, JobChange, JobKind, Secret, Stream};
+use thalweg_catalog::{Catalog, FeatureLevel, JOBS_HELD, Job, JobChange, JobKind, Secret, Stream};
 use thalweg_client::UserRecord;
 use thalweg_consumer_groups::Parts;
 use thalweg_egress::origin;
@@ -17,8 +18,8 @@ use thalweg_proto::permit::{CallerPermit, RecordUse};
 use thalweg_proto::v1::trigger_service_server::{TriggerService, TriggerServiceServer};
 use thalweg_proto::v1::*;
 use thalweg_proto::wire;
-use thalweg_types::ShardId;
 use thalweg_types::secrets::{masked_address, unmasked_address};
+use thalweg_types::{ShardId, StreamName};
 use tonic::{Request, Response, Status};
 
 use crate::credentials::{Credentials, CredentialsChange};
@@ -92,6 +93,11 @@ impl TriggerApi {
         }
         if let Some(letters) = &definition.dead_letters {
             permit.check(self.jobs.stream(letters).await?.id, RecordUse::Append)?;
+            if leads_to(&self.parts.node.catalog.borrow(), letters, &stream.name) {
+                return Err(invalid(format!(
+                    "other triggers would bring dead letters in `{letters}` back here, without end: give them another stream"
+                )));
+            }
         }
         Ok(definition)
     }
@@ -174,6 +180,19 @@ impl TriggerApi {
     }
 }
 
+/// Whether a record of the stream `from` can reach `to` as a dead letter, by any number of triggers.
+fn leads_to(catalog: &Catalog, from: &StreamName, to: &StreamName) -> bool {
+    let mut reached = BTreeSet::new();
+    let mut next = vec![from.clone()];
+    while let Some(stream) = next.pop() {
+        let groups = catalog.stream(&stream).into_iter().flat_map(|stream| stream.groups.values());
+        let triggers = groups.filter_map(|group| group.job.as_deref()).filter(|job| job.kind == JobKind::Trigger);
+        let letters = triggers.filter_map(|job| serde_json::from_str::<Definition>(&job.definition).ok()?.dead_letters);
+        next.extend(letters.filter(|letters| reached.insert(letters.clone())));
+    }
+    reached.contains(to)
+}
+
 fn invalid(error: impl Display) -> WireError {
     WireError::new(Reason::InvalidArgument, error.to_string())
 }
@@ -222,8 +241,9 @@ impl TriggerService for TriggerApi {
     }
 
     async fn describe_trigger(&self, request: Request<DescribeTriggerRequest>) -> Answer<DescribeTriggerResponse> {
-        let found = self.jobs.find(&request.into_inner().name).await?;
-        let DescribeGroupResponse { members, shards, .. } = self.jobs.describe(&found).await?;
+        let found = self.jobs.find(&request.get_ref().name).await?;
+        let DescribeGroupResponse { members, shards, .. } =
+            self.jobs.describe(&found, &CallerPermit::of(&request)).await?;
         Ok(Response::new(DescribeTriggerResponse { trigger: Some(to_message(&found)), nodes: members, shards }))
     }
 

@@ -12,6 +12,7 @@ use thalweg_catalog::JobKind;
 use thalweg_client::triggers::{Trigger, TriggerDescription, Triggers};
 use thalweg_client::{CallError, Refusal, wire};
 use thalweg_proto::grant::Granted;
+use thalweg_proto::permit::PROBLEM_HIDDEN;
 use thalweg_proto::v1::CreateTriggerRequest;
 use thalweg_types::StreamName;
 
@@ -54,9 +55,9 @@ fn state(trigger: &Trigger) -> &'static str {
     if trigger.paused { "Disabled" } else { "Enabled" }
 }
 
-fn result(described: &TriggerDescription) -> String {
+fn result(described: &TriggerDescription, may_read: bool) -> String {
     match described.nodes.iter().find(|node| !node.problem.is_empty()) {
-        Some(node) => format!("PROBLEM: {}", node.problem),
+        Some(node) => format!("PROBLEM: {}", if may_read { &node.problem } else { PROBLEM_HIDDEN }),
         None if described.shards.iter().any(|shard| !shard.position.is_empty()) => "OK".to_owned(),
         None => "No records processed".to_owned(),
     }
@@ -162,7 +163,8 @@ impl<'a> Mappings<'a> {
         let stream = stream_now().ok_or_else(not_found)?;
         self.permit(&[&[action]], &stream)?;
         let described = self.triggers.describe(uuid).await.map_err(|error| self.failed(&error))?;
-        let (result, trigger) = (result(&described), described.trigger.unwrap_or_default());
+        let result = result(&described, self.permit(&[&["GetRecords"]], &stream).is_ok());
+        let trigger = described.trigger.unwrap_or_default();
         Ok(Found { stream, mapping: Mapping::of(&trigger).ok_or_else(not_found)?, trigger, result })
     }
 
