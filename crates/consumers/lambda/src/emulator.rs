@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use reqwest::Url;
-use serde_json::Value;
 use thalweg_client::functions::Outcome;
 use thalweg_egress::{Api, CallLimits, CallOutcome, Caller, Meaning, NoReply, Outgoing, Reply, Request, SentSecrets};
 
@@ -40,10 +39,9 @@ pub fn request(event: Bytes) -> Request {
 
 /// Whether the function has thrown or timed out. The emulator answers 200 then, without Lambda's header.
 pub fn has_failed(reply: &Reply) -> bool {
-    let is_thrown = |body: Value| body.get("errorMessage").is_some() && body.get("errorType").is_some();
     reply.headers.contains_key("x-amz-function-error")
         || reply.body.starts_with(b"Task timed out")
-        || serde_json::from_slice(&reply.body).is_ok_and(is_thrown)
+        || payload::Thrown::of(&reply.body).is_some()
 }
 
 /// One address.

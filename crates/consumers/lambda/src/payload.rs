@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use serde_json::{Value, json};
+use serde::Deserialize;
+use serde_json::json;
+use serde_json::value::RawValue;
 use thalweg_input::duration;
 use thalweg_types::visible;
 
@@ -15,6 +17,23 @@ pub(crate) const ANSWER_BYTES_MAX: usize = 6 * 1024 * 1024;
 pub(crate) const ERROR_BYTES_MAX: usize = 64 * 1024;
 /// Most characters of an error that operators see.
 const SHOWN_CHARS_MAX: usize = 300;
+
+/// The members that make an answer an error. The rest is passed over: as a value, it could take a hundred times its size.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Thrown<'a> {
+    #[serde(borrow)]
+    error_type: &'a RawValue,
+    #[serde(borrow)]
+    error_message: &'a RawValue,
+}
+
+impl Thrown<'_> {
+    pub(crate) fn of(payload: &[u8]) -> Option<Thrown<'_>> {
+        // A struct is also read from a list.
+        serde_json::from_slice(payload).ok().filter(|_| payload.trim_ascii_start().starts_with(b"{"))
+    }
+}
 
 /// An error as runtimes report them.
 pub(crate) fn error(kind: &str, message: &str) -> Bytes {
@@ -36,9 +55,9 @@ pub(crate) fn runtime_ended(how: &str) -> Bytes {
 
 /// The error of a function in one short line.
 pub fn error_text(payload: &[u8]) -> String {
-    let error: Value = serde_json::from_slice(payload).unwrap_or_default();
-    let text = match (error["errorType"].as_str(), error["errorMessage"].as_str()) {
-        (Some(kind), Some(message)) => format!("{kind}: {message}"),
+    let text = |member: &RawValue| serde_json::from_str::<String>(member.get()).ok();
+    let text = match Thrown::of(payload).and_then(|error| text(error.error_type).zip(text(error.error_message))) {
+        Some((kind, message)) => format!("{kind}: {message}"),
         _ => String::from_utf8_lossy(&payload[..payload.len().min(4 * SHOWN_CHARS_MAX)]).into_owned(),
     };
     match text.trim() {

@@ -6,10 +6,11 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use serde_json::Value;
+use serde::Deserialize;
 use thalweg_client::UserRecord;
 use thalweg_client::functions::Outcome;
 use thalweg_egress::{Api, CallOutcome, Meaning, NoReply, Reply};
+use thalweg_formats::Json;
 use thalweg_input::duration;
 use thalweg_lambda::{emulator, error_text};
 use thalweg_lanes::Answer;
@@ -19,6 +20,14 @@ use crate::event::record_id;
 
 /// Most bytes of a response that are read. Enough to name each record of the largest batch.
 pub(crate) const BODY_BYTES_MAX: usize = 1024 * 1024;
+
+/// The rest of an answer is passed over: as a value, it could take a hundred times its size.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Body<'a> {
+    #[serde(borrow)]
+    batch_item_failures: Option<Json<'a>>,
+}
 
 /// What the result of an HTTP call means for its records.
 pub(crate) fn meaning_of_call(protocol: Protocol, result: &Result<Reply, NoReply>, records: &[&UserRecord]) -> Answer {
@@ -62,12 +71,13 @@ fn meaning_of_body(protocol: Protocol, reply: &Reply, records: &[&UserRecord]) -
 }
 
 fn meaning_of_items(reply: &Reply, records: &[&UserRecord]) -> Answer {
-    let body: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
-    let first = match &body["batchItemFailures"] {
-        Value::Null => return Answer::Done,
-        Value::Array(items) if items.is_empty() => return Answer::Done,
-        Value::Array(items) => first_named(items, records),
-        _ => None,
+    let items = serde_json::from_slice::<Body<'_>>(&reply.body)
+        .ok()
+        .filter(|_| reply.body.trim_ascii_start().starts_with(b"{"));
+    let Some(items) = items.and_then(|body| body.batch_item_failures) else { return Answer::Done };
+    let first = match (items.as_written().len() <= BODY_BYTES_MAX).then(|| items.elements()).flatten() {
+        Some(items) if items.is_empty() => return Answer::Done,
+        items => items.and_then(|items| first_named(&items, records)),
     };
     match first {
         Some(index) => Answer::FailedAt(index, "the receiver names the record in `batchItemFailures`".to_owned()),
@@ -85,13 +95,13 @@ pub(crate) fn meaning_of_outcome(outcome: Outcome, records: &[&UserRecord]) -> A
 }
 
 /// The index of the first record that the items name; `None` if one of them names no record.
-fn first_named(items: &[Value], records: &[&UserRecord]) -> Option<usize> {
+fn first_named(items: &[Json<'_>], records: &[&UserRecord]) -> Option<usize> {
     // In reverse, so that a sequence number names the first of the records that share it.
     let names = records.iter().enumerate().rev();
     let names =
         names.flat_map(|(index, record)| [(record_id(record), index), (record.sequence_number.to_string(), index)]);
     let names: HashMap<String, usize> = names.collect();
-    items.iter().try_fold(usize::MAX, |first, item| Some(first.min(*names.get(item["itemIdentifier"].as_str()?)?)))
+    items.iter().try_fold(usize::MAX, |first, item| Some(first.min(*names.get(&*item.get("itemIdentifier")?.text()?)?)))
 }
 
 #[cfg(test)]
@@ -119,6 +129,7 @@ mod tests {
             ("", "done"),
             ("null", "done"),
             ("ok", "done"),
+            ("[1]", "done"),
             (r#"{"batchItemFailures":null}"#, "done"),
             (r#"{"batchItemFailures":[]}"#, "done"),
             (r#"{"batchItemFailures":[{"itemIdentifier":"THIRD"},{"itemIdentifier":"SECOND"}]}"#, "from the second"),

@@ -79,15 +79,19 @@ impl Source {
 pub(super) fn verdicts(answer: &[u8], records: &[&UserRecord], attempts: u32) -> Vec<Verdict> {
     let answer: BTreeMap<String, Json<'_>> = serde_json::from_slice(answer).unwrap_or_default();
     let all = answer.get("records").and_then(|records| records.elements()).unwrap_or_default();
-    let mut by_id: HashMap<_, Vec<_>> = HashMap::new();
+    // Only what concerns these records is kept: as values, a long list could take a hundred times its size.
+    let mut by_id: HashMap<_, Vec<_>> = records.iter().map(|record| (record_id(record), Vec::new())).collect();
     for returned in all.into_iter().filter_map(Json::members) {
-        by_id.entry(text(&returned, "recordId").unwrap_or_default()).or_default().push(returned);
+        let id = text(&returned, "recordId").unwrap_or_default();
+        if let Some(known) = by_id.get_mut(&*id).filter(|known| known.len() < 2) {
+            known.push(returned);
+        }
     }
     let verdict = |record: &&UserRecord| {
         let judged = match by_id.get(&*record_id(record)).map(Vec::as_slice) {
             Some([returned]) => verdict(returned),
-            Some(_) => Err((Cause::DuplicatedRecordId, "the answer has the `recordId` more than once")),
-            None => Err((Cause::MissingRecordId, "the answer has no member of `records` with this `recordId`")),
+            Some([_, ..]) => Err((Cause::DuplicatedRecordId, "the answer has the `recordId` more than once")),
+            _ => Err((Cause::MissingRecordId, "the answer has no member of `records` with this `recordId`")),
         };
         judged.unwrap_or_else(|(cause, message)| Verdict::Failed { cause, message: message.to_owned(), attempts })
     };
