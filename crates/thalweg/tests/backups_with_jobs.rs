@@ -138,6 +138,14 @@ async fn a_backup_has_no_secret_and_a_restore_names_all_jobs_and_what_they_lack(
     }
     typed(&new, &format!("trigger change mail --url {hook} --new-secret"));
     new.ok(&["trigger", "resume", "mail"]);
+    typed(
+        &new,
+        &format!(
+            "deliver create late --stream orders --to http://{host}/in --errors file:///e --place minio --from latest"
+        ),
+    );
+    deliveries.pause("late", true).await.unwrap();
+    assert!(deliveries.pause("late", false).await.unwrap_err().to_string().contains("its place `minio`"));
 
     let copy = new.run(&["backup", "restore", place, "--stream", "orders", "--as", "copy", "--with-jobs"]);
     assert!(copy.status.code() == Some(4) && text(&copy.stderr).contains("3 jobs are not restored"), "{copy:?}");

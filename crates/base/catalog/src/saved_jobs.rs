@@ -142,6 +142,11 @@ impl JobResource {
         matches!(self, JobResource::Place { had_secret: true, .. } | JobResource::Function { had_secret: true, .. })
     }
 
+    /// Whether an earlier restore has left out a secret that was not set since.
+    pub fn lacks_secret(&self) -> bool {
+        matches!(self, JobResource::Place { place, .. } if place.lacks_secret)
+    }
+
     /// Its address, if that is masked.
     pub fn masked_address(&self) -> Option<&str> {
         let address = match self {
@@ -155,7 +160,8 @@ impl JobResource {
     /// The operation that restores it; `None` if the catalog has one of its name.
     pub fn restored_in(self, catalog: &Catalog) -> Option<CatalogOperation> {
         match self {
-            JobResource::Place { place, .. } if catalog.place(&place.name).is_none() => {
+            JobResource::Place { mut place, had_secret } if catalog.place(&place.name).is_none() => {
+                place.lacks_secret |= had_secret;
                 Some(CatalogOperation::PutPlace { place: Box::new(place) })
             }
             JobResource::Function { function, .. } if catalog.function(&function.name).is_none() => {
@@ -215,7 +221,12 @@ impl Catalog {
             Some(format!("the address {} of its {} `{}`", used.masked_address()?, used.noun(), used.name()))
         };
         let own = job.masked_address().map(|address| format!("its address {address}"));
-        let masked = own.or_else(|| job.uses(&resources).find_map(of_resource))?;
+        let Some(masked) = own.or_else(|| job.uses(&resources).find_map(of_resource)) else {
+            let place = job.uses(&resources).find(|used| used.lacks_secret())?.name();
+            return Some(format!(
+                "its place `{place}` is from a backup, which has no secrets: put it again, and then resume"
+            ));
+        };
         Some(format!("{masked} is from a backup, which has no secrets: set the whole address again, and then resume"))
     }
 }

@@ -69,7 +69,7 @@ impl Health {
             let needs_counts = seen.kind == ReaderKind::Delivery || settings.dead_letters.is_some();
             seen.unknown = unknown.clone().or_else(|| (needs_counts && !has_counts).then(|| NOT_COUNTED.to_owned()));
             if let Some(letters) = settings.dead_letters
-                && self.letters_wait(catalog, &letters, seen.counts.dead).await
+                && self.letters_wait(catalog, &letters, &seen).await
             {
                 seen.dead_letters_command = Some(format!("thalweg dead-letters ls {letters}"));
             }
@@ -78,14 +78,16 @@ impl Health {
         all
     }
 
-    /// Whether some of the letters that a trigger has `written` have neither expired nor been put back.
-    async fn letters_wait(&self, catalog: &Catalog, letters: &StreamName, written: Tally) -> bool {
+    /// Whether some of the letters that a trigger has written have neither expired nor been put back.
+    async fn letters_wait(&self, catalog: &Catalog, letters: &StreamName, seen: &Observation) -> bool {
+        let written = seen.counts.dead;
         // The count begins anew after a seek or a restore. It only has to tell triggers apart that share a stream.
         let names_it = |job: &Job| {
             job.definition.contains(letters.as_str()) && (self.settings_of)(job).dead_letters.as_ref() == Some(letters)
         };
         let is_shared = catalog.jobs().filter(|(_, _, job)| names_it(job)).nth(1).is_some();
-        let written_until_ms = if is_shared { written.last.0 + CLOCKS_DIFFER_MS } else { u64::MAX };
+        let written_until_ms =
+            if is_shared && !seen.has_partial_counts { written.last.0 + CLOCKS_DIFFER_MS } else { u64::MAX };
         let Some(letters) = catalog.stream(letters) else { return false };
         // The group begins with the first letters that are put back. Until then, all wait.
         let unmoved = ConsumerGroup::unregistered(PUT_BACK_GROUP);

@@ -41,6 +41,9 @@ pub struct Place {
     /// Whether uploads lack the checksum header, because the storage refuses it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_checksums: bool,
+    /// Whether it is from a backup, which has left its secret out.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_secret: bool,
     /// When it was created or changed.
     pub changed_at: UnixMillis,
 }
@@ -51,7 +54,7 @@ impl Place {
 
     /// The level from which on all nodes understand the place.
     pub fn feature_level(&self) -> FeatureLevel {
-        match self.role.is_some() || self.profile.is_some() || self.no_checksums {
+        match self.role.is_some() || self.profile.is_some() || self.no_checksums || self.lacks_secret {
             true => FeatureLevel::MANAGED_JOBS,
             false => FeatureLevel::JOBS,
         }

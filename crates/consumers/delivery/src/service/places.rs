@@ -30,6 +30,7 @@ impl DeliveryApi {
             role: given(place.role),
             profile: given(place.profile),
             no_checksums: place.no_checksums,
+            lacks_secret: false,
             changed_at: UnixMillis(0),
         };
         let keys = [kept.key_id.is_some() || kept.secret.is_some(), kept.role.is_some(), kept.profile.is_some()];

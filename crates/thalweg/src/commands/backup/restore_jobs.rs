@@ -124,7 +124,8 @@ impl Jobs {
     fn resource_row(&self, saved: &JobResource) -> Row {
         let existing = self.existing.iter().find(|known| (known.noun(), known.name()) == (saved.noun(), saved.name()));
         // An earlier attempt of this restore may have made it.
-        let lacks_secret = saved.had_secret() && existing.is_none_or(|known| !known.had_secret());
+        let lacks_secret =
+            (saved.had_secret() || saved.lacks_secret()) && existing.is_none_or(|known| !known.had_secret());
         let lacks_address = existing.is_none() && saved.masked_address().is_some();
         let lacks = [(lacks_secret, "its secret"), (lacks_address, "what is *** in its address")];
         let lacks: Vec<&str> = lacks.into_iter().filter_map(|(is_lacking, what)| is_lacking.then_some(what)).collect();
@@ -198,7 +199,7 @@ async fn job_row(
     let settings = job.settings();
     let set_address = |masked| format!("set what is *** in {masked}: {}", address_command(job.kind, name, &settings));
     let mut to_do: Vec<String> = job.masked_address().map(set_address).into_iter().collect();
-    if saved.had_secret && present.is_some_and(|present| !present.had_secret) {
+    if settings["protocol"] == "webhook" && present.is_some_and(|present| !present.had_secret) {
         to_do.push(format!("set its secret: thalweg trigger change {name} --secret-file FILE (or --new-secret), with each --header that it had"));
     }
     if let Some(letters) = jobs::dead_letters(saved)
