@@ -5,6 +5,7 @@ from contextlib import closing
 import pytest
 
 from cluster import Cluster, eventually
+from conftest import KEY
 
 
 @pytest.fixture
@@ -42,3 +43,24 @@ def test_a_trim_and_a_deletion_name_the_schedules_that_lose_windows(node):
     assert "schedule" not in node.attempt("stream", "trim", "orders", "--before", "-1h", "--yes").stderr
     assert "schedule `one`" in node.attempt("stream", "trim", "orders", "--before", "now", "--yes").stderr
     assert "schedule `one`" in node.attempt("stream", "delete", "counts", "--yes").stderr
+
+
+def test_windows_of_a_stream_that_was_made_again_are_lost_and_not_empty(node):
+    node.run("stream", "delete", "orders", "--yes")
+    node.run("stream", "create", "orders", "--shards", "1")
+    node.start("sql", "worker")
+    eventually(lambda: describe(node, "one")["windows"])
+    assert describe(node, "one")["health"]["state"] == "lost-records"
+
+
+def test_only_an_administrator_sees_schedules(tmp_path):
+    with closing(Cluster(tmp_path, 1, KEY)) as node:
+        node.run("stream", "create", "counts", "--shards", "1")
+        node.put("ready", [("k", {"n": 1})])
+        node.run("sql", "schedule", "create", "private", "--every", "1s", "--into", "counts", "SELECT n FROM ready")
+        node.run("sql", "schedule", "pause", "private")
+        assert "private" in node.attempt("status").stdout
+        key = node.run("admin", "access-key", "create")[0]
+        (tmp_path / "team").write_text(f"aws_access_key_id = {key['id']}\naws_secret_access_key = {key['secret']}\n")
+        seen = node.attempt("status", "--credentials", str(tmp_path / "team"))
+        assert (seen.returncode, "private" in seen.stdout) == (0, False)

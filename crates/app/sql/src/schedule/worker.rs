@@ -168,11 +168,13 @@ impl Worker {
         Ok(progress)
     }
 
-    /// The time before which a trim or a limit in bytes has deleted records of the schedule's streams.
+    /// The time before which a trim, a limit in bytes or a deletion has removed records of the schedule's streams.
     async fn trimmed_until(&self, stored: &Stored) -> Result<UnixMillis, SqlError> {
         let backups = self.client.backups();
         let sources = try_join_all(stored.schedule.tables.keys().map(|stream| backups.source(stream))).await?;
-        Ok(sources.iter().map(|source| source.definition.trimmed_until).max().unwrap_or_default())
+        let made_again =
+            sources.iter().map(|source| source.definition.created_at).filter(|at| *at > stored.schedule.created);
+        Ok(sources.iter().map(|source| source.definition.trimmed_until).chain(made_again).max().unwrap_or_default())
     }
 
     async fn compute(&self, claimed: &Stored, earlier: Option<UnixMillis>) -> Result<Counts, SqlError> {
