@@ -55,12 +55,30 @@ impl<'a> Deletion<'a> {
             && let Ok(preview) = self.preview(&client, self.before).await
         {
             preview.lost.iter().for_each(|unhandled| tell(&format!("at stake: {unhandled}")));
-            self.tell_schedules("at stake", &client).await;
+            self.tell_dependents("at stake", &client).await;
+        }
+    }
+
+    /// Names the readers of other streams that depend on this one.
+    pub(crate) async fn tell_dependents(&self, label: &str, client: &Client) {
+        tokio::join!(self.tell_schedules(label, client), self.tell_triggers(label, client));
+    }
+
+    async fn tell_triggers(&self, label: &str, client: &Client) {
+        let LossSubject::StreamName(stream) = &self.subject else { return };
+        let (which, effect) = match self.before {
+            Some(_) => ("any earlier", ""),
+            None => ("all", "; without this stream, it stops at the next record that it gives up"),
+        };
+        for trigger in self.impatient(client).triggers().list(None).await.unwrap_or_default() {
+            if trigger.settings.is_some_and(|settings| settings.dead_letters == *stream) {
+                tell(&format!("{label}: {which} dead letters of the trigger `{}`{effect}", trigger.name));
+            }
         }
     }
 
     /// Names the schedules that need the deleted records, or write to the deleted stream. No shard knows their positions.
-    pub(crate) async fn tell_schedules(&self, label: &str, client: &Client) {
+    async fn tell_schedules(&self, label: &str, client: &Client) {
         let LossSubject::StreamName(stream) = &self.subject else { return };
         let is_affected = |schedule: &&ReaderHealth| match self.before {
             Some(before) => schedule.read_streams.contains(stream) && schedule.oldest_needed_ms < before.0,

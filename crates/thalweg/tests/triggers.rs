@@ -31,6 +31,10 @@ fn a_trigger_shows_its_secret_once_and_a_mistake_leaves_nothing() {
 
     let changed = object(&["trigger", "change", "mail", "--lanes", "2", "--new-secret"]);
     assert!(changed["lanes"] == 2 && changed["batch_size"] == 7 && changed["secret"] != created["secret"], "{changed}");
+    assert!(
+        text(&dev.run(&["stream", "delete", "mail.dead", "--yes"]).stderr)
+            .contains("dead letters of the trigger `mail`")
+    );
     let reset = object(&["trigger", "change", "mail", "--reset"]);
     assert!(reset["batch_size"] == 100 && reset["dead_letters"].is_null() && reset["url"] == *url, "{reset}");
     assert_eq!(object(&["trigger", "pause", "mail"])["paused"], true);

@@ -175,8 +175,15 @@ impl JobResource {
     }
 
     fn is_named_in(&self, settings: &Json) -> bool {
+        match self {
+            JobResource::Place { place, .. } => JobResource::is_place_used(&place.name, settings),
+            _ => settings[self.noun()] == self.name(),
+        }
+    }
+
+    /// Whether a delivery with these settings uses the place of this name.
+    pub fn is_place_used(name: &str, settings: &Json) -> bool {
         let text = |member: &str| settings[member].as_str().unwrap_or_default();
-        let JobResource::Place { place, .. } = self else { return text(self.noun()) == self.name() };
         let is_bucket =
             |member| ["s3://", "az://"].iter().any(|scheme| text(member).to_ascii_lowercase().contains(scheme));
         let is_default_for_errors = text("to").split("://").next().is_some_and(|scheme| scheme.contains("http"))
@@ -184,7 +191,7 @@ impl JobResource {
             && text("errors_place").is_empty();
         let uses_default =
             is_default_for_errors || text("place").is_empty() && (is_bucket("to") || is_bucket("errors"));
-        [text("place"), text("errors_place")].contains(&self.name()) || uses_default && place.name == Place::DEFAULT
+        [text("place"), text("errors_place")].contains(&name) || uses_default && name == Place::DEFAULT
     }
 }
 

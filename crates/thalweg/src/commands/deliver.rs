@@ -87,6 +87,9 @@ pub(crate) struct SettingsArgs {
     /// Where records go that cannot be delivered as they should [default: errors/NAME/]
     #[arg(long, value_name = "PREFIX")]
     errors: Option<String>,
+    /// For a service: the place of the bucket in --errors [default: default]
+    #[arg(long, value_name = "PLACE", value_parser = names::plain)]
+    errors_place: Option<String>,
     /// The time zone of names, such as Europe/Berlin [default: UTC]
     #[arg(long, value_name = "ZONE")]
     time_zone: Option<String>,
@@ -136,6 +139,7 @@ impl SettingsArgs {
         for (given, is_unused, text) in [
             (&self.format, is_service, "--format has no effect on a service, which gets each record as it is"),
             (&self.extension, is_service, "--extension has no effect on a service"),
+            (&self.errors_place, !is_service, "--errors-place has an effect only on a service"),
             (&self.place, is_folder, "--place has no effect on the folder of the nodes"),
         ] {
             if is_unused && given.as_ref().is_some_and(|given| !given.is_empty()) {
@@ -160,6 +164,7 @@ impl SettingsArgs {
             every_ms: self.every.map(|every| every.as_millis() as u64).or(settings.every_ms),
             size_bytes: self.size.map(|size| size.0).or(settings.size_bytes),
             errors: or(&self.errors, settings.errors),
+            errors_place: or(&self.errors_place, settings.errors_place),
             time_zone: or(&self.time_zone, settings.time_zone),
             partition_by: match self.partition_by.as_slice() {
                 [] => settings.partition_by,

@@ -306,7 +306,7 @@ async fn delete(args: DeleteArgs) -> anyhow::Result<()> {
     cluster.change(format!("deleting `{}`", args.stream), "thalweg stream ls", deleting).await?;
     tell(&format!("`{}` is deleted", args.stream));
     loss.tell();
-    deletion.tell_schedules("lost", cluster.watcher()).await;
+    deletion.tell_dependents("lost", cluster.watcher()).await;
     Ok(())
 }
 

@@ -5,7 +5,8 @@
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use thalweg_cli::unread;
-use thalweg_client::deliveries::Place;
+use thalweg_client::backup::JobResource;
+use thalweg_client::deliveries::{DeliverySettings, Place};
 use thalweg_types::UnixMillis;
 
 use super::secret;
@@ -27,6 +28,7 @@ pub(crate) enum PlaceCommand {
     #[command(visible_alias = "list")]
     Ls(LsArgs),
     /// Delete a place; deliveries that use it wait
+    #[command(visible_alias = "delete")]
     Rm(RmArgs),
 }
 
@@ -101,9 +103,22 @@ pub(super) async fn run(command: PlaceCommand) -> anyhow::Result<()> {
                 .change(format!("deleting the place `{}`", args.name), LOOK, deliveries.delete_place(&args.name))
                 .await?;
             tell(&format!("the place `{}` is deleted", args.name));
+            for delivery in deliveries.list(None).await.unwrap_or_default() {
+                if delivery.settings.is_some_and(|settings| is_used(&args.name, &settings)) {
+                    tell(&format!(
+                        "warning: the delivery `{}` needs it, and waits until it is put again",
+                        delivery.name
+                    ));
+                }
+            }
             Ok(())
         }
     }
+}
+
+fn is_used(name: &str, settings: &DeliverySettings) -> bool {
+    let DeliverySettings { to, place, errors, errors_place, .. } = settings;
+    JobResource::is_place_used(name, &json!({"to": to, "place": place, "errors": errors, "errors_place": errors_place}))
 }
 
 async fn put(args: PutArgs) -> anyhow::Result<()> {

@@ -64,7 +64,7 @@ fn first_line(mut input: impl BufRead) -> anyhow::Result<Option<Secret>> {
         input.consume(length);
         let mut found = found.map_err(refused)?.into_iter();
         while let Some(line) = found.next() {
-            match String::from_utf8(line.map_err(refused)?).map_err(refused)?.trim() {
+            match thalweg_types::trim_invisible(&String::from_utf8(line.map_err(refused)?).map_err(refused)?) {
                 "" => {}
                 line if is_of_credentials_file(line) => {
                     return Err(refused("it is a whole file of credentials; pipe in the secret alone").into());

@@ -52,7 +52,7 @@ pub(super) async fn run(args: TrimArgs) -> anyhow::Result<()> {
     let Trimmed { bytes, size, lost, pending_shards, .. } =
         cluster.change(doing, &describe_command(stream), cluster.streams().trim(stream, before)).await?;
     tell_lost(&lost);
-    deletion.tell_schedules("lost", cluster.watcher()).await;
+    deletion.tell_dependents("lost", cluster.watcher()).await;
     if pending_shards > 0 {
         let text = format!(
             "the trim is decided, but {pending_shards} of the shards have not carried it out yet; each does so when \
