@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
+import os
 import sys
 import threading
 import time
@@ -16,6 +18,8 @@ import thalweg
 Command = dict[str, Any]
 
 _THREADS = 8
+_QUEUE_THREADS = 16
+_CRASH_CODE = 70
 # Longer than a busy machine needs for anything.
 _TIMEOUT = 60.0
 _output = threading.Lock()
@@ -71,6 +75,20 @@ def put(command: Command) -> None:
         emit("written", command["id"], n=0, **delivery.result()._asdict())
 
 
+def misbehave(data: bytes) -> None:
+    """Does what the beginning of the data asks for."""
+    match data.partition(b" ")[0]:
+        case b"print":
+            with _output:
+                print("# as told", flush=True)
+        case b"crash":
+            os._exit(_CRASH_CODE)
+        case b"hang":
+            threading.Event().wait()
+        case b"cancel":
+            raise asyncio.CancelledError
+
+
 def work(command: Command) -> None:
     """Handles records until the worker is stopped."""
     id_ = command["id"]
@@ -88,6 +106,7 @@ def work(command: Command) -> None:
                 key=record.partition_key,
                 data=record.data.decode().rstrip(" "),
             )
+        misbehave(records[0].data)
         time.sleep(command["handle_ms"] / 1000)
 
     def handle(record: thalweg.Record) -> None:
@@ -99,7 +118,7 @@ def work(command: Command) -> None:
 
     match command.get("form", "shards"):
         case "shards" | "keys":
-            worker.run(handle, threads=_THREADS)
+            worker.run(handle, threads=_QUEUE_THREADS if "queue" in command else _THREADS)
         case "loop":
             with worker:
                 for record in worker:
@@ -115,7 +134,13 @@ def new_worker(command: Command) -> thalweg.Worker:
     if queue := command.get("queue"):
         stream, visibility, receives = command["stream"], queue["visibility_ms"] / 1000, queue["max_receives"]
         return thalweg.Worker(
-            stream, stream, queue=True, visibility=visibility, max_receives=receives, connect_timeout=_TIMEOUT
+            stream,
+            stream,
+            queue=True,
+            visibility=visibility,
+            max_receives=receives,
+            time_limit=queue["time_limit_ms"] / 1000 or None,
+            connect_timeout=_TIMEOUT,
         )
     order: Literal["shard", "key"] = "key" if command.get("form") == "keys" else "shard"
     return thalweg.Worker(

@@ -19,6 +19,7 @@ class FakeQueue(grpc.GenericRpcHandler):
     def __init__(self, *texts: str) -> None:
         self.visible = list(texts)
         self.is_full = False
+        self.time_limit_ms = 0
         #: What the next calls of a name get in place of success: an answer, or the reason of an error.
         self.script: dict[str, list[str | Message]] = defaultdict(list)
         self.calls: dict[str, list[Message]] = defaultdict(list)
@@ -66,9 +67,11 @@ class FakeQueue(grpc.GenericRpcHandler):
         if not self.visible:
             time.sleep(0.05)
         with self.lock:
-            texts, self.visible = self.visible[: request.limit], self.visible[request.limit :]
+            limit = 1 if "alone" in self.visible else request.limit
+            texts, self.visible = self.visible[:limit], self.visible[limit:]
         response = proto.ReceiveResponse(visibility_ms=request.visibility_ms or 30_000, full=self.is_full)
+        response.time_limit_ms = self.time_limit_ms
         for text in texts:
             records = [proto.WorkRecord(data=part.encode()) for part in text.split(",") if part]
-            response.records.add(receipt=text, records=records, receive_count=2)
+            response.records.add(receipt=text, records=records, receive_count=2, alone=text == "alone")
         return response

@@ -10,6 +10,7 @@ from h2.errors import ErrorCodes
 from h2.events import DataReceived, RemoteSettingsChanged, SettingsAcknowledged, StreamEnded
 from hyperframe.frame import GoAwayFrame
 
+from thalweg._errors import from_end
 from thalweg._http2 import UNAVAILABLE, Stream
 from thalweg._incoming import ProtocolError
 
@@ -163,3 +164,11 @@ def test_an_answer_against_the_rules_of_http2_is_refused() -> None:
     stream.receive(node.http2.data_to_send())
     with pytest.raises(ProtocolError, match="as agreed"):
         stream.receive(b"HTTP/1.1 400 Bad Request" + bytes(5_000_000))
+
+
+@pytest.mark.parametrize("code", ErrorCodes)
+def test_a_call_that_is_reset_is_perhaps_applied_unless_it_was_refused(code: ErrorCodes) -> None:
+    stream, node = begun()
+    node.http2.reset_stream(1, code)
+    stream.receive(node.http2.data_to_send())
+    assert from_end(stream.end, "proxy").perhaps_applied == (code != ErrorCodes.REFUSED_STREAM)

@@ -9,7 +9,7 @@ import pytest
 
 from thalweg._http2 import Sending
 from thalweg._pace import PAUSE_SECONDS, Pace
-from thalweg._proto.groups_pb2 import Batch, Join, Leased, Revoking, WorkRecord, WorkRequest, WorkResponse
+from thalweg._proto.groups_pb2 import Batch, Heartbeat, Join, Leased, Revoking, WorkRecord, WorkRequest, WorkResponse
 from thalweg._session import Record, Session
 
 
@@ -159,3 +159,10 @@ def test_acknowledgements_are_gathered_only_while_records_wait() -> None:
     take(session).ack()
     take(session).ack()
     assert acknowledged() == ["3"]
+
+
+def test_a_heartbeat_is_answered_while_a_record_is_handled() -> None:
+    session = session_with("a")
+    take(session)
+    session.receive(WorkResponse(heartbeat=Heartbeat()))
+    assert sent(session) == [WorkRequest(heartbeat=Heartbeat())]

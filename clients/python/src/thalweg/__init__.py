@@ -32,14 +32,17 @@ from thalweg._errors import (
     StreamNotFoundError,
     TakenOverError,
     ThalwegError,
+    TriggerNotFoundError,
     UnavailableError,
 )
 from thalweg._groups import Group, GroupDescription, Groups, Member, ShardProgress, Start
 from thalweg._producer import Producer
+from thalweg._queues import DeadLetter, Queue, QueueDescription, Queues
 from thalweg._reader import Reader, read
 from thalweg._record import ReadRecord
 from thalweg._session import Record
 from thalweg._streams import Stream, Streams
+from thalweg._triggers import Trigger, TriggerDescription, Triggers
 from thalweg._worker import Worker
 
 __all__ = [
@@ -48,6 +51,7 @@ __all__ = [
     "AuthenticationError",
     "BufferFullError",
     "Cluster",
+    "DeadLetter",
     "Group",
     "GroupDescription",
     "GroupNotFoundError",
@@ -58,7 +62,10 @@ __all__ = [
     "PermissionDeniedError",
     "Position",
     "Producer",
+    "Queue",
+    "QueueDescription",
     "QueueNotFoundError",
+    "Queues",
     "ReadRecord",
     "Reader",
     "Record",
@@ -69,6 +76,10 @@ __all__ = [
     "Streams",
     "TakenOverError",
     "ThalwegError",
+    "Trigger",
+    "TriggerDescription",
+    "TriggerNotFoundError",
+    "Triggers",
     "UnavailableError",
     "Worker",
     "read",

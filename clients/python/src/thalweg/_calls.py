@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable
 from datetime import datetime, timedelta, timezone
@@ -102,6 +103,15 @@ def millis_of(time: datetime, name: str) -> int:
         raise ValueError(f"the {name} has no time zone: use datetime.now(timezone.utc) or add tzinfo")
     # Rounded up: whole milliseconds before a time are earlier.
     return max(0, -((_EPOCH - time) // timedelta(milliseconds=1)))
+
+
+def duration_ms(seconds: float | None, name: str) -> int | None:
+    """A duration for the cluster. `name` is what the program calls it."""
+    if seconds is None:
+        return None
+    if not 0 <= seconds < math.inf:
+        raise ValueError(f"`{name}` is {seconds!r}, and must be a number of seconds from 0 on")
+    return round(seconds * 1000)
 
 
 def time_of(millis: int) -> datetime:

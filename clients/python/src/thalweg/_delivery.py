@@ -77,6 +77,14 @@ class Delivery(Future[Position]):
         self._is_seen = True
         super().add_done_callback(fn)
 
+    def _failure(self) -> BaseException | None:
+        """As `exception`, for the library: the program has not heard of it."""
+        return None if self.cancelled() else super().exception()
+
+    def _when_done(self, call: Callable[[], object]) -> None:
+        """As `add_done_callback`, for the library."""
+        super().add_done_callback(lambda _: call())
+
     def _settle_after_fork(self, outcome: Position | ThalwegError) -> None:
         """Sets the outcome in the child process, where nothing else does."""
         if not self._is_future:

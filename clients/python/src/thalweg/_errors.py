@@ -41,6 +41,10 @@ class QueueNotFoundError(ThalwegError):
     """The cluster has no queue of this name."""
 
 
+class TriggerNotFoundError(ThalwegError):
+    """The cluster has no trigger of this name."""
+
+
 class AlreadyExistsError(ThalwegError):
     """The stream exists, or the consumer group exists with another start."""
 
@@ -183,6 +187,14 @@ def old_node(message: str, request_id: str = "") -> ThalwegError:
     return _OldNodeError(message, reason="INVALID_ARGUMENT", request_id=request_id)
 
 
+def check_kept(what: str, **is_kept: bool) -> None:
+    """Raises an error if the answer to the creation of `what` lacks a setting."""
+    for name, kept in is_kept.items():
+        if not kept:
+            message = f"{what} exists without `{name}`, which the node does not know: delete it, and upgrade all nodes"
+            raise from_reason("INVALID_ARGUMENT", message, perhaps_applied=True)
+
+
 def from_end(end: End, address: str) -> ThalwegError:
     """The exception for a call that the node at `address` has ended with an error."""
     request_id = end.headers.get("x-request-id", "")
@@ -197,7 +209,8 @@ def from_end(end: End, address: str) -> ThalwegError:
     reason = _REASONS_OF_CODES.get(end.code, "OUTCOME_UNKNOWN")
     if end.code == _http2.UNIMPLEMENTED:
         return old_node(f"the node at {address} runs a version that does not know this call: upgrade it", request_id)
-    is_unknown = reason in {"TIMEOUT", "OUTCOME_UNKNOWN"}
+    # A proxy may throttle a call that it has passed on: only REFUSED_STREAM promises otherwise (RFC 9113, 8.7).
+    is_unknown = reason in {"TIMEOUT", "OUTCOME_UNKNOWN", "THROTTLED"}
     message = f"no answer from {address}: {end.message or f'gRPC status {end.code}'}" if is_unknown else end.message
     return from_reason(reason, message, perhaps_applied=is_unknown, request_id=request_id)
 

@@ -84,7 +84,7 @@ class Groups:
 
     def create(self, stream: str, group: str, start: Start = "trim-horizon") -> Group:
         """Creates a group. If it exists with the same start, nothing changes."""
-        request = groups_pb2.CreateGroupRequest(stream_name=stream, group=group, start=_to_message(start))
+        request = groups_pb2.CreateGroupRequest(stream_name=stream, group=group, start=start_message(start))
         return _group(self._service.call("CreateGroup", request, groups_pb2.CreateGroupResponse).group)
 
     def describe(self, stream: str, group: str) -> GroupDescription:
@@ -94,7 +94,7 @@ class Groups:
         return GroupDescription(
             group=_group(described.group),
             members=tuple(map(_member, described.members)),
-            shards=tuple(map(_shard, described.shards)),
+            shards=tuple(map(progress_of, described.shards)),
         )
 
     def seek(self, stream: str, group: str, start: Start) -> Group:
@@ -102,7 +102,7 @@ class Groups:
 
         After an error with `perhaps_applied`, look at the `generation` of the group before you call it again.
         """
-        request = groups_pb2.SeekGroupRequest(stream_name=stream, group=group, start=_to_message(start))
+        request = groups_pb2.SeekGroupRequest(stream_name=stream, group=group, start=start_message(start))
         # Each seek begins a new generation. A second one to `latest` would pass over the records since the first.
         response = groups_pb2.SeekGroupResponse
         return _group(self._service.call("SeekGroup", request, response, is_idempotent=False).group)
@@ -118,7 +118,8 @@ class Groups:
         return tuple(map(_group, self._service.call("ListGroups", request, groups_pb2.ListGroupsResponse).groups))
 
 
-def _to_message(start: Start) -> groups_pb2.GroupStart:
+def start_message(start: Start) -> groups_pb2.GroupStart:
+    """A start for the cluster."""
     if isinstance(start, datetime):
         return groups_pb2.GroupStart(at_timestamp_ms=millis_of(start, "start"))
     if start == "latest":
@@ -162,7 +163,8 @@ def _member(member: cursor_pb2.GroupMember) -> Member:
     )
 
 
-def _shard(shard: groups_pb2.GroupShard) -> ShardProgress:
+def progress_of(shard: groups_pb2.GroupShard) -> ShardProgress:
+    """The position of a consumer group or a trigger."""
     return ShardProgress(
         shard=shard.shard,
         state=_SHARD_STATES.get(shard.state, "unknown"),

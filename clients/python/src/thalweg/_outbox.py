@@ -166,7 +166,7 @@ class Outbox:
         """The failures of which the program has not heard. Forgets all."""
         with self._lock:
             failed, self._failed = self._failed, deque(maxlen=_FAILURES_KEPT)
-        errors = [delivery.exception() for delivery in failed if not delivery._is_seen]
+        errors = [delivery._failure() for delivery in failed if not delivery._is_seen]
         return [error for error in errors if isinstance(error, ThalwegError)]
 
     def close(self) -> None:

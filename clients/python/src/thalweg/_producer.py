@@ -16,7 +16,7 @@ from contextlib import suppress
 from functools import partial
 from types import TracebackType
 
-from thalweg import _put_record
+from thalweg import _forwarded, _put_record
 from thalweg._cluster import Cluster
 from thalweg._delivery import Delivery, Position
 from thalweg._errors import InvalidRequestError, ThalwegError
@@ -128,7 +128,8 @@ class Producer:
         """As `send`, for coroutines. Nothing is written when it returns: `await` its result too, or use `put`."""
         loop = asyncio.get_running_loop()
         sender, delivery = self._add(partition_key, data, explicit_hash_key, only_if_room=False)
-        outcome = asyncio.wrap_future(delivery, loop=loop)
+        is_forwarded = _forwarded.current.get() is not None
+        outcome = _forwarded.AsyncDelivery(delivery) if is_forwarded else asyncio.wrap_future(delivery, loop=loop)
         if not sender.outbox.has_room():
             room = loop.create_future()
 
@@ -138,8 +139,9 @@ class Producer:
                     loop.call_soon_threadsafe(lambda: None if room.done() else room.set_result(None))
 
             sender.outbox.call_with_room(wake)
+            delivery._when_done(wake)
             try:
-                await asyncio.wait([room, outcome], return_when=asyncio.FIRST_COMPLETED)
+                await room
             except asyncio.CancelledError:
                 outcome.cancel()
                 raise
@@ -185,7 +187,9 @@ class Producer:
             # Several threads may come here. The first one wins, without a lock.
             sender = self._senders.setdefault(os.getpid(), self._new_sender())
         sender.start()
-        return sender, sender.outbox.add(record, size, only_if_room=only_if_room)
+        delivery = sender.outbox.add(record, size, only_if_room=only_if_room)
+        _forwarded.note(delivery)
+        return sender, delivery
 
 
 def _record(partition_key: str, data: bytes | str, explicit_hash_key: int | str | None) -> tuple[bytes, int]:

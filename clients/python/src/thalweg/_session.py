@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 
 from thalweg._errors import InvalidRequestError
 from thalweg._http2 import Sending
-from thalweg._proto.groups_pb2 import Ack, Batch, Join, Release, WorkRecord, WorkRequest, WorkResponse
+from thalweg._proto.groups_pb2 import Ack, Batch, Heartbeat, Join, Release, WorkRecord, WorkRequest, WorkResponse
 from thalweg._record import ReadRecord
 
 
@@ -148,6 +148,7 @@ class Session:
         #: The newest record of each lease whose acknowledgement is not sent yet.
         self._acks: dict[int, Record] = {}
         self._releases: list[int] = []
+        self._is_heartbeat_due = False
         self._is_stopping = False
         self._is_leaving = False
         self._has_ended = False
@@ -168,6 +169,9 @@ class Session:
                 return WorkRequest(ack=ack)
             if self._releases:
                 return WorkRequest(release=Release(lease=self._releases.pop(0)))
+            if self._is_heartbeat_due:
+                self._is_heartbeat_due = False
+                return WorkRequest(heartbeat=Heartbeat())
             return Sending.FINISHED if self._is_leaving else Sending.NONE_YET
 
     def receive(self, response: WorkResponse) -> None:
@@ -187,6 +191,10 @@ class Session:
                 self._end(response.lost.lease)
             elif kind == "finished":
                 self._end(response.finished.lease)
+            elif kind == "heartbeat":
+                # Only as an answer, because an older node refuses it.
+                self._is_heartbeat_due = True
+                self._wake()
             # `committed` needs no answer, and later versions may send further messages.
 
     def take(self, busy: set[LaneName], limit: int) -> list[Record]:

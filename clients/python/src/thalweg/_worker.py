@@ -15,23 +15,27 @@ import socket
 import threading
 import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
+from concurrent.futures import FIRST_EXCEPTION, Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager
+from functools import partial
 from types import FrameType, TracebackType
 from typing import Literal
 
-from thalweg import _exit, _fork
+from thalweg import _exit, _fork, _forwarded
 from thalweg._cluster import Cluster
-from thalweg._handler import Awaiter, MisuseError, awaitable
+from thalweg._handler import Awaiter, HandlerCancelledError, finish
 from thalweg._membership import Membership
 from thalweg._proto.groups_pb2 import Join
 from thalweg._queue.held import HIDDEN_SECONDS_MAX
+from thalweg._queue.jobs import Jobs, reject
 from thalweg._queue.work import VISIBILITY_SECONDS_MIN, QueueOptions, QueueWork
 from thalweg._session import LaneName, Record, acknowledge, lane_name
 from thalweg._waiting import Waiting
 
 # How long `close` waits for handlers. Containers are often killed after 30 s.
 _HANDLING_SECONDS = 25.0
+# After this time, the log tells why a worker that stops has not left.
+_EXPLAIN_SECONDS = 3.0
 
 # The cluster accepts names of 128 bytes.
 _HOST_CHARACTERS = 100
@@ -40,6 +44,9 @@ _RECEIVES_MAX = 1_000
 _UNACKED_BYTES = 8 * 1024 * 1024
 
 _log = logging.getLogger("thalweg")
+
+#: Calls the handler. The end of the future cancels it.
+_Call = Callable[[Sequence[Record], Future[None] | None], None]
 
 
 class Worker:
@@ -77,6 +84,7 @@ class Worker:
         queue: bool = False,
         visibility: float | None = None,
         max_receives: int | None = None,
+        time_limit: float | None = None,
     ) -> None:
         """Joins the group with the first record that is asked for, or at the beginning of `with`.
 
@@ -100,6 +108,8 @@ class Worker:
         visibility: seconds after which the records of a queue come again if their worker has died. A worker that lives
             extends it. Default: that of the queue, which is 30 for a new one.
         max_receives: after so many receives, a record of a new queue becomes a dead letter; with 0, never. Default: 6.
+        time_limit: seconds after which a job of a queue fails. A coroutine is cancelled then. A function is called in
+            another thread, where it runs on without effect on the job. Default: that of the queue, if it has one.
         """
         if order not in ("shard", "key"):
             raise ValueError(f"`order` is {order!r}, and must be 'shard' or 'key'")
@@ -108,19 +118,25 @@ class Worker:
             raise TypeError(f"`queue` is {queue!r}, and must be True or False: the second argument names the queue")
         if queue:
             _check_queue(
-                visibility, max_receives, member=member is not None, order=order != "shard", max_shards=max_shards != 0
+                visibility,
+                max_receives,
+                time_limit,
+                member=member is not None,
+                order=order != "shard",
+                max_shards=max_shards != 0,
             )
             self._queue = QueueOptions(
                 stream=stream,
                 queue=group,
                 visibility_ms=None if visibility is None else round(visibility * 1000),
                 max_receives=max_receives,
+                time_limit=time_limit,
                 max_unacked_bytes=max_unacked_bytes or _UNACKED_BYTES,
                 whole_records=whole_records,
                 connect_timeout=connect_timeout,
             )
-        elif visibility is not None or max_receives is not None:
-            raise ValueError("`visibility` and `max_receives` are settings of a queue: add `queue=True`")
+        elif visibility is not None or max_receives is not None or time_limit is not None:
+            raise ValueError("`visibility`, `max_receives` and `time_limit` are settings of a queue: add `queue=True`")
         self._join = Join(
             stream_name=stream,
             group=group,
@@ -129,6 +145,7 @@ class Worker:
             max_shards=max_shards,
             whole_records=whole_records,
             one_process=member is None,
+            heartbeats=True,
         )
         self._cluster = cluster or Cluster()
         self._connect_timeout = connect_timeout
@@ -165,6 +182,10 @@ class Worker:
         self._handling_threads: set[int] = set()
         #: The record that the loop has.
         self._last: Record | None = None
+        self._loop_writes = _forwarded.Forwarded()
+        #: Calls of the handler whose writes have no outcome yet, and the failed write that has stopped the worker.
+        self._unstored = 0
+        self._write_failure: BaseException | None = None
         _fork.watch(self, self._lock)
 
     def after_fork(self) -> None:
@@ -191,6 +212,8 @@ class Worker:
         """Leaves the group."""
         self._fail_last(error)
         self.close()
+        if error is None:
+            self._raise_write_failure()
 
     def __iter__(self) -> Worker:
         """The records of all shards of this worker, until it stops."""
@@ -211,9 +234,9 @@ class Worker:
         if not records:
             if not self._is_in_with:
                 self.close()
+            self._raise_write_failure()
             raise StopIteration
-        self._last = records[0]
-        return self._last
+        return self._give_to_loop(records[0])
 
     async def __aenter__(self) -> Worker:
         """Joins the group."""
@@ -225,6 +248,8 @@ class Worker:
         """Leaves the group."""
         self._fail_last(error)
         await self._close_async()
+        if error is None:
+            self._raise_write_failure()
 
     def __aiter__(self) -> Worker:
         """The records of all shards of this worker, until it stops."""
@@ -244,9 +269,9 @@ class Worker:
         if not records:
             if not self._is_in_with:
                 await self._close_async()
+            self._raise_write_failure()
             raise StopAsyncIteration
-        self._last = records[0]
-        return self._last
+        return self._give_to_loop(records[0])
 
     def run(self, handle: Callable[[Record], object], *, threads: int = 1) -> None:
         """Calls `handle` for each record, until the worker stops. Then it leaves the group.
@@ -274,27 +299,33 @@ class Worker:
         any that are visible, and an exception gives back all that have no outcome yet.
         """
         _check_limits(threads, max_records, "threads")
-        awaiter = Awaiter()
-        handle = awaiter.finishing(handle)
+        awaiter = Awaiter(is_thorough=self._auto_ack)
+        jobs = Jobs(threads)
+        handle_all = partial(self._handle_all, partial(awaiter.call, handle), max_records, jobs)
         try:
             self._begin_reading()
             self._has_handlers = True
             if threads == 1:
-                self._handle_all(handle, max_records)
-                return
-            with ThreadPoolExecutor(threads, thread_name_prefix="thalweg-handler") as pool:
-                handlers = [pool.submit(self._handle_all, handle, max_records) for _ in range(threads)]
-                try:
-                    wait(handlers, return_when=FIRST_EXCEPTION)
-                finally:
-                    # After an exception in this thread, such as KeyboardInterrupt, the pool waits for the handlers.
-                    self.stop()
-            for handler in handlers:
-                handler.result()
+                handle_all()
+            else:
+                self._run_in_threads(handle_all, threads)
         finally:
+            jobs.close()
             awaiter.close()
             self._end_run()
             self.close()
+        self._raise_write_failure()
+
+    def _run_in_threads(self, handle_all: Callable[[], None], threads: int) -> None:
+        with ThreadPoolExecutor(threads, thread_name_prefix="thalweg-handler") as pool:
+            handlers = [pool.submit(handle_all) for _ in range(threads)]
+            try:
+                wait(handlers, return_when=FIRST_EXCEPTION)
+            finally:
+                # After an exception in this thread, such as KeyboardInterrupt, the pool waits for the handlers.
+                self.stop()
+        for handler in handlers:
+            handler.result()
 
     async def run_async(self, handle: Callable[[Record], Awaitable[object]], *, tasks: int = 1) -> None:
         """As `run`, with a coroutine function and tasks instead of threads."""
@@ -308,15 +339,25 @@ class Worker:
         try:
             self._begin_reading()
             self._has_handlers = True
-            handlers = [asyncio.create_task(self._handle_all_async(handle, max_records)) for _ in range(tasks)]
+            jobs = Jobs(tasks)
+            handlers = [asyncio.create_task(self._handle_all_async(handle, max_records, jobs)) for _ in range(tasks)]
             try:
-                await asyncio.gather(*handlers)
+                # Unlike `gather`, it raises CancelledError only if this task is cancelled.
+                await asyncio.wait(handlers, return_when=asyncio.FIRST_COMPLETED)
+            except asyncio.CancelledError:
+                for handler in handlers:
+                    handler.cancel()
+                raise
             finally:
                 self.stop()
-                await asyncio.gather(*handlers, return_exceptions=True)
+                failures = await asyncio.gather(*handlers, return_exceptions=True)
         finally:
             self._end_run()
             await self._close_async()
+        for failure in failures:
+            if failure is not None:
+                raise HandlerCancelledError if isinstance(failure, asyncio.CancelledError) else failure
+        self._raise_write_failure()
 
     def stop(self) -> None:
         """Ends the loop, or `run`, after the records that are being handled. May be called from any thread.
@@ -349,6 +390,8 @@ class Worker:
                 return
             until = time.monotonic() + _HANDLING_SECONDS
             self._waiting.wait_for(lambda: not self._has_handlers or time.monotonic() >= until or None)
+            if self._has_handlers:
+                _log.warning("`close` has waited %g s for handlers: their records come again", _HANDLING_SECONDS)
         self._leave()
 
     def _end_run(self) -> None:
@@ -360,7 +403,10 @@ class Worker:
     def _leave(self) -> None:
         """Leaves the group without the records that are being handled."""
         self._end()
+        self._loop_writes.is_open = False
         if self._is_started:
+            # Each write ends within the timeout of its producer.
+            self._waiting.wait_for(lambda: not self._unstored or None)
             self._source.leave()
         self._forget_exit()
         self._restore_signal()
@@ -391,7 +437,13 @@ class Worker:
         # A second signal ends the process at once.
         self._restore_signal()
         # This thread may be inside of the lock, in the middle of a change.
-        threading.Thread(target=self.stop, daemon=True).start()
+        threading.Thread(target=self._stop_aloud, daemon=True).start()
+
+    def _stop_aloud(self) -> None:
+        self.stop()
+        time.sleep(_EXPLAIN_SECONDS)
+        if not self._has_ended:
+            _log.warning("the worker stops when its handlers have returned; a second signal ends the program at once")
 
     def _restore_signal(self) -> None:
         is_main = threading.current_thread() is threading.main_thread()
@@ -403,13 +455,52 @@ class Worker:
         last = self._last
         if last is None or not self._auto_ack or self._queue is not None or self._has_handlers:
             return None
+        if self._loop_writes.writes:
+            return None
         if (record := last._lease.session.step(last)) is not None:
             self._last = record
         return record
 
+    def _give_to_loop(self, record: Record) -> Record:
+        if self._auto_ack:
+            _forwarded.current.set(self._loop_writes)
+        self._last = record
+        return record
+
     def _finish_last(self) -> None:
         if self._last is not None and self._auto_ack:
-            self._last.ack()
+            last, self._last = self._last, None
+            self._acknowledge([last], self._loop_writes.take())
+
+    def _acknowledge(self, records: Sequence[Record], writes: _forwarded.Writes | None = None) -> None:
+        """Acknowledges records as soon as the cluster has stored what their handler has sent."""
+        if writes is not None:
+            with self._lock:
+                self._unstored += 1
+            writes.when_stored(partial(self._on_stored, records))
+        elif self._queue is None:
+            acknowledge(records)
+        else:
+            for record in records:
+                record.ack()
+
+    def _on_stored(self, records: Sequence[Record], failure: BaseException | None) -> None:
+        with self._lock:
+            self._unstored -= 1
+            if failure is None:
+                self._acknowledge(records)
+            elif self._queue is not None:
+                reject(records, failure)
+            else:
+                self._write_failure = self._write_failure or failure
+                self._end()
+            if self._is_stopping:
+                self._waiting.wake_all()
+
+    def _raise_write_failure(self) -> None:
+        failure, self._write_failure = self._write_failure, None
+        if failure is not None:
+            raise failure
 
     def _fail_last(self, error: BaseException | None) -> None:
         """Tells a queue why the loop has not finished its record."""
@@ -453,33 +544,55 @@ class Worker:
         """Acknowledges the records if they are handled, and otherwise rejects them or stops the worker."""
         thread = threading.get_ident()
         self._handling_threads.add(thread)
+        forwarded = _forwarded.Forwarded()
+        outer = _forwarded.current.set(forwarded if self._auto_ack else None)
         try:
             yield
-            if self._auto_ack and self._queue is None:
-                acknowledge(records)
-            elif self._auto_ack:
-                for record in records:
-                    record.ack()
+            if self._auto_ack:
+                self._acknowledge(records, forwarded.take())
         except BaseException as error:
-            if self._queue is not None and isinstance(error, Exception) and not isinstance(error, MisuseError):
-                _reject(records, error)
+            if self._queue is not None and reject(records, error):
                 return
+            if self._queue is None and not isinstance(error, Exception):
+                # Such an exception may end the program without a word.
+                _log.warning("%s has ended the worker: %r comes again", type(error).__name__, records[0])
             # Before the lane is free: its next record must not be handled before these.
             self._end()
             raise
         finally:
+            forwarded.is_open = False
+            _forwarded.current.reset(outer)
             self._handling_threads.discard(thread)
             self._free(records)
 
-    def _handle_all(self, handle: Callable[[Sequence[Record]], object], limit: int) -> None:
+    def _handle_all(self, call: _Call, limit: int, jobs: Jobs) -> None:
         while records := self._take(limit, reserve=True):
             with self._handling(records):
-                handle(records)
+                if isinstance(self._source, QueueWork) and (seconds := self._source.time_limit):
+                    jobs.call(partial(self._call_aside, call, records), records, seconds)
+                else:
+                    call(records, None)
 
-    async def _handle_all_async(self, handle: Callable[[Sequence[Record]], Awaitable[object]], limit: int) -> None:
+    def _call_aside(self, call: _Call, records: Sequence[Record], overdue: Future[None]) -> None:
+        """Calls the handler in a thread that `close` has to know as that of a handler too."""
+        self._handling_threads.add(threading.get_ident())
+        try:
+            call(records, overdue)
+        finally:
+            self._handling_threads.discard(threading.get_ident())
+
+    async def _handle_all_async(
+        self, handle: Callable[[Sequence[Record]], Awaitable[object]], limit: int, jobs: Jobs
+    ) -> None:
+        def call(records: Sequence[Record]) -> Awaitable[None]:
+            return finish(handle(records), is_thorough=self._auto_ack)
+
         while records := await self._take_async(limit, reserve=True):
             with self._handling(records):
-                await awaitable(handle(records))
+                if isinstance(self._source, QueueWork):
+                    await jobs.call_async(partial(call, records), records, self._source.time_limit)
+                else:
+                    await call(records)
 
 
 def _unused_name() -> str:
@@ -487,22 +600,19 @@ def _unused_name() -> str:
     return f"{socket.gethostname()[:_HOST_CHARACTERS]}-{os.getpid()}-{secrets.token_hex(4)}"
 
 
-def _reject(records: Sequence[Record], error: Exception) -> None:
-    others = f" and {len(records) - 1} more" if len(records) > 1 else ""
-    _log.warning(
-        "the handler has failed for %r (receive %d)%s", records[0], records[0].receive_count, others, exc_info=error
-    )
-    for record in records:
-        record.retry(error)
-
-
-def _check_queue(visibility: float | None, max_receives: int | None, **is_given: bool) -> None:
+def _check_queue(
+    visibility: float | None, max_receives: int | None, time_limit: float | None, **is_given: bool
+) -> None:
     for name, given in is_given.items():
         if given:
             raise ValueError(f"`{name}` has no meaning with `queue=True`, where any worker gets any record: remove it")
     if visibility is not None and not VISIBILITY_SECONDS_MIN <= visibility <= HIDDEN_SECONDS_MAX:
         raise ValueError(
             f"`visibility` is {visibility!r}, and must be from {VISIBILITY_SECONDS_MIN} to {HIDDEN_SECONDS_MAX} seconds"
+        )
+    if time_limit is not None and not 0 < time_limit <= HIDDEN_SECONDS_MAX:
+        raise ValueError(
+            f"`time_limit` is {time_limit!r}, and must be above 0 and at most {HIDDEN_SECONDS_MAX} seconds"
         )
     if max_receives is not None and not (isinstance(max_receives, int) and 0 <= max_receives <= _RECEIVES_MAX):
         raise ValueError(f"`max_receives` is {max_receives!r}, and must be a whole number from 0 to {_RECEIVES_MAX}")

@@ -184,17 +184,19 @@ class GroupShard(_message.Message):
     def __init__(self, shard: _Optional[int] = ..., state: _Optional[_Union[GroupShardState, str]] = ..., member: _Optional[str] = ..., token: _Optional[int] = ..., position: _Optional[str] = ..., waits_for: _Optional[_Iterable[int]] = ..., records_behind: _Optional[int] = ..., has_more_records: bool = ..., millis_behind: _Optional[int] = ..., millis_to_loss: _Optional[int] = ..., bytes_behind: _Optional[int] = ...) -> None: ...
 
 class WorkRequest(_message.Message):
-    __slots__ = ("join", "ack", "release")
+    __slots__ = ("join", "ack", "release", "heartbeat")
     JOIN_FIELD_NUMBER: _ClassVar[int]
     ACK_FIELD_NUMBER: _ClassVar[int]
     RELEASE_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_FIELD_NUMBER: _ClassVar[int]
     join: Join
     ack: Ack
     release: Release
-    def __init__(self, join: _Optional[_Union[Join, _Mapping]] = ..., ack: _Optional[_Union[Ack, _Mapping]] = ..., release: _Optional[_Union[Release, _Mapping]] = ...) -> None: ...
+    heartbeat: Heartbeat
+    def __init__(self, join: _Optional[_Union[Join, _Mapping]] = ..., ack: _Optional[_Union[Ack, _Mapping]] = ..., release: _Optional[_Union[Release, _Mapping]] = ..., heartbeat: _Optional[_Union[Heartbeat, _Mapping]] = ...) -> None: ...
 
 class Join(_message.Message):
-    __slots__ = ("stream_name", "group", "member", "max_unacked_bytes", "max_shards", "whole_records", "one_process", "opens_batches")
+    __slots__ = ("stream_name", "group", "member", "max_unacked_bytes", "max_shards", "whole_records", "one_process", "opens_batches", "heartbeats")
     STREAM_NAME_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
@@ -203,6 +205,7 @@ class Join(_message.Message):
     WHOLE_RECORDS_FIELD_NUMBER: _ClassVar[int]
     ONE_PROCESS_FIELD_NUMBER: _ClassVar[int]
     OPENS_BATCHES_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEATS_FIELD_NUMBER: _ClassVar[int]
     stream_name: str
     group: str
     member: str
@@ -211,7 +214,12 @@ class Join(_message.Message):
     whole_records: bool
     one_process: bool
     opens_batches: bool
-    def __init__(self, stream_name: _Optional[str] = ..., group: _Optional[str] = ..., member: _Optional[str] = ..., max_unacked_bytes: _Optional[int] = ..., max_shards: _Optional[int] = ..., whole_records: bool = ..., one_process: bool = ..., opens_batches: bool = ...) -> None: ...
+    heartbeats: bool
+    def __init__(self, stream_name: _Optional[str] = ..., group: _Optional[str] = ..., member: _Optional[str] = ..., max_unacked_bytes: _Optional[int] = ..., max_shards: _Optional[int] = ..., whole_records: bool = ..., one_process: bool = ..., opens_batches: bool = ..., heartbeats: bool = ...) -> None: ...
+
+class Heartbeat(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
 
 class Ack(_message.Message):
     __slots__ = ("lease", "up_to", "sub_sequence_number")
@@ -230,20 +238,22 @@ class Release(_message.Message):
     def __init__(self, lease: _Optional[int] = ...) -> None: ...
 
 class WorkResponse(_message.Message):
-    __slots__ = ("leased", "batch", "revoking", "lost", "committed", "finished")
+    __slots__ = ("leased", "batch", "revoking", "lost", "committed", "finished", "heartbeat")
     LEASED_FIELD_NUMBER: _ClassVar[int]
     BATCH_FIELD_NUMBER: _ClassVar[int]
     REVOKING_FIELD_NUMBER: _ClassVar[int]
     LOST_FIELD_NUMBER: _ClassVar[int]
     COMMITTED_FIELD_NUMBER: _ClassVar[int]
     FINISHED_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_FIELD_NUMBER: _ClassVar[int]
     leased: Leased
     batch: Batch
     revoking: Revoking
     lost: Lost
     committed: Committed
     finished: Finished
-    def __init__(self, leased: _Optional[_Union[Leased, _Mapping]] = ..., batch: _Optional[_Union[Batch, _Mapping]] = ..., revoking: _Optional[_Union[Revoking, _Mapping]] = ..., lost: _Optional[_Union[Lost, _Mapping]] = ..., committed: _Optional[_Union[Committed, _Mapping]] = ..., finished: _Optional[_Union[Finished, _Mapping]] = ...) -> None: ...
+    heartbeat: Heartbeat
+    def __init__(self, leased: _Optional[_Union[Leased, _Mapping]] = ..., batch: _Optional[_Union[Batch, _Mapping]] = ..., revoking: _Optional[_Union[Revoking, _Mapping]] = ..., lost: _Optional[_Union[Lost, _Mapping]] = ..., committed: _Optional[_Union[Committed, _Mapping]] = ..., finished: _Optional[_Union[Finished, _Mapping]] = ..., heartbeat: _Optional[_Union[Heartbeat, _Mapping]] = ...) -> None: ...
 
 class Leased(_message.Message):
     __slots__ = ("lease", "shard", "token", "position")
@@ -359,8 +369,16 @@ class QueueSettings(_message.Message):
     max_receives: int
     def __init__(self, visibility_ms: _Optional[int] = ..., max_receives: _Optional[int] = ...) -> None: ...
 
+class QueueTiming(_message.Message):
+    __slots__ = ("delay_ms", "time_limit_ms")
+    DELAY_MS_FIELD_NUMBER: _ClassVar[int]
+    TIME_LIMIT_MS_FIELD_NUMBER: _ClassVar[int]
+    delay_ms: int
+    time_limit_ms: int
+    def __init__(self, delay_ms: _Optional[int] = ..., time_limit_ms: _Optional[int] = ...) -> None: ...
+
 class Queue(_message.Message):
-    __slots__ = ("name", "stream_name", "settings", "id", "created_ms", "created_by", "start", "tags", "paused")
+    __slots__ = ("name", "stream_name", "settings", "id", "created_ms", "created_by", "start", "tags", "paused", "timing")
     class TagsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -377,6 +395,7 @@ class Queue(_message.Message):
     START_FIELD_NUMBER: _ClassVar[int]
     TAGS_FIELD_NUMBER: _ClassVar[int]
     PAUSED_FIELD_NUMBER: _ClassVar[int]
+    TIMING_FIELD_NUMBER: _ClassVar[int]
     name: str
     stream_name: str
     settings: QueueSettings
@@ -386,10 +405,11 @@ class Queue(_message.Message):
     start: GroupStart
     tags: _containers.ScalarMap[str, str]
     paused: bool
-    def __init__(self, name: _Optional[str] = ..., stream_name: _Optional[str] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., id: _Optional[str] = ..., created_ms: _Optional[int] = ..., created_by: _Optional[str] = ..., start: _Optional[_Union[GroupStart, _Mapping]] = ..., tags: _Optional[_Mapping[str, str]] = ..., paused: bool = ...) -> None: ...
+    timing: QueueTiming
+    def __init__(self, name: _Optional[str] = ..., stream_name: _Optional[str] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., id: _Optional[str] = ..., created_ms: _Optional[int] = ..., created_by: _Optional[str] = ..., start: _Optional[_Union[GroupStart, _Mapping]] = ..., tags: _Optional[_Mapping[str, str]] = ..., paused: bool = ..., timing: _Optional[_Union[QueueTiming, _Mapping]] = ...) -> None: ...
 
 class CreateQueueRequest(_message.Message):
-    __slots__ = ("queue", "stream_name", "settings", "start", "tags", "if_missing")
+    __slots__ = ("queue", "stream_name", "settings", "start", "tags", "if_missing", "timing")
     class TagsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -403,13 +423,15 @@ class CreateQueueRequest(_message.Message):
     START_FIELD_NUMBER: _ClassVar[int]
     TAGS_FIELD_NUMBER: _ClassVar[int]
     IF_MISSING_FIELD_NUMBER: _ClassVar[int]
+    TIMING_FIELD_NUMBER: _ClassVar[int]
     queue: str
     stream_name: str
     settings: QueueSettings
     start: GroupStart
     tags: _containers.ScalarMap[str, str]
     if_missing: bool
-    def __init__(self, queue: _Optional[str] = ..., stream_name: _Optional[str] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., start: _Optional[_Union[GroupStart, _Mapping]] = ..., tags: _Optional[_Mapping[str, str]] = ..., if_missing: bool = ...) -> None: ...
+    timing: QueueTiming
+    def __init__(self, queue: _Optional[str] = ..., stream_name: _Optional[str] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., start: _Optional[_Union[GroupStart, _Mapping]] = ..., tags: _Optional[_Mapping[str, str]] = ..., if_missing: bool = ..., timing: _Optional[_Union[QueueTiming, _Mapping]] = ...) -> None: ...
 
 class CreateQueueResponse(_message.Message):
     __slots__ = ("queue", "existed")
@@ -420,7 +442,7 @@ class CreateQueueResponse(_message.Message):
     def __init__(self, queue: _Optional[_Union[Queue, _Mapping]] = ..., existed: bool = ...) -> None: ...
 
 class UpdateQueueRequest(_message.Message):
-    __slots__ = ("queue", "settings", "set_tags", "remove_tags")
+    __slots__ = ("queue", "settings", "set_tags", "remove_tags", "timing")
     class SetTagsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -432,11 +454,13 @@ class UpdateQueueRequest(_message.Message):
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     SET_TAGS_FIELD_NUMBER: _ClassVar[int]
     REMOVE_TAGS_FIELD_NUMBER: _ClassVar[int]
+    TIMING_FIELD_NUMBER: _ClassVar[int]
     queue: str
     settings: QueueSettings
     set_tags: _containers.ScalarMap[str, str]
     remove_tags: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, queue: _Optional[str] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., set_tags: _Optional[_Mapping[str, str]] = ..., remove_tags: _Optional[_Iterable[str]] = ...) -> None: ...
+    timing: QueueTiming
+    def __init__(self, queue: _Optional[str] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., set_tags: _Optional[_Mapping[str, str]] = ..., remove_tags: _Optional[_Iterable[str]] = ..., timing: _Optional[_Union[QueueTiming, _Mapping]] = ...) -> None: ...
 
 class UpdateQueueResponse(_message.Message):
     __slots__ = ("queue",)
@@ -479,20 +503,22 @@ class DescribeQueueResponse(_message.Message):
     def __init__(self, queue: _Optional[_Union[Queue, _Mapping]] = ..., counts: _Optional[_Union[QueueCounts, _Mapping]] = ..., unknown_shards: _Optional[_Iterable[int]] = ..., full_shards: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class QueueCounts(_message.Message):
-    __slots__ = ("visible", "has_more_visible", "in_flight", "visible_dead_letters", "in_flight_dead_letters", "oldest_visible_ms")
+    __slots__ = ("visible", "has_more_visible", "in_flight", "visible_dead_letters", "in_flight_dead_letters", "oldest_visible_ms", "delayed")
     VISIBLE_FIELD_NUMBER: _ClassVar[int]
     HAS_MORE_VISIBLE_FIELD_NUMBER: _ClassVar[int]
     IN_FLIGHT_FIELD_NUMBER: _ClassVar[int]
     VISIBLE_DEAD_LETTERS_FIELD_NUMBER: _ClassVar[int]
     IN_FLIGHT_DEAD_LETTERS_FIELD_NUMBER: _ClassVar[int]
     OLDEST_VISIBLE_MS_FIELD_NUMBER: _ClassVar[int]
+    DELAYED_FIELD_NUMBER: _ClassVar[int]
     visible: int
     has_more_visible: bool
     in_flight: int
     visible_dead_letters: int
     in_flight_dead_letters: int
     oldest_visible_ms: int
-    def __init__(self, visible: _Optional[int] = ..., has_more_visible: bool = ..., in_flight: _Optional[int] = ..., visible_dead_letters: _Optional[int] = ..., in_flight_dead_letters: _Optional[int] = ..., oldest_visible_ms: _Optional[int] = ...) -> None: ...
+    delayed: int
+    def __init__(self, visible: _Optional[int] = ..., has_more_visible: bool = ..., in_flight: _Optional[int] = ..., visible_dead_letters: _Optional[int] = ..., in_flight_dead_letters: _Optional[int] = ..., oldest_visible_ms: _Optional[int] = ..., delayed: _Optional[int] = ...) -> None: ...
 
 class ListQueuesRequest(_message.Message):
     __slots__ = ("stream_name",)
@@ -547,30 +573,34 @@ class ReceiveRequest(_message.Message):
     def __init__(self, queue: _Optional[str] = ..., limit: _Optional[int] = ..., wait_ms: _Optional[int] = ..., visibility_ms: _Optional[int] = ..., dead_letters: bool = ..., whole_records: bool = ...) -> None: ...
 
 class ReceiveResponse(_message.Message):
-    __slots__ = ("records", "visibility_ms", "full")
+    __slots__ = ("records", "visibility_ms", "full", "time_limit_ms")
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     VISIBILITY_MS_FIELD_NUMBER: _ClassVar[int]
     FULL_FIELD_NUMBER: _ClassVar[int]
+    TIME_LIMIT_MS_FIELD_NUMBER: _ClassVar[int]
     records: _containers.RepeatedCompositeFieldContainer[ReceivedRecord]
     visibility_ms: int
     full: bool
-    def __init__(self, records: _Optional[_Iterable[_Union[ReceivedRecord, _Mapping]]] = ..., visibility_ms: _Optional[int] = ..., full: bool = ...) -> None: ...
+    time_limit_ms: int
+    def __init__(self, records: _Optional[_Iterable[_Union[ReceivedRecord, _Mapping]]] = ..., visibility_ms: _Optional[int] = ..., full: bool = ..., time_limit_ms: _Optional[int] = ...) -> None: ...
 
 class ReceivedRecord(_message.Message):
-    __slots__ = ("receipt", "shard", "records", "receive_count", "first_received_ms", "reason")
+    __slots__ = ("receipt", "shard", "records", "receive_count", "first_received_ms", "reason", "alone")
     RECEIPT_FIELD_NUMBER: _ClassVar[int]
     SHARD_FIELD_NUMBER: _ClassVar[int]
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     RECEIVE_COUNT_FIELD_NUMBER: _ClassVar[int]
     FIRST_RECEIVED_MS_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
+    ALONE_FIELD_NUMBER: _ClassVar[int]
     receipt: str
     shard: int
     records: _containers.RepeatedCompositeFieldContainer[WorkRecord]
     receive_count: int
     first_received_ms: int
     reason: str
-    def __init__(self, receipt: _Optional[str] = ..., shard: _Optional[int] = ..., records: _Optional[_Iterable[_Union[WorkRecord, _Mapping]]] = ..., receive_count: _Optional[int] = ..., first_received_ms: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
+    alone: bool
+    def __init__(self, receipt: _Optional[str] = ..., shard: _Optional[int] = ..., records: _Optional[_Iterable[_Union[WorkRecord, _Mapping]]] = ..., receive_count: _Optional[int] = ..., first_received_ms: _Optional[int] = ..., reason: _Optional[str] = ..., alone: bool = ...) -> None: ...
 
 class AckRequest(_message.Message):
     __slots__ = ("queue", "receipts", "dead_letters")

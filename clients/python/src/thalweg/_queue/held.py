@@ -5,11 +5,13 @@ arrive ─► waiting ─take─► in a handler ─finish─► settling ─tak
 ```
 
 Holds: a receipt is acknowledged only when all of its records are handled. It is extended until its outcome is sent, and
-never at the same time as it is rejected: the later call would decide when the record comes again.
+never at the same time as it is rejected: the later call would decide when the record comes again. A record that
+has to run alone is handed out when no other receipt is left, and there is no room until it is forgotten.
 """
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -46,7 +48,17 @@ Finish = Callable[["QueueRecord", Rejection | None], None]
 class Receipt:
     """One delivery of a record, or of the records that are packed in it."""
 
-    __slots__ = ("bytes", "count", "is_begun", "is_extendable", "is_in_extension", "open", "rejection", "text")
+    __slots__ = (
+        "bytes",
+        "count",
+        "deadline",
+        "is_begun",
+        "is_extendable",
+        "is_in_extension",
+        "open",
+        "rejection",
+        "text",
+    )
 
     def __init__(self, received: ReceivedRecord) -> None:
         """Begins with no record handled."""
@@ -57,6 +69,8 @@ class Receipt:
         self.open = len(received.records)
         self.rejection: Rejection | None = None
         self.is_begun = False
+        #: When its time limit passes.
+        self.deadline = math.inf
         self.is_extendable = True
         self.is_in_extension = False
 
@@ -100,6 +114,11 @@ class QueueRecord(Record):
         self._finish(self, Rejection(_reason_of(reason), give_up=True))
 
 
+def overdue_reason(seconds: float) -> str:
+    """The reason for a job that has passed this time limit."""
+    return f"the job has passed its time limit of {seconds:g} s"
+
+
 def _delay_ms(seconds: float) -> int:
     if not 0 <= seconds <= HIDDEN_SECONDS_MAX:
         raise ValueError(f"the delay is {seconds!r}, and must be from 0 to {HIDDEN_SECONDS_MAX} seconds")
@@ -108,7 +127,10 @@ def _delay_ms(seconds: float) -> int:
 
 def _reason_of(cause: object) -> str:
     """What the cluster is told about an exception, or about another cause."""
-    text = str(cause)
+    try:
+        text = str(cause)
+    except Exception:
+        text = "its `__str__` has failed"
     if isinstance(cause, BaseException):
         text = f"{type(cause).__name__}: {text}" if text else type(cause).__name__
     # Protobuf refuses the surrogates that stand for bytes of another encoding.
@@ -126,6 +148,8 @@ class Held:
         self._receipts: dict[Receipt, None] = {}
         self._waiting: deque[QueueRecord] = deque()
         self._settling: deque[Receipt] = deque()
+        #: The receipt that has to run alone.
+        self.alone: Receipt | None = None
 
     def __len__(self) -> int:
         """The number of receipts."""
@@ -134,22 +158,27 @@ class Held:
     def room(self, wanted: int) -> int:
         """How many records to receive if idle handlers want so many."""
         is_behind = self._waiting or self._bytes >= self._bytes_max or len(self._settling) >= CALL_RECORDS_MAX
-        return 0 if is_behind else min(wanted, CALL_RECORDS_MAX)
+        return 0 if is_behind or self.alone is not None else min(wanted, CALL_RECORDS_MAX)
 
     def arrive(self, received: ReceivedRecord, finish: Finish) -> None:
         """Notes a record of a Receive."""
         receipt = Receipt(received)
         self._receipts[receipt] = None
+        if received.alone:
+            self.alone = receipt
         self._bytes += receipt.bytes
         self._waiting.extend(QueueRecord(receipt, received.shard, one, finish) for one in received.records)
         if not received.records:
             self._settling.append(receipt)
 
-    def take(self, limit: int) -> list[QueueRecord]:
+    def take(self, limit: int, deadline: float = math.inf) -> list[QueueRecord]:
         """The next records for a handler."""
+        if self.alone is not None and len(self._receipts) > 1:
+            return []
         records = [self._waiting.popleft() for _ in range(min(limit, len(self._waiting)))]
         for record in records:
             record._receipt.is_begun = True
+            record._receipt.deadline = deadline
         return records
 
     def finish(self, record: QueueRecord, rejection: Rejection | None) -> None:
@@ -172,14 +201,19 @@ class Held:
                 self.finish(record, _UNHANDLED)
         self._waiting = deque(record for record in self._waiting if record._receipt.is_begun)
 
-    def give_back_all(self) -> None:
-        """Rejects all receipts without an outcome."""
+    def give_back_all(self) -> int:
+        """Rejects all receipts without an outcome. Returns how many of them were begun."""
         self.give_back_waiting()
         self._waiting.clear()
-        for receipt in self._receipts:
-            if receipt.open:
-                receipt.open, receipt.rejection = 0, receipt.rejection or _ABANDONED
-                self._settling.append(receipt)
+        return self.reject_due(math.inf, _ABANDONED)
+
+    def reject_due(self, now: float, rejection: Rejection) -> int:
+        """Rejects the receipts that have no outcome at their deadline. Returns their number."""
+        due = [receipt for receipt in self._receipts if receipt.open and receipt.deadline <= now]
+        for receipt in due:
+            receipt.open, receipt.rejection = 0, receipt.rejection or rejection
+        self._settling += due
+        return len(due)
 
     def take_settling(self) -> list[Receipt]:
         """Receipts with the same outcome, for one call. `forget` or `settle_again` follows for each."""
@@ -203,6 +237,8 @@ class Held:
     def forget(self, receipt: Receipt) -> None:
         """Notes that no further call is of use."""
         del self._receipts[receipt]
+        if receipt is self.alone:
+            self.alone = None
         self._bytes -= receipt.bytes
 
     def extendable(self) -> list[Receipt]:

@@ -12,6 +12,7 @@ Holds: a Receive asks only for the records that idle handlers wait for.
 from __future__ import annotations
 
 import logging
+import math
 import threading
 import time
 from collections.abc import Callable, Sequence
@@ -23,7 +24,7 @@ from thalweg import _errors
 from thalweg._cluster import Cluster
 from thalweg._errors import InvalidRequestError, PermissionDeniedError, QueueNotFoundError, ThalwegError
 from thalweg._proto import groups_pb2 as proto
-from thalweg._queue.held import CALL_RECORDS_MAX, Held, QueueRecord, Receipt, Rejection
+from thalweg._queue.held import CALL_RECORDS_MAX, Held, QueueRecord, Receipt, Rejection, overdue_reason
 from thalweg._queue.line import Line
 from thalweg._waiting import Waiting
 
@@ -51,6 +52,7 @@ class QueueOptions:
     queue: str
     visibility_ms: int | None
     max_receives: int | None
+    time_limit: float | None
     max_unacked_bytes: int
     whole_records: bool
     connect_timeout: float
@@ -71,6 +73,8 @@ class QueueWork:
         self._receiving, self._settling, self._extending = Line(cluster), Line(cluster), Line(cluster)
         self._addresses = cluster.addresses
         self._visibility_ms = 0
+        #: Seconds that a job may take; 0 for no limit.
+        self.time_limit = 0.0
         #: When all receipts are extended next, when the present Receive began, and when the log may say `full` again.
         self._extend_at = 0.0
         self._receiving_since: float | None = None
@@ -124,7 +128,8 @@ class QueueWork:
             if self._has_left:
                 return
             try:
-                self._held.give_back_all()
+                if begun := self._held.give_back_all():
+                    _log.warning("the worker stops before %d jobs are done: they come again", begun)
                 self._changed.notify_all()
                 if self._receiving_since is not None:
                     grace = self._receiving_since + _RECEIVE_GRACE_SECONDS - time.monotonic()
@@ -149,7 +154,7 @@ class QueueWork:
             return []
         if self._error is not None:
             raise self._error
-        records = self._held.take(limit)
+        records = self._held.take(limit, time.monotonic() + (self.time_limit or math.inf))
         if records or self._is_stopping:
             # In the same step, or the next Receive would ask for this handler too.
             self._want_none(handler)
@@ -263,6 +268,7 @@ class QueueWork:
         with self._lock:
             self._receiving_since = None
             if response.records:
+                self.time_limit = self._options.time_limit or response.time_limit_ms / 1000
                 self._visibility_ms = max(response.visibility_ms, VISIBILITY_SECONDS_MIN * 1000)
                 due = now + self._extension_seconds()
                 self._extend_at = min(self._extend_at, due) if self._held else due
@@ -272,6 +278,8 @@ class QueueWork:
                 self._held.give_back_waiting()
             self._handlers.wake_all()
             self._changed.notify_all()
+        if any(received.alone for received in response.records):
+            _log.warning("a job of queue `%s` runs alone, because earlier workers gave no answer", self._options.queue)
         if response.full and now >= self._warn_at:
             self._warn_at = now + _FULL_WARNING_SECONDS
             _log.warning(
@@ -296,6 +304,8 @@ class QueueWork:
             with self._lock:
                 for index, receipt in enumerate(receipts):
                     (self._held.settle_again if index in unknown else self._held.forget)(receipt)
+                if self._held.alone is not None:
+                    self._handlers.wake_all()
                 self._changed.notify_all()
                 if unknown:
                     pause = min(self._settling.attempts.next_pause(), _REPEAT_SECONDS_MAX)
@@ -326,12 +336,20 @@ class QueueWork:
                 now = time.monotonic()
                 if self._held and now >= self._extend_at:
                     self._extend_at = now + self._extension_seconds()
+                    self._reject_overdue(now)
                     receipts = self._held.extendable()
                     for receipt in receipts:
                         receipt.is_in_extension = True
                     return receipts
                 self._changed.wait(self._extend_at - now if self._held else None)
             return None
+
+    def _reject_overdue(self, now: float) -> None:
+        """Applies the time limit where no call of a handler does: in loops, and with manual acknowledgements."""
+        reason = overdue_reason(self.time_limit)
+        if overdue := self._held.reject_due(now, Rejection(reason)):
+            _log.warning("%s: %d records of queue `%s` are rejected", reason, overdue, self._options.queue)
+            self._changed.notify_all()
 
     def _extend(self, receipts: list[Receipt]) -> bool:
         """Returns whether the outcome is known for all."""
