@@ -17,7 +17,14 @@ import (
 const defaultCallTimeout = 10 * time.Second
 
 // Each seek begins a new generation of the group. A second one to Latest would pass over the records since the first.
-var notIdempotent = map[string]bool{thalwegv1.GroupService_SeekGroup_FullMethodName: true}
+// A second call for a dead letter would not find it.
+var notIdempotent = map[string]bool{
+	thalwegv1.GroupService_SeekGroup_FullMethodName:     true,
+	thalwegv1.QueueService_SeekQueue_FullMethodName:     true,
+	thalwegv1.TriggerService_SeekTrigger_FullMethodName: true,
+	thalwegv1.QueueService_Restore_FullMethodName:       true,
+	thalwegv1.QueueService_Ack_FullMethodName:           true,
+}
 
 // call makes a call at one node after the other, until one answers or the time is over. If an earlier attempt may have
 // been applied, the error says so, whatever the last node has answered. A call that is not idempotent ends there.

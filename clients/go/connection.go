@@ -138,7 +138,8 @@ func (c *connection) failure(err error, header metadata.MD) *Error {
 		return made
 	}
 	reason, ok := reasonsOfCodes[said.Code()]
-	if !ok {
+	// gRPC turns some resets into the codes of refusals, although the node may have got the call (RFC 9113, 8.7).
+	if !ok || reason == ErrPermissionDenied && strings.Contains(said.Message(), "RST_STREAM") {
 		reason = ErrOutcomeUnknown
 	}
 	message := said.Message()
@@ -150,7 +151,7 @@ func (c *connection) failure(err error, header metadata.MD) *Error {
 	case reason == ErrTimeout || reason == ErrOutcomeUnknown:
 		message = fmt.Sprintf("no answer from %s: %s", c.address, causeIn(message))
 	}
-	perhapsApplied := c.isReached.Load() && (reason == ErrTimeout || reason == ErrOutcomeUnknown)
+	perhapsApplied := c.isReached.Load() && (reason == ErrTimeout || reason == ErrOutcomeUnknown || reason == ErrThrottled)
 	made := newError(reason, perhapsApplied, message)
 	// While a cluster is being upgraded, another node may know the call.
 	made.mayBeOutdated = made.mayBeOutdated || said.Code() == codes.Unimplemented

@@ -19,6 +19,8 @@ const (
 	ErrGroupNotFound   Reason = "GROUP_NOT_FOUND"
 	// The cluster has no queue of this name.
 	ErrQueueNotFound Reason = "JOB_NOT_FOUND"
+	// The cluster has no trigger of this name. It has one reason for that and for a missing queue.
+	ErrTriggerNotFound = ErrQueueNotFound
 	// The stream exists, or the consumer group exists with another start.
 	ErrAlreadyExists Reason = "ALREADY_EXISTS"
 	// The stream is in a state that does not allow the call at present.
@@ -113,6 +115,12 @@ func invalid(format string, arguments ...any) *Error {
 	made := newError(ErrInvalidArgument, false, err.Error())
 	made.cause = errors.Unwrap(err)
 	return made
+}
+
+// ignoredSetting returns the error for an answer that lacks a setting of what was created.
+func ignoredSetting(kind, name, setting string) *Error {
+	return newError(ErrInvalidArgument, true, fmt.Sprintf(
+		"%s `%s` exists without `%s`, which the node does not know: delete it, and upgrade all nodes", kind, name, setting))
 }
 
 // contextEnded returns the error for a context that was done before an outcome was known.

@@ -56,13 +56,15 @@ func (p *Producer) Put(ctx context.Context, record *Record) (Position, error) {
 // Send takes a record, and returns at once while there is room in the buffer. Otherwise it waits, at most until the
 // context is done; the record is written all the same. Its data must not be changed before the result is there.
 //
-// A program that does not ask for results learns of a failure from Flush or Close.
+// A program that does not ask for results learns of a failure from Flush or Close. With the context of a worker's
+// handler, such a failure is also that of the handler.
 func (p *Producer) Send(ctx context.Context, record *Record) *Result {
 	message, err := messageOf(record)
 	if err == nil && ctx.Err() != nil {
 		err = contextEnded(ctx, false)
 	}
 	made, room := p.opened().add(message, err, false)
+	noteForwarded(ctx, made)
 	if room != nil {
 		select {
 		case <-room:

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
 	"strings"
 	"time"
 )
@@ -65,7 +64,8 @@ func (r *Record) Reject(cause error) error {
 func rejectionOf(cause error) rejection {
 	made := rejection{isRejected: true}
 	if cause != nil {
-		text := cause.Error()
+		// Unlike a call of Error, this survives a nil pointer.
+		text := fmt.Sprint(cause)
 		// Protobuf refuses what is not UTF-8.
 		made.reason = strings.ToValidUTF8(text[:min(len(text), reasonBytesMax)], "?")
 	}
@@ -80,8 +80,8 @@ func rejectionOf(cause error) rejection {
 func (w Worker) checkQueue() error {
 	const noMeaning = "`%s` has no meaning with `Queue`, where any worker gets any record: remove it"
 	switch {
-	case !w.Queue && (w.Visibility != 0 || w.MaxReceives != 0):
-		return invalid("`Visibility` and `MaxReceives` are settings of a queue: add `Queue: true`")
+	case !w.Queue && (w.Visibility != 0 || w.MaxReceives != 0 || w.TimeLimit != 0):
+		return invalid("`Visibility`, `MaxReceives` and `TimeLimit` are settings of a queue: add `Queue: true`")
 	case !w.Queue:
 		return nil
 	case w.Member != "":
@@ -94,6 +94,8 @@ func (w Worker) checkQueue() error {
 		return invalid("`Visibility` is %v, and must be from %v to %v", w.Visibility, visibilityMin, hiddenMax)
 	case w.MaxReceives < -1 || w.MaxReceives > receivesMax:
 		return invalid("`MaxReceives` is %d, and must be from 1 to %d, or -1 for no limit", w.MaxReceives, receivesMax)
+	case w.TimeLimit != 0 && (w.TimeLimit < time.Millisecond || w.TimeLimit > hiddenMax):
+		return invalid("`TimeLimit` is %v, and must be from 1ms to %v", w.TimeLimit, hiddenMax)
 	case w.MaxUnackedBytes < 0:
 		return invalid("`MaxUnackedBytes` must not be negative")
 	}
@@ -107,6 +109,7 @@ func (w Worker) loopQueue(ctx context.Context, yield func(*Record, error) bool) 
 		return
 	}
 	defer work.leave()
+	defer noteSlowStop(ctx, work.log)()
 	for {
 		records, err := work.take(ctx, 1)
 		if err != nil {
@@ -125,27 +128,17 @@ func (w Worker) runQueue(ctx context.Context, most int, handle func(context.Cont
 		return err
 	}
 	defer work.leave()
+	defer noteSlowStop(ctx, work.log)()
+	acks := &acknowledger{isManual: w.ManualAck, fail: work.rejectAll}
+	defer acks.unstored.Wait()
+	jobs := &jobs{work: work, acks: acks, handle: handle}
 	return w.concurrently(work.stop, func() error {
 		for {
 			records, err := work.take(ctx, most)
 			if len(records) == 0 {
 				return err
 			}
-			if failure := recovering(context.WithoutCancel(ctx), records, handle); failure != nil {
-				work.rejectAll(records, failure)
-			} else {
-				w.finish(records)
-			}
+			jobs.run(context.WithoutCancel(ctx), records)
 		}
 	})
-}
-
-// recovering returns a panic of the handler as its error. Otherwise one record would end each worker that gets it.
-func recovering(ctx context.Context, records []*Record, handle func(context.Context, []*Record) error) (err error) {
-	defer func() {
-		if cause := recover(); cause != nil {
-			err = fmt.Errorf("panic: %v\n%s", cause, debug.Stack())
-		}
-	}()
-	return handle(ctx, records)
 }

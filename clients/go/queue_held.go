@@ -30,6 +30,8 @@ type receipt struct {
 	open                                 int
 	rejection                            rejection
 	isBegun, isExtendable, isInExtension bool
+	// When a handler last got one of its records.
+	takenAt time.Time
 }
 
 // queued ties a record to its receipt.
@@ -46,16 +48,18 @@ type queued struct {
 //
 // Holds: a receipt is acknowledged only when all of its records are handled. It is extended until its outcome is sent,
 // and never at the same time as it is rejected: the later call would decide when the record comes again.
+// A record that has to run alone is handed out when no other receipt is left, and there is no room until it is forgotten.
 type held struct {
 	bytes, bytesMax int
 	receipts        map[*receipt]bool
 	waiting         []*Record
 	settling        []*receipt
+	alone           *receipt
 }
 
 // room returns how many records to receive if idle handlers want so many.
 func (h *held) room(wanted int) int {
-	if len(h.waiting) > 0 || h.bytes >= h.bytesMax || len(h.settling) >= callRecordsMax {
+	if h.alone != nil || len(h.waiting) > 0 || h.bytes >= h.bytesMax || len(h.settling) >= callRecordsMax {
 		return 0
 	}
 	return min(wanted, callRecordsMax)
@@ -72,19 +76,28 @@ func (h *held) arrive(received *thalwegv1.ReceivedRecord, work *queueWork) {
 		h.waiting = append(h.waiting, record)
 	}
 	h.receipts[made] = true
+	if received.GetAlone() {
+		h.alone = made
+	}
 	h.bytes += made.bytes
 	if made.open == 0 {
 		h.settling = append(h.settling, made)
 	}
 }
 
+// canTake tells whether a handler may begin with a record.
+func (h *held) canTake() bool {
+	return len(h.waiting) > 0 && (h.alone == nil || len(h.receipts) == 1)
+}
+
 // take returns the next records for a handler.
-func (h *held) take(most int) []*Record {
+func (h *held) take(most int, now time.Time) []*Record {
 	count := min(most, len(h.waiting))
 	records := slices.Clone(h.waiting[:count])
 	h.waiting = slices.Delete(h.waiting, 0, count)
 	for _, record := range records {
 		record.queued.receipt.isBegun = true
+		record.queued.receipt.takenAt = now
 	}
 	return records
 }
@@ -116,20 +129,27 @@ func (h *held) giveBackWaiting() {
 	})
 }
 
-// giveBackAll rejects all receipts without an outcome.
-func (h *held) giveBackAll() {
+// giveBackAll rejects all receipts without an outcome. It returns how many of them were begun.
+func (h *held) giveBackAll(now time.Time) int {
 	h.giveBackWaiting()
 	h.waiting = nil
+	return h.rejectTakenUntil(now, abandoned)
+}
+
+// rejectTakenUntil rejects the receipts without an outcome that were begun until then. It returns their number.
+func (h *held) rejectTakenUntil(until time.Time, outcome rejection) (count int) {
 	for one := range h.receipts {
-		if one.open == 0 {
+		if one.open == 0 || !one.isBegun || one.takenAt.After(until) {
 			continue
 		}
 		if !one.rejection.isRejected {
-			one.rejection = abandoned
+			one.rejection = outcome
 		}
 		one.open = 0
 		h.settling = append(h.settling, one)
+		count++
 	}
+	return count
 }
 
 // takeSettling returns receipts with the same outcome, for one call. Each is forgotten or settles again afterwards.
@@ -149,6 +169,9 @@ func (h *held) takeSettling() (taken []*receipt) {
 // forget notes that no further call is of use.
 func (h *held) forget(one *receipt) {
 	delete(h.receipts, one)
+	if one == h.alone {
+		h.alone = nil
+	}
 	h.bytes -= one.bytes
 }
 

@@ -3,6 +3,7 @@ package thalweg
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"thalweg/internal/thalwegv1"
 )
@@ -15,7 +16,7 @@ func TestRecordsThatNoHandlerHasGotAreGivenBackAsUnhandledAndNoneWhileItIsExtend
 	if h.room(5) != 0 {
 		t.Error("it has room while records wait")
 	}
-	begun := h.take(1)[0]
+	begun := h.take(1, time.Time{})[0]
 	h.giveBackWaiting()
 	if taken := h.takeSettling(); !slices.Equal(textsOf(taken), []string{"b"}) || taken[0].rejection != unhandled {
 		t.Error(taken)

@@ -36,6 +36,9 @@ func (q *queueWork) settleAll(line *line) {
 				q.held.forget(one)
 			}
 		}
+		if q.held.alone != nil {
+			q.arrived.Broadcast()
+		}
 		q.changed.Broadcast()
 		q.mu.Unlock()
 		if len(unknown) > 0 {
@@ -102,10 +105,23 @@ func (q *queueWork) awaitExtension() ([]*receipt, time.Duration) {
 			q.await(due, func() bool { return q.living.Err() != nil || !q.extendAt.Equal(due) })
 		default:
 			q.extendAt = time.Now().Add(extensionPause(q.visibility))
+			q.rejectOverdue()
 			return q.held.beginExtension(), q.visibility
 		}
 	}
 	return nil, 0
+}
+
+// rejectOverdue applies the time limit where no call of a handler does: in loops, and with ManualAck.
+func (q *queueWork) rejectOverdue() {
+	if q.timeLimit == 0 {
+		return
+	}
+	cause := overdueAfter(q.timeLimit)
+	if count := q.held.rejectTakenUntil(time.Now().Add(-q.timeLimit), rejectionOf(cause)); count > 0 {
+		q.log.WarnContext(q.living, "thalweg: records are rejected", "records", count, "cause", cause)
+		q.changed.Broadcast()
+	}
 }
 
 // extend returns whether the outcome is known for all.

@@ -27,6 +27,7 @@ type fakeQueue struct {
 	// The reasons for which the next acknowledgements fail. With `unknown`, only the outcome of their first receipt is.
 	ackFailures       []string
 	isFull, isGuarded bool
+	timeLimitMs       uint64
 	// A line for each receipt of each call.
 	calls []string
 }
@@ -42,12 +43,16 @@ func (q *fakeQueue) Receive(_ context.Context, request *thalwegv1.ReceiveRequest
 	time.Sleep(10 * time.Millisecond)
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	response := &thalwegv1.ReceiveResponse{VisibilityMs: 600_000, Full: q.isFull}
+	response := &thalwegv1.ReceiveResponse{VisibilityMs: 600_000, Full: q.isFull, TimeLimitMs: q.timeLimitMs}
 	if request.VisibilityMs != nil {
 		response.VisibilityMs = request.GetVisibilityMs()
 	}
-	for ; len(q.visible) > 0 && len(response.Records) < int(request.GetLimit()); q.visible = q.visible[1:] {
-		received := &thalwegv1.ReceivedRecord{Receipt: q.visible[0], ReceiveCount: 2}
+	limit := int(request.GetLimit())
+	if slices.Contains(q.visible, "alone") {
+		limit = 1
+	}
+	for ; len(q.visible) > 0 && len(response.Records) < limit; q.visible = q.visible[1:] {
+		received := &thalwegv1.ReceivedRecord{Receipt: q.visible[0], ReceiveCount: 2, Alone: q.visible[0] == "alone"}
 		for _, part := range strings.Fields(strings.ReplaceAll(q.visible[0], ",", " ")) {
 			received.Records = append(received.Records, &thalwegv1.WorkRecord{Data: []byte(part)})
 		}

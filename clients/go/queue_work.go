@@ -46,6 +46,8 @@ type queueWork struct {
 	// How many records the idle handlers take.
 	wanted     int
 	visibility time.Duration
+	// How long a job may take; 0 for no limit.
+	timeLimit time.Duration
 	// When all receipts are extended next, when the present Receive began, and when the log may say `full` again.
 	extendAt, receivingSince, warnAt time.Time
 	err                              error
@@ -90,7 +92,7 @@ func (q *queueWork) take(ctx context.Context, most int) ([]*Record, error) {
 	asked := min(most, callRecordsMax)
 	q.wanted += asked
 	q.changed.Broadcast()
-	for q.err == nil && len(q.held.waiting) == 0 && q.stopping.Err() == nil {
+	for q.err == nil && !q.held.canTake() && q.stopping.Err() == nil {
 		q.arrived.Wait()
 	}
 	q.wanted -= asked
@@ -98,7 +100,13 @@ func (q *queueWork) take(ctx context.Context, most int) ([]*Record, error) {
 	if q.err != nil {
 		return nil, q.err
 	}
-	return q.held.take(most), nil
+	return q.held.take(most, time.Now()), nil
+}
+
+func (q *queueWork) presentTimeLimit() time.Duration {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.timeLimit
 }
 
 func (q *queueWork) finish(record *queued, outcome rejection) {
@@ -135,7 +143,9 @@ func (q *queueWork) leave() {
 	q.unwatch()
 	q.stop()
 	q.mu.Lock()
-	q.held.giveBackAll()
+	if begun := q.held.giveBackAll(time.Now()); begun > 0 {
+		q.log.WarnContext(q.living, "thalweg: the worker stops before jobs are done, so they come again", "records", begun)
+	}
 	q.changed.Broadcast()
 	q.await(q.receivingSince.Add(receiveGrace), func() bool { return q.receivingSince.IsZero() })
 	q.endReceiving()
@@ -278,12 +288,16 @@ func (q *queueWork) arrive(response *thalwegv1.ReceiveResponse) {
 	defer q.mu.Unlock()
 	q.receivingSince = time.Time{}
 	if len(response.GetRecords()) > 0 {
+		q.timeLimit = cmp.Or(q.settings.TimeLimit, durationOf(response.GetTimeLimitMs()))
 		q.visibility = max(durationOf(response.GetVisibilityMs()), visibilityMin)
 		if due := now.Add(extensionPause(q.visibility)); len(q.held.receipts) == 0 || due.Before(q.extendAt) {
 			q.extendAt = due
 		}
 	}
 	for _, received := range response.GetRecords() {
+		if received.GetAlone() {
+			q.log.WarnContext(q.living, "thalweg: a job runs alone, because earlier workers gave no answer")
+		}
 		q.held.arrive(received, q)
 	}
 	if q.stopping.Err() != nil {

@@ -15,6 +15,8 @@ type session struct {
 	ackedBytes int
 	releases   []uint64
 	isLeaving  bool
+	// A heartbeat is only sent as an answer, because an older node refuses it.
+	isHeartbeatDue bool
 	// Has a value when there are messages to send.
 	due chan struct{}
 	// Has a value when they free so much room that they should not wait for further ones.
@@ -72,6 +74,9 @@ func (s *session) receive(message *workMessage) error {
 			revoked.releaseIfHandled()
 			s.wake()
 		}
+	case *thalwegv1.WorkResponse_Heartbeat:
+		s.isHeartbeatDue = true
+		s.wake()
 	case *thalwegv1.WorkResponse_Lost:
 		s.end(what.Lost.GetLease())
 	case *thalwegv1.WorkResponse_Finished:
@@ -122,6 +127,11 @@ func (s *session) take() (messages []*thalwegv1.WorkRequest, isLast bool) {
 	for _, id := range s.releases {
 		release := &thalwegv1.Release{Lease: id}
 		messages = append(messages, &thalwegv1.WorkRequest{What: &thalwegv1.WorkRequest_Release{Release: release}})
+	}
+	if s.isHeartbeatDue {
+		s.isHeartbeatDue = false
+		heartbeat := &thalwegv1.WorkRequest_Heartbeat{Heartbeat: &thalwegv1.Heartbeat{}}
+		messages = append(messages, &thalwegv1.WorkRequest{What: heartbeat})
 	}
 	s.acked, s.ackedBytes, s.releases = nil, 0, nil
 	select {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"log/slog"
 	"math"
 	"math/rand/v2"
 	"os"
@@ -16,6 +17,8 @@ import (
 const (
 	defaultConnectTimeout = 10 * time.Second
 	defaultBatchRecords   = 1000
+	// After this time, the log tells why a worker that stops has not left.
+	stopNoteAfter = 3 * time.Second
 )
 
 // Worker reads a stream as a member of a consumer group. The cluster chooses its shards and keeps its positions.
@@ -66,10 +69,14 @@ type Worker struct {
 	// MaxReceives is the number of receives after which a record of a new queue becomes a dead letter; with -1, none
 	// does. Default: 6.
 	MaxReceives int
+	// TimeLimit is the time after which a job of a queue fails, and the context of its handler is cancelled. A handler
+	// that ignores this runs on without effect on the job. Default: that of the queue, if it has one.
+	TimeLimit time.Duration
 }
 
 // Run calls `handle` for each record until the context is done, and then returns nil. The context of `handle` has the
-// same values and is not cancelled, so that a record that is being handled can be finished.
+// same values and is cancelled only by TimeLimit, so that a record that is being handled can be finished. What `handle`
+// sends to a producer with this context is stored before its record is acknowledged.
 //
 // If `handle` returns an error, the worker stops, and Run returns the error when the other handlers have returned. The
 // record is delivered again, to this or another worker. In a queue, an error or a panic gives the record back, and the
@@ -152,7 +159,35 @@ func (w Worker) run(ctx context.Context, most int, handle func(context.Context, 
 		return err
 	}
 	defer leave()
-	return w.concurrently(inbox.fail, func() error { return w.handleAll(ctx, inbox, most, handle) })
+	var once sync.Once
+	var unstored error
+	acks := &acknowledger{isManual: w.ManualAck, fail: func(_ []*Record, err error) {
+		once.Do(func() { unstored = err })
+		inbox.fail()
+	}}
+	err = w.concurrently(inbox.fail, func() error { return handleAll(ctx, inbox, most, acks, handle) })
+	acks.unstored.Wait()
+	if err != nil {
+		return err
+	}
+	return unstored
+}
+
+// noteSlowStop tells the log if the worker still handles records a while after the context is done. The returned
+// function ends this.
+func noteSlowStop(ctx context.Context, log *slog.Logger) func() {
+	handled := make(chan struct{})
+	unwatch := context.AfterFunc(ctx, func() {
+		select {
+		case <-handled:
+		case <-time.After(stopNoteAfter):
+			log.WarnContext(ctx, "thalweg: the worker stops when its handlers have returned")
+		}
+	})
+	return func() {
+		unwatch()
+		close(handled)
+	}
 }
 
 // concurrently runs `handleAll` in each goroutine of the worker, and returns the first error. `end` ends the others.
@@ -181,8 +216,8 @@ func (w Worker) concurrently(end func(), handleAll func() error) error {
 	return first
 }
 
-func (w Worker) handleAll(
-	ctx context.Context, inbox *inbox, most int, handle func(context.Context, []*Record) error,
+func handleAll(
+	ctx context.Context, inbox *inbox, most int, acks *acknowledger, handle func(context.Context, []*Record) error,
 ) error {
 	uncancelled := context.WithoutCancel(ctx)
 	for {
@@ -191,12 +226,13 @@ func (w Worker) handleAll(
 		if lane == nil {
 			return err
 		}
-		if err := handle(uncancelled, records); err != nil {
+		writes := &forwarded{Context: uncancelled}
+		if err := handle(writes, records); err != nil {
 			// The lane stays taken: its next record must not be handled before this one.
 			inbox.fail()
 			return err
 		}
-		w.finish(records)
+		acks.whenStored(records, writes.end())
 		inbox.free(lane)
 	}
 }
@@ -236,6 +272,7 @@ func (w Worker) join(ctx context.Context, byKey bool) (*inbox, func(), error) {
 			WholeRecords:    w.WholeRecords,
 			OneProcess:      w.Member == "",
 			OpensBatches:    true,
+			Heartbeats:      true,
 		},
 		connectTimeout: w.ConnectTimeout,
 	}
@@ -244,7 +281,9 @@ func (w Worker) join(ctx context.Context, byKey bool) (*inbox, func(), error) {
 	}
 	member.start(context.WithoutCancel(ctx))
 	unwatch := context.AfterFunc(ctx, inbox.stop)
+	endNote := noteSlowStop(ctx, found.log)
 	return inbox, func() {
+		endNote()
 		unwatch()
 		member.leave()
 	}, nil

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"runtime"
 	"strings"
 	"sync"
 	"time"
@@ -21,6 +22,8 @@ import (
 // timeout is longer than a busy machine needs for anything.
 const timeout = time.Minute
 
+const crashCode = 70
+
 // command is one line of the input.
 type command struct {
 	Do, ID, Stream, Group, Member, Key, Form string
@@ -30,6 +33,7 @@ type command struct {
 	Queue                                    *struct {
 		VisibilityMS int `json:"visibility_ms"`
 		MaxReceives  int `json:"max_receives"`
+		TimeLimitMS  int `json:"time_limit_ms"`
 	}
 }
 
@@ -154,6 +158,7 @@ func (a *agent) work(ctx context.Context, given command) error {
 	if queue := given.Queue; queue != nil {
 		worker.Queue, worker.Group, worker.Member = true, given.Stream, ""
 		worker.Visibility = time.Duration(queue.VisibilityMS) * time.Millisecond
+		worker.TimeLimit = time.Duration(queue.TimeLimitMS) * time.Millisecond
 		worker.MaxReceives = cmp.Or(queue.MaxReceives, -1)
 	}
 	handleAll := func(_ context.Context, records []*thalweg.Record) error {
@@ -164,6 +169,7 @@ func (a *agent) work(ctx context.Context, given command) error {
 				"receive_count": record.ReceiveCount,
 			})
 		}
+		misbehave(string(records[0].Data))
 		time.Sleep(time.Duration(given.HandleMS) * time.Millisecond)
 		return failureFor(string(records[0].Data))
 	}
@@ -191,6 +197,20 @@ func (a *agent) work(ctx context.Context, given command) error {
 	default:
 		log.Fatalf("unknown form %q", given.Form)
 		return nil
+	}
+}
+
+// misbehave does what the beginning of the data asks for.
+func misbehave(data string) {
+	switch kind, _, _ := strings.Cut(data, " "); kind {
+	case "print":
+		fmt.Println("# as told")
+	case "crash":
+		os.Exit(crashCode)
+	case "hang":
+		select {}
+	case "cancel":
+		runtime.Goexit()
 	}
 }
 

@@ -1154,6 +1154,7 @@ type WorkRequest struct {
 	//	*WorkRequest_Join
 	//	*WorkRequest_Ack
 	//	*WorkRequest_Release
+	//	*WorkRequest_Heartbeat
 	What          isWorkRequest_What `protobuf_oneof:"what"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1223,6 +1224,15 @@ func (x *WorkRequest) GetRelease() *Release {
 	return nil
 }
 
+func (x *WorkRequest) GetHeartbeat() *Heartbeat {
+	if x != nil {
+		if x, ok := x.What.(*WorkRequest_Heartbeat); ok {
+			return x.Heartbeat
+		}
+	}
+	return nil
+}
+
 type isWorkRequest_What interface {
 	isWorkRequest_What()
 }
@@ -1240,11 +1250,18 @@ type WorkRequest_Release struct {
 	Release *Release `protobuf:"bytes,3,opt,name=release,proto3,oneof"`
 }
 
+type WorkRequest_Heartbeat struct {
+	// Only after the node has sent one: an older node refuses it.
+	Heartbeat *Heartbeat `protobuf:"bytes,4,opt,name=heartbeat,proto3,oneof"`
+}
+
 func (*WorkRequest_Join) isWorkRequest_What() {}
 
 func (*WorkRequest_Ack) isWorkRequest_What() {}
 
 func (*WorkRequest_Release) isWorkRequest_What() {}
+
+func (*WorkRequest_Heartbeat) isWorkRequest_What() {}
 
 type Join struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -1266,7 +1283,9 @@ type Join struct {
 	OneProcess bool `protobuf:"varint,7,opt,name=one_process,json=oneProcess,proto3" json:"one_process,omitempty"`
 	// The member can open record batches itself, also compressed ones. It may then get `unopened` in place of `records`,
 	// which saves the node most of its work, and the network what compression has saved.
-	OpensBatches  bool `protobuf:"varint,8,opt,name=opens_batches,json=opensBatches,proto3" json:"opens_batches,omitempty"`
+	OpensBatches bool `protobuf:"varint,8,opt,name=opens_batches,json=opensBatches,proto3" json:"opens_batches,omitempty"`
+	// The node sends a Heartbeat every second, and the member sends them as often, also while its handler runs.
+	Heartbeats    bool `protobuf:"varint,9,opt,name=heartbeats,proto3" json:"heartbeats,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1357,6 +1376,50 @@ func (x *Join) GetOpensBatches() bool {
 	return false
 }
 
+func (x *Join) GetHeartbeats() bool {
+	if x != nil {
+		return x.Heartbeats
+	}
+	return false
+}
+
+// Keeps a proxy from ending the call as idle. It has no other effect.
+type Heartbeat struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Heartbeat) Reset() {
+	*x = Heartbeat{}
+	mi := &file_thalweg_v1_groups_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Heartbeat) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Heartbeat) ProtoMessage() {}
+
+func (x *Heartbeat) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_groups_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Heartbeat.ProtoReflect.Descriptor instead.
+func (*Heartbeat) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{16}
+}
+
 // This record of the lease and all before it are handled. An acknowledgement of a lease that has ended has no effect.
 type Ack struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1372,7 +1435,7 @@ type Ack struct {
 
 func (x *Ack) Reset() {
 	*x = Ack{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[16]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1384,7 +1447,7 @@ func (x *Ack) String() string {
 func (*Ack) ProtoMessage() {}
 
 func (x *Ack) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[16]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1397,7 +1460,7 @@ func (x *Ack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ack.ProtoReflect.Descriptor instead.
 func (*Ack) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{16}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Ack) GetLease() uint64 {
@@ -1432,7 +1495,7 @@ type Release struct {
 
 func (x *Release) Reset() {
 	*x = Release{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[17]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1444,7 +1507,7 @@ func (x *Release) String() string {
 func (*Release) ProtoMessage() {}
 
 func (x *Release) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[17]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1457,7 +1520,7 @@ func (x *Release) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Release.ProtoReflect.Descriptor instead.
 func (*Release) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{17}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Release) GetLease() uint64 {
@@ -1478,6 +1541,7 @@ type WorkResponse struct {
 	//	*WorkResponse_Lost
 	//	*WorkResponse_Committed
 	//	*WorkResponse_Finished
+	//	*WorkResponse_Heartbeat
 	What          isWorkResponse_What `protobuf_oneof:"what"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1485,7 +1549,7 @@ type WorkResponse struct {
 
 func (x *WorkResponse) Reset() {
 	*x = WorkResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[18]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1497,7 +1561,7 @@ func (x *WorkResponse) String() string {
 func (*WorkResponse) ProtoMessage() {}
 
 func (x *WorkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[18]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1510,7 +1574,7 @@ func (x *WorkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkResponse.ProtoReflect.Descriptor instead.
 func (*WorkResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{18}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *WorkResponse) GetWhat() isWorkResponse_What {
@@ -1574,6 +1638,15 @@ func (x *WorkResponse) GetFinished() *Finished {
 	return nil
 }
 
+func (x *WorkResponse) GetHeartbeat() *Heartbeat {
+	if x != nil {
+		if x, ok := x.What.(*WorkResponse_Heartbeat); ok {
+			return x.Heartbeat
+		}
+	}
+	return nil
+}
+
 type isWorkResponse_What interface {
 	isWorkResponse_What()
 }
@@ -1602,6 +1675,10 @@ type WorkResponse_Finished struct {
 	Finished *Finished `protobuf:"bytes,6,opt,name=finished,proto3,oneof"`
 }
 
+type WorkResponse_Heartbeat struct {
+	Heartbeat *Heartbeat `protobuf:"bytes,7,opt,name=heartbeat,proto3,oneof"`
+}
+
 func (*WorkResponse_Leased) isWorkResponse_What() {}
 
 func (*WorkResponse_Batch) isWorkResponse_What() {}
@@ -1613,6 +1690,8 @@ func (*WorkResponse_Lost) isWorkResponse_What() {}
 func (*WorkResponse_Committed) isWorkResponse_What() {}
 
 func (*WorkResponse_Finished) isWorkResponse_What() {}
+
+func (*WorkResponse_Heartbeat) isWorkResponse_What() {}
 
 // The member owns a shard from here on.
 type Leased struct {
@@ -1630,7 +1709,7 @@ type Leased struct {
 
 func (x *Leased) Reset() {
 	*x = Leased{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[19]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1642,7 +1721,7 @@ func (x *Leased) String() string {
 func (*Leased) ProtoMessage() {}
 
 func (x *Leased) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[19]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1655,7 +1734,7 @@ func (x *Leased) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leased.ProtoReflect.Descriptor instead.
 func (*Leased) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{19}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Leased) GetLease() uint64 {
@@ -1702,7 +1781,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[20]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1714,7 +1793,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[20]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1727,7 +1806,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{20}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Batch) GetLease() uint64 {
@@ -1773,7 +1852,7 @@ type UnopenedBatch struct {
 
 func (x *UnopenedBatch) Reset() {
 	*x = UnopenedBatch{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[21]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1785,7 +1864,7 @@ func (x *UnopenedBatch) String() string {
 func (*UnopenedBatch) ProtoMessage() {}
 
 func (x *UnopenedBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[21]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1798,7 +1877,7 @@ func (x *UnopenedBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnopenedBatch.ProtoReflect.Descriptor instead.
 func (*UnopenedBatch) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{21}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *UnopenedBatch) GetFirstSequenceNumber() string {
@@ -1839,7 +1918,7 @@ type WorkRecord struct {
 
 func (x *WorkRecord) Reset() {
 	*x = WorkRecord{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[22]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1851,7 +1930,7 @@ func (x *WorkRecord) String() string {
 func (*WorkRecord) ProtoMessage() {}
 
 func (x *WorkRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[22]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1864,7 +1943,7 @@ func (x *WorkRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkRecord.ProtoReflect.Descriptor instead.
 func (*WorkRecord) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{22}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *WorkRecord) GetSequenceNumber() string {
@@ -1921,7 +2000,7 @@ type Revoking struct {
 
 func (x *Revoking) Reset() {
 	*x = Revoking{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[23]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1933,7 +2012,7 @@ func (x *Revoking) String() string {
 func (*Revoking) ProtoMessage() {}
 
 func (x *Revoking) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[23]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1946,7 +2025,7 @@ func (x *Revoking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoking.ProtoReflect.Descriptor instead.
 func (*Revoking) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{23}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Revoking) GetLease() uint64 {
@@ -1974,7 +2053,7 @@ type Lost struct {
 
 func (x *Lost) Reset() {
 	*x = Lost{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[24]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1986,7 +2065,7 @@ func (x *Lost) String() string {
 func (*Lost) ProtoMessage() {}
 
 func (x *Lost) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[24]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1999,7 +2078,7 @@ func (x *Lost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lost.ProtoReflect.Descriptor instead.
 func (*Lost) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{24}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Lost) GetLease() uint64 {
@@ -2028,7 +2107,7 @@ type Committed struct {
 
 func (x *Committed) Reset() {
 	*x = Committed{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[25]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2040,7 +2119,7 @@ func (x *Committed) String() string {
 func (*Committed) ProtoMessage() {}
 
 func (x *Committed) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[25]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2053,7 +2132,7 @@ func (x *Committed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Committed.ProtoReflect.Descriptor instead.
 func (*Committed) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{25}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Committed) GetLease() uint64 {
@@ -2080,7 +2159,7 @@ type Finished struct {
 
 func (x *Finished) Reset() {
 	*x = Finished{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[26]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2092,7 +2171,7 @@ func (x *Finished) String() string {
 func (*Finished) ProtoMessage() {}
 
 func (x *Finished) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[26]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2105,7 +2184,7 @@ func (x *Finished) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finished.ProtoReflect.Descriptor instead.
 func (*Finished) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{26}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Finished) GetLease() uint64 {
@@ -2126,7 +2205,7 @@ type PeekDeadLettersRequest struct {
 
 func (x *PeekDeadLettersRequest) Reset() {
 	*x = PeekDeadLettersRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[27]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2138,7 +2217,7 @@ func (x *PeekDeadLettersRequest) String() string {
 func (*PeekDeadLettersRequest) ProtoMessage() {}
 
 func (x *PeekDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[27]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2151,7 +2230,7 @@ func (x *PeekDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*PeekDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{27}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *PeekDeadLettersRequest) GetQueue() string {
@@ -2178,7 +2257,7 @@ type PeekDeadLettersResponse struct {
 
 func (x *PeekDeadLettersResponse) Reset() {
 	*x = PeekDeadLettersResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[28]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2190,7 +2269,7 @@ func (x *PeekDeadLettersResponse) String() string {
 func (*PeekDeadLettersResponse) ProtoMessage() {}
 
 func (x *PeekDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[28]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2203,7 +2282,7 @@ func (x *PeekDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*PeekDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{28}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PeekDeadLettersResponse) GetLetters() []*PeekedDeadLetter {
@@ -2227,7 +2306,7 @@ type PeekedDeadLetter struct {
 
 func (x *PeekedDeadLetter) Reset() {
 	*x = PeekedDeadLetter{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[29]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2239,7 +2318,7 @@ func (x *PeekedDeadLetter) String() string {
 func (*PeekedDeadLetter) ProtoMessage() {}
 
 func (x *PeekedDeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[29]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2252,7 +2331,7 @@ func (x *PeekedDeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekedDeadLetter.ProtoReflect.Descriptor instead.
 func (*PeekedDeadLetter) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{29}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PeekedDeadLetter) GetSequenceNumber() string {
@@ -2297,7 +2376,7 @@ type QueueSettings struct {
 
 func (x *QueueSettings) Reset() {
 	*x = QueueSettings{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[30]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2309,7 +2388,7 @@ func (x *QueueSettings) String() string {
 func (*QueueSettings) ProtoMessage() {}
 
 func (x *QueueSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[30]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2322,7 +2401,7 @@ func (x *QueueSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueSettings.ProtoReflect.Descriptor instead.
 func (*QueueSettings) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{30}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *QueueSettings) GetVisibilityMs() uint64 {
@@ -2335,6 +2414,61 @@ func (x *QueueSettings) GetVisibilityMs() uint64 {
 func (x *QueueSettings) GetMaxReceives() uint32 {
 	if x != nil && x.MaxReceives != nil {
 		return *x.MaxReceives
+	}
+	return 0
+}
+
+// Further settings, with the same meaning of an absent field. An older node ignores them, and returns none.
+type QueueTiming struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A record is first handed out this long after it arrived: at most 12 hours; default 0.
+	DelayMs *uint64 `protobuf:"varint,1,opt,name=delay_ms,json=delayMs,proto3,oneof" json:"delay_ms,omitempty"`
+	// Workers count a job as failed when its handler has run this long: at most 12 hours; default 0, for no limit.
+	TimeLimitMs   *uint64 `protobuf:"varint,2,opt,name=time_limit_ms,json=timeLimitMs,proto3,oneof" json:"time_limit_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueTiming) Reset() {
+	*x = QueueTiming{}
+	mi := &file_thalweg_v1_groups_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueTiming) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueTiming) ProtoMessage() {}
+
+func (x *QueueTiming) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_groups_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueTiming.ProtoReflect.Descriptor instead.
+func (*QueueTiming) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *QueueTiming) GetDelayMs() uint64 {
+	if x != nil && x.DelayMs != nil {
+		return *x.DelayMs
+	}
+	return 0
+}
+
+func (x *QueueTiming) GetTimeLimitMs() uint64 {
+	if x != nil && x.TimeLimitMs != nil {
+		return *x.TimeLimitMs
 	}
 	return 0
 }
@@ -2352,13 +2486,14 @@ type Queue struct {
 	Start         *GroupStart       `protobuf:"bytes,6,opt,name=start,proto3" json:"start,omitempty"`
 	Tags          map[string]string `protobuf:"bytes,7,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Paused        bool              `protobuf:"varint,8,opt,name=paused,proto3" json:"paused,omitempty"`
+	Timing        *QueueTiming      `protobuf:"bytes,9,opt,name=timing,proto3" json:"timing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Queue) Reset() {
 	*x = Queue{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[31]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2370,7 +2505,7 @@ func (x *Queue) String() string {
 func (*Queue) ProtoMessage() {}
 
 func (x *Queue) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[31]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2383,7 +2518,7 @@ func (x *Queue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Queue.ProtoReflect.Descriptor instead.
 func (*Queue) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{31}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Queue) GetName() string {
@@ -2449,6 +2584,13 @@ func (x *Queue) GetPaused() bool {
 	return false
 }
 
+func (x *Queue) GetTiming() *QueueTiming {
+	if x != nil {
+		return x.Timing
+	}
+	return nil
+}
+
 type CreateQueueRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 1 to 128 letters, digits, `_`, `-` and `.`; unique in the cluster.
@@ -2460,14 +2602,15 @@ type CreateQueueRequest struct {
 	Tags  map[string]string `protobuf:"bytes,5,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// If the stream has this queue, returns it as it is: so each worker may create its queue when it starts. Otherwise
 	// the call fails then, unless the queue has the same settings and start.
-	IfMissing     bool `protobuf:"varint,6,opt,name=if_missing,json=ifMissing,proto3" json:"if_missing,omitempty"`
+	IfMissing     bool         `protobuf:"varint,6,opt,name=if_missing,json=ifMissing,proto3" json:"if_missing,omitempty"`
+	Timing        *QueueTiming `protobuf:"bytes,7,opt,name=timing,proto3" json:"timing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CreateQueueRequest) Reset() {
 	*x = CreateQueueRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[32]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2479,7 +2622,7 @@ func (x *CreateQueueRequest) String() string {
 func (*CreateQueueRequest) ProtoMessage() {}
 
 func (x *CreateQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[32]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2492,7 +2635,7 @@ func (x *CreateQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateQueueRequest.ProtoReflect.Descriptor instead.
 func (*CreateQueueRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{32}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CreateQueueRequest) GetQueue() string {
@@ -2537,6 +2680,13 @@ func (x *CreateQueueRequest) GetIfMissing() bool {
 	return false
 }
 
+func (x *CreateQueueRequest) GetTiming() *QueueTiming {
+	if x != nil {
+		return x.Timing
+	}
+	return nil
+}
+
 type CreateQueueResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Queue *Queue                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
@@ -2548,7 +2698,7 @@ type CreateQueueResponse struct {
 
 func (x *CreateQueueResponse) Reset() {
 	*x = CreateQueueResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[33]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2560,7 +2710,7 @@ func (x *CreateQueueResponse) String() string {
 func (*CreateQueueResponse) ProtoMessage() {}
 
 func (x *CreateQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[33]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2573,7 +2723,7 @@ func (x *CreateQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateQueueResponse.ProtoReflect.Descriptor instead.
 func (*CreateQueueResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{33}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CreateQueueResponse) GetQueue() *Queue {
@@ -2596,13 +2746,14 @@ type UpdateQueueRequest struct {
 	Settings      *QueueSettings         `protobuf:"bytes,2,opt,name=settings,proto3" json:"settings,omitempty"`
 	SetTags       map[string]string      `protobuf:"bytes,3,rep,name=set_tags,json=setTags,proto3" json:"set_tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	RemoveTags    []string               `protobuf:"bytes,4,rep,name=remove_tags,json=removeTags,proto3" json:"remove_tags,omitempty"`
+	Timing        *QueueTiming           `protobuf:"bytes,5,opt,name=timing,proto3" json:"timing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UpdateQueueRequest) Reset() {
 	*x = UpdateQueueRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[34]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2614,7 +2765,7 @@ func (x *UpdateQueueRequest) String() string {
 func (*UpdateQueueRequest) ProtoMessage() {}
 
 func (x *UpdateQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[34]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2627,7 +2778,7 @@ func (x *UpdateQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateQueueRequest.ProtoReflect.Descriptor instead.
 func (*UpdateQueueRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{34}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *UpdateQueueRequest) GetQueue() string {
@@ -2658,6 +2809,13 @@ func (x *UpdateQueueRequest) GetRemoveTags() []string {
 	return nil
 }
 
+func (x *UpdateQueueRequest) GetTiming() *QueueTiming {
+	if x != nil {
+		return x.Timing
+	}
+	return nil
+}
+
 type UpdateQueueResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Queue         *Queue                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
@@ -2667,7 +2825,7 @@ type UpdateQueueResponse struct {
 
 func (x *UpdateQueueResponse) Reset() {
 	*x = UpdateQueueResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[35]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2679,7 +2837,7 @@ func (x *UpdateQueueResponse) String() string {
 func (*UpdateQueueResponse) ProtoMessage() {}
 
 func (x *UpdateQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[35]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2692,7 +2850,7 @@ func (x *UpdateQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateQueueResponse.ProtoReflect.Descriptor instead.
 func (*UpdateQueueResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{35}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *UpdateQueueResponse) GetQueue() *Queue {
@@ -2713,7 +2871,7 @@ type PauseQueueRequest struct {
 
 func (x *PauseQueueRequest) Reset() {
 	*x = PauseQueueRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[36]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2725,7 +2883,7 @@ func (x *PauseQueueRequest) String() string {
 func (*PauseQueueRequest) ProtoMessage() {}
 
 func (x *PauseQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[36]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2738,7 +2896,7 @@ func (x *PauseQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseQueueRequest.ProtoReflect.Descriptor instead.
 func (*PauseQueueRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{36}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PauseQueueRequest) GetQueue() string {
@@ -2764,7 +2922,7 @@ type PauseQueueResponse struct {
 
 func (x *PauseQueueResponse) Reset() {
 	*x = PauseQueueResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[37]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2776,7 +2934,7 @@ func (x *PauseQueueResponse) String() string {
 func (*PauseQueueResponse) ProtoMessage() {}
 
 func (x *PauseQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[37]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2789,7 +2947,7 @@ func (x *PauseQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseQueueResponse.ProtoReflect.Descriptor instead.
 func (*PauseQueueResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{37}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PauseQueueResponse) GetQueue() *Queue {
@@ -2810,7 +2968,7 @@ type DescribeQueueRequest struct {
 
 func (x *DescribeQueueRequest) Reset() {
 	*x = DescribeQueueRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[38]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2822,7 +2980,7 @@ func (x *DescribeQueueRequest) String() string {
 func (*DescribeQueueRequest) ProtoMessage() {}
 
 func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[38]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2835,7 +2993,7 @@ func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueRequest.ProtoReflect.Descriptor instead.
 func (*DescribeQueueRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{38}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *DescribeQueueRequest) GetQueue() string {
@@ -2867,7 +3025,7 @@ type DescribeQueueResponse struct {
 
 func (x *DescribeQueueResponse) Reset() {
 	*x = DescribeQueueResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[39]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2879,7 +3037,7 @@ func (x *DescribeQueueResponse) String() string {
 func (*DescribeQueueResponse) ProtoMessage() {}
 
 func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[39]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2892,7 +3050,7 @@ func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueResponse.ProtoReflect.Descriptor instead.
 func (*DescribeQueueResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{39}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *DescribeQueueResponse) GetQueue() *Queue {
@@ -2937,13 +3095,15 @@ type QueueCounts struct {
 	InFlightDeadLetters uint64 `protobuf:"varint,5,opt,name=in_flight_dead_letters,json=inFlightDeadLetters,proto3" json:"in_flight_dead_letters,omitempty"`
 	// When the oldest visible record arrived, in milliseconds since the epoch; 0 if there is none.
 	OldestVisibleMs uint64 `protobuf:"varint,6,opt,name=oldest_visible_ms,json=oldestVisibleMs,proto3" json:"oldest_visible_ms,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Records that wait for the delay of the queue.
+	Delayed       uint64 `protobuf:"varint,7,opt,name=delayed,proto3" json:"delayed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *QueueCounts) Reset() {
 	*x = QueueCounts{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[40]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2955,7 +3115,7 @@ func (x *QueueCounts) String() string {
 func (*QueueCounts) ProtoMessage() {}
 
 func (x *QueueCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[40]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2968,7 +3128,7 @@ func (x *QueueCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueCounts.ProtoReflect.Descriptor instead.
 func (*QueueCounts) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{40}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *QueueCounts) GetVisible() uint64 {
@@ -3013,6 +3173,13 @@ func (x *QueueCounts) GetOldestVisibleMs() uint64 {
 	return 0
 }
 
+func (x *QueueCounts) GetDelayed() uint64 {
+	if x != nil {
+		return x.Delayed
+	}
+	return 0
+}
+
 type ListQueuesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Empty for all streams.
@@ -3023,7 +3190,7 @@ type ListQueuesRequest struct {
 
 func (x *ListQueuesRequest) Reset() {
 	*x = ListQueuesRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[41]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3035,7 +3202,7 @@ func (x *ListQueuesRequest) String() string {
 func (*ListQueuesRequest) ProtoMessage() {}
 
 func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[41]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3048,7 +3215,7 @@ func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesRequest.ProtoReflect.Descriptor instead.
 func (*ListQueuesRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{41}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ListQueuesRequest) GetStreamName() string {
@@ -3067,7 +3234,7 @@ type ListQueuesResponse struct {
 
 func (x *ListQueuesResponse) Reset() {
 	*x = ListQueuesResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[42]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3079,7 +3246,7 @@ func (x *ListQueuesResponse) String() string {
 func (*ListQueuesResponse) ProtoMessage() {}
 
 func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[42]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3092,7 +3259,7 @@ func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesResponse.ProtoReflect.Descriptor instead.
 func (*ListQueuesResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{42}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ListQueuesResponse) GetQueues() []*Queue {
@@ -3112,7 +3279,7 @@ type SeekQueueRequest struct {
 
 func (x *SeekQueueRequest) Reset() {
 	*x = SeekQueueRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[43]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3124,7 +3291,7 @@ func (x *SeekQueueRequest) String() string {
 func (*SeekQueueRequest) ProtoMessage() {}
 
 func (x *SeekQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[43]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3137,7 +3304,7 @@ func (x *SeekQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekQueueRequest.ProtoReflect.Descriptor instead.
 func (*SeekQueueRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{43}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SeekQueueRequest) GetQueue() string {
@@ -3163,7 +3330,7 @@ type SeekQueueResponse struct {
 
 func (x *SeekQueueResponse) Reset() {
 	*x = SeekQueueResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[44]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3175,7 +3342,7 @@ func (x *SeekQueueResponse) String() string {
 func (*SeekQueueResponse) ProtoMessage() {}
 
 func (x *SeekQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[44]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3188,7 +3355,7 @@ func (x *SeekQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekQueueResponse.ProtoReflect.Descriptor instead.
 func (*SeekQueueResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{44}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SeekQueueResponse) GetQueue() *Queue {
@@ -3207,7 +3374,7 @@ type DeleteQueueRequest struct {
 
 func (x *DeleteQueueRequest) Reset() {
 	*x = DeleteQueueRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[45]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3219,7 +3386,7 @@ func (x *DeleteQueueRequest) String() string {
 func (*DeleteQueueRequest) ProtoMessage() {}
 
 func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[45]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3232,7 +3399,7 @@ func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueRequest.ProtoReflect.Descriptor instead.
 func (*DeleteQueueRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{45}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *DeleteQueueRequest) GetQueue() string {
@@ -3250,7 +3417,7 @@ type DeleteQueueResponse struct {
 
 func (x *DeleteQueueResponse) Reset() {
 	*x = DeleteQueueResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[46]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3262,7 +3429,7 @@ func (x *DeleteQueueResponse) String() string {
 func (*DeleteQueueResponse) ProtoMessage() {}
 
 func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[46]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3275,7 +3442,7 @@ func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueResponse.ProtoReflect.Descriptor instead.
 func (*DeleteQueueResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{46}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{48}
 }
 
 type ReceiveRequest struct {
@@ -3298,7 +3465,7 @@ type ReceiveRequest struct {
 
 func (x *ReceiveRequest) Reset() {
 	*x = ReceiveRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[47]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3310,7 +3477,7 @@ func (x *ReceiveRequest) String() string {
 func (*ReceiveRequest) ProtoMessage() {}
 
 func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[47]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3323,7 +3490,7 @@ func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveRequest.ProtoReflect.Descriptor instead.
 func (*ReceiveRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{47}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ReceiveRequest) GetQueue() string {
@@ -3375,14 +3542,16 @@ type ReceiveResponse struct {
 	// How long they are hidden, in milliseconds.
 	VisibilityMs uint64 `protobuf:"varint,2,opt,name=visibility_ms,json=visibilityMs,proto3" json:"visibility_ms,omitempty"`
 	// Whether a shard hands out no new records, because too many are in flight, wait for a retry, or are dead letters.
-	Full          bool `protobuf:"varint,3,opt,name=full,proto3" json:"full,omitempty"`
+	Full bool `protobuf:"varint,3,opt,name=full,proto3" json:"full,omitempty"`
+	// The setting of the queue. A worker rejects a record whose handler has run this long.
+	TimeLimitMs   uint64 `protobuf:"varint,4,opt,name=time_limit_ms,json=timeLimitMs,proto3" json:"time_limit_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReceiveResponse) Reset() {
 	*x = ReceiveResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[48]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3394,7 +3563,7 @@ func (x *ReceiveResponse) String() string {
 func (*ReceiveResponse) ProtoMessage() {}
 
 func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[48]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3407,7 +3576,7 @@ func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveResponse.ProtoReflect.Descriptor instead.
 func (*ReceiveResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{48}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ReceiveResponse) GetRecords() []*ReceivedRecord {
@@ -3431,6 +3600,13 @@ func (x *ReceiveResponse) GetFull() bool {
 	return false
 }
 
+func (x *ReceiveResponse) GetTimeLimitMs() uint64 {
+	if x != nil {
+		return x.TimeLimitMs
+	}
+	return 0
+}
+
 type ReceivedRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Names this delivery of the record. Opaque; at most 128 letters, digits and `-`.
@@ -3443,14 +3619,18 @@ type ReceivedRecord struct {
 	ReceiveCount    uint32 `protobuf:"varint,4,opt,name=receive_count,json=receiveCount,proto3" json:"receive_count,omitempty"`
 	FirstReceivedMs uint64 `protobuf:"varint,5,opt,name=first_received_ms,json=firstReceivedMs,proto3" json:"first_received_ms,omitempty"`
 	// Of a dead letter: the reason in its last Reject. A shard keeps 256 reasons.
-	Reason        string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Workers have held the record and not answered, so it may be what ends them. It is the only one of its response. A worker
+	// begins with it when its other records are acknowledged, and receives no more until this one is. So only a record that
+	// ends its worker becomes a dead letter, and not those that ran beside it.
+	Alone         bool `protobuf:"varint,7,opt,name=alone,proto3" json:"alone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReceivedRecord) Reset() {
 	*x = ReceivedRecord{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[49]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3462,7 +3642,7 @@ func (x *ReceivedRecord) String() string {
 func (*ReceivedRecord) ProtoMessage() {}
 
 func (x *ReceivedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[49]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3475,7 +3655,7 @@ func (x *ReceivedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceivedRecord.ProtoReflect.Descriptor instead.
 func (*ReceivedRecord) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{49}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ReceivedRecord) GetReceipt() string {
@@ -3520,12 +3700,19 @@ func (x *ReceivedRecord) GetReason() string {
 	return ""
 }
 
+func (x *ReceivedRecord) GetAlone() bool {
+	if x != nil {
+		return x.Alone
+	}
+	return false
+}
+
 // The calls with receipts take 1 to 500 of them.
 type AckRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Queue    string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
 	Receipts []string               `protobuf:"bytes,2,rep,name=receipts,proto3" json:"receipts,omitempty"`
-	// Whether they are receipts of dead letters.
+	// Whether they are receipts of dead letters, or their sequence numbers.
 	DeadLetters   bool `protobuf:"varint,3,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3533,7 +3720,7 @@ type AckRequest struct {
 
 func (x *AckRequest) Reset() {
 	*x = AckRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[50]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3545,7 +3732,7 @@ func (x *AckRequest) String() string {
 func (*AckRequest) ProtoMessage() {}
 
 func (x *AckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[50]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3558,7 +3745,7 @@ func (x *AckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckRequest.ProtoReflect.Descriptor instead.
 func (*AckRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{50}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *AckRequest) GetQueue() string {
@@ -3595,7 +3782,7 @@ type ExtendRequest struct {
 
 func (x *ExtendRequest) Reset() {
 	*x = ExtendRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[51]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3607,7 +3794,7 @@ func (x *ExtendRequest) String() string {
 func (*ExtendRequest) ProtoMessage() {}
 
 func (x *ExtendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[51]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3620,7 +3807,7 @@ func (x *ExtendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendRequest.ProtoReflect.Descriptor instead.
 func (*ExtendRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{51}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ExtendRequest) GetQueue() string {
@@ -3669,7 +3856,7 @@ type RejectRequest struct {
 
 func (x *RejectRequest) Reset() {
 	*x = RejectRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[52]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3681,7 +3868,7 @@ func (x *RejectRequest) String() string {
 func (*RejectRequest) ProtoMessage() {}
 
 func (x *RejectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[52]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3694,7 +3881,7 @@ func (x *RejectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectRequest.ProtoReflect.Descriptor instead.
 func (*RejectRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{52}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RejectRequest) GetQueue() string {
@@ -3742,7 +3929,7 @@ func (x *RejectRequest) GetUnhandled() bool {
 type RestoreRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Queue string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
-	// Of a Receive with `dead_letters`.
+	// Of a Receive with `dead_letters`, or the sequence numbers of dead letters.
 	Receipts      []string `protobuf:"bytes,2,rep,name=receipts,proto3" json:"receipts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3750,7 +3937,7 @@ type RestoreRequest struct {
 
 func (x *RestoreRequest) Reset() {
 	*x = RestoreRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[53]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3762,7 +3949,7 @@ func (x *RestoreRequest) String() string {
 func (*RestoreRequest) ProtoMessage() {}
 
 func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[53]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3775,7 +3962,7 @@ func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRequest.ProtoReflect.Descriptor instead.
 func (*RestoreRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{53}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RestoreRequest) GetQueue() string {
@@ -3802,7 +3989,7 @@ type ReceiptsResponse struct {
 
 func (x *ReceiptsResponse) Reset() {
 	*x = ReceiptsResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[54]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3814,7 +4001,7 @@ func (x *ReceiptsResponse) String() string {
 func (*ReceiptsResponse) ProtoMessage() {}
 
 func (x *ReceiptsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[54]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3827,7 +4014,7 @@ func (x *ReceiptsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiptsResponse.ProtoReflect.Descriptor instead.
 func (*ReceiptsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{54}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ReceiptsResponse) GetFailed() []*FailedReceipt {
@@ -3849,7 +4036,7 @@ type FailedReceipt struct {
 
 func (x *FailedReceipt) Reset() {
 	*x = FailedReceipt{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[55]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3861,7 +4048,7 @@ func (x *FailedReceipt) String() string {
 func (*FailedReceipt) ProtoMessage() {}
 
 func (x *FailedReceipt) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[55]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3874,7 +4061,7 @@ func (x *FailedReceipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailedReceipt.ProtoReflect.Descriptor instead.
 func (*FailedReceipt) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{55}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *FailedReceipt) GetIndex() uint32 {
@@ -3982,12 +4169,13 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"\x0emillis_to_loss\x18\n" +
 	" \x01(\x04H\x00R\fmillisToLoss\x88\x01\x01\x12!\n" +
 	"\fbytes_behind\x18\v \x01(\x04R\vbytesBehindB\x11\n" +
-	"\x0f_millis_to_loss\"\x93\x01\n" +
+	"\x0f_millis_to_loss\"\xca\x01\n" +
 	"\vWorkRequest\x12&\n" +
 	"\x04join\x18\x01 \x01(\v2\x10.thalweg.v1.JoinH\x00R\x04join\x12#\n" +
 	"\x03ack\x18\x02 \x01(\v2\x0f.thalweg.v1.AckH\x00R\x03ack\x12/\n" +
-	"\arelease\x18\x03 \x01(\v2\x13.thalweg.v1.ReleaseH\x00R\areleaseB\x06\n" +
-	"\x04what\"\x8b\x02\n" +
+	"\arelease\x18\x03 \x01(\v2\x13.thalweg.v1.ReleaseH\x00R\arelease\x125\n" +
+	"\theartbeat\x18\x04 \x01(\v2\x15.thalweg.v1.HeartbeatH\x00R\theartbeatB\x06\n" +
+	"\x04what\"\xab\x02\n" +
 	"\x04Join\x12\x1f\n" +
 	"\vstream_name\x18\x01 \x01(\tR\n" +
 	"streamName\x12\x14\n" +
@@ -3999,20 +4187,25 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"\rwhole_records\x18\x06 \x01(\bR\fwholeRecords\x12\x1f\n" +
 	"\vone_process\x18\a \x01(\bR\n" +
 	"oneProcess\x12#\n" +
-	"\ropens_batches\x18\b \x01(\bR\fopensBatches\"`\n" +
+	"\ropens_batches\x18\b \x01(\bR\fopensBatches\x12\x1e\n" +
+	"\n" +
+	"heartbeats\x18\t \x01(\bR\n" +
+	"heartbeats\"\v\n" +
+	"\tHeartbeat\"`\n" +
 	"\x03Ack\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x13\n" +
 	"\x05up_to\x18\x02 \x01(\tR\x04upTo\x12.\n" +
 	"\x13sub_sequence_number\x18\x03 \x01(\rR\x11subSequenceNumber\"\x1f\n" +
 	"\aRelease\x12\x14\n" +
-	"\x05lease\x18\x01 \x01(\x04R\x05lease\"\xb6\x02\n" +
+	"\x05lease\x18\x01 \x01(\x04R\x05lease\"\xed\x02\n" +
 	"\fWorkResponse\x12,\n" +
 	"\x06leased\x18\x01 \x01(\v2\x12.thalweg.v1.LeasedH\x00R\x06leased\x12)\n" +
 	"\x05batch\x18\x02 \x01(\v2\x11.thalweg.v1.BatchH\x00R\x05batch\x122\n" +
 	"\brevoking\x18\x03 \x01(\v2\x14.thalweg.v1.RevokingH\x00R\brevoking\x12&\n" +
 	"\x04lost\x18\x04 \x01(\v2\x10.thalweg.v1.LostH\x00R\x04lost\x125\n" +
 	"\tcommitted\x18\x05 \x01(\v2\x15.thalweg.v1.CommittedH\x00R\tcommitted\x122\n" +
-	"\bfinished\x18\x06 \x01(\v2\x14.thalweg.v1.FinishedH\x00R\bfinishedB\x06\n" +
+	"\bfinished\x18\x06 \x01(\v2\x14.thalweg.v1.FinishedH\x00R\bfinished\x125\n" +
+	"\theartbeat\x18\a \x01(\v2\x15.thalweg.v1.HeartbeatH\x00R\theartbeatB\x06\n" +
 	"\x04what\"f\n" +
 	"\x06Leased\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x14\n" +
@@ -4066,7 +4259,12 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"\rvisibility_ms\x18\x01 \x01(\x04H\x00R\fvisibilityMs\x88\x01\x01\x12&\n" +
 	"\fmax_receives\x18\x02 \x01(\rH\x01R\vmaxReceives\x88\x01\x01B\x10\n" +
 	"\x0e_visibility_msB\x0f\n" +
-	"\r_max_receives\"\xf1\x02\n" +
+	"\r_max_receives\"u\n" +
+	"\vQueueTiming\x12\x1e\n" +
+	"\bdelay_ms\x18\x01 \x01(\x04H\x00R\adelayMs\x88\x01\x01\x12'\n" +
+	"\rtime_limit_ms\x18\x02 \x01(\x04H\x01R\vtimeLimitMs\x88\x01\x01B\v\n" +
+	"\t_delay_msB\x10\n" +
+	"\x0e_time_limit_ms\"\xa2\x03\n" +
 	"\x05Queue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
 	"\vstream_name\x18\x02 \x01(\tR\n" +
@@ -4079,10 +4277,11 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"created_by\x18( \x01(\tR\tcreatedBy\x12,\n" +
 	"\x05start\x18\x06 \x01(\v2\x16.thalweg.v1.GroupStartR\x05start\x12/\n" +
 	"\x04tags\x18\a \x03(\v2\x1b.thalweg.v1.Queue.TagsEntryR\x04tags\x12\x16\n" +
-	"\x06paused\x18\b \x01(\bR\x06paused\x1a7\n" +
+	"\x06paused\x18\b \x01(\bR\x06paused\x12/\n" +
+	"\x06timing\x18\t \x01(\v2\x17.thalweg.v1.QueueTimingR\x06timing\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc6\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf7\x02\n" +
 	"\x12CreateQueueRequest\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x1f\n" +
 	"\vstream_name\x18\x02 \x01(\tR\n" +
@@ -4091,19 +4290,21 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"\x05start\x18\x04 \x01(\v2\x16.thalweg.v1.GroupStartR\x05start\x12<\n" +
 	"\x04tags\x18\x05 \x03(\v2(.thalweg.v1.CreateQueueRequest.TagsEntryR\x04tags\x12\x1d\n" +
 	"\n" +
-	"if_missing\x18\x06 \x01(\bR\tifMissing\x1a7\n" +
+	"if_missing\x18\x06 \x01(\bR\tifMissing\x12/\n" +
+	"\x06timing\x18\a \x01(\v2\x17.thalweg.v1.QueueTimingR\x06timing\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"X\n" +
 	"\x13CreateQueueResponse\x12'\n" +
 	"\x05queue\x18\x01 \x01(\v2\x11.thalweg.v1.QueueR\x05queue\x12\x18\n" +
-	"\aexisted\x18\x02 \x01(\bR\aexisted\"\x86\x02\n" +
+	"\aexisted\x18\x02 \x01(\bR\aexisted\"\xb7\x02\n" +
 	"\x12UpdateQueueRequest\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x125\n" +
 	"\bsettings\x18\x02 \x01(\v2\x19.thalweg.v1.QueueSettingsR\bsettings\x12F\n" +
 	"\bset_tags\x18\x03 \x03(\v2+.thalweg.v1.UpdateQueueRequest.SetTagsEntryR\asetTags\x12\x1f\n" +
 	"\vremove_tags\x18\x04 \x03(\tR\n" +
-	"removeTags\x1a:\n" +
+	"removeTags\x12/\n" +
+	"\x06timing\x18\x05 \x01(\v2\x17.thalweg.v1.QueueTimingR\x06timing\x1a:\n" +
 	"\fSetTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\">\n" +
@@ -4122,14 +4323,15 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"\x06counts\x18\x02 \x01(\v2\x17.thalweg.v1.QueueCountsR\x06counts\x12%\n" +
 	"\x0eunknown_shards\x18\x03 \x03(\rR\runknownShards\x12\x1f\n" +
 	"\vfull_shards\x18\x04 \x03(\rR\n" +
-	"fullShards\"\x81\x02\n" +
+	"fullShards\"\x9b\x02\n" +
 	"\vQueueCounts\x12\x18\n" +
 	"\avisible\x18\x01 \x01(\x04R\avisible\x12(\n" +
 	"\x10has_more_visible\x18\x02 \x01(\bR\x0ehasMoreVisible\x12\x1b\n" +
 	"\tin_flight\x18\x03 \x01(\x04R\binFlight\x120\n" +
 	"\x14visible_dead_letters\x18\x04 \x01(\x04R\x12visibleDeadLetters\x123\n" +
 	"\x16in_flight_dead_letters\x18\x05 \x01(\x04R\x13inFlightDeadLetters\x12*\n" +
-	"\x11oldest_visible_ms\x18\x06 \x01(\x04R\x0foldestVisibleMs\"4\n" +
+	"\x11oldest_visible_ms\x18\x06 \x01(\x04R\x0foldestVisibleMs\x12\x18\n" +
+	"\adelayed\x18\a \x01(\x04R\adelayed\"4\n" +
 	"\x11ListQueuesRequest\x12\x1f\n" +
 	"\vstream_name\x18\x01 \x01(\tR\n" +
 	"streamName\"?\n" +
@@ -4150,18 +4352,20 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"\rvisibility_ms\x18\x04 \x01(\x04H\x00R\fvisibilityMs\x88\x01\x01\x12!\n" +
 	"\fdead_letters\x18\x05 \x01(\bR\vdeadLetters\x12#\n" +
 	"\rwhole_records\x18\x06 \x01(\bR\fwholeRecordsB\x10\n" +
-	"\x0e_visibility_ms\"\x80\x01\n" +
+	"\x0e_visibility_ms\"\xa4\x01\n" +
 	"\x0fReceiveResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.thalweg.v1.ReceivedRecordR\arecords\x12#\n" +
 	"\rvisibility_ms\x18\x02 \x01(\x04R\fvisibilityMs\x12\x12\n" +
-	"\x04full\x18\x03 \x01(\bR\x04full\"\xdb\x01\n" +
+	"\x04full\x18\x03 \x01(\bR\x04full\x12\"\n" +
+	"\rtime_limit_ms\x18\x04 \x01(\x04R\vtimeLimitMs\"\xf1\x01\n" +
 	"\x0eReceivedRecord\x12\x18\n" +
 	"\areceipt\x18\x01 \x01(\tR\areceipt\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x120\n" +
 	"\arecords\x18\x03 \x03(\v2\x16.thalweg.v1.WorkRecordR\arecords\x12#\n" +
 	"\rreceive_count\x18\x04 \x01(\rR\freceiveCount\x12*\n" +
 	"\x11first_received_ms\x18\x05 \x01(\x04R\x0ffirstReceivedMs\x12\x16\n" +
-	"\x06reason\x18\x06 \x01(\tR\x06reason\"a\n" +
+	"\x06reason\x18\x06 \x01(\tR\x06reason\x12\x14\n" +
+	"\x05alone\x18\a \x01(\bR\x05alone\"a\n" +
 	"\n" +
 	"AckRequest\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x1a\n" +
@@ -4240,7 +4444,7 @@ func file_thalweg_v1_groups_proto_rawDescGZIP() []byte {
 }
 
 var file_thalweg_v1_groups_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_thalweg_v1_groups_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
+var file_thalweg_v1_groups_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
 var file_thalweg_v1_groups_proto_goTypes = []any{
 	(GroupShardState)(0),            // 0: thalweg.v1.GroupShardState
 	(ReceiptFailure)(0),             // 1: thalweg.v1.ReceiptFailure
@@ -4260,50 +4464,52 @@ var file_thalweg_v1_groups_proto_goTypes = []any{
 	(*GroupShard)(nil),              // 15: thalweg.v1.GroupShard
 	(*WorkRequest)(nil),             // 16: thalweg.v1.WorkRequest
 	(*Join)(nil),                    // 17: thalweg.v1.Join
-	(*Ack)(nil),                     // 18: thalweg.v1.Ack
-	(*Release)(nil),                 // 19: thalweg.v1.Release
-	(*WorkResponse)(nil),            // 20: thalweg.v1.WorkResponse
-	(*Leased)(nil),                  // 21: thalweg.v1.Leased
-	(*Batch)(nil),                   // 22: thalweg.v1.Batch
-	(*UnopenedBatch)(nil),           // 23: thalweg.v1.UnopenedBatch
-	(*WorkRecord)(nil),              // 24: thalweg.v1.WorkRecord
-	(*Revoking)(nil),                // 25: thalweg.v1.Revoking
-	(*Lost)(nil),                    // 26: thalweg.v1.Lost
-	(*Committed)(nil),               // 27: thalweg.v1.Committed
-	(*Finished)(nil),                // 28: thalweg.v1.Finished
-	(*PeekDeadLettersRequest)(nil),  // 29: thalweg.v1.PeekDeadLettersRequest
-	(*PeekDeadLettersResponse)(nil), // 30: thalweg.v1.PeekDeadLettersResponse
-	(*PeekedDeadLetter)(nil),        // 31: thalweg.v1.PeekedDeadLetter
-	(*QueueSettings)(nil),           // 32: thalweg.v1.QueueSettings
-	(*Queue)(nil),                   // 33: thalweg.v1.Queue
-	(*CreateQueueRequest)(nil),      // 34: thalweg.v1.CreateQueueRequest
-	(*CreateQueueResponse)(nil),     // 35: thalweg.v1.CreateQueueResponse
-	(*UpdateQueueRequest)(nil),      // 36: thalweg.v1.UpdateQueueRequest
-	(*UpdateQueueResponse)(nil),     // 37: thalweg.v1.UpdateQueueResponse
-	(*PauseQueueRequest)(nil),       // 38: thalweg.v1.PauseQueueRequest
-	(*PauseQueueResponse)(nil),      // 39: thalweg.v1.PauseQueueResponse
-	(*DescribeQueueRequest)(nil),    // 40: thalweg.v1.DescribeQueueRequest
-	(*DescribeQueueResponse)(nil),   // 41: thalweg.v1.DescribeQueueResponse
-	(*QueueCounts)(nil),             // 42: thalweg.v1.QueueCounts
-	(*ListQueuesRequest)(nil),       // 43: thalweg.v1.ListQueuesRequest
-	(*ListQueuesResponse)(nil),      // 44: thalweg.v1.ListQueuesResponse
-	(*SeekQueueRequest)(nil),        // 45: thalweg.v1.SeekQueueRequest
-	(*SeekQueueResponse)(nil),       // 46: thalweg.v1.SeekQueueResponse
-	(*DeleteQueueRequest)(nil),      // 47: thalweg.v1.DeleteQueueRequest
-	(*DeleteQueueResponse)(nil),     // 48: thalweg.v1.DeleteQueueResponse
-	(*ReceiveRequest)(nil),          // 49: thalweg.v1.ReceiveRequest
-	(*ReceiveResponse)(nil),         // 50: thalweg.v1.ReceiveResponse
-	(*ReceivedRecord)(nil),          // 51: thalweg.v1.ReceivedRecord
-	(*AckRequest)(nil),              // 52: thalweg.v1.AckRequest
-	(*ExtendRequest)(nil),           // 53: thalweg.v1.ExtendRequest
-	(*RejectRequest)(nil),           // 54: thalweg.v1.RejectRequest
-	(*RestoreRequest)(nil),          // 55: thalweg.v1.RestoreRequest
-	(*ReceiptsResponse)(nil),        // 56: thalweg.v1.ReceiptsResponse
-	(*FailedReceipt)(nil),           // 57: thalweg.v1.FailedReceipt
-	nil,                             // 58: thalweg.v1.Queue.TagsEntry
-	nil,                             // 59: thalweg.v1.CreateQueueRequest.TagsEntry
-	nil,                             // 60: thalweg.v1.UpdateQueueRequest.SetTagsEntry
-	(*GroupMember)(nil),             // 61: thalweg.v1.GroupMember
+	(*Heartbeat)(nil),               // 18: thalweg.v1.Heartbeat
+	(*Ack)(nil),                     // 19: thalweg.v1.Ack
+	(*Release)(nil),                 // 20: thalweg.v1.Release
+	(*WorkResponse)(nil),            // 21: thalweg.v1.WorkResponse
+	(*Leased)(nil),                  // 22: thalweg.v1.Leased
+	(*Batch)(nil),                   // 23: thalweg.v1.Batch
+	(*UnopenedBatch)(nil),           // 24: thalweg.v1.UnopenedBatch
+	(*WorkRecord)(nil),              // 25: thalweg.v1.WorkRecord
+	(*Revoking)(nil),                // 26: thalweg.v1.Revoking
+	(*Lost)(nil),                    // 27: thalweg.v1.Lost
+	(*Committed)(nil),               // 28: thalweg.v1.Committed
+	(*Finished)(nil),                // 29: thalweg.v1.Finished
+	(*PeekDeadLettersRequest)(nil),  // 30: thalweg.v1.PeekDeadLettersRequest
+	(*PeekDeadLettersResponse)(nil), // 31: thalweg.v1.PeekDeadLettersResponse
+	(*PeekedDeadLetter)(nil),        // 32: thalweg.v1.PeekedDeadLetter
+	(*QueueSettings)(nil),           // 33: thalweg.v1.QueueSettings
+	(*QueueTiming)(nil),             // 34: thalweg.v1.QueueTiming
+	(*Queue)(nil),                   // 35: thalweg.v1.Queue
+	(*CreateQueueRequest)(nil),      // 36: thalweg.v1.CreateQueueRequest
+	(*CreateQueueResponse)(nil),     // 37: thalweg.v1.CreateQueueResponse
+	(*UpdateQueueRequest)(nil),      // 38: thalweg.v1.UpdateQueueRequest
+	(*UpdateQueueResponse)(nil),     // 39: thalweg.v1.UpdateQueueResponse
+	(*PauseQueueRequest)(nil),       // 40: thalweg.v1.PauseQueueRequest
+	(*PauseQueueResponse)(nil),      // 41: thalweg.v1.PauseQueueResponse
+	(*DescribeQueueRequest)(nil),    // 42: thalweg.v1.DescribeQueueRequest
+	(*DescribeQueueResponse)(nil),   // 43: thalweg.v1.DescribeQueueResponse
+	(*QueueCounts)(nil),             // 44: thalweg.v1.QueueCounts
+	(*ListQueuesRequest)(nil),       // 45: thalweg.v1.ListQueuesRequest
+	(*ListQueuesResponse)(nil),      // 46: thalweg.v1.ListQueuesResponse
+	(*SeekQueueRequest)(nil),        // 47: thalweg.v1.SeekQueueRequest
+	(*SeekQueueResponse)(nil),       // 48: thalweg.v1.SeekQueueResponse
+	(*DeleteQueueRequest)(nil),      // 49: thalweg.v1.DeleteQueueRequest
+	(*DeleteQueueResponse)(nil),     // 50: thalweg.v1.DeleteQueueResponse
+	(*ReceiveRequest)(nil),          // 51: thalweg.v1.ReceiveRequest
+	(*ReceiveResponse)(nil),         // 52: thalweg.v1.ReceiveResponse
+	(*ReceivedRecord)(nil),          // 53: thalweg.v1.ReceivedRecord
+	(*AckRequest)(nil),              // 54: thalweg.v1.AckRequest
+	(*ExtendRequest)(nil),           // 55: thalweg.v1.ExtendRequest
+	(*RejectRequest)(nil),           // 56: thalweg.v1.RejectRequest
+	(*RestoreRequest)(nil),          // 57: thalweg.v1.RestoreRequest
+	(*ReceiptsResponse)(nil),        // 58: thalweg.v1.ReceiptsResponse
+	(*FailedReceipt)(nil),           // 59: thalweg.v1.FailedReceipt
+	nil,                             // 60: thalweg.v1.Queue.TagsEntry
+	nil,                             // 61: thalweg.v1.CreateQueueRequest.TagsEntry
+	nil,                             // 62: thalweg.v1.UpdateQueueRequest.SetTagsEntry
+	(*GroupMember)(nil),             // 63: thalweg.v1.GroupMember
 }
 var file_thalweg_v1_groups_proto_depIdxs = []int32{
 	2,  // 0: thalweg.v1.Group.start:type_name -> thalweg.v1.GroupStart
@@ -4318,84 +4524,89 @@ var file_thalweg_v1_groups_proto_depIdxs = []int32{
 	2,  // 9: thalweg.v1.DescribeGroupRequest.if_moved_to:type_name -> thalweg.v1.GroupStart
 	8,  // 10: thalweg.v1.DescribeGroupRequest.if_shard_moved_to:type_name -> thalweg.v1.ShardStart
 	3,  // 11: thalweg.v1.DescribeGroupResponse.group:type_name -> thalweg.v1.Group
-	61, // 12: thalweg.v1.DescribeGroupResponse.members:type_name -> thalweg.v1.GroupMember
+	63, // 12: thalweg.v1.DescribeGroupResponse.members:type_name -> thalweg.v1.GroupMember
 	15, // 13: thalweg.v1.DescribeGroupResponse.shards:type_name -> thalweg.v1.GroupShard
 	0,  // 14: thalweg.v1.GroupShard.state:type_name -> thalweg.v1.GroupShardState
 	17, // 15: thalweg.v1.WorkRequest.join:type_name -> thalweg.v1.Join
-	18, // 16: thalweg.v1.WorkRequest.ack:type_name -> thalweg.v1.Ack
-	19, // 17: thalweg.v1.WorkRequest.release:type_name -> thalweg.v1.Release
-	21, // 18: thalweg.v1.WorkResponse.leased:type_name -> thalweg.v1.Leased
-	22, // 19: thalweg.v1.WorkResponse.batch:type_name -> thalweg.v1.Batch
-	25, // 20: thalweg.v1.WorkResponse.revoking:type_name -> thalweg.v1.Revoking
-	26, // 21: thalweg.v1.WorkResponse.lost:type_name -> thalweg.v1.Lost
-	27, // 22: thalweg.v1.WorkResponse.committed:type_name -> thalweg.v1.Committed
-	28, // 23: thalweg.v1.WorkResponse.finished:type_name -> thalweg.v1.Finished
-	24, // 24: thalweg.v1.Batch.records:type_name -> thalweg.v1.WorkRecord
-	23, // 25: thalweg.v1.Batch.unopened:type_name -> thalweg.v1.UnopenedBatch
-	31, // 26: thalweg.v1.PeekDeadLettersResponse.letters:type_name -> thalweg.v1.PeekedDeadLetter
-	32, // 27: thalweg.v1.Queue.settings:type_name -> thalweg.v1.QueueSettings
-	2,  // 28: thalweg.v1.Queue.start:type_name -> thalweg.v1.GroupStart
-	58, // 29: thalweg.v1.Queue.tags:type_name -> thalweg.v1.Queue.TagsEntry
-	32, // 30: thalweg.v1.CreateQueueRequest.settings:type_name -> thalweg.v1.QueueSettings
-	2,  // 31: thalweg.v1.CreateQueueRequest.start:type_name -> thalweg.v1.GroupStart
-	59, // 32: thalweg.v1.CreateQueueRequest.tags:type_name -> thalweg.v1.CreateQueueRequest.TagsEntry
-	33, // 33: thalweg.v1.CreateQueueResponse.queue:type_name -> thalweg.v1.Queue
-	32, // 34: thalweg.v1.UpdateQueueRequest.settings:type_name -> thalweg.v1.QueueSettings
-	60, // 35: thalweg.v1.UpdateQueueRequest.set_tags:type_name -> thalweg.v1.UpdateQueueRequest.SetTagsEntry
-	33, // 36: thalweg.v1.UpdateQueueResponse.queue:type_name -> thalweg.v1.Queue
-	33, // 37: thalweg.v1.PauseQueueResponse.queue:type_name -> thalweg.v1.Queue
-	33, // 38: thalweg.v1.DescribeQueueResponse.queue:type_name -> thalweg.v1.Queue
-	42, // 39: thalweg.v1.DescribeQueueResponse.counts:type_name -> thalweg.v1.QueueCounts
-	33, // 40: thalweg.v1.ListQueuesResponse.queues:type_name -> thalweg.v1.Queue
-	2,  // 41: thalweg.v1.SeekQueueRequest.start:type_name -> thalweg.v1.GroupStart
-	33, // 42: thalweg.v1.SeekQueueResponse.queue:type_name -> thalweg.v1.Queue
-	51, // 43: thalweg.v1.ReceiveResponse.records:type_name -> thalweg.v1.ReceivedRecord
-	24, // 44: thalweg.v1.ReceivedRecord.records:type_name -> thalweg.v1.WorkRecord
-	57, // 45: thalweg.v1.ReceiptsResponse.failed:type_name -> thalweg.v1.FailedReceipt
-	1,  // 46: thalweg.v1.FailedReceipt.failure:type_name -> thalweg.v1.ReceiptFailure
-	4,  // 47: thalweg.v1.GroupService.CreateGroup:input_type -> thalweg.v1.CreateGroupRequest
-	13, // 48: thalweg.v1.GroupService.DescribeGroup:input_type -> thalweg.v1.DescribeGroupRequest
-	6,  // 49: thalweg.v1.GroupService.ListGroups:input_type -> thalweg.v1.ListGroupsRequest
-	9,  // 50: thalweg.v1.GroupService.SeekGroup:input_type -> thalweg.v1.SeekGroupRequest
-	11, // 51: thalweg.v1.GroupService.DeleteGroup:input_type -> thalweg.v1.DeleteGroupRequest
-	16, // 52: thalweg.v1.GroupService.Work:input_type -> thalweg.v1.WorkRequest
-	34, // 53: thalweg.v1.QueueService.CreateQueue:input_type -> thalweg.v1.CreateQueueRequest
-	36, // 54: thalweg.v1.QueueService.UpdateQueue:input_type -> thalweg.v1.UpdateQueueRequest
-	38, // 55: thalweg.v1.QueueService.PauseQueue:input_type -> thalweg.v1.PauseQueueRequest
-	40, // 56: thalweg.v1.QueueService.DescribeQueue:input_type -> thalweg.v1.DescribeQueueRequest
-	43, // 57: thalweg.v1.QueueService.ListQueues:input_type -> thalweg.v1.ListQueuesRequest
-	45, // 58: thalweg.v1.QueueService.SeekQueue:input_type -> thalweg.v1.SeekQueueRequest
-	47, // 59: thalweg.v1.QueueService.DeleteQueue:input_type -> thalweg.v1.DeleteQueueRequest
-	49, // 60: thalweg.v1.QueueService.Receive:input_type -> thalweg.v1.ReceiveRequest
-	52, // 61: thalweg.v1.QueueService.Ack:input_type -> thalweg.v1.AckRequest
-	53, // 62: thalweg.v1.QueueService.Extend:input_type -> thalweg.v1.ExtendRequest
-	54, // 63: thalweg.v1.QueueService.Reject:input_type -> thalweg.v1.RejectRequest
-	55, // 64: thalweg.v1.QueueService.Restore:input_type -> thalweg.v1.RestoreRequest
-	29, // 65: thalweg.v1.QueueService.PeekDeadLetters:input_type -> thalweg.v1.PeekDeadLettersRequest
-	5,  // 66: thalweg.v1.GroupService.CreateGroup:output_type -> thalweg.v1.CreateGroupResponse
-	14, // 67: thalweg.v1.GroupService.DescribeGroup:output_type -> thalweg.v1.DescribeGroupResponse
-	7,  // 68: thalweg.v1.GroupService.ListGroups:output_type -> thalweg.v1.ListGroupsResponse
-	10, // 69: thalweg.v1.GroupService.SeekGroup:output_type -> thalweg.v1.SeekGroupResponse
-	12, // 70: thalweg.v1.GroupService.DeleteGroup:output_type -> thalweg.v1.DeleteGroupResponse
-	20, // 71: thalweg.v1.GroupService.Work:output_type -> thalweg.v1.WorkResponse
-	35, // 72: thalweg.v1.QueueService.CreateQueue:output_type -> thalweg.v1.CreateQueueResponse
-	37, // 73: thalweg.v1.QueueService.UpdateQueue:output_type -> thalweg.v1.UpdateQueueResponse
-	39, // 74: thalweg.v1.QueueService.PauseQueue:output_type -> thalweg.v1.PauseQueueResponse
-	41, // 75: thalweg.v1.QueueService.DescribeQueue:output_type -> thalweg.v1.DescribeQueueResponse
-	44, // 76: thalweg.v1.QueueService.ListQueues:output_type -> thalweg.v1.ListQueuesResponse
-	46, // 77: thalweg.v1.QueueService.SeekQueue:output_type -> thalweg.v1.SeekQueueResponse
-	48, // 78: thalweg.v1.QueueService.DeleteQueue:output_type -> thalweg.v1.DeleteQueueResponse
-	50, // 79: thalweg.v1.QueueService.Receive:output_type -> thalweg.v1.ReceiveResponse
-	56, // 80: thalweg.v1.QueueService.Ack:output_type -> thalweg.v1.ReceiptsResponse
-	56, // 81: thalweg.v1.QueueService.Extend:output_type -> thalweg.v1.ReceiptsResponse
-	56, // 82: thalweg.v1.QueueService.Reject:output_type -> thalweg.v1.ReceiptsResponse
-	56, // 83: thalweg.v1.QueueService.Restore:output_type -> thalweg.v1.ReceiptsResponse
-	30, // 84: thalweg.v1.QueueService.PeekDeadLetters:output_type -> thalweg.v1.PeekDeadLettersResponse
-	66, // [66:85] is the sub-list for method output_type
-	47, // [47:66] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	19, // 16: thalweg.v1.WorkRequest.ack:type_name -> thalweg.v1.Ack
+	20, // 17: thalweg.v1.WorkRequest.release:type_name -> thalweg.v1.Release
+	18, // 18: thalweg.v1.WorkRequest.heartbeat:type_name -> thalweg.v1.Heartbeat
+	22, // 19: thalweg.v1.WorkResponse.leased:type_name -> thalweg.v1.Leased
+	23, // 20: thalweg.v1.WorkResponse.batch:type_name -> thalweg.v1.Batch
+	26, // 21: thalweg.v1.WorkResponse.revoking:type_name -> thalweg.v1.Revoking
+	27, // 22: thalweg.v1.WorkResponse.lost:type_name -> thalweg.v1.Lost
+	28, // 23: thalweg.v1.WorkResponse.committed:type_name -> thalweg.v1.Committed
+	29, // 24: thalweg.v1.WorkResponse.finished:type_name -> thalweg.v1.Finished
+	18, // 25: thalweg.v1.WorkResponse.heartbeat:type_name -> thalweg.v1.Heartbeat
+	25, // 26: thalweg.v1.Batch.records:type_name -> thalweg.v1.WorkRecord
+	24, // 27: thalweg.v1.Batch.unopened:type_name -> thalweg.v1.UnopenedBatch
+	32, // 28: thalweg.v1.PeekDeadLettersResponse.letters:type_name -> thalweg.v1.PeekedDeadLetter
+	33, // 29: thalweg.v1.Queue.settings:type_name -> thalweg.v1.QueueSettings
+	2,  // 30: thalweg.v1.Queue.start:type_name -> thalweg.v1.GroupStart
+	60, // 31: thalweg.v1.Queue.tags:type_name -> thalweg.v1.Queue.TagsEntry
+	34, // 32: thalweg.v1.Queue.timing:type_name -> thalweg.v1.QueueTiming
+	33, // 33: thalweg.v1.CreateQueueRequest.settings:type_name -> thalweg.v1.QueueSettings
+	2,  // 34: thalweg.v1.CreateQueueRequest.start:type_name -> thalweg.v1.GroupStart
+	61, // 35: thalweg.v1.CreateQueueRequest.tags:type_name -> thalweg.v1.CreateQueueRequest.TagsEntry
+	34, // 36: thalweg.v1.CreateQueueRequest.timing:type_name -> thalweg.v1.QueueTiming
+	35, // 37: thalweg.v1.CreateQueueResponse.queue:type_name -> thalweg.v1.Queue
+	33, // 38: thalweg.v1.UpdateQueueRequest.settings:type_name -> thalweg.v1.QueueSettings
+	62, // 39: thalweg.v1.UpdateQueueRequest.set_tags:type_name -> thalweg.v1.UpdateQueueRequest.SetTagsEntry
+	34, // 40: thalweg.v1.UpdateQueueRequest.timing:type_name -> thalweg.v1.QueueTiming
+	35, // 41: thalweg.v1.UpdateQueueResponse.queue:type_name -> thalweg.v1.Queue
+	35, // 42: thalweg.v1.PauseQueueResponse.queue:type_name -> thalweg.v1.Queue
+	35, // 43: thalweg.v1.DescribeQueueResponse.queue:type_name -> thalweg.v1.Queue
+	44, // 44: thalweg.v1.DescribeQueueResponse.counts:type_name -> thalweg.v1.QueueCounts
+	35, // 45: thalweg.v1.ListQueuesResponse.queues:type_name -> thalweg.v1.Queue
+	2,  // 46: thalweg.v1.SeekQueueRequest.start:type_name -> thalweg.v1.GroupStart
+	35, // 47: thalweg.v1.SeekQueueResponse.queue:type_name -> thalweg.v1.Queue
+	53, // 48: thalweg.v1.ReceiveResponse.records:type_name -> thalweg.v1.ReceivedRecord
+	25, // 49: thalweg.v1.ReceivedRecord.records:type_name -> thalweg.v1.WorkRecord
+	59, // 50: thalweg.v1.ReceiptsResponse.failed:type_name -> thalweg.v1.FailedReceipt
+	1,  // 51: thalweg.v1.FailedReceipt.failure:type_name -> thalweg.v1.ReceiptFailure
+	4,  // 52: thalweg.v1.GroupService.CreateGroup:input_type -> thalweg.v1.CreateGroupRequest
+	13, // 53: thalweg.v1.GroupService.DescribeGroup:input_type -> thalweg.v1.DescribeGroupRequest
+	6,  // 54: thalweg.v1.GroupService.ListGroups:input_type -> thalweg.v1.ListGroupsRequest
+	9,  // 55: thalweg.v1.GroupService.SeekGroup:input_type -> thalweg.v1.SeekGroupRequest
+	11, // 56: thalweg.v1.GroupService.DeleteGroup:input_type -> thalweg.v1.DeleteGroupRequest
+	16, // 57: thalweg.v1.GroupService.Work:input_type -> thalweg.v1.WorkRequest
+	36, // 58: thalweg.v1.QueueService.CreateQueue:input_type -> thalweg.v1.CreateQueueRequest
+	38, // 59: thalweg.v1.QueueService.UpdateQueue:input_type -> thalweg.v1.UpdateQueueRequest
+	40, // 60: thalweg.v1.QueueService.PauseQueue:input_type -> thalweg.v1.PauseQueueRequest
+	42, // 61: thalweg.v1.QueueService.DescribeQueue:input_type -> thalweg.v1.DescribeQueueRequest
+	45, // 62: thalweg.v1.QueueService.ListQueues:input_type -> thalweg.v1.ListQueuesRequest
+	47, // 63: thalweg.v1.QueueService.SeekQueue:input_type -> thalweg.v1.SeekQueueRequest
+	49, // 64: thalweg.v1.QueueService.DeleteQueue:input_type -> thalweg.v1.DeleteQueueRequest
+	51, // 65: thalweg.v1.QueueService.Receive:input_type -> thalweg.v1.ReceiveRequest
+	54, // 66: thalweg.v1.QueueService.Ack:input_type -> thalweg.v1.AckRequest
+	55, // 67: thalweg.v1.QueueService.Extend:input_type -> thalweg.v1.ExtendRequest
+	56, // 68: thalweg.v1.QueueService.Reject:input_type -> thalweg.v1.RejectRequest
+	57, // 69: thalweg.v1.QueueService.Restore:input_type -> thalweg.v1.RestoreRequest
+	30, // 70: thalweg.v1.QueueService.PeekDeadLetters:input_type -> thalweg.v1.PeekDeadLettersRequest
+	5,  // 71: thalweg.v1.GroupService.CreateGroup:output_type -> thalweg.v1.CreateGroupResponse
+	14, // 72: thalweg.v1.GroupService.DescribeGroup:output_type -> thalweg.v1.DescribeGroupResponse
+	7,  // 73: thalweg.v1.GroupService.ListGroups:output_type -> thalweg.v1.ListGroupsResponse
+	10, // 74: thalweg.v1.GroupService.SeekGroup:output_type -> thalweg.v1.SeekGroupResponse
+	12, // 75: thalweg.v1.GroupService.DeleteGroup:output_type -> thalweg.v1.DeleteGroupResponse
+	21, // 76: thalweg.v1.GroupService.Work:output_type -> thalweg.v1.WorkResponse
+	37, // 77: thalweg.v1.QueueService.CreateQueue:output_type -> thalweg.v1.CreateQueueResponse
+	39, // 78: thalweg.v1.QueueService.UpdateQueue:output_type -> thalweg.v1.UpdateQueueResponse
+	41, // 79: thalweg.v1.QueueService.PauseQueue:output_type -> thalweg.v1.PauseQueueResponse
+	43, // 80: thalweg.v1.QueueService.DescribeQueue:output_type -> thalweg.v1.DescribeQueueResponse
+	46, // 81: thalweg.v1.QueueService.ListQueues:output_type -> thalweg.v1.ListQueuesResponse
+	48, // 82: thalweg.v1.QueueService.SeekQueue:output_type -> thalweg.v1.SeekQueueResponse
+	50, // 83: thalweg.v1.QueueService.DeleteQueue:output_type -> thalweg.v1.DeleteQueueResponse
+	52, // 84: thalweg.v1.QueueService.Receive:output_type -> thalweg.v1.ReceiveResponse
+	58, // 85: thalweg.v1.QueueService.Ack:output_type -> thalweg.v1.ReceiptsResponse
+	58, // 86: thalweg.v1.QueueService.Extend:output_type -> thalweg.v1.ReceiptsResponse
+	58, // 87: thalweg.v1.QueueService.Reject:output_type -> thalweg.v1.ReceiptsResponse
+	58, // 88: thalweg.v1.QueueService.Restore:output_type -> thalweg.v1.ReceiptsResponse
+	31, // 89: thalweg.v1.QueueService.PeekDeadLetters:output_type -> thalweg.v1.PeekDeadLettersResponse
+	71, // [71:90] is the sub-list for method output_type
+	52, // [52:71] is the sub-list for method input_type
+	52, // [52:52] is the sub-list for extension type_name
+	52, // [52:52] is the sub-list for extension extendee
+	0,  // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_groups_proto_init() }
@@ -4419,26 +4630,29 @@ func file_thalweg_v1_groups_proto_init() {
 		(*WorkRequest_Join)(nil),
 		(*WorkRequest_Ack)(nil),
 		(*WorkRequest_Release)(nil),
+		(*WorkRequest_Heartbeat)(nil),
 	}
-	file_thalweg_v1_groups_proto_msgTypes[18].OneofWrappers = []any{
+	file_thalweg_v1_groups_proto_msgTypes[19].OneofWrappers = []any{
 		(*WorkResponse_Leased)(nil),
 		(*WorkResponse_Batch)(nil),
 		(*WorkResponse_Revoking)(nil),
 		(*WorkResponse_Lost)(nil),
 		(*WorkResponse_Committed)(nil),
 		(*WorkResponse_Finished)(nil),
+		(*WorkResponse_Heartbeat)(nil),
 	}
-	file_thalweg_v1_groups_proto_msgTypes[22].OneofWrappers = []any{}
-	file_thalweg_v1_groups_proto_msgTypes[30].OneofWrappers = []any{}
-	file_thalweg_v1_groups_proto_msgTypes[47].OneofWrappers = []any{}
-	file_thalweg_v1_groups_proto_msgTypes[52].OneofWrappers = []any{}
+	file_thalweg_v1_groups_proto_msgTypes[23].OneofWrappers = []any{}
+	file_thalweg_v1_groups_proto_msgTypes[31].OneofWrappers = []any{}
+	file_thalweg_v1_groups_proto_msgTypes[32].OneofWrappers = []any{}
+	file_thalweg_v1_groups_proto_msgTypes[49].OneofWrappers = []any{}
+	file_thalweg_v1_groups_proto_msgTypes[54].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_groups_proto_rawDesc), len(file_thalweg_v1_groups_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   59,
+			NumMessages:   61,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
