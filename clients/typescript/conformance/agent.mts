@@ -9,6 +9,7 @@ type Form = "shards" | "keys" | "loop" | "batches";
 interface Queue {
   visibility_ms: number;
   max_receives: number;
+  time_limit_ms: number;
 }
 type Command = { id: string } & (
   | { do: "create_stream"; stream: string; shards: number }
@@ -75,11 +76,26 @@ async function run(
   }
 }
 
+const CRASH_CODE = 70;
+
+/** Does what the beginning of the data asks for. */
+async function misbehave(data: string): Promise<void> {
+  if (data.startsWith("print")) console.log("# as told");
+  if (data.startsWith("crash")) process.exit(CRASH_CODE);
+  if (data.startsWith("hang")) await new Promise(() => undefined);
+  if (data.startsWith("cancel")) throw undefined as unknown;
+}
+
 function work({ id, stream, group, member, handle_ms, form = "shards", queue }: Of<"work">): void {
   const options =
     queue === undefined
       ? { member }
-      : { queue: true, visibilityMs: queue.visibility_ms, maxReceives: queue.max_receives };
+      : {
+          queue: true,
+          visibilityMs: queue.visibility_ms,
+          maxReceives: queue.max_receives,
+          timeLimitMs: queue.time_limit_ms || undefined,
+        };
   const worker = new Worker(stream, queue === undefined ? group : stream, { ...options, connectTimeoutMs: TIMEOUT_MS });
   const handleAll = async (records: readonly StreamRecord[]): Promise<void> => {
     for (const { shard, sequenceNumber, token, receiveCount, partitionKey, data } of records) {
@@ -87,6 +103,7 @@ function work({ id, stream, group, member, handle_ms, form = "shards", queue }: 
       const where = { shard, sequence_number: sequenceNumber, token: Number(token) };
       report(id, "handled", { ...where, receive_count: receiveCount, key: partitionKey, data: text });
     }
+    await misbehave(records[0]!.data.toString());
     if (handle_ms > 0) await sleep(handle_ms);
     const first = records[0]!;
     if (first.data.toString().startsWith("fail")) throw new Error("as told");

@@ -16,7 +16,7 @@ export interface Method<Request, Response> {
   readonly responseDeserialize: (response: Buffer) => Response;
 }
 
-/** Options of `Streams` and `Groups`. */
+/** Options of `Streams`, `Groups`, `Queues` and `Triggers`. */
 export interface AdminOptions {
   /** Default: the cluster that the environment names. */
   cluster?: Cluster | undefined;

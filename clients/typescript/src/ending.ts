@@ -12,8 +12,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP", "SIGUSR2"] as const;
 /** Programs listen for these to do something else, such as to read their settings again. */
 const OTHER_PURPOSES: ReadonlySet<string> = new Set(["SIGHUP", "SIGUSR2"]);
-/** A container is killed ten seconds after SIGTERM. */
-const ENDING_MAX_MS = 8_000;
+/** How long producers get after the workers have left. A container is killed ten seconds after SIGTERM. */
+const FLUSH_MAX_MS = 8_000;
 /** How long a program lives on after the signal that ends it, if it does not end. */
 const SURVIVAL_MS = 1_000;
 
@@ -88,11 +88,8 @@ function onSignal(signal: NodeJS.Signals): void {
 Object.defineProperty(onSignal, IS_OURS, { value: true });
 
 async function endInOrder(signal: NodeJS.Signals): Promise<void> {
-  const inOrder = async (): Promise<void> => {
-    await Promise.allSettled([...workers].map((worker) => worker.leave()));
-    await Promise.allSettled([...producers].map((producer) => producer.flush()));
-  };
-  await Promise.race([inOrder(), sleep(ENDING_MAX_MS)]);
+  await Promise.allSettled([...workers].map((worker) => worker.leave()));
+  await Promise.race([Promise.allSettled([...producers].map((producer) => producer.flush())), sleep(FLUSH_MAX_MS)]);
   endBy(signal);
   await sleep(SURVIVAL_MS);
   ending = undefined;

@@ -56,6 +56,9 @@ export class GroupNotFoundError extends ThalwegError {}
 /** The cluster has no queue of this name. */
 export class QueueNotFoundError extends ThalwegError {}
 
+/** The cluster has no trigger of this name. */
+export class TriggerNotFoundError extends ThalwegError {}
+
 /** The stream or consumer group exists with other settings. */
 export class AlreadyExistsError extends ThalwegError {}
 
@@ -131,6 +134,8 @@ const REASONS_OF_CODES: Readonly<Partial<Record<codes, Reason>>> = {
 
 /** How gRPC begins the message of a call that has not left, because there was no connection. */
 const NOT_SENT = /^(No connection established(\. Last error: )?|(?=Name resolution failed))/;
+/** What gRPC says of a reset with INADEQUATE_SECURITY. */
+const RESET_AS_INSECURE = "Protocol not secure enough";
 /** gRPC names a note that it often does not have. */
 const NO_NOTE = /\.? Resolution note: *$/;
 
@@ -231,6 +236,18 @@ export function ofOldNode(message: string, requestId?: string): ThalwegError {
 }
 
 /**
+ * Throws an error if the answer to the creation of `what` lacks a setting.
+ * @internal
+ */
+export function checkKept(what: string, areKept: Readonly<Record<string, boolean>>): void {
+  for (const [name, isKept] of Object.entries(areKept)) {
+    if (isKept) continue;
+    const message = `${what} exists without \`${name}\`, which the node does not know: delete it, and upgrade all nodes`;
+    throw new InvalidRequestError(message, { perhapsApplied: true });
+  }
+}
+
+/**
  * The id by which the logs of the nodes name a call, if a node has answered it.
  * @internal
  */
@@ -265,8 +282,10 @@ export function fromStatus(status: StatusObject, address: string, headersId?: st
   if (status.code === codes.UNIMPLEMENTED) {
     return ofOldNode(`the node at ${address} runs a version without this call: upgrade it`, requestId);
   }
-  const reason = REASONS_OF_CODES[status.code] ?? "OUTCOME_UNKNOWN";
-  const isUnknown = reason === "TIMEOUT" || reason === "OUTCOME_UNKNOWN";
+  // gRPC turns some resets into the codes of refusals, although the node may have got the call (RFC 9113, 8.7).
+  const reason =
+    (status.details === RESET_AS_INSECURE ? undefined : REASONS_OF_CODES[status.code]) ?? "OUTCOME_UNKNOWN";
+  const isUnknown = reason === "TIMEOUT" || reason === "OUTCOME_UNKNOWN" || reason === "THROTTLED";
   const message = isUnknown ? `no answer from ${address}: ${status.details || codes[status.code]}` : status.details;
   return withReason(message, { reason, perhapsApplied: isUnknown, requestId });
 }

@@ -87,7 +87,7 @@ export class Groups {
   async create(stream: string, group: string, options: CreateGroupOptions = {}): Promise<Group> {
     checkNames({ stream, group });
     checkOptions("create of a group", options);
-    const request = { streamName: stream, group, start: toMessage(options.start ?? "trim-horizon"), filter: "" };
+    const request = { streamName: stream, group, start: toStart(options.start ?? "trim-horizon"), filter: "" };
     return toGroup((await this.#calls.call(service.createGroup, request, options)).group!);
   }
 
@@ -122,7 +122,7 @@ export class Groups {
   async seek(stream: string, group: string, start: Start, options: CallOptions = {}): Promise<Group> {
     checkNames({ stream, group });
     checkOptions("the call", options);
-    const request = { streamName: stream, group, start: toMessage(start), shardStart: undefined };
+    const request = { streamName: stream, group, start: toStart(start), shardStart: undefined };
     // Each seek begins a new generation. A second one to `latest` would pass over the records since the first.
     const repetition = { isIdempotent: false };
     return toGroup((await this.#calls.call(service.seekGroup, request, options, repetition)).group!);
@@ -138,7 +138,8 @@ export class Groups {
   }
 }
 
-function toMessage(start: Start): GroupStart {
+/** @internal */
+export function toStart(start: Start): GroupStart {
   if (start === "trim-horizon") return { at: { $case: "trimHorizon", value: true } };
   if (start === "latest") return { at: { $case: "latest", value: true } };
   if (start instanceof Date && !Number.isNaN(start.getTime())) {
@@ -180,7 +181,8 @@ function toMember(member: GroupMember): Member {
   };
 }
 
-function toProgress(shard: GroupShard): ShardProgress {
+/** @internal */
+export function toProgress(shard: GroupShard): ShardProgress {
   return {
     shard: shard.shard,
     state: SHARD_STATES[shard.state] ?? "unknown",

@@ -8,8 +8,10 @@ import type { ClusterOptions } from "./cluster.js";
 import { InvalidRequestError } from "./errors.js";
 import type { CreateGroupOptions } from "./groups.js";
 import type { ProducerOptions } from "./producer/producer.js";
+import type { CreateQueueOptions } from "./queues.js";
 import type { ReadOptions } from "./reader/reader.js";
 import type { CreateStreamOptions } from "./streams.js";
+import type { CreateTriggerOptions } from "./triggers.js";
 import type { RetryOptions } from "./worker/record.js";
 import type { RunBatchesOptions, RunOptions, WorkerOptions } from "./worker/worker.js";
 
@@ -29,6 +31,13 @@ const COUNT: Kind = [
 ];
 const BOOLEAN: Kind = ["`true` or `false`", (value) => typeof value === "boolean"];
 const TEXT: Kind = ["text", isText];
+const TEXTS: Kind = ["a list of texts", (value) => Array.isArray(value) && value.every(isText)];
+const HEADERS: Kind = [
+  "an object with texts",
+  (value) =>
+    Object.prototype.toString.call(value) === "[object Object]" && Object.values(value as object).every(isText),
+];
+const MILLIS: Kind = ["a whole number from 0 on", (value) => Number.isSafeInteger(value) && Number(value) >= 0];
 const FUNCTION: Kind = ["a function", (value) => typeof value === "function"];
 const SIGNAL: Kind = ["an `AbortSignal`", (value) => has(value, "addEventListener", "function")];
 // The class may be another one, if a program has installed the package twice.
@@ -66,6 +75,8 @@ const OPTIONS = {
   } satisfies Kinds<ClusterOptions>,
   "new Streams": { cluster: CLUSTER, timeoutMs: NUMBER } satisfies Kinds<AdminOptions>,
   "new Groups": { cluster: CLUSTER, timeoutMs: NUMBER } satisfies Kinds<AdminOptions>,
+  "new Queues": { cluster: CLUSTER, timeoutMs: NUMBER } satisfies Kinds<AdminOptions>,
+  "new Triggers": { cluster: CLUSTER, timeoutMs: NUMBER } satisfies Kinds<AdminOptions>,
   "new Producer": {
     cluster: CLUSTER,
     timeoutMs: NUMBER,
@@ -85,6 +96,7 @@ const OPTIONS = {
     queue: BOOLEAN,
     visibilityMs: NUMBER,
     maxReceives: NUMBER,
+    timeLimitMs: NUMBER,
   } satisfies Kinds<WorkerOptions>,
   read: {
     start: TIME,
@@ -107,6 +119,35 @@ const OPTIONS = {
     maxRecordBytes: COUNT,
   } satisfies Kinds<CreateStreamOptions>,
   "create of a group": { ...call, start: START } satisfies Kinds<CreateGroupOptions>,
+  "create of a queue": {
+    ...call,
+    start: START,
+    visibilityMs: MILLIS,
+    maxReceives: COUNT,
+    delayMs: MILLIS,
+    timeLimitMs: MILLIS,
+  } satisfies Kinds<CreateQueueOptions>,
+  "create of a trigger": {
+    ...call,
+    url: TEXT,
+    secret: TEXT,
+    headers: HEADERS,
+    function: TEXT,
+    start: START,
+    paused: BOOLEAN,
+    batchSize: COUNT,
+    batchBytes: COUNT,
+    windowMs: MILLIS,
+    filters: TEXTS,
+    sqlFilter: TEXT,
+    lanes: COUNT,
+    concurrency: COUNT,
+    callTimeoutMs: MILLIS,
+    deadLetters: TEXT,
+    retries: COUNT,
+    maxAgeMs: MILLIS,
+    halve: BOOLEAN,
+  } satisfies Kinds<CreateTriggerOptions>,
   retry: { afterMs: NUMBER } satisfies Kinds<RetryOptions>,
   "the call": call,
 };

@@ -8,6 +8,7 @@ import { after, before, beforeEach, test } from "node:test";
 
 import { eventually } from "./support/dev-cluster.js";
 import { FakeGroup, FakeLog, FakeNode } from "./support/fake-node.js";
+import { FakeQueue } from "./support/fake-queue.js";
 
 let group: FakeGroup;
 let log: FakeLog;
@@ -93,6 +94,20 @@ test("a listener that ends the program only if there is no other does so", async
   await eventually(() => group.joins.length === 1);
   program.kill("SIGTERM");
   assert.deepEqual(await ended, [7, null]);
+});
+
+test("a signal lets a long job finish, and the log says what the worker waits for", async (t) => {
+  const queue = await FakeQueue.start(t, "a");
+  const { output, ended } = run(
+    queue.endpoint,
+    `new thalweg.Worker("orders", "mail", { queue: true }).run(() => {
+      process.kill(process.pid, "SIGTERM");
+      return new Promise((resolve) => setTimeout(resolve, 9_000));
+    });`,
+  );
+  assert.deepEqual(await ended, [null, "SIGTERM"]);
+  assert.match(await output, /stops when its handlers have returned/);
+  assert.deepEqual(queue.acked, ["a"]);
 });
 
 const PRODUCER = `const producer = new thalweg.Producer("orders");

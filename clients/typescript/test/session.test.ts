@@ -211,3 +211,10 @@ test("a closed worker leaves no listener on its signal", async () => {
   await worker.close();
   assert.equal(getEventListeners(signal, "abort").length, 0);
 });
+
+test("a heartbeat is answered once", () => {
+  const scene = new Scene("shard");
+  scene.receive({ $case: "heartbeat", value: {} });
+  assert.deepEqual(scene.session.takeRequests(), [{ what: { $case: "heartbeat", value: {} } }]);
+  assert.deepEqual(scene.session.takeRequests(), []);
+});

@@ -5,6 +5,7 @@ import { performance } from "node:perf_hooks";
 import { Cluster } from "../cluster.js";
 import { forgetProducer, watchProducer } from "../ending.js";
 import { InvalidRequestError, UnavailableError } from "../errors.js";
+import { Forwarded } from "../forwarded.js";
 import { checkNames, checkOptions } from "../options.js";
 import { Outbox, type Written } from "./outbox.js";
 import { type NewRecord, toMessage } from "./record.js";
@@ -74,7 +75,11 @@ export class Producer implements AsyncDisposable {
    *
    * To write many records, do not await each: await `ready` before `send`, or use `sendAll`.
    */
-  async send(record: NewRecord): Promise<Written> {
+  send(record: NewRecord): Promise<Written> {
+    return Forwarded.note(this.#send(record));
+  }
+
+  async #send(record: NewRecord): Promise<Written> {
     if (this.#isClosed) throw new InvalidRequestError("the producer is closed");
     const message = toMessage(record);
     if (this.#whenFull === "fail" && this.#outbox.bytes >= this.#bufferBytes) {
@@ -96,14 +101,18 @@ export class Producer implements AsyncDisposable {
    * their number when all are written. After a failure it takes no more records, and throws the first error when the
    * others have their results.
    */
-  async sendAll(records: Iterable<NewRecord> | AsyncIterable<NewRecord>): Promise<number> {
+  sendAll(records: Iterable<NewRecord> | AsyncIterable<NewRecord>): Promise<number> {
+    return Forwarded.note(this.#sendAll(records));
+  }
+
+  async #sendAll(records: Iterable<NewRecord> | AsyncIterable<NewRecord>): Promise<number> {
     let count = 0;
     const failures: unknown[] = [];
     for await (const record of records) {
       await this.ready();
       if (failures.length > 0) break;
       count += 1;
-      this.send(record).catch((error: unknown) => failures.push(error));
+      this.#send(record).catch((error: unknown) => failures.push(error));
     }
     await this.flush();
     if (failures.length > 0) throw failures[0];

@@ -7,6 +7,7 @@
  *
  * Holds: a receipt is acknowledged only when all of its records are handled. It is extended until its outcome is sent,
  * and never at the same time as it is rejected: the later call would decide when the record comes again.
+ * A record that has to run alone is handed out when no other receipt is left, and there is no room until it is forgotten.
  */
 
 import type { ReceivedRecord } from "../proto/thalweg/v1/groups.js";
@@ -26,6 +27,8 @@ export interface Receipt {
   open: number;
   rejection: Rejection | undefined;
   isBegun: boolean;
+  /** When its time limit passes. */
+  deadline: number;
   isExtendable: boolean;
   isInExtension: boolean;
 }
@@ -43,6 +46,7 @@ export class Held {
   readonly #settling = new Set<Receipt>();
   #waiting: Queued[] = [];
   #bytes = 0;
+  #alone: Receipt | undefined;
 
   /** Asks for no records while it has `bytesMax`. Calls `onOutcome` when there is one to send. */
   constructor(bytesMax: number, onOutcome: () => void) {
@@ -62,20 +66,22 @@ export class Held {
   /** How many records to receive if idle handlers want so many. */
   room(wanted: number): number {
     const isBehind = this.hasWaiting || this.#bytes >= this.#bytesMax || this.#settling.size >= CALL_RECORDS_MAX;
-    return isBehind ? 0 : Math.min(wanted, CALL_RECORDS_MAX);
+    return isBehind || this.#alone !== undefined ? 0 : Math.min(wanted, CALL_RECORDS_MAX);
   }
 
-  arrive({ receipt: text, records, shard, receiveCount }: ReceivedRecord): void {
+  arrive({ receipt: text, records, shard, receiveCount, alone }: ReceivedRecord): void {
     const receipt: Receipt = {
       text,
       bytes: records.reduce((sum, record) => sum + record.data.length + record.partitionKey.length, 0),
       open: records.length,
       rejection: undefined,
       isBegun: false,
+      deadline: Infinity,
       isExtendable: true,
       isInExtension: false,
     };
     this.#receipts.add(receipt);
+    if (alone) this.#alone = receipt;
     this.#bytes += receipt.bytes;
     for (const message of records) {
       let isDone = false;
@@ -90,9 +96,13 @@ export class Held {
   }
 
   /** The next records for a handler. */
-  take(most: number): Queued[] {
+  take(most: number, deadline = Infinity): Queued[] {
+    if (this.#alone !== undefined && this.size > 1) return [];
     const taken = this.#waiting.splice(0, most);
-    for (const { receipt } of taken) receipt.isBegun = true;
+    for (const { receipt } of taken) {
+      receipt.isBegun = true;
+      receipt.deadline = deadline;
+    }
     return taken;
   }
 
@@ -102,15 +112,21 @@ export class Held {
     this.#waiting = this.#waiting.filter(({ receipt }) => receipt.isBegun);
   }
 
-  /** Rejects all receipts without an outcome. */
-  giveBackAll(): void {
+  /** Rejects all receipts without an outcome. Returns how many of them were begun. */
+  giveBackAll(): number {
     this.giveBackWaiting();
     this.#waiting = [];
-    for (const receipt of this.#receipts) {
-      if (receipt.open === 0) continue;
-      receipt.rejection ??= ABANDONED;
+    return this.rejectDue(Infinity, ABANDONED);
+  }
+
+  /** Rejects the receipts that have no outcome at their deadline. Returns their number. */
+  rejectDue(now: number, rejection: Rejection): number {
+    const due = [...this.#receipts].filter(({ open, deadline }) => open > 0 && deadline <= now);
+    for (const receipt of due) {
+      receipt.rejection ??= rejection;
       this.#settle(receipt);
     }
+    return due.length;
   }
 
   /** Receipts with the same outcome, for one call. `forget` or `settleAgain` follows for each. */
@@ -135,6 +151,7 @@ export class Held {
   /** Notes that no further call is of use. */
   forget(receipt: Receipt): void {
     this.#receipts.delete(receipt);
+    if (receipt === this.#alone) this.#alone = undefined;
     this.#bytes -= receipt.bytes;
   }
 

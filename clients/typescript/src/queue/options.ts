@@ -25,3 +25,8 @@ export function within(least: number, most: number, name: string, value: number 
   }
   return value;
 }
+
+/** A setting as a field of 64 bits. */
+export function toBigInt(value: number | undefined): bigint | undefined {
+  return value === undefined ? undefined : BigInt(value);
+}

@@ -25,7 +25,8 @@ import {
 import { Changes } from "./changes.js";
 import { CALL_RECORDS_MAX, Held, type Queued, type Receipt } from "./held.js";
 import { Line } from "./line.js";
-import { VISIBILITY_MIN_MS } from "./options.js";
+import { toBigInt, VISIBILITY_MIN_MS } from "./options.js";
+import { overdueReason } from "./time-limit.js";
 
 const WAIT_MS = 9_000;
 const CALL_MS = 10_000;
@@ -45,6 +46,7 @@ export interface QueueOptions {
   queue: string;
   visibilityMs: number | undefined;
   maxReceives: number | undefined;
+  timeLimitMs: number | undefined;
   maxUnackedBytes: number;
   wholeRecords: boolean;
   connectTimeoutMs: number;
@@ -54,6 +56,8 @@ export interface QueueOptions {
 export class QueueWork {
   /** Settled when the work has ended; rejected with the error for which the cluster refuses the worker. */
   readonly ended: Promise<void>;
+  /** How long a job may take; 0 for no limit. */
+  timeLimitMs = 0;
   readonly #options: QueueOptions;
   readonly #onArrival: () => void;
   readonly #changes = new Changes();
@@ -93,7 +97,7 @@ export class QueueWork {
 
   /** The next records for a handler. */
   take(most: number): Queued[] {
-    return this.#held.take(most);
+    return this.#held.take(most, performance.now() + (this.timeLimitMs || Infinity));
   }
 
   /** Notes how many records the idle handlers take. */
@@ -111,7 +115,8 @@ export class QueueWork {
 
   /** Gives back what has no outcome, and waits until the cluster has saved all outcomes. Follows `stop`. */
   async leave(): Promise<void> {
-    this.#held.giveBackAll();
+    const begun = this.#held.giveBackAll();
+    if (begun > 0) this.#log(`the worker stops before ${begun} jobs are done: they come again`);
     if (this.#receivingSince !== undefined) {
       const grace = this.#receivingSince + RECEIVE_GRACE_MS - performance.now();
       await this.#changes.until(() => this.#receivingSince === undefined, grace);
@@ -160,7 +165,7 @@ export class QueueWork {
   async #create(): Promise<errors.ThalwegError | undefined> {
     const { queue, stream: streamName, visibilityMs, maxReceives, connectTimeoutMs } = this.#options;
     const settings = { visibilityMs: toBigInt(visibilityMs), maxReceives };
-    const request = { queue, streamName, settings, start: undefined, tags: {}, ifMissing: true };
+    const request = { queue, streamName, settings, timing: undefined, start: undefined, tags: {}, ifMissing: true };
     // A node that hangs leaves time for the next one.
     const patienceMs = Math.min(Math.max(connectTimeoutMs / 2, CALL_MIN_MS), CALL_MS);
     while (!this.#isStopping) {
@@ -200,7 +205,7 @@ export class QueueWork {
     await this.#changes.until(() => this.#isStopping, attempts.nextPause());
   }
 
-  #arrive({ records, visibilityMs, full }: ReceiveResponse): void {
+  #arrive({ records, visibilityMs, timeLimitMs, full }: ReceiveResponse): void {
     const now = performance.now();
     if (full && now >= this.#warnAt) {
       this.#warnAt = now + FULL_WARNING_MS;
@@ -210,6 +215,10 @@ export class QueueWork {
       );
     }
     if (records.length === 0) return;
+    if (records.some(({ alone }) => alone)) {
+      this.#log(`a job of queue \`${this.#options.queue}\` runs alone, because earlier workers gave no answer`);
+    }
+    this.timeLimitMs = this.#options.timeLimitMs ?? Number(timeLimitMs);
     this.#visibilityMs = Math.max(Number(visibilityMs), VISIBILITY_MIN_MS);
     this.#extendAt = Math.min(this.#held.size > 0 ? this.#extendAt : Infinity, now + this.#extensionMs);
     for (const received of records) this.#held.arrive(received);
@@ -235,6 +244,8 @@ export class QueueWork {
         else this.#held.forget(receipt);
       }
       this.#changes.notify();
+      // A record that has to run alone may have waited for these.
+      if (this.hasWaiting) this.#onArrival();
       if (unknown.size > 0) await this.#changes.until(() => this.#hasLeft, repeatPause(this.#settling));
     }
   }
@@ -257,10 +268,18 @@ export class QueueWork {
         continue;
       }
       this.#extendAt = performance.now() + this.#extensionMs;
+      this.#rejectOverdue();
       if (!(await this.#extendEach(this.#held.extendable()))) {
         this.#extendAt = Math.min(this.#extendAt, performance.now() + repeatPause(this.#extending));
       }
     }
+  }
+
+  /** Applies the time limit where no call of a handler does: in loops, and with manual acknowledgements. */
+  #rejectOverdue(): void {
+    const reason = overdueReason(this.timeLimitMs);
+    const count = this.#held.rejectDue(performance.now(), { reason });
+    if (count > 0) this.#log(`${reason}: ${count} records of queue \`${this.#options.queue}\` are rejected`);
   }
 
   /** Returns whether the outcome is known for all. */
@@ -328,8 +347,4 @@ function isUnknown({ failure }: FailedReceipt): boolean {
 /** Turns to the next node. Returns the time to wait before. */
 function repeatPause(line: Line): number {
   return Math.min(line.attempts.nextPause(), REPEAT_MAX_MS);
-}
-
-function toBigInt(value: number | undefined): bigint | undefined {
-  return value === undefined ? undefined : BigInt(value);
 }

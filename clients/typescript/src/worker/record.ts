@@ -38,6 +38,7 @@ export class StreamRecord extends ReadRecord {
   /** How often a queue has handed the record out: 1 the first time. A consumer group does not count, and has 0. */
   readonly receiveCount: number;
   readonly #onAck: () => void;
+  #cancellation: AbortController | undefined;
   readonly #onReject: ((rejection: Rejection) => void) | undefined;
 
   /** @internal */
@@ -53,6 +54,16 @@ export class StreamRecord extends ReadRecord {
     this.receiveCount = queue?.receiveCount ?? 0;
     this.#onAck = onAck;
     this.#onReject = queue?.reject;
+  }
+
+  /** Aborted when the handler of a queue has passed its time limit. Pass it on to `fetch` and the like. */
+  get signal(): AbortSignal {
+    return (this.#cancellation ??= new AbortController()).signal;
+  }
+
+  /** @internal */
+  abort(reason: Error): void {
+    (this.#cancellation ??= new AbortController()).abort(reason);
   }
 
   /**

@@ -17,10 +17,14 @@ export async function finishResult(result: unknown): Promise<void> {
     return;
   }
   const remedy = remedyFor(result);
-  if (remedy === undefined) return;
-  const error = new InvalidRequestError(`the handler has returned ${remedy}`);
+  if (remedy !== undefined) throw misuse(`the handler has returned ${remedy}`);
+}
+
+/** An error for which `isMisuse` holds. */
+export function misuse(message: string): InvalidRequestError {
+  const error = new InvalidRequestError(message);
   misuses.add(error);
-  throw error;
+  return error;
 }
 
 /** Whether the handler is of a kind that fails for each record. That stops the worker of a queue too. */

@@ -37,6 +37,7 @@ export class Session {
   /** The newest acknowledgement of each lease that is not sent yet. */
   #acks = new Map<bigint, Ack>();
   #releases: bigint[] = [];
+  #isHeartbeatDue = false;
   #isStopping = false;
 
   /** Adds the records to `lanes`, and calls `onRequest` when `takeRequests` may return something. */
@@ -67,6 +68,11 @@ export class Session {
       case "revoking":
         this.#revoke(what.value.lease);
         break;
+      case "heartbeat":
+        // Only as an answer, because an older node refuses it.
+        this.#isHeartbeatDue = true;
+        this.#onRequest();
+        break;
       case "lost":
       case "finished":
         this.#endLease(what.value.lease);
@@ -81,7 +87,9 @@ export class Session {
     const releases = this.#releases.map((lease) => ({ $case: "release" as const, value: { lease } }));
     this.#acks = new Map();
     this.#releases = [];
-    return [...acks, ...releases].map((what) => ({ what }));
+    const heartbeats = this.#isHeartbeatDue ? [{ $case: "heartbeat" as const, value: {} }] : [];
+    this.#isHeartbeatDue = false;
+    return [...acks, ...releases, ...heartbeats].map((what) => ({ what }));
   }
 
   /** Drops the records that the next owners of the shards get, and accepts no more. */

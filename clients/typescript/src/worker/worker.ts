@@ -10,8 +10,10 @@ import { inspect } from "node:util";
 import { Cluster } from "../cluster.js";
 import { unlessEnding, watchWorker } from "../ending.js";
 import { InvalidRequestError } from "../errors.js";
+import { Forwarded } from "../forwarded.js";
 import { checkHandler, checkNames, checkOptions } from "../options.js";
 import { HIDDEN_MAX_MS, RECEIVES_MAX, refuseForQueue, VISIBILITY_MIN_MS, within } from "../queue/options.js";
+import { TimeLimit } from "../queue/time-limit.js";
 import { type QueueOptions, QueueWork } from "../queue/work.js";
 import { Lanes } from "./lanes.js";
 import { inventMember } from "./member.js";
@@ -20,8 +22,10 @@ import type { Order } from "./order.js";
 import type { StreamRecord } from "./record.js";
 import { finishResult, isMisuse } from "./result.js";
 
-/** How long records may still be handled when a signal ends the program. */
-const HANDLING_MAX_MS = 5_000;
+/** How long `close` waits for handlers. Containers are often killed after 30 s. */
+const HANDLING_MAX_MS = 25_000;
+/** After this time, the log tells why a worker that a signal stops has not left. */
+const EXPLAIN_MS = 3_000;
 
 /** A record for the program. */
 interface Delivery {
@@ -85,6 +89,11 @@ export interface WorkerOptions {
   visibilityMs?: number | undefined;
   /** After so many receives, a record of a new queue becomes a dead letter; with 0, never. Default: 6. */
   maxReceives?: number | undefined;
+  /**
+   * After this time, a job of a queue fails, and `record.signal` is aborted. A handler that ignores this runs on without
+   * effect on the job. Default: that of the queue, if it has one.
+   */
+  timeLimitMs?: number | undefined;
 }
 
 /** How `Worker.run` calls its handler. */
@@ -144,6 +153,8 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
   #ignoreEnd = (): void => undefined;
   /** Resolves when all handlers of `run` have returned, if it works. */
   #handled: Promise<void> | undefined;
+  /** Calls of the handler whose writes have no outcome yet. */
+  #unstored = 0;
   /** Whether a handler is being called, up to its first `await`. */
   #isCalling = false;
   /** Called when the worker has left its group. */
@@ -165,9 +176,10 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
       wholeRecords: options.wholeRecords ?? false,
       oneProcess: options.member === undefined,
       opensBatches: false,
+      heartbeats: true,
     };
     this.#options = { cluster, join, connectTimeoutMs };
-    const { visibilityMs, maxReceives } = options;
+    const { visibilityMs, maxReceives, timeLimitMs } = options;
     if (options.queue) {
       refuseForQueue({ member: options.member, maxShards: options.maxShards });
       this.#queueOptions = {
@@ -176,12 +188,15 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
         queue: group,
         visibilityMs: within(VISIBILITY_MIN_MS, HIDDEN_MAX_MS, "visibilityMs", visibilityMs),
         maxReceives: within(0, RECEIVES_MAX, "maxReceives", maxReceives),
+        timeLimitMs: within(1, HIDDEN_MAX_MS, "timeLimitMs", timeLimitMs),
         maxUnackedBytes: Number(join.maxUnackedBytes),
         wholeRecords: join.wholeRecords,
         connectTimeoutMs,
       };
-    } else if (visibilityMs !== undefined || maxReceives !== undefined) {
-      throw new InvalidRequestError("`visibilityMs` and `maxReceives` are settings of a queue: add `queue: true`");
+    } else if (visibilityMs !== undefined || maxReceives !== undefined || timeLimitMs !== undefined) {
+      throw new InvalidRequestError(
+        "`visibilityMs`, `maxReceives` and `timeLimitMs` are settings of a queue: add `queue: true`",
+      );
     }
     this.#autoAck = options.autoAck ?? true;
     this.#stopOnSignal = options.stopOnSignal ?? true;
@@ -246,14 +261,22 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
   /**
    * Leaves the group, so that other members get the shards at once. Acknowledgements are saved before. Only needed if the
    * worker is neither in a `for await` loop nor in `run`: these do it at their end. While `run` works, it waits for the
-   * handlers for up to 5 s. A handler calls `stop` instead.
+   * handlers for up to 25 s. A handler calls `stop` instead.
    */
   async close(): Promise<void> {
     if (this.#handled !== undefined) {
       this.stop();
       // It would wait for itself. `run` leaves the group at its end.
       if (this.#isCalling) return;
-      await Promise.race([this.#handled, sleep(HANDLING_MAX_MS, undefined, { ref: false })]);
+      const isLate = await Promise.race([
+        this.#handled.then(() => false),
+        sleep(HANDLING_MAX_MS, true, { ref: false }),
+      ]);
+      if (isLate) {
+        this.#options.cluster.log(
+          `\`close\` has waited ${HANDLING_MAX_MS / 1000} s for handlers: their records come again`,
+        );
+      }
     }
     this.#left ??= this.#leave();
     await this.#left;
@@ -273,12 +296,14 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
     this.#onLeft();
   }
 
-  /** Leaves when the records that are being handled are done, or when they take too long. */
-  async #leaveInTime(): Promise<void> {
+  /** Leaves when the records that are being handled are done. */
+  async #leaveWhenHandled(): Promise<void> {
     const left = new Promise<void>((resolve) => (this.#onLeft = resolve));
     this.stop();
-    await Promise.race([left, sleep(HANDLING_MAX_MS)]);
-    await (this.#left ??= this.#leave());
+    const note = "the worker stops when its handlers have returned; a second signal ends the program at once";
+    const timer = setTimeout(() => this.#options.cluster.log(note), EXPLAIN_MS);
+    await left;
+    clearTimeout(timer);
   }
 
   /** Ends the loop or `run` without further records. */
@@ -305,7 +330,7 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
           ? new Membership({ ...this.#options, lanes, onArrival })
           : new QueueWork(this.#queueOptions, onArrival);
       if (this.#stopOnSignal) {
-        this.#ignoreEnd = watchWorker({ stop: () => this.stop(), leave: () => this.#leaveInTime() });
+        this.#ignoreEnd = watchWorker({ stop: () => this.stop(), leave: () => this.#leaveWhenHandled() });
       }
       this.#source.ended.catch((error: unknown) => {
         this.#failure ??= { error };
@@ -350,13 +375,30 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
       record.retry(error instanceof Error || typeof error === "string" ? error : inspect(error));
   }
 
-  #call(handle: (batch: Delivery[]) => unknown, batch: Delivery[]): unknown {
+  #call(handle: (batch: Delivery[]) => unknown, batch: Delivery[], writes: Forwarded): unknown {
     this.#isCalling = true;
     try {
-      return handle(batch);
+      return this.#autoAck ? writes.collect(() => handle(batch)) : handle(batch);
     } finally {
       this.#isCalling = false;
     }
+  }
+
+  /** Acknowledges records as soon as their writes are stored. The next handler does not wait for that. */
+  #acknowledge(batch: Delivery[], writes: Forwarded): void {
+    const ack = (): void => batch.forEach(({ record }) => record.ack());
+    if (writes.areStored) {
+      ack();
+      return;
+    }
+    this.#unstored += 1;
+    void writes
+      .stored()
+      .then(ack, (error: unknown) => this.#onFailure(batch, error))
+      .finally(() => {
+        this.#unstored -= 1;
+        this.#wake();
+      });
   }
 
   async #handleAll(
@@ -367,16 +409,26 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
   ): Promise<void> {
     atLeast(1, "concurrency", concurrency);
     const supply = this.#start(order);
+    const timeLimit = new TimeLimit(concurrency);
     let running = 0;
     const handleNext = async (batch: Delivery[]): Promise<void> => {
+      const writes = new Forwarded();
+      const call = (): unknown => this.#call(handle, batch, writes);
+      const limitMs = this.#queue?.timeLimitMs ?? 0;
       try {
-        const result = await this.#call(handle, batch);
-        if (result !== undefined) await finishResult(result);
-        if (this.#autoAck) for (const delivery of batch) delivery.record.ack();
+        if (limitMs > 0) {
+          const records = batch.map(({ record }) => record);
+          await timeLimit.call(async () => finishResult(await call()), records, limitMs);
+        } else {
+          const result = await call();
+          if (result !== undefined) await finishResult(result);
+        }
+        if (this.#autoAck) this.#acknowledge(batch, writes);
       } catch (error) {
         // Before the lane is free: its next record must not be handled before this one.
         this.#onFailure(batch, error);
       }
+      writes.end();
       supply.free?.(batch[0]!);
       running -= 1;
       this.#wake();
@@ -391,7 +443,7 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
         }
         this.#queue?.want((concurrency - running) * most);
         // No lane is taken then, so no record waits for another one.
-        if (this.#isStopping && running === 0) resolve();
+        if (this.#isStopping && running === 0 && this.#unstored === 0) resolve();
       };
     });
     this.#wake();

@@ -29,8 +29,9 @@ export class FakeQueue {
   /** The reasons for which the next calls of a name fail. With `unknown`, only the outcome of their first receipt is. */
   readonly failures: Record<string, string[]> = {};
   isFull = false;
+  timeLimitMs = 0n;
   readonly #server = new Server();
-  #endpoint = "";
+  endpoint = "";
 
   private constructor(readonly visible: string[]) {
     const note = <Request>(name: string, calls: Request[]): handleUnaryCall<Request, ReceiptsResponse> =>
@@ -38,7 +39,7 @@ export class FakeQueue {
         failed: isUnknown ? [{ index: 0, failure: ReceiptFailure.RECEIPT_FAILURE_UNKNOWN, message: "" }] : [],
       }));
     this.#server.addService(QueueServiceService, {
-      createQueue: this.#serve("createQueue", [] as unknown[], () => CreateQueueResponse.create()),
+      createQueue: this.#serve("createQueue", [] as unknown[], () => CreateQueueResponse.create({ queue: {} })),
       receive: this.#serve("receive", [], (request: ReceiveRequest) => this.#receive(request)),
       ack: note("ack", this.acks),
       extend: note("extend", this.extensions),
@@ -48,7 +49,7 @@ export class FakeQueue {
 
   static async start(test: TestContext, ...texts: string[]): Promise<FakeQueue> {
     const node = new FakeQueue(texts);
-    node.#endpoint = await listen(node.#server, 0);
+    node.endpoint = await listen(node.#server, 0);
     test.after(() => node.#server.forceShutdown());
     return node;
   }
@@ -58,7 +59,7 @@ export class FakeQueue {
   }
 
   worker(options: WorkerOptions = {}): Worker {
-    const cluster = new Cluster({ endpoints: this.#endpoint, log: (line) => this.logged.push(line) });
+    const cluster = new Cluster({ endpoints: this.endpoint, log: (line) => this.logged.push(line) });
     return new Worker("orders", "mail", { queue: true, cluster, connectTimeoutMs: WAIT_MS, ...options });
   }
 
@@ -82,14 +83,15 @@ export class FakeQueue {
 
   async #receive({ limit, visibilityMs = 30_000n }: ReceiveRequest): Promise<ReceiveResponse> {
     if (this.visible.length === 0) await sleep(50);
-    const records = this.visible.splice(0, limit).map((receipt) => ({
+    const records = this.visible.splice(0, this.visible.includes("alone") ? 1 : limit).map((receipt) => ({
       receipt,
       receiveCount: 2,
+      alone: receipt === "alone",
       records: receipt
         .split(",")
         .filter((part) => part !== "")
         .map((part) => ({ data: Buffer.from(part) })),
     }));
-    return ReceiveResponse.create({ records, visibilityMs, full: this.isFull });
+    return ReceiveResponse.create({ records, visibilityMs, full: this.isFull, timeLimitMs: this.timeLimitMs });
   }
 }

@@ -134,11 +134,10 @@ export interface GroupShard {
 }
 
 export interface WorkRequest {
-  what:
-    | { $case: "join"; value: Join }
-    | { $case: "ack"; value: Ack }
-    | { $case: "release"; value: Release }
-    | undefined;
+  what: { $case: "join"; value: Join } | { $case: "ack"; value: Ack } | { $case: "release"; value: Release } | {
+    $case: "heartbeat";
+    value: Heartbeat;
+  } | undefined;
 }
 
 export interface Join {
@@ -150,6 +149,10 @@ export interface Join {
   wholeRecords: boolean;
   oneProcess: boolean;
   opensBatches: boolean;
+  heartbeats: boolean;
+}
+
+export interface Heartbeat {
 }
 
 export interface Ack {
@@ -170,6 +173,7 @@ export interface WorkResponse {
     | { $case: "lost"; value: Lost }
     | { $case: "committed"; value: Committed }
     | { $case: "finished"; value: Finished }
+    | { $case: "heartbeat"; value: Heartbeat }
     | undefined;
 }
 
@@ -221,9 +225,30 @@ export interface Finished {
   lease: bigint;
 }
 
+export interface PeekDeadLettersRequest {
+  queue: string;
+  limit: number;
+}
+
+export interface PeekDeadLettersResponse {
+  letters: PeekedDeadLetter[];
+}
+
+export interface PeekedDeadLetter {
+  sequenceNumber: string;
+  arrivedMs: bigint;
+  receiveCount: number;
+  reason: string;
+}
+
 export interface QueueSettings {
   visibilityMs?: bigint | undefined;
   maxReceives?: number | undefined;
+}
+
+export interface QueueTiming {
+  delayMs?: bigint | undefined;
+  timeLimitMs?: bigint | undefined;
 }
 
 export interface Queue {
@@ -236,6 +261,7 @@ export interface Queue {
   start: GroupStart | undefined;
   tags: { [key: string]: string };
   paused: boolean;
+  timing: QueueTiming | undefined;
 }
 
 export interface Queue_TagsEntry {
@@ -250,6 +276,7 @@ export interface CreateQueueRequest {
   start: GroupStart | undefined;
   tags: { [key: string]: string };
   ifMissing: boolean;
+  timing: QueueTiming | undefined;
 }
 
 export interface CreateQueueRequest_TagsEntry {
@@ -260,6 +287,44 @@ export interface CreateQueueRequest_TagsEntry {
 export interface CreateQueueResponse {
   queue: Queue | undefined;
   existed: boolean;
+}
+
+export interface DescribeQueueRequest {
+  queue: string;
+  withoutCounts: boolean;
+}
+
+export interface DescribeQueueResponse {
+  queue: Queue | undefined;
+  counts: QueueCounts | undefined;
+  unknownShards: number[];
+  fullShards: number[];
+}
+
+export interface QueueCounts {
+  visible: bigint;
+  hasMoreVisible: boolean;
+  inFlight: bigint;
+  visibleDeadLetters: bigint;
+  inFlightDeadLetters: bigint;
+  oldestVisibleMs: bigint;
+  delayed: bigint;
+}
+
+export interface SeekQueueRequest {
+  queue: string;
+  start: GroupStart | undefined;
+}
+
+export interface SeekQueueResponse {
+  queue: Queue | undefined;
+}
+
+export interface DeleteQueueRequest {
+  queue: string;
+}
+
+export interface DeleteQueueResponse {
 }
 
 export interface ReceiveRequest {
@@ -275,6 +340,7 @@ export interface ReceiveResponse {
   records: ReceivedRecord[];
   visibilityMs: bigint;
   full: boolean;
+  timeLimitMs: bigint;
 }
 
 export interface ReceivedRecord {
@@ -284,6 +350,7 @@ export interface ReceivedRecord {
   receiveCount: number;
   firstReceivedMs: bigint;
   reason: string;
+  alone: boolean;
 }
 
 export interface AckRequest {
@@ -306,6 +373,11 @@ export interface RejectRequest {
   delayMs?: bigint | undefined;
   giveUp: boolean;
   unhandled: boolean;
+}
+
+export interface RestoreRequest {
+  queue: string;
+  receipts: string[];
 }
 
 export interface ReceiptsResponse {
@@ -1624,6 +1696,9 @@ export const WorkRequest: MessageFns<WorkRequest> = {
       case "release":
         Release.encode(message.what.value, writer.uint32(26).fork()).join();
         break;
+      case "heartbeat":
+        Heartbeat.encode(message.what.value, writer.uint32(34).fork()).join();
+        break;
     }
     return writer;
   },
@@ -1665,6 +1740,14 @@ export const WorkRequest: MessageFns<WorkRequest> = {
             message.what = { $case: "release", value: Release.decode(reader, reader.uint32()) };
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.what = { $case: "heartbeat", value: Heartbeat.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1701,6 +1784,12 @@ export const WorkRequest: MessageFns<WorkRequest> = {
         }
         break;
       }
+      case "heartbeat": {
+        if (object.what?.value !== undefined && object.what?.value !== null) {
+          message.what = { $case: "heartbeat", value: Heartbeat.fromPartial(object.what.value) };
+        }
+        break;
+      }
     }
     return message;
   },
@@ -1716,6 +1805,7 @@ function createBaseJoin(): Join {
     wholeRecords: false,
     oneProcess: false,
     opensBatches: false,
+    heartbeats: false,
   };
 }
 
@@ -1747,6 +1837,9 @@ export const Join: MessageFns<Join> = {
     }
     if (message.opensBatches !== false) {
       writer.uint32(64).bool(message.opensBatches);
+    }
+    if (message.heartbeats !== false) {
+      writer.uint32(72).bool(message.heartbeats);
     }
     return writer;
   },
@@ -1828,6 +1921,14 @@ export const Join: MessageFns<Join> = {
             message.opensBatches = reader.bool();
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.heartbeats = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1855,6 +1956,50 @@ export const Join: MessageFns<Join> = {
     message.wholeRecords = object.wholeRecords ?? false;
     message.oneProcess = object.oneProcess ?? false;
     message.opensBatches = object.opensBatches ?? false;
+    message.heartbeats = object.heartbeats ?? false;
+    return message;
+  },
+};
+
+function createBaseHeartbeat(): Heartbeat {
+  return {};
+}
+
+export const Heartbeat: MessageFns<Heartbeat> = {
+  encode(_: Heartbeat, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Heartbeat {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseHeartbeat();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Heartbeat>): Heartbeat {
+    return Heartbeat.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<Heartbeat>): Heartbeat {
+    const message = createBaseHeartbeat();
     return message;
   },
 };
@@ -2024,6 +2169,9 @@ export const WorkResponse: MessageFns<WorkResponse> = {
       case "finished":
         Finished.encode(message.what.value, writer.uint32(50).fork()).join();
         break;
+      case "heartbeat":
+        Heartbeat.encode(message.what.value, writer.uint32(58).fork()).join();
+        break;
     }
     return writer;
   },
@@ -2089,6 +2237,14 @@ export const WorkResponse: MessageFns<WorkResponse> = {
             message.what = { $case: "finished", value: Finished.decode(reader, reader.uint32()) };
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.what = { $case: "heartbeat", value: Heartbeat.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2140,6 +2296,12 @@ export const WorkResponse: MessageFns<WorkResponse> = {
       case "finished": {
         if (object.what?.value !== undefined && object.what?.value !== null) {
           message.what = { $case: "finished", value: Finished.fromPartial(object.what.value) };
+        }
+        break;
+      }
+      case "heartbeat": {
+        if (object.what?.value !== undefined && object.what?.value !== null) {
+          message.what = { $case: "heartbeat", value: Heartbeat.fromPartial(object.what.value) };
         }
         break;
       }
@@ -2824,6 +2986,222 @@ export const Finished: MessageFns<Finished> = {
   },
 };
 
+function createBasePeekDeadLettersRequest(): PeekDeadLettersRequest {
+  return { queue: "", limit: 0 };
+}
+
+export const PeekDeadLettersRequest: MessageFns<PeekDeadLettersRequest> = {
+  encode(message: PeekDeadLettersRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.queue !== "") {
+      writer.uint32(10).string(message.queue);
+    }
+    if (message.limit !== 0) {
+      writer.uint32(16).uint32(message.limit);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PeekDeadLettersRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePeekDeadLettersRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.queue = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.limit = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PeekDeadLettersRequest>): PeekDeadLettersRequest {
+    return PeekDeadLettersRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PeekDeadLettersRequest>): PeekDeadLettersRequest {
+    const message = createBasePeekDeadLettersRequest();
+    message.queue = object.queue ?? "";
+    message.limit = object.limit ?? 0;
+    return message;
+  },
+};
+
+function createBasePeekDeadLettersResponse(): PeekDeadLettersResponse {
+  return { letters: [] };
+}
+
+export const PeekDeadLettersResponse: MessageFns<PeekDeadLettersResponse> = {
+  encode(message: PeekDeadLettersResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.letters) {
+      PeekedDeadLetter.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PeekDeadLettersResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePeekDeadLettersResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.letters.push(PeekedDeadLetter.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PeekDeadLettersResponse>): PeekDeadLettersResponse {
+    return PeekDeadLettersResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PeekDeadLettersResponse>): PeekDeadLettersResponse {
+    const message = createBasePeekDeadLettersResponse();
+    message.letters = object.letters?.map((e) => PeekedDeadLetter.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBasePeekedDeadLetter(): PeekedDeadLetter {
+  return { sequenceNumber: "", arrivedMs: 0n, receiveCount: 0, reason: "" };
+}
+
+export const PeekedDeadLetter: MessageFns<PeekedDeadLetter> = {
+  encode(message: PeekedDeadLetter, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.sequenceNumber !== "") {
+      writer.uint32(10).string(message.sequenceNumber);
+    }
+    if (message.arrivedMs !== 0n) {
+      if (BigInt.asUintN(64, message.arrivedMs) !== message.arrivedMs) {
+        throw new globalThis.Error("value provided for field message.arrivedMs of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.arrivedMs);
+    }
+    if (message.receiveCount !== 0) {
+      writer.uint32(24).uint32(message.receiveCount);
+    }
+    if (message.reason !== "") {
+      writer.uint32(34).string(message.reason);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PeekedDeadLetter {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePeekedDeadLetter();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.sequenceNumber = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.arrivedMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.receiveCount = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.reason = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PeekedDeadLetter>): PeekedDeadLetter {
+    return PeekedDeadLetter.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PeekedDeadLetter>): PeekedDeadLetter {
+    const message = createBasePeekedDeadLetter();
+    message.sequenceNumber = object.sequenceNumber ?? "";
+    message.arrivedMs = (object.arrivedMs !== undefined && object.arrivedMs !== null) ? BigInt(object.arrivedMs) : 0n;
+    message.receiveCount = object.receiveCount ?? 0;
+    message.reason = object.reason ?? "";
+    return message;
+  },
+};
+
 function createBaseQueueSettings(): QueueSettings {
   return { visibilityMs: undefined, maxReceives: undefined };
 }
@@ -2896,6 +3274,81 @@ export const QueueSettings: MessageFns<QueueSettings> = {
   },
 };
 
+function createBaseQueueTiming(): QueueTiming {
+  return { delayMs: undefined, timeLimitMs: undefined };
+}
+
+export const QueueTiming: MessageFns<QueueTiming> = {
+  encode(message: QueueTiming, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.delayMs !== undefined) {
+      if (BigInt.asUintN(64, message.delayMs) !== message.delayMs) {
+        throw new globalThis.Error("value provided for field message.delayMs of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.delayMs);
+    }
+    if (message.timeLimitMs !== undefined) {
+      if (BigInt.asUintN(64, message.timeLimitMs) !== message.timeLimitMs) {
+        throw new globalThis.Error("value provided for field message.timeLimitMs of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.timeLimitMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): QueueTiming {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseQueueTiming();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.delayMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.timeLimitMs = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<QueueTiming>): QueueTiming {
+    return QueueTiming.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<QueueTiming>): QueueTiming {
+    const message = createBaseQueueTiming();
+    message.delayMs = (object.delayMs !== undefined && object.delayMs !== null) ? BigInt(object.delayMs) : undefined;
+    message.timeLimitMs = (object.timeLimitMs !== undefined && object.timeLimitMs !== null)
+      ? BigInt(object.timeLimitMs)
+      : undefined;
+    return message;
+  },
+};
+
 function createBaseQueue(): Queue {
   return {
     name: "",
@@ -2907,6 +3360,7 @@ function createBaseQueue(): Queue {
     start: undefined,
     tags: {},
     paused: false,
+    timing: undefined,
   };
 }
 
@@ -2941,6 +3395,9 @@ export const Queue: MessageFns<Queue> = {
     });
     if (message.paused !== false) {
       writer.uint32(64).bool(message.paused);
+    }
+    if (message.timing !== undefined) {
+      QueueTiming.encode(message.timing, writer.uint32(74).fork()).join();
     }
     return writer;
   },
@@ -3033,6 +3490,14 @@ export const Queue: MessageFns<Queue> = {
             message.paused = reader.bool();
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.timing = QueueTiming.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3071,6 +3536,9 @@ export const Queue: MessageFns<Queue> = {
       {},
     );
     message.paused = object.paused ?? false;
+    message.timing = (object.timing !== undefined && object.timing !== null)
+      ? QueueTiming.fromPartial(object.timing)
+      : undefined;
     return message;
   },
 };
@@ -3143,7 +3611,15 @@ export const Queue_TagsEntry: MessageFns<Queue_TagsEntry> = {
 };
 
 function createBaseCreateQueueRequest(): CreateQueueRequest {
-  return { queue: "", streamName: "", settings: undefined, start: undefined, tags: {}, ifMissing: false };
+  return {
+    queue: "",
+    streamName: "",
+    settings: undefined,
+    start: undefined,
+    tags: {},
+    ifMissing: false,
+    timing: undefined,
+  };
 }
 
 export const CreateQueueRequest: MessageFns<CreateQueueRequest> = {
@@ -3165,6 +3641,9 @@ export const CreateQueueRequest: MessageFns<CreateQueueRequest> = {
     });
     if (message.ifMissing !== false) {
       writer.uint32(48).bool(message.ifMissing);
+    }
+    if (message.timing !== undefined) {
+      QueueTiming.encode(message.timing, writer.uint32(58).fork()).join();
     }
     return writer;
   },
@@ -3233,6 +3712,14 @@ export const CreateQueueRequest: MessageFns<CreateQueueRequest> = {
             message.ifMissing = reader.bool();
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.timing = QueueTiming.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3268,6 +3755,9 @@ export const CreateQueueRequest: MessageFns<CreateQueueRequest> = {
       {},
     );
     message.ifMissing = object.ifMissing ?? false;
+    message.timing = (object.timing !== undefined && object.timing !== null)
+      ? QueueTiming.fromPartial(object.timing)
+      : undefined;
     return message;
   },
 };
@@ -3406,6 +3896,575 @@ export const CreateQueueResponse: MessageFns<CreateQueueResponse> = {
   },
 };
 
+function createBaseDescribeQueueRequest(): DescribeQueueRequest {
+  return { queue: "", withoutCounts: false };
+}
+
+export const DescribeQueueRequest: MessageFns<DescribeQueueRequest> = {
+  encode(message: DescribeQueueRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.queue !== "") {
+      writer.uint32(10).string(message.queue);
+    }
+    if (message.withoutCounts !== false) {
+      writer.uint32(16).bool(message.withoutCounts);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DescribeQueueRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDescribeQueueRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.queue = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.withoutCounts = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<DescribeQueueRequest>): DescribeQueueRequest {
+    return DescribeQueueRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<DescribeQueueRequest>): DescribeQueueRequest {
+    const message = createBaseDescribeQueueRequest();
+    message.queue = object.queue ?? "";
+    message.withoutCounts = object.withoutCounts ?? false;
+    return message;
+  },
+};
+
+function createBaseDescribeQueueResponse(): DescribeQueueResponse {
+  return { queue: undefined, counts: undefined, unknownShards: [], fullShards: [] };
+}
+
+export const DescribeQueueResponse: MessageFns<DescribeQueueResponse> = {
+  encode(message: DescribeQueueResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.queue !== undefined) {
+      Queue.encode(message.queue, writer.uint32(10).fork()).join();
+    }
+    if (message.counts !== undefined) {
+      QueueCounts.encode(message.counts, writer.uint32(18).fork()).join();
+    }
+    if (message.unknownShards.length !== 0) {
+      writer.uint32(26).fork();
+      for (const v of message.unknownShards) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    if (message.fullShards.length !== 0) {
+      writer.uint32(34).fork();
+      for (const v of message.fullShards) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DescribeQueueResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDescribeQueueResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.queue = Queue.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.counts = QueueCounts.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag === 24) {
+              message.unknownShards.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 26) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.unknownShards.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 4: {
+            if (tag === 32) {
+              message.fullShards.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 34) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.fullShards.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<DescribeQueueResponse>): DescribeQueueResponse {
+    return DescribeQueueResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<DescribeQueueResponse>): DescribeQueueResponse {
+    const message = createBaseDescribeQueueResponse();
+    message.queue = (object.queue !== undefined && object.queue !== null) ? Queue.fromPartial(object.queue) : undefined;
+    message.counts = (object.counts !== undefined && object.counts !== null)
+      ? QueueCounts.fromPartial(object.counts)
+      : undefined;
+    message.unknownShards = object.unknownShards?.map((e) => e) || [];
+    message.fullShards = object.fullShards?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseQueueCounts(): QueueCounts {
+  return {
+    visible: 0n,
+    hasMoreVisible: false,
+    inFlight: 0n,
+    visibleDeadLetters: 0n,
+    inFlightDeadLetters: 0n,
+    oldestVisibleMs: 0n,
+    delayed: 0n,
+  };
+}
+
+export const QueueCounts: MessageFns<QueueCounts> = {
+  encode(message: QueueCounts, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.visible !== 0n) {
+      if (BigInt.asUintN(64, message.visible) !== message.visible) {
+        throw new globalThis.Error("value provided for field message.visible of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.visible);
+    }
+    if (message.hasMoreVisible !== false) {
+      writer.uint32(16).bool(message.hasMoreVisible);
+    }
+    if (message.inFlight !== 0n) {
+      if (BigInt.asUintN(64, message.inFlight) !== message.inFlight) {
+        throw new globalThis.Error("value provided for field message.inFlight of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.inFlight);
+    }
+    if (message.visibleDeadLetters !== 0n) {
+      if (BigInt.asUintN(64, message.visibleDeadLetters) !== message.visibleDeadLetters) {
+        throw new globalThis.Error("value provided for field message.visibleDeadLetters of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.visibleDeadLetters);
+    }
+    if (message.inFlightDeadLetters !== 0n) {
+      if (BigInt.asUintN(64, message.inFlightDeadLetters) !== message.inFlightDeadLetters) {
+        throw new globalThis.Error("value provided for field message.inFlightDeadLetters of type uint64 too large");
+      }
+      writer.uint32(40).uint64(message.inFlightDeadLetters);
+    }
+    if (message.oldestVisibleMs !== 0n) {
+      if (BigInt.asUintN(64, message.oldestVisibleMs) !== message.oldestVisibleMs) {
+        throw new globalThis.Error("value provided for field message.oldestVisibleMs of type uint64 too large");
+      }
+      writer.uint32(48).uint64(message.oldestVisibleMs);
+    }
+    if (message.delayed !== 0n) {
+      if (BigInt.asUintN(64, message.delayed) !== message.delayed) {
+        throw new globalThis.Error("value provided for field message.delayed of type uint64 too large");
+      }
+      writer.uint32(56).uint64(message.delayed);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): QueueCounts {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseQueueCounts();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.visible = reader.uint64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.hasMoreVisible = reader.bool();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.inFlight = reader.uint64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.visibleDeadLetters = reader.uint64() as bigint;
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.inFlightDeadLetters = reader.uint64() as bigint;
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.oldestVisibleMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.delayed = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<QueueCounts>): QueueCounts {
+    return QueueCounts.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<QueueCounts>): QueueCounts {
+    const message = createBaseQueueCounts();
+    message.visible = (object.visible !== undefined && object.visible !== null) ? BigInt(object.visible) : 0n;
+    message.hasMoreVisible = object.hasMoreVisible ?? false;
+    message.inFlight = (object.inFlight !== undefined && object.inFlight !== null) ? BigInt(object.inFlight) : 0n;
+    message.visibleDeadLetters = (object.visibleDeadLetters !== undefined && object.visibleDeadLetters !== null)
+      ? BigInt(object.visibleDeadLetters)
+      : 0n;
+    message.inFlightDeadLetters = (object.inFlightDeadLetters !== undefined && object.inFlightDeadLetters !== null)
+      ? BigInt(object.inFlightDeadLetters)
+      : 0n;
+    message.oldestVisibleMs = (object.oldestVisibleMs !== undefined && object.oldestVisibleMs !== null)
+      ? BigInt(object.oldestVisibleMs)
+      : 0n;
+    message.delayed = (object.delayed !== undefined && object.delayed !== null) ? BigInt(object.delayed) : 0n;
+    return message;
+  },
+};
+
+function createBaseSeekQueueRequest(): SeekQueueRequest {
+  return { queue: "", start: undefined };
+}
+
+export const SeekQueueRequest: MessageFns<SeekQueueRequest> = {
+  encode(message: SeekQueueRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.queue !== "") {
+      writer.uint32(10).string(message.queue);
+    }
+    if (message.start !== undefined) {
+      GroupStart.encode(message.start, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SeekQueueRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSeekQueueRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.queue = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.start = GroupStart.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SeekQueueRequest>): SeekQueueRequest {
+    return SeekQueueRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SeekQueueRequest>): SeekQueueRequest {
+    const message = createBaseSeekQueueRequest();
+    message.queue = object.queue ?? "";
+    message.start = (object.start !== undefined && object.start !== null)
+      ? GroupStart.fromPartial(object.start)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseSeekQueueResponse(): SeekQueueResponse {
+  return { queue: undefined };
+}
+
+export const SeekQueueResponse: MessageFns<SeekQueueResponse> = {
+  encode(message: SeekQueueResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.queue !== undefined) {
+      Queue.encode(message.queue, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SeekQueueResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSeekQueueResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.queue = Queue.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SeekQueueResponse>): SeekQueueResponse {
+    return SeekQueueResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SeekQueueResponse>): SeekQueueResponse {
+    const message = createBaseSeekQueueResponse();
+    message.queue = (object.queue !== undefined && object.queue !== null) ? Queue.fromPartial(object.queue) : undefined;
+    return message;
+  },
+};
+
+function createBaseDeleteQueueRequest(): DeleteQueueRequest {
+  return { queue: "" };
+}
+
+export const DeleteQueueRequest: MessageFns<DeleteQueueRequest> = {
+  encode(message: DeleteQueueRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.queue !== "") {
+      writer.uint32(10).string(message.queue);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DeleteQueueRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDeleteQueueRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.queue = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<DeleteQueueRequest>): DeleteQueueRequest {
+    return DeleteQueueRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<DeleteQueueRequest>): DeleteQueueRequest {
+    const message = createBaseDeleteQueueRequest();
+    message.queue = object.queue ?? "";
+    return message;
+  },
+};
+
+function createBaseDeleteQueueResponse(): DeleteQueueResponse {
+  return {};
+}
+
+export const DeleteQueueResponse: MessageFns<DeleteQueueResponse> = {
+  encode(_: DeleteQueueResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DeleteQueueResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDeleteQueueResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<DeleteQueueResponse>): DeleteQueueResponse {
+    return DeleteQueueResponse.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<DeleteQueueResponse>): DeleteQueueResponse {
+    const message = createBaseDeleteQueueResponse();
+    return message;
+  },
+};
+
 function createBaseReceiveRequest(): ReceiveRequest {
   return { queue: "", limit: 0, waitMs: 0n, visibilityMs: undefined, deadLetters: false, wholeRecords: false };
 }
@@ -3530,7 +4589,7 @@ export const ReceiveRequest: MessageFns<ReceiveRequest> = {
 };
 
 function createBaseReceiveResponse(): ReceiveResponse {
-  return { records: [], visibilityMs: 0n, full: false };
+  return { records: [], visibilityMs: 0n, full: false, timeLimitMs: 0n };
 }
 
 export const ReceiveResponse: MessageFns<ReceiveResponse> = {
@@ -3546,6 +4605,12 @@ export const ReceiveResponse: MessageFns<ReceiveResponse> = {
     }
     if (message.full !== false) {
       writer.uint32(24).bool(message.full);
+    }
+    if (message.timeLimitMs !== 0n) {
+      if (BigInt.asUintN(64, message.timeLimitMs) !== message.timeLimitMs) {
+        throw new globalThis.Error("value provided for field message.timeLimitMs of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.timeLimitMs);
     }
     return writer;
   },
@@ -3587,6 +4652,14 @@ export const ReceiveResponse: MessageFns<ReceiveResponse> = {
             message.full = reader.bool();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.timeLimitMs = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3609,12 +4682,15 @@ export const ReceiveResponse: MessageFns<ReceiveResponse> = {
       ? BigInt(object.visibilityMs)
       : 0n;
     message.full = object.full ?? false;
+    message.timeLimitMs = (object.timeLimitMs !== undefined && object.timeLimitMs !== null)
+      ? BigInt(object.timeLimitMs)
+      : 0n;
     return message;
   },
 };
 
 function createBaseReceivedRecord(): ReceivedRecord {
-  return { receipt: "", shard: 0, records: [], receiveCount: 0, firstReceivedMs: 0n, reason: "" };
+  return { receipt: "", shard: 0, records: [], receiveCount: 0, firstReceivedMs: 0n, reason: "", alone: false };
 }
 
 export const ReceivedRecord: MessageFns<ReceivedRecord> = {
@@ -3639,6 +4715,9 @@ export const ReceivedRecord: MessageFns<ReceivedRecord> = {
     }
     if (message.reason !== "") {
       writer.uint32(50).string(message.reason);
+    }
+    if (message.alone !== false) {
+      writer.uint32(56).bool(message.alone);
     }
     return writer;
   },
@@ -3704,6 +4783,14 @@ export const ReceivedRecord: MessageFns<ReceivedRecord> = {
             message.reason = reader.string();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.alone = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3729,6 +4816,7 @@ export const ReceivedRecord: MessageFns<ReceivedRecord> = {
       ? BigInt(object.firstReceivedMs)
       : 0n;
     message.reason = object.reason ?? "";
+    message.alone = object.alone ?? false;
     return message;
   },
 };
@@ -4022,6 +5110,73 @@ export const RejectRequest: MessageFns<RejectRequest> = {
     message.delayMs = (object.delayMs !== undefined && object.delayMs !== null) ? BigInt(object.delayMs) : undefined;
     message.giveUp = object.giveUp ?? false;
     message.unhandled = object.unhandled ?? false;
+    return message;
+  },
+};
+
+function createBaseRestoreRequest(): RestoreRequest {
+  return { queue: "", receipts: [] };
+}
+
+export const RestoreRequest: MessageFns<RestoreRequest> = {
+  encode(message: RestoreRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.queue !== "") {
+      writer.uint32(10).string(message.queue);
+    }
+    for (const v of message.receipts) {
+      writer.uint32(18).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RestoreRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRestoreRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.queue = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.receipts.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RestoreRequest>): RestoreRequest {
+    return RestoreRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RestoreRequest>): RestoreRequest {
+    const message = createBaseRestoreRequest();
+    message.queue = object.queue ?? "";
+    message.receipts = object.receipts?.map((e) => e) || [];
     return message;
   },
 };
@@ -4329,6 +5484,34 @@ export const QueueServiceService = {
     responseSerialize: (value: CreateQueueResponse): Buffer => Buffer.from(CreateQueueResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): CreateQueueResponse => CreateQueueResponse.decode(value),
   },
+  describeQueue: {
+    path: "/thalweg.v1.QueueService/DescribeQueue" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: DescribeQueueRequest): Buffer => Buffer.from(DescribeQueueRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): DescribeQueueRequest => DescribeQueueRequest.decode(value),
+    responseSerialize: (value: DescribeQueueResponse): Buffer =>
+      Buffer.from(DescribeQueueResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): DescribeQueueResponse => DescribeQueueResponse.decode(value),
+  },
+  seekQueue: {
+    path: "/thalweg.v1.QueueService/SeekQueue" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: SeekQueueRequest): Buffer => Buffer.from(SeekQueueRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): SeekQueueRequest => SeekQueueRequest.decode(value),
+    responseSerialize: (value: SeekQueueResponse): Buffer => Buffer.from(SeekQueueResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): SeekQueueResponse => SeekQueueResponse.decode(value),
+  },
+  deleteQueue: {
+    path: "/thalweg.v1.QueueService/DeleteQueue" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: DeleteQueueRequest): Buffer => Buffer.from(DeleteQueueRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): DeleteQueueRequest => DeleteQueueRequest.decode(value),
+    responseSerialize: (value: DeleteQueueResponse): Buffer => Buffer.from(DeleteQueueResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): DeleteQueueResponse => DeleteQueueResponse.decode(value),
+  },
   receive: {
     path: "/thalweg.v1.QueueService/Receive" as const,
     requestStream: false as const,
@@ -4365,14 +5548,39 @@ export const QueueServiceService = {
     responseSerialize: (value: ReceiptsResponse): Buffer => Buffer.from(ReceiptsResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ReceiptsResponse => ReceiptsResponse.decode(value),
   },
+  restore: {
+    path: "/thalweg.v1.QueueService/Restore" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: RestoreRequest): Buffer => Buffer.from(RestoreRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): RestoreRequest => RestoreRequest.decode(value),
+    responseSerialize: (value: ReceiptsResponse): Buffer => Buffer.from(ReceiptsResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ReceiptsResponse => ReceiptsResponse.decode(value),
+  },
+  peekDeadLetters: {
+    path: "/thalweg.v1.QueueService/PeekDeadLetters" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: PeekDeadLettersRequest): Buffer =>
+      Buffer.from(PeekDeadLettersRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): PeekDeadLettersRequest => PeekDeadLettersRequest.decode(value),
+    responseSerialize: (value: PeekDeadLettersResponse): Buffer =>
+      Buffer.from(PeekDeadLettersResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): PeekDeadLettersResponse => PeekDeadLettersResponse.decode(value),
+  },
 } as const;
 
 export interface QueueServiceServer extends UntypedServiceImplementation {
   createQueue: handleUnaryCall<CreateQueueRequest, CreateQueueResponse>;
+  describeQueue: handleUnaryCall<DescribeQueueRequest, DescribeQueueResponse>;
+  seekQueue: handleUnaryCall<SeekQueueRequest, SeekQueueResponse>;
+  deleteQueue: handleUnaryCall<DeleteQueueRequest, DeleteQueueResponse>;
   receive: handleUnaryCall<ReceiveRequest, ReceiveResponse>;
   ack: handleUnaryCall<AckRequest, ReceiptsResponse>;
   extend: handleUnaryCall<ExtendRequest, ReceiptsResponse>;
   reject: handleUnaryCall<RejectRequest, ReceiptsResponse>;
+  restore: handleUnaryCall<RestoreRequest, ReceiptsResponse>;
+  peekDeadLetters: handleUnaryCall<PeekDeadLettersRequest, PeekDeadLettersResponse>;
 }
 
 export interface QueueServiceClient extends Client {
@@ -4390,6 +5598,51 @@ export interface QueueServiceClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: CreateQueueResponse) => void,
+  ): ClientUnaryCall;
+  describeQueue(
+    request: DescribeQueueRequest,
+    callback: (error: ServiceError | null, response: DescribeQueueResponse) => void,
+  ): ClientUnaryCall;
+  describeQueue(
+    request: DescribeQueueRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: DescribeQueueResponse) => void,
+  ): ClientUnaryCall;
+  describeQueue(
+    request: DescribeQueueRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: DescribeQueueResponse) => void,
+  ): ClientUnaryCall;
+  seekQueue(
+    request: SeekQueueRequest,
+    callback: (error: ServiceError | null, response: SeekQueueResponse) => void,
+  ): ClientUnaryCall;
+  seekQueue(
+    request: SeekQueueRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: SeekQueueResponse) => void,
+  ): ClientUnaryCall;
+  seekQueue(
+    request: SeekQueueRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: SeekQueueResponse) => void,
+  ): ClientUnaryCall;
+  deleteQueue(
+    request: DeleteQueueRequest,
+    callback: (error: ServiceError | null, response: DeleteQueueResponse) => void,
+  ): ClientUnaryCall;
+  deleteQueue(
+    request: DeleteQueueRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: DeleteQueueResponse) => void,
+  ): ClientUnaryCall;
+  deleteQueue(
+    request: DeleteQueueRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: DeleteQueueResponse) => void,
   ): ClientUnaryCall;
   receive(
     request: ReceiveRequest,
@@ -4447,6 +5700,36 @@ export interface QueueServiceClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: ReceiptsResponse) => void,
+  ): ClientUnaryCall;
+  restore(
+    request: RestoreRequest,
+    callback: (error: ServiceError | null, response: ReceiptsResponse) => void,
+  ): ClientUnaryCall;
+  restore(
+    request: RestoreRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: ReceiptsResponse) => void,
+  ): ClientUnaryCall;
+  restore(
+    request: RestoreRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: ReceiptsResponse) => void,
+  ): ClientUnaryCall;
+  peekDeadLetters(
+    request: PeekDeadLettersRequest,
+    callback: (error: ServiceError | null, response: PeekDeadLettersResponse) => void,
+  ): ClientUnaryCall;
+  peekDeadLetters(
+    request: PeekDeadLettersRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: PeekDeadLettersResponse) => void,
+  ): ClientUnaryCall;
+  peekDeadLetters(
+    request: PeekDeadLettersRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: PeekDeadLettersResponse) => void,
   ): ClientUnaryCall;
 }
 
