@@ -21,10 +21,13 @@ import thalweg.StreamRecord;
 import thalweg.Streams;
 import thalweg.ThalwegException;
 import thalweg.Worker;
+import thalweg.WorkerBuilder;
 
 /** Carries out the commands that {@code tests/clients/conformance/README.md} describes. */
 final class Agent {
     private static final int THREADS = 8;
+    private static final int QUEUE_THREADS = 16;
+    private static final int CRASH_CODE = 70;
     private static final int BATCH_RECORDS = 500;
 
     /** Longer than a busy machine needs for anything. */
@@ -78,6 +81,7 @@ final class Agent {
     private static final class Queue {
         long visibility_ms;
         int max_receives;
+        long time_limit_ms;
     }
 
     private void carryOut(Command command) {
@@ -151,11 +155,14 @@ final class Agent {
 
     private static Worker worker(Command command) {
         if (command.queue != null) {
-            return Worker.builder(command.stream, command.stream)
-                    .queue(true)
+            WorkerBuilder builder = Worker.builder(command.stream, command.stream);
+            if (command.queue.time_limit_ms > 0) {
+                builder.timeLimit(Duration.ofMillis(command.queue.time_limit_ms));
+            }
+            return builder.queue(true)
                     .visibility(Duration.ofMillis(command.queue.visibility_ms))
                     .maxReceives(command.queue.max_receives)
-                    .threads(THREADS)
+                    .threads(QUEUE_THREADS)
                     .connectTimeout(TIMEOUT)
                     .build();
         }
@@ -185,6 +192,7 @@ final class Agent {
 
     private void handle(Command command, List<StreamRecord> records) throws InterruptedException {
         records.forEach(record -> tellHandled(command, record));
+        misbehave(records.get(0).text());
         Thread.sleep(command.handle_ms);
         StreamRecord first = records.get(0);
         if (first.text().startsWith("fail")) {
@@ -192,6 +200,17 @@ final class Agent {
         }
         if (first.text().startsWith("hopeless")) {
             first.giveUp("as told");
+        }
+    }
+
+    /** Does what the beginning of the data asks for. */
+    private static void misbehave(String data) throws InterruptedException {
+        switch (data.split(" ", 2)[0]) {
+            case "print" -> System.out.println("# as told");
+            case "crash" -> Runtime.getRuntime().halt(CRASH_CODE);
+            case "hang" -> Thread.sleep(Long.MAX_VALUE);
+            case "cancel" -> throw new AssertionError("as told");
+            default -> {}
         }
     }
 

@@ -1,5 +1,7 @@
 package thalweg;
 
+import java.lang.System.Logger;
+import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.HashSet;
@@ -13,10 +15,15 @@ import java.util.function.BiFunction;
 
 /** Hands the records of a worker's shards, or of its queue, to its threads, until the worker stops. */
 final class Deliveries {
-    /** How long the end of the process, or of the worker, waits for handlers. */
+    /** How long {@code close} and {@code System.exit} wait for handlers, which may be waiting for their caller. */
     private static final Duration HANDLERS_TIMEOUT = Duration.ofSeconds(25);
 
     private static final Duration HANDLERS_CHECK = Duration.ofMillis(50);
+
+    /** After this time, the log tells why a worker that stops has not left. */
+    private static final Duration EXPLAIN_AFTER = Duration.ofSeconds(3);
+
+    private static final Logger LOG = System.getLogger("thalweg");
 
     private final ReentrantLock lock = new ReentrantLock();
 
@@ -136,9 +143,27 @@ final class Deliveries {
     }
 
     /** Gives back the records of a handler that has failed. Returns false if the worker has to stop instead. */
-    boolean reject(List<StreamRecord> records, Exception cause) {
+    boolean reject(List<StreamRecord> records, Throwable cause) {
         boolean isInterrupted = cause instanceof InterruptedException || Thread.currentThread().isInterrupted();
-        return !isInterrupted && source.reject(records, cause);
+        // After such an error, as when the memory is used up, the next jobs would fail without their fault.
+        boolean isFatal = cause instanceof VirtualMachineError && !(cause instanceof StackOverflowError);
+        return !isInterrupted && source.reject(records, cause) && !isFatal;
+    }
+
+    /** How long a handler may take. */
+    Optional<Duration> timeLimit() {
+        return source.timeLimit();
+    }
+
+    /** Notes that another thread has the records of a thread. */
+    void handOver(Thread from, Thread to) {
+        lock.lock();
+        try {
+            handling.remove(from);
+            handling.add(to);
+        } finally {
+            lock.unlock();
+        }
     }
 
     /** Why something that a handler has sent was not stored, so that its records come again. */
@@ -190,7 +215,7 @@ final class Deliveries {
     void close() {
         rest();
         stop();
-        awaitHandlers();
+        awaitHandlers(Optional.of(HANDLERS_TIMEOUT));
         end();
         if (hasStarted()) {
             source.leave();
@@ -223,17 +248,27 @@ final class Deliveries {
     /** Runs when the process is asked to end. */
     private void shutDown() {
         stop();
-        awaitHandlers();
+        boolean isExit = Thread.getAllStackTraces().keySet().stream().anyMatch(Deliveries::isExiting);
+        awaitHandlers(isExit ? Optional.of(HANDLERS_TIMEOUT) : Optional.empty());
         source.leave();
     }
 
     /** Lets the handlers finish, and what they have sent, so that their records do not come again. */
-    private void awaitHandlers() {
+    private void awaitHandlers(Optional<Duration> limit) {
         lock.lock();
         try {
             long began = System.nanoTime();
-            while ((unstored > 0 || !handling.stream().allMatch(Deliveries::cannotFinish))
-                    && System.nanoTime() - began < HANDLERS_TIMEOUT.toNanos()) {
+            boolean isExplained = false;
+            while (unstored > 0 || !handling.stream().allMatch(Deliveries::cannotFinish)) {
+                Duration waited = Duration.ofNanos(System.nanoTime() - began);
+                if (limit.isPresent() && waited.compareTo(limit.get()) >= 0) {
+                    warn("the worker has waited " + Errors.seconds(limit.get()) + " for handlers: records come again");
+                    return;
+                }
+                if (!isExplained && waited.compareTo(EXPLAIN_AFTER) >= 0) {
+                    isExplained = true;
+                    warn("the worker stops when its handlers have returned");
+                }
                 if (handling.stream().anyMatch(Deliveries::cannotFinish)) {
                     // Others would wait for the next records of its lane.
                     end();
@@ -247,11 +282,22 @@ final class Deliveries {
         }
     }
 
+    private void warn(String message) {
+        if (shutdownHook.filter(Thread::isAlive).isPresent()) {
+            // Logging has a shutdown hook too, and may be closed.
+            System.err.println("thalweg: " + message);
+        } else {
+            LOG.log(Level.WARNING, message);
+        }
+    }
+
     /** Whether the thread has ended, or has called {@code System.exit} itself, which does not return. */
     private static boolean cannotFinish(Thread thread) {
-        return !thread.isAlive()
-                || Arrays.stream(thread.getStackTrace())
-                        .anyMatch(frame -> frame.getClassName().equals("java.lang.Runtime")
-                                && frame.getMethodName().equals("exit"));
+        return !thread.isAlive() || isExiting(thread);
+    }
+
+    private static boolean isExiting(Thread thread) {
+        return Arrays.stream(thread.getStackTrace())
+                .anyMatch(one -> one.getClassName().equals("java.lang.Runtime") && one.getMethodName().equals("exit"));
     }
 }

@@ -93,6 +93,14 @@ final class Errors {
         return create(reason, message, false, "");
     }
 
+    /** Throws an error if the answer to the creation of something lacks a setting. */
+    static void checkKept(String what, String setting, boolean isKept) {
+        if (!isKept) {
+            String message = "%s exists without `%s`, which the node does not know: delete it, and upgrade all nodes";
+            throw create("INVALID_ARGUMENT", message.formatted(what, setting), true, "");
+        }
+    }
+
     /** Throws an error that another thread has found. The stack trace shows the program that learns of it. */
     static void throwHere(ThalwegException error) {
         error.fillInStackTrace();
@@ -159,7 +167,11 @@ final class Errors {
             }
             case INVALID_ARGUMENT -> create("INVALID_ARGUMENT", message, false, requestId);
             case UNAUTHENTICATED -> create("UNAUTHENTICATED", message, false, requestId);
-            case PERMISSION_DENIED -> create("PERMISSION_DENIED", message, false, requestId);
+            // gRPC gives this code to a reset too, although the node may have got the call (RFC 9113, 8.7).
+            case PERMISSION_DENIED ->
+                    message.contains("INADEQUATE_SECURITY")
+                            ? create("OUTCOME_UNKNOWN", "no answer from " + node + ": " + message, true, requestId)
+                            : create("PERMISSION_DENIED", message, false, requestId);
             case RESOURCE_EXHAUSTED -> create("THROTTLED", message, true, requestId);
             case DEADLINE_EXCEEDED -> create("TIMEOUT", "no answer from " + node + " in time", true, requestId);
             default -> {

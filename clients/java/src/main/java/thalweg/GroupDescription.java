@@ -100,7 +100,7 @@ public record GroupDescription(Group group, List<Member> members, List<ShardProg
                 Duration.ofMillis(member.getOldestUnackedMs()));
     }
 
-    private static ShardProgress shard(GroupShard shard) {
+    static ShardProgress shard(GroupShard shard) {
         ShardState state =
                 switch (shard.getState()) {
                     case GROUP_SHARD_STATE_READING -> ShardState.READING;

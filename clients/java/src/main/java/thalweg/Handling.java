@@ -1,16 +1,24 @@
 package thalweg;
 
+import java.lang.System.Logger;
+import java.lang.System.Logger.Level;
+import java.time.Duration;
 import java.util.List;
+import java.util.Optional;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.BooleanSupplier;
 
 /** One {@code run} of a worker: its threads call the handler, until the worker stops or the handler fails. */
 final class Handling<E extends Exception> {
+    private static final Logger LOG = System.getLogger("thalweg");
+
     private final WorkerBuilder settings;
     private final Deliveries deliveries;
+    private final TimedJobs timedJobs;
     private final int recordsMax;
     private final Worker.Handler<List<StreamRecord>, E> handler;
 
@@ -24,6 +32,7 @@ final class Handling<E extends Exception> {
             Worker.Handler<List<StreamRecord>, E> handler) {
         this.settings = settings;
         this.deliveries = deliveries;
+        this.timedJobs = new TimedJobs(deliveries, settings.threads);
         this.recordsMax = recordsMax;
         this.handler = handler;
     }
@@ -37,9 +46,13 @@ final class Handling<E extends Exception> {
                 handleInThreads();
             }
         } finally {
+            timedJobs.close();
             deliveries.close();
         }
         deliveries.failure().ifPresent(unstored -> failure.compareAndSet(null, unstored));
+        if (failure.get() instanceof Error error) {
+            throw error;
+        }
         if (failure.get() != null) {
             throw Handling.<E>unchecked(failure.get());
         }
@@ -74,7 +87,7 @@ final class Handling<E extends Exception> {
         try {
             List<StreamRecord> records;
             while (!(records = deliveries.take(recordsMax)).isEmpty()) {
-                handle(records);
+                handleInTime(records);
             }
         } catch (Throwable thrown) {
             failure.compareAndSet(null, thrown);
@@ -84,14 +97,28 @@ final class Handling<E extends Exception> {
         }
     }
 
-    private void handle(List<StreamRecord> records) throws E {
+    private void handleInTime(List<StreamRecord> records) throws Throwable {
+        Optional<Duration> limit = deliveries.timeLimit();
+        if (limit.isPresent()) {
+            timedJobs.run(records, limit.get(), isOverdue -> handle(records, isOverdue));
+        } else {
+            handle(records, () -> false);
+        }
+    }
+
+    private void handle(List<StreamRecord> records, BooleanSupplier isOverdue) throws E {
         boolean isHandled = false;
         boolean isRejected = false;
         try {
             handler.handle(records);
-            isHandled = true;
-        } catch (Exception thrown) {
-            isRejected = deliveries.reject(records, thrown);
+            // A handler that catches InterruptedException sets the flag again, and returns with its work undone.
+            isHandled = !Thread.currentThread().isInterrupted();
+            isRejected = isOverdue.getAsBoolean();
+            if (!isHandled && !isRejected) {
+                LOG.log(Level.WARNING, "an interrupt has ended the worker: {0} comes again", records.get(0));
+            }
+        } catch (Throwable thrown) {
+            isRejected = isOverdue.getAsBoolean() || deliveries.reject(records, thrown);
             if (!isRejected) {
                 throw thrown;
             }

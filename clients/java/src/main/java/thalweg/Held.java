@@ -22,6 +22,8 @@ import thalweg.proto.v1.RejectRequest;
  *
  * <p>Holds: a receipt is acknowledged only when all of its records are handled. It is extended until its outcome is
  * sent, and never at the same time as it is rejected: the later call would decide when the record comes again.
+ * A record that has to run alone is handed out when no other receipt is left, and there is no room until it is
+ * forgotten.
  */
 final class Held {
     /** Most records of a Receive, and most receipts of other calls. */
@@ -42,6 +44,7 @@ final class Held {
     private final Set<Receipt> settling = new LinkedHashSet<>();
     private final ArrayDeque<StreamRecord> waiting = new ArrayDeque<>();
     private long bytes;
+    private Optional<Receipt> alone = Optional.empty();
 
     /** Asks for no records while it has so many bytes. */
     Held(long bytesMax) {
@@ -60,12 +63,15 @@ final class Held {
     /** How many records to receive if idle handlers want so many. */
     int room(long wanted) {
         boolean isBehind = hasWaiting() || bytes >= bytesMax || settling.size() >= CALL_RECORDS_MAX;
-        return isBehind ? 0 : (int) Math.min(wanted, CALL_RECORDS_MAX);
+        return isBehind || alone.isPresent() ? 0 : (int) Math.min(wanted, CALL_RECORDS_MAX);
     }
 
     void arrive(ReceivedRecord received, BiConsumer<StreamRecord, Optional<RejectRequest>> finish) {
         Receipt receipt = new Receipt(received, finish);
         receipts.add(receipt);
+        if (received.getAlone()) {
+            alone = Optional.of(receipt);
+        }
         bytes += receipt.bytes;
         received.getRecordsList().forEach(one -> waiting.add(new StreamRecord(receipt, received.getShard(), one)));
         if (receipt.open == 0) {
@@ -74,10 +80,14 @@ final class Held {
     }
 
     /** The next records for a handler. */
-    List<StreamRecord> take(int max) {
+    List<StreamRecord> take(int max, long now) {
+        if (alone.isPresent() && size() > 1) {
+            return List.of();
+        }
         List<StreamRecord> taken = new ArrayList<>();
         while (taken.size() < max && hasWaiting()) {
             waiting.element().receipt.isBegun = true;
+            waiting.element().receipt.takenAt = now;
             taken.add(waiting.remove());
         }
         return List.copyOf(taken);
@@ -105,17 +115,23 @@ final class Held {
         waiting.removeIf(one -> !one.receipt.isBegun);
     }
 
-    /** Rejects all receipts without an outcome. */
-    void giveBackAll() {
+    /** Rejects all receipts without an outcome. Returns how many of them were begun. */
+    int giveBackAll(long now) {
         giveBackWaiting();
         waiting.clear();
-        for (Receipt receipt : receipts) {
-            if (receipt.open > 0) {
-                receipt.open = 0;
-                receipt.rejection = receipt.rejection.or(() -> Optional.of(ABANDONED));
-                settling.add(receipt);
-            }
+        return rejectTakenUntil(now, ABANDONED);
+    }
+
+    /** Rejects the receipts without an outcome that were begun until then. Returns their number. */
+    int rejectTakenUntil(long until, RejectRequest rejection) {
+        List<Receipt> due =
+                receipts.stream().filter(one -> one.open > 0 && one.isBegun && until - one.takenAt >= 0).toList();
+        for (Receipt receipt : due) {
+            receipt.open = 0;
+            receipt.rejection = receipt.rejection.or(() -> Optional.of(rejection));
         }
+        settling.addAll(due);
+        return due.size();
     }
 
     /** Receipts with the same outcome, for one call. {@link #forget} or {@link #settleAgain} follows for each. */
@@ -141,6 +157,7 @@ final class Held {
     /** Notes that no further call is of use. */
     void forget(Receipt receipt) {
         receipts.remove(receipt);
+        alone = alone.filter(one -> one != receipt);
         bytes -= receipt.bytes;
     }
 

@@ -94,7 +94,12 @@ final class QueueSource implements Source {
 
     @Override
     public List<StreamRecord> take(int max) {
-        return state.held.take(max);
+        return state.held.take(max, System.nanoTime());
+    }
+
+    @Override
+    public Optional<Duration> timeLimit() {
+        return state.timeLimit();
     }
 
     @Override
@@ -103,7 +108,7 @@ final class QueueSource implements Source {
     }
 
     @Override
-    public boolean reject(List<StreamRecord> records, Exception cause) {
+    public boolean reject(List<StreamRecord> records, Throwable cause) {
         StreamRecord first = records.get(0);
         String others = records.size() > 1 ? " and %d more".formatted(records.size() - 1) : "";
         String message = "the handler has failed for %s (receive %d)%s".formatted(first, first.receiveCount(), others);
@@ -120,7 +125,7 @@ final class QueueSource implements Source {
 
     @Override
     public void leave() {
-        state.change(state.held::giveBackAll);
+        state.change(this::giveBackAll);
         state.locked(() -> receivingSince)
                 .map(since -> RECEIVE_GRACE.minusNanos(System.nanoTime() - since))
                 .ifPresent(grace -> state.await(() -> receivingSince.isEmpty(), grace));
@@ -136,6 +141,13 @@ final class QueueSource implements Source {
                 });
         settling.close();
         extending.close();
+    }
+
+    private void giveBackAll() {
+        int begun = state.held.giveBackAll(System.nanoTime());
+        if (begun > 0) {
+            LOG.log(Level.WARNING, "the worker stops before {0} jobs are done: they come again", begun);
+        }
     }
 
     private void startThread(String name, Runnable work) {
@@ -248,6 +260,11 @@ final class QueueSource implements Source {
         if (response.getRecordsCount() == 0) {
             return;
         }
+        if (response.getRecords(0).getAlone()) {
+            String message = "a job of queue `{0}` runs alone, because earlier workers gave no answer";
+            LOG.log(Level.WARNING, message, creation.getQueue());
+        }
+        state.queueTimeLimit = Duration.ofMillis(response.getTimeLimitMs());
         long millis = Math.max(response.getVisibilityMs(), QueueState.VISIBILITY_MIN.toMillis());
         state.visibility = Duration.ofMillis(millis);
         long due = now + state.extensionPause().toNanos();

@@ -17,6 +17,9 @@ final class QueueState {
     /** That of the latest Receive. */
     Duration visibility = VISIBILITY_MIN;
 
+    /** That of the latest Receive; zero for none. */
+    volatile Duration queueTimeLimit = Duration.ZERO;
+
     /** When all receipts are extended next, in the nanoseconds of the system. */
     long extendAt;
 
@@ -24,15 +27,22 @@ final class QueueState {
     volatile boolean hasLeft;
     Optional<ThalwegException> error = Optional.empty();
 
+    private final Optional<Duration> ownTimeLimit;
     private final ReentrantLock lock;
     private final Condition changed;
     private final Runnable wakeHandlers;
 
-    QueueState(Held held, ReentrantLock lock, Runnable wakeHandlers) {
+    QueueState(Held held, Optional<Duration> ownTimeLimit, ReentrantLock lock, Runnable wakeHandlers) {
         this.held = held;
+        this.ownTimeLimit = ownTimeLimit;
         this.lock = lock;
         this.changed = lock.newCondition();
         this.wakeHandlers = wakeHandlers;
+    }
+
+    /** How long a job may take. */
+    Optional<Duration> timeLimit() {
+        return Optional.of(ownTimeLimit.orElse(queueTimeLimit)).filter(limit -> !limit.isZero());
     }
 
     /** Lets two extensions fail before a record is visible. */

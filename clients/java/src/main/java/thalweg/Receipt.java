@@ -20,6 +20,9 @@ final class Receipt {
     /** Why it is not done, and what follows. Names neither the queue nor receipts. */
     Optional<RejectRequest> rejection = Optional.empty();
 
+    /** When a handler last got one of its records, in the nanoseconds of the system. */
+    long takenAt;
+
     boolean isBegun;
     boolean isExtendable = true;
     boolean isInExtension;

@@ -54,6 +54,10 @@ final class ReceiptCalls {
                     () -> {
                         taken.stream().filter(unknown::contains).forEach(state.held::settleAgain);
                         taken.stream().filter(one -> !unknown.contains(one)).forEach(state.held::forget);
+                        if (state.held.hasWaiting()) {
+                            // A record that has to run alone may have waited for these.
+                            state.wakeHandlers();
+                        }
                     });
             if (!unknown.isEmpty()) {
                 pause();
@@ -104,10 +108,20 @@ final class ReceiptCalls {
                 state.await(() -> state.hasLeft || state.extendAt != due, Duration.ofNanos(due - now));
             } else {
                 state.extendAt = now + state.extensionPause().toNanos();
+                state.timeLimit().ifPresent(limit -> rejectOverdue(limit, now));
                 return state.held.beginExtension();
             }
         }
         return List.of();
+    }
+
+    /** Applies the time limit where no call of a handler does: in loops, and with manual acknowledgements. */
+    private void rejectOverdue(Duration limit, long now) {
+        RejectRequest rejection = RejectRequest.newBuilder().setReason(TimedJobs.overdueReason(limit)).build();
+        int count = state.held.rejectTakenUntil(now - limit.toNanos(), rejection);
+        if (count > 0) {
+            LOG.log(Level.WARNING, "{0}: {1} records of queue `{2}` are rejected", rejection.getReason(), count, queue);
+        }
     }
 
     /** Returns whether the outcome is known for all. */

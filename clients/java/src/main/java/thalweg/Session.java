@@ -9,6 +9,7 @@ import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.ReentrantLock;
 import thalweg.proto.v1.Ack;
 import thalweg.proto.v1.Batch;
+import thalweg.proto.v1.Heartbeat;
 import thalweg.proto.v1.Leased;
 import thalweg.proto.v1.Release;
 import thalweg.proto.v1.WorkRecord;
@@ -34,6 +35,7 @@ final class Session {
     private final Map<Long, Ack> acks = new LinkedHashMap<>();
 
     private final List<Long> releases = new ArrayList<>();
+    private boolean isHeartbeatDue;
     private boolean isStopping;
     private boolean isLeaving;
     private boolean hasEnded;
@@ -60,12 +62,16 @@ final class Session {
     Outgoing awaitOutgoing() throws InterruptedException {
         lock.lockInterruptibly();
         try {
-            while (acks.isEmpty() && releases.isEmpty() && !isLeaving && !hasEnded) {
+            while (acks.isEmpty() && releases.isEmpty() && !isHeartbeatDue && !isLeaving && !hasEnded) {
                 outgoing.await();
             }
             List<WorkRequest> messages = new ArrayList<>();
             acks.values().forEach(ack -> messages.add(WorkRequest.newBuilder().setAck(ack).build()));
             releases.forEach(lease -> messages.add(release(lease)));
+            if (isHeartbeatDue) {
+                messages.add(WorkRequest.newBuilder().setHeartbeat(Heartbeat.getDefaultInstance()).build());
+            }
+            isHeartbeatDue = false;
             acks.clear();
             releases.clear();
             return new Outgoing(hasEnded ? List.of() : messages, isLeaving || hasEnded);
@@ -84,6 +90,11 @@ final class Session {
                 case REVOKING -> revoke(leases.get(response.getRevoking().getLease()));
                 case LOST -> end(response.getLost().getLease());
                 case FINISHED -> end(response.getFinished().getLease());
+                case HEARTBEAT -> {
+                    // Only as an answer, because an older node refuses it.
+                    isHeartbeatDue = true;
+                    outgoing.signalAll();
+                }
                 // `committed` needs no answer, and later versions may send further messages.
                 default -> {}
             }

@@ -1,11 +1,12 @@
 package thalweg;
 
+import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
 
 /**
  * Where the records of a worker come from: a consumer group or a queue. It shares the lock of the worker, which the
- * caller holds, except for {@link #reject} and {@link #leave}.
+ * caller holds, except for {@link #timeLimit}, {@link #reject} and {@link #leave}.
  */
 interface Source {
     /** Begins to call the cluster. */
@@ -20,6 +21,11 @@ interface Source {
     /** The next records for a handler. Empty if there are none. */
     List<StreamRecord> take(int max);
 
+    /** How long a handler may take. */
+    default Optional<Duration> timeLimit() {
+        return Optional.empty();
+    }
+
     /** Lets the records follow that have to wait for this one. */
     default void free(StreamRecord record) {}
 
@@ -27,7 +33,7 @@ interface Source {
     boolean hasWaiting();
 
     /** Gives back the records of a handler that has failed. Returns false if the worker has to stop instead. */
-    default boolean reject(List<StreamRecord> records, Exception cause) {
+    default boolean reject(List<StreamRecord> records, Throwable cause) {
         return false;
     }
 

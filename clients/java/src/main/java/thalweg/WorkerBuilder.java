@@ -21,6 +21,7 @@ public final class WorkerBuilder {
     private final Join.Builder join;
     private final QueueSettings.Builder queueSettings = QueueSettings.newBuilder();
     private boolean isQueue;
+    private Optional<Duration> timeLimit = Optional.empty();
     private Optional<Cluster> cluster = Optional.empty();
     private Duration connectTimeout = Duration.ofSeconds(10);
     private boolean isByKey;
@@ -31,6 +32,7 @@ public final class WorkerBuilder {
 
     WorkerBuilder(String stream, String group) {
         join = Join.newBuilder().setStreamName(stream).setGroup(group).setMaxUnackedBytes(8 << 20);
+        join.setHeartbeats(true);
     }
 
     /**
@@ -146,7 +148,8 @@ public final class WorkerBuilder {
     }
 
     /**
-     * Whether the end of the process, such as by SIGTERM, stops the worker, and waits for its handlers for up to 25 s.
+     * Whether the end of the process, such as by SIGTERM, stops the worker, and waits for its handlers: without limit
+     * after a signal, and for up to 25 s after {@code System.exit}.
      *
      * @param stops by default true
      * @return this builder
@@ -197,6 +200,21 @@ public final class WorkerBuilder {
     }
 
     /**
+     * When a job of a queue fails, and its handler is interrupted. With a limit, the handler is called in another
+     * thread. If it ignores the interrupt, it runs on there without effect on the job.
+     *
+     * @param limit from 1 ms to 12 hours; by default that of the queue, if it has one
+     * @return this builder
+     */
+    public WorkerBuilder timeLimit(Duration limit) {
+        if (limit.compareTo(Held.HIDDEN_MAX) > 0 || limit.toMillis() < 1) {
+            throw new IllegalArgumentException("`timeLimit` is " + limit + ", and must be from 1 ms to 12 hours");
+        }
+        timeLimit = Optional.of(limit);
+        return this;
+    }
+
+    /**
      * Makes the worker; calls no node.
      *
      * @return the worker
@@ -214,9 +232,9 @@ public final class WorkerBuilder {
     }
 
     private Source groupSource(Cluster target, ReentrantLock lock, Runnable wake) {
-        if (queueSettings.hasVisibilityMs() || queueSettings.hasMaxReceives()) {
+        if (queueSettings.hasVisibilityMs() || queueSettings.hasMaxReceives() || timeLimit.isPresent()) {
             throw new IllegalArgumentException(
-                    "`visibility` and `maxReceives` are settings of a queue: add `queue(true)`");
+                    "`visibility`, `maxReceives` and `timeLimit` are settings of a queue: add `queue(true)`");
         }
         return new GroupSource(target, join(), connectTimeout, new Lanes(isByKey), lock, wake);
     }
@@ -232,7 +250,7 @@ public final class WorkerBuilder {
                         .setSettings(queueSettings)
                         .setIfMissing(true)
                         .build();
-        QueueState state = new QueueState(new Held(join.getMaxUnackedBytes()), lock, wake);
+        QueueState state = new QueueState(new Held(join.getMaxUnackedBytes()), timeLimit, lock, wake);
         return new QueueSource(target, creation, join.getWholeRecords(), connectTimeout, state);
     }
 

@@ -33,6 +33,45 @@ class AdministrationTest {
     private final DevCluster cluster = DevCluster.open();
 
     @Test
+    void aQueueAndItsDeadLettersAreAdministered() {
+        String name = cluster.stream(1);
+        cluster.put(name, List.of("k:a", "k:b"));
+        Queues queues = new Queues(cluster.client(), Eventually.LIMIT);
+        queues.create(name, name, new QueueOptions().delay(Duration.ofMillis(1)).timeLimit(Duration.ofMinutes(1)));
+        assertEquals(Duration.ofMinutes(1), queues.describe(name).timeLimit());
+        try (Worker worker = cluster.worker(name, name).queue(true).build()) {
+            Iterator<StreamRecord> records = worker.iterator();
+            records.next().giveUp("no address");
+            records.next().giveUp("no address");
+        }
+        List<DeadLetter> letters = queues.deadLetters(name);
+        assertEquals("no address", letters.get(0).reason());
+        queues.restoreDeadLetter(name, letters.get(0).sequenceNumber());
+        queues.dropDeadLetter(name, letters.get(1).sequenceNumber());
+        QueueDescription described = queues.describe(name);
+        assertEquals(List.of(1L, 0L), List.of(described.visible(), described.deadLetters()));
+        queues.purge(name);
+        Eventually.check(() -> queues.describe(name).visible() == 0);
+        queues.delete(name);
+        assertThrows(QueueNotFoundException.class, () -> queues.describe(name));
+    }
+
+    @Test
+    void aTriggerIsAdministered() {
+        String name = cluster.stream(1);
+        cluster.put(name, List.of("k:a"));
+        Triggers triggers = new Triggers(cluster.client(), Eventually.LIMIT);
+        TriggerOptions webhook = TriggerOptions.webhook("http://127.0.0.1:1/", "whsec_" + "A".repeat(32));
+        triggers.create(name, name, webhook.header("X-Key", "k").batchBytes(2048).paused(true));
+        assertEquals(List.of("x-key"), triggers.describe(name).headerNames());
+        Eventually.check(() -> triggers.describe(name).shards().get(0).recordsBehind() == 1);
+        triggers.purge(name);
+        Eventually.check(() -> triggers.describe(name).shards().get(0).recordsBehind() == 0);
+        triggers.delete(name);
+        assertThrows(TriggerNotFoundException.class, () -> triggers.describe(name));
+    }
+
+    @Test
     void streamsAreCreatedDescribedScaledListedAndDeleted() {
         Streams streams = cluster.streams();
         StreamOptions options = new StreamOptions().shards(2).retention(Duration.ofDays(2)).recordBytesMax(2 << 20);

@@ -33,6 +33,8 @@ final class FakeQueue extends QueueServiceImplBase implements AutoCloseable {
     /** Why the next acknowledgements fail. With {@code unknown}, only the outcome of their first receipt is. */
     final Queue<String> ackFailures = new ConcurrentLinkedQueue<>();
 
+    volatile long timeLimitMs;
+
     private final Queue<String> visible;
     private final Queue<String> calls = new ConcurrentLinkedQueue<>();
     private final Server server;
@@ -61,8 +63,11 @@ final class FakeQueue extends QueueServiceImplBase implements AutoCloseable {
     public void receive(ReceiveRequest request, StreamObserver<ReceiveResponse> answer) {
         ReceiveResponse.Builder response = ReceiveResponse.newBuilder();
         response.setVisibilityMs(request.hasVisibilityMs() ? request.getVisibilityMs() : 600_000);
-        while (!visible.isEmpty() && response.getRecordsCount() < request.getLimit()) {
+        response.setTimeLimitMs(timeLimitMs);
+        int limit = visible.contains("alone") ? 1 : request.getLimit();
+        while (!visible.isEmpty() && response.getRecordsCount() < limit) {
             ReceivedRecord.Builder received = response.addRecordsBuilder().setReceipt(visible.remove());
+            received.setAlone(received.getReceipt().equals("alone"));
             Arrays.stream(received.setReceiveCount(2).getReceipt().split(","))
                     .forEach(part -> received.addRecords(WorkRecord.newBuilder().setPartitionKey(part)));
         }

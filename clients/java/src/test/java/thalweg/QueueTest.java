@@ -128,7 +128,7 @@ class QueueTest {
             held.arrive(ReceivedRecord.newBuilder().setReceipt(text).addRecords(record).build(), held::finish);
         }
         assertEquals(0, held.room(5));
-        StreamRecord begun = held.take(1).get(0);
+        StreamRecord begun = held.take(1, 0).get(0);
         held.giveBackWaiting();
         List<Receipt> taken = held.takeSettling();
         assertEquals(List.of("b"), taken.stream().map(receipt -> receipt.text).toList());

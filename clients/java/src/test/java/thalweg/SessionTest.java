@@ -10,6 +10,7 @@ import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import thalweg.proto.v1.Ack;
 import thalweg.proto.v1.Batch;
+import thalweg.proto.v1.Heartbeat;
 import thalweg.proto.v1.Leased;
 import thalweg.proto.v1.Revoking;
 import thalweg.proto.v1.WorkRecord;
@@ -50,6 +51,14 @@ class SessionTest {
         session.leave();
         Stream<WorkRequest> messages = session.awaitOutgoing().messages().stream();
         return messages.map(message -> message.hasAck() ? "ack " + message.getAck().getUpTo() : "release").toList();
+    }
+
+    @Test
+    void aHeartbeatIsAnsweredOnce() throws InterruptedException {
+        Session session = session(new Lanes(false), "a:1");
+        session.receive(WorkResponse.newBuilder().setHeartbeat(Heartbeat.getDefaultInstance()).build());
+        assertEquals(List.of(true), session.awaitOutgoing().messages().stream().map(one -> one.hasHeartbeat()).toList());
+        assertEquals(List.of(), sent(session));
     }
 
     @Test
