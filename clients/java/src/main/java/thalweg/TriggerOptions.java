@@ -82,7 +82,7 @@ public final class TriggerOptions {
     /**
      * Most bytes of a call.
      *
-     * @param batchBytes by default 6,000,000
+     * @param batchBytes at most 6,000,000; by default 4 MiB for a webhook
      * @return these options
      */
     public TriggerOptions batchBytes(int batchBytes) {
