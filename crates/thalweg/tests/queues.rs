@@ -54,6 +54,15 @@ fn a_broken_program_leaves_the_backlog_in_the_queue() {
         dev.run(&["work", "signups", "--queue", "crm", "--retries", "999", "--timeout", "120s", "--", "false"]);
     assert!(output.status.code() == Some(1) && text(&output.stderr).contains("20 records in a row"), "{output:?}");
     assert_eq!(object(&dev.ok(&["queue", "describe", "crm"]))["dead_letters"], 0);
+
+    // The same after a restart, for handlers that hang, and in a group.
+    for (options, program) in
+        [("--queue crm --time-limit 20ms", "sleep 600"), ("--group crm --retries 0 --dead-letters dead", "false")]
+    {
+        let output =
+            dev.run(&Vec::from_iter(format!("work signups {options} --each --timeout 120s -- {program}").split(' ')));
+        assert!(text(&output.stderr).contains("20 records in a row"), "{output:?}");
+    }
 }
 
 /// A stream `jobs` with these records.
@@ -125,4 +134,27 @@ fn one_dead_letter_is_restored_or_dropped_by_itself_and_a_purge_empties_the_queu
     dev.ok(&["queue", "purge", "crm", "--yes"]);
     assert_eq!(visible(), 0);
     assert!(text(&dev.run(&["queue", "delete", "crm", "--yes"]).stderr).contains("runs all finished jobs again"));
+}
+
+#[test]
+fn text_before_a_crash_acknowledges_at_most_one_job() {
+    let dev = with_jobs(&["job"; 4]);
+    let last = "test $((n += 1)) = 4 && kill $PPID";
+    for (queue, script, left) in [
+        ("unfinished", "read -r r; printf working; kill $PPID; exit 1", 4),
+        ("finished", "read -r r; printf done; kill $PPID; sleep 0.5", 3),
+        ("message", "read -r r; echo working; exit 1", 3),
+        ("binary", &format!("while read -r r; do {last}; printf '\\351\\n'; done"), 0),
+    ] {
+        work(&dev, &["--queue", queue], script);
+        let described = object(&dev.ok(&["queue", "describe", queue]));
+        assert_eq!(described["visible"].as_u64().unwrap() + described["in_flight"].as_u64().unwrap(), left, "{script}");
+    }
+}
+
+#[test]
+fn a_job_that_is_signalled_with_its_worker_is_not_at_fault() {
+    let dev = with_jobs(&["job"]);
+    work(&dev, &["--queue", "crm", "--each", "--retries", "0"], "kill $PPID $$");
+    assert_eq!(object(&dev.ok(&["queue", "describe", "crm"]))["visible"], 1);
 }

@@ -10,6 +10,7 @@
 //! records when it has read all before them, so that other workers get the rest when this one stops or loses a shard.
 //! With retries, a handler that has ended without an answer is started again.
 
+mod answers;
 mod backlog;
 mod group_jobs;
 mod input;
@@ -17,6 +18,7 @@ mod job_process;
 mod line_handler;
 mod pace;
 mod queue;
+mod watchdog;
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::{ExitCode, ExitStatus, Stdio};
@@ -29,11 +31,11 @@ use thalweg_cli::member::made_up_member;
 use thalweg_client::{GroupBatch, Reason, WorkError, Worker};
 use thalweg_input::duration;
 use thalweg_lanes::Rules;
-use tokio::io::{AsyncBufReadExt, BufReader, Lines};
-use tokio::process::{Child, ChildStdout, Command};
+use tokio::process::{Child, Command};
 use tokio::signal::unix::SignalKind;
 use tokio::time::Instant;
 
+use self::answers::Answers;
 use self::backlog::{Backlog, Letters};
 use self::input::Input;
 use self::pace::Pace;
@@ -168,7 +170,7 @@ struct Handler {
     process: Child,
     /// `None` when it has ended.
     input: Option<Input>,
-    answers: Lines<BufReader<ChildStdout>>,
+    answers: Answers,
 }
 
 /// What a worker returns.
@@ -233,7 +235,13 @@ pub(crate) async fn run(args: WorkArgs) -> anyhow::Result<ExitCode> {
 }
 
 fn cannot_start(words: &[String], cause: impl std::fmt::Display) -> Failure {
-    Failure::usage(format!("cannot start `{}`: {cause}", words[0]))
+    let is_file = std::path::Path::new(&words[0]).is_file();
+    let hint = if is_file {
+        "; a script needs its path, the right to run, and a `#!` line without a carriage return"
+    } else {
+        ""
+    };
+    Failure::usage(format!("cannot start `{}`: {cause}{hint}", words[0]))
 }
 
 fn surplus_line() -> Failure {
@@ -242,22 +250,11 @@ fn surplus_line() -> Failure {
     Failure::new(Exit::Generic, text)
 }
 
-/// Calls `stop` at the first signal. Returns `None` at the second.
-async fn until_interrupted_twice<T>(
-    work: impl Future<Output = T>,
-    signals: &mut Signals,
-    stop: impl FnOnce(),
-) -> Option<T> {
-    let interrupt = async {
-        signals.next().await;
-        tell("waiting until the handler has finished what it has begun; interrupt again to end it");
-        stop();
-        signals.next().await;
-    };
-    tokio::select! {
-        worked = work => Some(worked),
-        () = interrupt => None,
-    }
+fn failed_after_answer(status: ExitStatus) -> String {
+    format!(
+        "the handler ended ({status}) after its last line. If that was a message, a record was acknowledged and not handled: \
+         messages belong on its standard error, or use --each"
+    )
 }
 
 fn is_interrupt(status: ExitStatus) -> bool {
@@ -326,8 +323,7 @@ impl Handler {
         command.args(&words[1..]).stdin(stdin).stdout(Stdio::piped()).kill_on_drop(true);
         let started = command.spawn();
         let mut process = started.map_err(|error| cannot_start(words, error))?;
-        let Some(output) = process.stdout.take() else { anyhow::bail!("the handler has no output") };
-        let answers = BufReader::new(output).lines();
+        let answers = Answers::of(&mut process);
         Ok(Handler { process, input: Some(input), answers })
     }
 
@@ -361,13 +357,13 @@ impl Handler {
                     take(batch, worker, backlog, pace.next(Instant::now()).min(in_flight - unanswered))?;
                 }
                 () = backlog.due(), if wants_more => {}
-                answer = self.answers.next_line() => match answer? {
-                    Some(_) if input.has_unread(unanswered) => return Err(surplus_line().into()),
-                    Some(_) => {
+                answer = self.answers.next(&mut self.process) => match answer? {
+                    true if input.has_unread(unanswered) => return Err(surplus_line().into()),
+                    true => {
                         backlog.acknowledge(worker)?;
                         answered_at = Instant::now();
                     }
-                    None => return self.ended(backlog, signals).await,
+                    false => return self.ended(worker, backlog, signals).await,
                 },
                 () = signals.next() => return Ok(End::Interrupted),
                 () = tokio::time::sleep_until(answered_at + SILENCE), if unanswered > 0 && !is_told => {
@@ -384,7 +380,7 @@ impl Handler {
     }
 
     /// Waits for a handler that answers no more. It may still read, and sees the end of its input.
-    async fn ended(&mut self, backlog: &mut Backlog, signals: &mut Signals) -> anyhow::Result<End> {
+    async fn ended(&mut self, worker: &Worker, backlog: &mut Backlog, signals: &mut Signals) -> anyhow::Result<End> {
         self.take_back(backlog);
         let status = loop {
             tokio::select! {
@@ -393,6 +389,9 @@ impl Handler {
                 () = signals.next() => return Ok(End::Interrupted),
             }
         };
+        if backlog.unanswered() > 0 && self.answers.ends_with_answer(status) {
+            backlog.acknowledge(worker)?;
+        }
         let is_interrupted =
             status.signal().is_some() && tokio::time::timeout(SIGNALS_APART, signals.next()).await.is_ok();
         Ok(if is_interrupted { End::Interrupted } else { End::Handler(status) })
@@ -415,8 +414,8 @@ impl Handler {
         while backlog.unanswered() > 0 {
             tokio::select! {
                 () = is_read(&mut self.input) => self.input = None,
-                answer = self.answers.next_line() => match answer {
-                    Ok(Some(_)) if backlog.acknowledge(worker).is_ok() => {}
+                answer = self.answers.next(&mut self.process) => match answer {
+                    Ok(true) if backlog.acknowledge(worker).is_ok() => {}
                     _ => return false,
                 },
                 () = signals.next() => return false,
@@ -429,7 +428,10 @@ impl Handler {
     async fn end(&mut self, signals: &mut Signals) {
         self.input = None;
         tokio::select! {
-            _ = tokio::time::timeout(END_TIMEOUT, self.process.wait()) => {}
+            ended = tokio::time::timeout(END_TIMEOUT, self.process.wait()) => match ended {
+                Ok(Ok(status)) if status.code().is_some_and(|code| code != 0) => tell(&failed_after_answer(status)),
+                _ => {}
+            },
             () = signals.next() => {}
         }
     }

@@ -8,10 +8,12 @@ use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process_group};
+use thalweg_client::Unhandled;
 use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, Command};
 
 use super::cannot_start;
+use super::watchdog::Watchdog;
 use crate::exit::Failure;
 
 /// The leader of a process group.
@@ -42,7 +44,12 @@ pub(super) fn check(words: &[String]) -> Result<(), Failure> {
 }
 
 /// Runs the program with `line` as its whole input. Its output is that of the command.
-pub(super) async fn run(words: &[String], line: &[u8]) -> Result<ExitStatus, Failure> {
+pub(super) async fn run(words: &[String], line: &[u8], watchdog: &Watchdog) -> Result<(), Unhandled<String>> {
+    let status = status_of(words, line).await.map_err(|error| watchdog.stop(Err(error)))?;
+    if status.success() { Ok(()) } else { Err(watchdog.judge(status).await) }
+}
+
+async fn status_of(words: &[String], line: &[u8]) -> Result<ExitStatus, Failure> {
     let started = Command::new(&words[0]).args(&words[1..]).stdin(Stdio::piped()).process_group(0).spawn();
     let mut job = JobProcess(started.map_err(|error| cannot_start(words, error))?);
     let mut input = job.0.stdin.take().expect("it is piped");

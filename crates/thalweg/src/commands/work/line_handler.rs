@@ -13,9 +13,10 @@ use std::time::Duration;
 
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-use tokio::process::{Child, ChildStdin, ChildStdout, Command};
+use tokio::io::AsyncWriteExt;
+use tokio::process::{Child, ChildStdin, Command};
 
+use super::answers::Answers;
 use super::input::{PIPE_BYTES, watched};
 use super::{END_TIMEOUT, cannot_start};
 use crate::exit::Failure;
@@ -28,16 +29,23 @@ pub(super) enum Reply {
     Answer,
     /// It wrote a line before it read the record.
     Surplus,
-    /// Its output has ended.
-    None,
+    /// It has ended without an answer.
+    Ended {
+        status: ExitStatus,
+        has_read: bool,
+    },
+    /// It has closed its output, and goes on running.
+    Closed,
 }
 
 /// One run of the program.
 pub(super) struct LineHandler {
     process: Child,
-    input: ChildStdin,
-    answers: BufReader<ChildStdout>,
-    pub(super) has_answered: bool,
+    /// `None` when it is closed.
+    input: Option<ChildStdin>,
+    answers: Answers,
+    /// How many records it has answered.
+    pub(super) answered: u64,
 }
 
 impl LineHandler {
@@ -46,58 +54,63 @@ impl LineHandler {
         command.args(&words[1..]).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
         let mut process = command.spawn().map_err(|error| cannot_start(words, error))?;
         let input = process.stdin.take().expect("it is piped");
-        let answers = BufReader::new(process.stdout.take().expect("it is piped"));
+        let answers = Answers::of(&mut process);
         rustix::pipe::fcntl_setpipe_size(&input, PIPE_BYTES).map_err(|error| cannot_start(words, error))?;
-        Ok(LineHandler { process, input, answers, has_answered: false })
+        Ok(LineHandler { process, input: Some(input), answers, answered: 0 })
     }
 
     pub(super) async fn ask(&mut self, line: &[u8]) -> io::Result<Reply> {
+        let LineHandler { process, input: Some(input), answers, .. } = self else {
+            return Ok(Reply::Ended { status: self.process.wait().await?, has_read: false });
+        };
         let (head, rest) = line.split_at(line.len().min(PIPE_BYTES));
-        if self.has_line().await? || (self.writes_before_it_reads(head).await? && self.has_line().await?) {
+        if answers.take_written().await? {
             return Ok(Reply::Surplus);
         }
-        let mut answer = Vec::new();
+        answers.forget_text();
+        let order = observe(input, answers)?;
+        let is_given = input.write_all(head).await.is_ok();
+        if is_output_first(order).await? && answers.take_written().await? {
+            return Ok(Reply::Surplus);
+        }
         // A handler may write while it reads, and may end without reading all.
-        let (_, read) = tokio::join!(self.input.write_all(rest), self.answers.read_until(b'\n', &mut answer));
-        Ok(if read? > 0 { Reply::Answer } else { Reply::None })
-    }
-
-    /// Whether the end of a line is in the output now.
-    async fn has_line(&mut self) -> io::Result<bool> {
-        while !self.answers.buffer().contains(&b'\n') {
-            self.answers.consume(self.answers.buffer().len());
-            if rustix::io::ioctl_fionread(self.answers.get_ref())? == 0 {
-                return Ok(false);
-            }
-            self.answers.fill_buf().await?;
+        if tokio::join!(input.write_all(rest), answers.next(process)).1? {
+            return Ok(Reply::Answer);
         }
-        Ok(true)
-    }
-
-    async fn writes_before_it_reads(&mut self, page: &[u8]) -> io::Result<bool> {
-        let mut poll = Poll::new()?;
-        let mut events = Events::with_capacity(1);
-        poll.registry().register(&mut SourceFd(&self.input.as_raw_fd()), INPUT, Interest::WRITABLE)?;
-        // The empty pipe is ready.
-        poll.poll(&mut events, Some(Duration::ZERO))?;
-        poll.registry().register(&mut SourceFd(&self.answers.get_ref().as_raw_fd()), OUTPUT, Interest::READABLE)?;
-        // If the handler has closed its input, the output is first.
-        let _ = self.input.write_all(page).await;
-        let mut poll = watched(poll, tokio::io::Interest::READABLE)?;
-        loop {
-            let mut ready = poll.readable_mut().await?;
-            ready.get_inner_mut().poll(&mut events, Some(Duration::ZERO))?;
-            match events.iter().next() {
-                Some(first) => return Ok(first.token() == OUTPUT),
-                None => ready.clear_ready(),
-            }
-        }
+        let has_read = is_given && (!rest.is_empty() || rustix::io::ioctl_fionread(input)? < head.len() as u64);
+        Ok(match self.end().await {
+            Some(status) if has_read && self.answers.ends_with_answer(status) => Reply::Answer,
+            Some(status) => Reply::Ended { status, has_read },
+            None => Reply::Closed,
+        })
     }
 
     /// Ends its input, and waits until it has ended.
-    pub(super) async fn end(self) -> Option<ExitStatus> {
-        let LineHandler { mut process, input, .. } = self;
-        drop(input);
-        tokio::time::timeout(END_TIMEOUT, process.wait()).await.ok()?.ok()
+    pub(super) async fn end(&mut self) -> Option<ExitStatus> {
+        self.input = None;
+        tokio::time::timeout(END_TIMEOUT, self.process.wait()).await.ok()?.ok()
+    }
+}
+
+/// Notes from now on when the handler empties its input, and when it writes.
+fn observe(input: &ChildStdin, answers: &Answers) -> io::Result<Poll> {
+    let mut poll = Poll::new()?;
+    poll.registry().register(&mut SourceFd(&input.as_raw_fd()), INPUT, Interest::WRITABLE)?;
+    // The empty pipe is ready.
+    poll.poll(&mut Events::with_capacity(1), Some(Duration::ZERO))?;
+    poll.registry().register(&mut SourceFd(&answers.pipe()), OUTPUT, Interest::READABLE)?;
+    Ok(poll)
+}
+
+async fn is_output_first(observed: Poll) -> io::Result<bool> {
+    let mut events = Events::with_capacity(1);
+    let mut observed = watched(observed, tokio::io::Interest::READABLE)?;
+    loop {
+        let mut ready = observed.readable_mut().await?;
+        ready.get_inner_mut().poll(&mut events, Some(Duration::ZERO))?;
+        match events.iter().next() {
+            Some(first) => return Ok(first.token() == OUTPUT),
+            None => ready.clear_ready(),
+        }
     }
 }

@@ -8,15 +8,14 @@
 
 use std::cell::RefCell;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use futures::FutureExt;
 use thalweg_client::queues::QueueSettings;
-use thalweg_client::{QueueRecord, Reason, SequenceNumber, Unhandled};
-use tokio::sync::Notify;
+use thalweg_client::{QueueRecord, Reason, Unhandled};
 
 use super::line_handler::{LineHandler, Reply};
-use super::{SILENCE, WorkArgs, cannot_start, is_interrupt, job_process, surplus_line, until_interrupted_twice};
+use super::watchdog::Watchdog;
+use super::{SILENCE, WorkArgs, cannot_start, failed_after_answer, is_interrupt, job_process, surplus_line};
 use crate::commands::group::group_start;
 use crate::commands::signals::Signals;
 use crate::commands::tail::object;
@@ -24,101 +23,63 @@ use crate::connection::Connection;
 use crate::exit::{Exit, Failure};
 use crate::output::tell;
 
-/// If so many new records fail in a row, the program is taken for broken. It would make dead letters of all records.
-const FAILURES_MAX: usize = 20;
-
-/// Names the record of a handler that the worker cancels.
-struct CancelNotice(Option<SequenceNumber>);
-
-impl Drop for CancelNotice {
-    fn drop(&mut self) {
-        if let Some(number) = self.0 {
-            tell(&format!("the handler of record {number} is killed, because of the time limit or a second signal"));
-        }
-    }
-}
-
 /// The handlers of the command.
 struct Handlers<'a> {
     words: &'a [String],
     /// Whether each record gets a process of its own.
     is_each: bool,
     idle: RefCell<Vec<LineHandler>>,
-    /// The new records that have failed since the last answer.
-    failures: RefCell<usize>,
     is_told: RefCell<bool>,
-    /// Why the command ends; it wakes `ended`.
-    end: RefCell<Option<Result<Exit, Failure>>>,
-    ended: Notify,
+    watchdog: Watchdog,
 }
 
 impl Handlers<'_> {
-    fn stop(&self, end: Result<Exit, Failure>) -> Unhandled<String> {
-        self.end.borrow_mut().get_or_insert(end);
-        self.ended.notify_one();
-        Unhandled::Later(Duration::ZERO)
-    }
-
     async fn handle(&self, received: QueueRecord) -> Result<(), Unhandled<String>> {
         let mut object = object(&received.record);
         object["receive_count"] = received.receive_count.into();
         let line = format!("{object}\n");
-        let mut job = CancelNotice(Some(received.record.sequence_number));
-        let handled =
-            if self.is_each { self.run_process(line.as_bytes()).await } else { self.ask(line.as_bytes()).await };
-        job.0.take();
-        match &handled {
-            Ok(()) => *self.failures.borrow_mut() = 0,
-            Err(Unhandled::Failed(reason)) => self.note_failure(&received, reason),
-            Err(_) => {}
-        }
-        handled
-    }
-
-    fn note_failure(&self, received: &QueueRecord, reason: &str) {
-        let how = if self.is_each { "at" } else { "without an answer to" };
-        tell(&format!("{reason} {how} record {}", received.record.sequence_number));
-        if received.receive_count == 1 && self.failures.replace_with(|failures| *failures + 1) + 1 >= FAILURES_MAX {
-            let text = format!(
-                "the handler has failed at {FAILURES_MAX} records in a row; they and all others stay in the queue"
-            );
-            self.stop(Err(Failure::new(Exit::Generic, text)));
-        }
-    }
-
-    async fn run_process(&self, line: &[u8]) -> Result<(), Unhandled<String>> {
-        let status = job_process::run(self.words, line).await.map_err(|error| self.stop(Err(error)))?;
-        if status.success() { Ok(()) } else { Err(Unhandled::Failed(format!("the handler ended ({status})"))) }
+        let job = async {
+            if self.is_each {
+                job_process::run(self.words, line.as_bytes(), &self.watchdog).await
+            } else {
+                self.ask(line.as_bytes()).await
+            }
+        };
+        self.watchdog.attempt(received.record.sequence_number, received.receive_count > 1, job).await
     }
 
     async fn ask(&self, line: &[u8]) -> Result<(), Unhandled<String>> {
+        let broken = |failure| self.watchdog.stop(Err(failure));
         loop {
             let idle = self.idle.borrow_mut().pop();
-            let mut handler =
-                idle.map_or_else(|| LineHandler::start(self.words), Ok).map_err(|error| self.stop(Err(error)))?;
-            match self.with_hint(handler.ask(line)).await {
-                Ok(Reply::Answer) => {
-                    handler.has_answered = true;
+            let mut handler = idle.map_or_else(|| LineHandler::start(self.words), Ok).map_err(broken)?;
+            let reply =
+                self.with_hint(handler.ask(line)).await.map_err(|error| broken(cannot_start(self.words, error)))?;
+            match (reply, handler.answered) {
+                (Reply::Answer, _) => {
+                    handler.answered += 1;
                     self.idle.borrow_mut().push(handler);
                     return Ok(());
                 }
-                Ok(Reply::Surplus) => {
-                    let unhandled = self.stop(Err(surplus_line()));
+                (Reply::Surplus, _) => {
+                    let unhandled = broken(surplus_line());
                     // It may still work on the record that it has acknowledged too early.
                     handler.end().await;
                     return Err(unhandled);
                 }
-                Ok(Reply::None) => {}
-                Err(error) => return Err(self.stop(Err(cannot_start(self.words, error)))),
-            }
-            let has_answered = handler.has_answered;
-            return Err(match handler.end().await {
-                Some(status) if is_interrupt(status) => self.stop(Ok(Exit::Interrupted)),
+                (Reply::Closed, _) => return Err(Unhandled::Failed("the handler closed its output".to_owned())),
+                (Reply::Ended { status, .. }, _) if is_interrupt(status) => {
+                    return Err(self.watchdog.stop(Ok(Exit::Interrupted)));
+                }
                 // A program that handles one record and ends has not seen this one.
-                Some(status) if status.success() && has_answered => continue,
-                Some(status) => Unhandled::Failed(format!("the handler ended ({status})")),
-                None => Unhandled::Failed("the handler closed its output".to_owned()),
-            });
+                (Reply::Ended { status, .. }, 1..) if status.success() => {}
+                // Started again and again, it would acknowledge each record with a message, and handle none.
+                (Reply::Ended { status, has_read: false }, 1) if status.code().is_some() => {
+                    return Err(broken(Failure::new(Exit::Generic, failed_after_answer(status))));
+                }
+                (Reply::Ended { status, has_read: false }, 1..) => tell(&failed_after_answer(status)),
+                (Reply::Ended { status, .. }, _) => return Err(self.watchdog.judge(status).await),
+            }
         }
     }
 
@@ -147,10 +108,8 @@ pub(super) async fn run(args: &WorkArgs, name: &str) -> anyhow::Result<ExitCode>
         words: &args.handler,
         is_each: args.each,
         idle: RefCell::new(if args.each { Vec::new() } else { vec![LineHandler::start(&args.handler)?] }),
-        failures: RefCell::default(),
         is_told: RefCell::default(),
-        end: RefCell::default(),
-        ended: Notify::new(),
+        watchdog: Watchdog::default(),
     };
     // Not earlier: a mistake in the command must leave no queue.
     create(&connection, args, name).await?;
@@ -161,18 +120,20 @@ pub(super) async fn run(args: &WorkArgs, name: &str) -> anyhow::Result<ExitCode>
         Some(limit) => queue.time_limit(limit),
         None => queue,
     };
-    let work = queue.run(args.in_flight as usize, handlers.ended.notified(), |received| handlers.handle(received));
+    let work =
+        queue.run(args.in_flight as usize, handlers.watchdog.ended.notified(), |received| handlers.handle(received));
     let work = connection.attend(format!("working on `{}`", args.stream), work);
-    match until_interrupted_twice(work, &mut signals, || drop(handlers.stop(Ok(Exit::Interrupted)))).await {
+    match handlers.watchdog.until_interrupted_twice(work, &mut signals).await {
         Some(worked) => worked?,
         None => return Ok(Exit::Interrupted.into()),
     }
-    let ending = futures::future::join_all(handlers.idle.take().into_iter().map(LineHandler::end)).map(drop);
+    let mut idle = handlers.idle.take();
+    let ending = futures::future::join_all(idle.iter_mut().map(LineHandler::end)).map(drop);
     tokio::select! {
         () = ending => {}
         () = signals.next() => {}
     }
-    Ok(handlers.end.take().unwrap_or(Ok(Exit::Interrupted))?.into())
+    handlers.watchdog.exit()
 }
 
 async fn create(connection: &Connection, args: &WorkArgs, name: &str) -> anyhow::Result<()> {
