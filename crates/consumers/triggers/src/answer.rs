@@ -74,7 +74,13 @@ fn meaning_of_items(reply: &Reply, records: &[&UserRecord]) -> Answer {
     let items = serde_json::from_slice::<Body<'_>>(&reply.body)
         .ok()
         .filter(|_| reply.body.trim_ascii_start().starts_with(b"{"));
-    let Some(items) = items.and_then(|body| body.batch_item_failures) else { return Answer::Done };
+    let Some(items) = items.and_then(|body| body.batch_item_failures) else {
+        let form = r#"{"batchItemFailures":[{"itemIdentifier":"ID"}]}"#;
+        return match seems_to_name_failures(&reply.body) {
+            true => Answer::Failed(format!("the answer names failures, but not as {form}: {}", reply.shown())),
+            false => Answer::Done,
+        };
+    };
     let first = match (items.as_written().len() <= BODY_BYTES_MAX).then(|| items.elements()).flatten() {
         Some(items) if items.is_empty() => return Answer::Done,
         items => items.and_then(|items| first_named(&items, records)),
@@ -83,6 +89,16 @@ fn meaning_of_items(reply: &Reply, records: &[&UserRecord]) -> Answer {
         Some(index) => Answer::FailedAt(index, "the receiver names the record in `batchItemFailures`".to_owned()),
         None => Answer::Failed(format!("`batchItemFailures` names what is no record of the call: {}", reply.shown())),
     }
+}
+
+/// Whether an answer begins like a list of failures: in another spelling, or encoded twice.
+fn seems_to_name_failures(body: &[u8]) -> bool {
+    const WORDS: &[u8] = b"batchitemfailuresitemidentifier";
+    body.iter()
+        .filter(|byte| byte.is_ascii_alphabetic())
+        .map(u8::to_ascii_lowercase)
+        .take(WORDS.len())
+        .eq(WORDS.iter().copied())
 }
 
 /// What the outcome of an invocation means for its records.
@@ -130,6 +146,9 @@ mod tests {
             ("null", "done"),
             ("ok", "done"),
             ("[1]", "done"),
+            (r#"{"BatchItemFailures":[]}"#, "done"),
+            (r#"{"BatchItemFailures":[{"ItemIdentifier":"SECOND"}]}"#, "failed"),
+            (r#""{\"batch_item_failures\":[{\"item_identifier\":\"SECOND\"}]}""#, "failed"),
             (r#"{"batchItemFailures":null}"#, "done"),
             (r#"{"batchItemFailures":[]}"#, "done"),
             (r#"{"batchItemFailures":[{"itemIdentifier":"THIRD"},{"itemIdentifier":"SECOND"}]}"#, "from the second"),

@@ -15,8 +15,17 @@ use crate::signature::{SecretError, Signer};
 /// Most bytes of all names and values. Web servers refuse more.
 const HEADER_BYTES_MAX: usize = 8_000;
 /// The beginnings of the headers that the node sets, or that belong to the connection.
-const OWN_HEADERS: [&str; 8] =
-    ["connection", "content-", "expect", "host", "keep-alive", "transfer-encoding", "upgrade", "webhook-"];
+const OWN_HEADERS: [&str; 9] = [
+    "accept-encoding",
+    "connection",
+    "content-",
+    "expect",
+    "host",
+    "keep-alive",
+    "transfer-encoding",
+    "upgrade",
+    "webhook-",
+];
 /// Shorter parts of a header are taken for words, which an answer may have for other reasons.
 const TOKEN_BYTES_MIN: usize = 8;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use reqwest::Url;
-use reqwest::header::{HeaderMap, HeaderValue, RETRY_AFTER};
+use reqwest::header::{ACCEPT_ENCODING, HeaderMap, HeaderValue, RETRY_AFTER};
 use thalweg_types::visible;
 
 use crate::echoes::SentSecrets;
@@ -104,7 +104,7 @@ impl Caller {
     /// Sends a request once. Its body is dropped as soon as the connection has it.
     pub async fn post(&self, request: Request) -> Result<Reply, NoReply> {
         let timeout = request.timeout.unwrap_or(self.limits.timeout);
-        let mut builder = self.client.post(&self.url).timeout(timeout);
+        let mut builder = self.client.post(&self.url).timeout(timeout).header(ACCEPT_ENCODING, "identity");
         for (name, value) in request.headers {
             let unfit = || format!("the value for `{name}` has a control character: give it again without");
             builder = builder.header(&name, value.ok_or_else(|| NoReply::Unreachable(unfit()))?);
