@@ -380,6 +380,8 @@ def test_a_handler_that_would_handle_nothing_is_refused_before_anything_is_ackno
 
     with pytest.raises(TypeError, match="remove the `yield`"):
         worker(cluster, stream).run(generator)
+    with pytest.raises(TypeError, match="work that has not run"):
+        worker(cluster, stream).run(lambda record: map(print, [record]))
     with pytest.raises(RuntimeError, match=r"await worker\.run_async"):
         asyncio.run(blocked())
     assert read(worker(cluster, stream), 1) == ["a"]

@@ -57,8 +57,8 @@ async def failure_of(work: Callable[[], Awaitable[object]]) -> BaseException | N
 
 def _unfinished(result: object) -> list[object]:
     """The awaitables and futures in a result. The worker waits for those of producers without holding up a handler."""
-    if inspect.isgenerator(result) or inspect.isasyncgen(result):
-        raise _WrongKindError("the handler has a `yield`, so calling it does nothing: remove the `yield`")
+    if inspect.isgenerator(result) or inspect.isasyncgen(result) or isinstance(result, (map, filter)):
+        raise _WrongKindError("the handler has returned work that has not run: remove the `yield`, or use `list(…)`")
     parts = result if isinstance(result, (list, tuple)) else [result]
     work = [part for part in parts if inspect.isawaitable(part) or isinstance(part, Future)]
     return [part for part in work if not isinstance(part, (Delivery, AsyncDelivery))]
