@@ -23,6 +23,7 @@ TABLES = {
 }
 PATH = "string_to_array(current_setting('search_path'), ',')"
 PARTS = {
+    "{t}": "WITH t (i, n) AS (VALUES (1, 5), (2, NULL), (3, -7), (4, 5)), b (i, m) AS (VALUES (4, 'x'), (9, 'y'))",
     "{columns}": "('id', 'status', 'total', 'tags', 'price')",
     "{on_path}": "quote_ident(table_schema) IN (SELECT trim(path[nth])"
     f" FROM generate_series(array_lower({PATH}, 1), array_upper({PATH}, 1)) AS nth, {PATH} path)",
@@ -61,7 +62,8 @@ def answer(connection, query):
 
 
 @pytest.mark.parametrize(
-    ("file", "zone"), [("daily.sql", "UTC"), ("daily.sql", "America/St_Johns"), ("tools.sql", "Europe/Berlin")]
+    ("file", "zone"),
+    [("daily.sql", "UTC"), ("daily.sql", "America/St_Johns"), ("corners.sql", "UTC"), ("tools.sql", "Europe/Berlin")],
 )
 def test_queries_have_the_answers_of_postgresql(listener, real, file, zone):
     text = (HERE / file).read_text()
@@ -117,3 +119,30 @@ def test_the_command_has_the_dialect_and_its_columns_keep_their_names_and_types(
     ]
     rounded = cluster.run("sql", "SELECT id, round(sum(price), 1) FROM sales WHERE id < 3 GROUP BY 1 ORDER BY 2 DESC")
     assert [list(row.values()) for row in rounded] == [[2, 0.7], [1, 0.4], [0, 0]]
+
+
+@pytest.mark.parametrize(
+    ("query", "remedy"),
+    [
+        ("* FROM t NATURAL LEFT JOIN b", "join with ON"),
+        ("i FROM (t FULL JOIN b USING (i))", "join with ON"),
+        ("i FROM t WHERE EXISTS (SELECT 1 FROM t u WHERE u.n = t.n OFFSET 1)", "use a join"),
+        ("i FROM t WHERE i IN (SELECT rank() OVER (ORDER BY i) FROM t u WHERE u.n = t.n)", "use a join"),
+        ("lag(n, 1, 0.5) OVER (ORDER BY i) FROM t", "x::float8"),
+        ("coalesce(big, 0.0) FROM sales", "::numeric"),
+        ("CASE WHEN id = 1 THEN big ELSE 0.5 END FROM sales", "::numeric"),
+        ("big FROM sales UNION SELECT 0.5", "::numeric"),
+    ],
+)
+def test_a_query_that_would_have_a_wrong_answer_is_refused_with_a_remedy(listener, sales, query, remedy):
+    with connect(listener) as connection, pytest.raises(psycopg.DatabaseError, match=remedy):
+        connection.execute(f"{PARTS['{t}']} SELECT {query}")
+
+
+def test_records_and_arrays_are_written_as_by_postgresql(listener, real):
+    texts = r"""NULL::text, '', 'NULL', 'q"x\y,(z)', '(', '{', ' ä'"""
+    record = f"row({texts}, ARRAY[{texts}], row(1, true, 'a b'), {10**30}::numeric(38))"
+    with connect(listener) as own:
+        for value in (record, f"ARRAY[{texts}]", f"ARRAY[{record}, NULL]", "ARRAY['a'::bytea]", "'{}'::int[]"):
+            found, expected = (each.execute(f"SELECT {value}").pgresult.get_value(0, 0) for each in (own, real))
+            assert found == expected

@@ -1,14 +1,18 @@
 //! Gives statements the meaning that they have in Postgres, where DataFusion would refuse them or answer otherwise.
 //!
 //! ```text
-//!   syntax ──► DataFusion plans ──► operands ──► DataFusion coerces types ──► meaning ──► DataFusion optimizes
-//!              (names, functions)                                             (numbers, times, order, texts)
+//!   syntax ──────► DataFusion plans ──► operands, ──► DataFusion coerces ──► subqueries, meaning ──► DataFusion optimizes
+//!   (precedence,   (names, functions)   alternatives                         (numbers, times, order,
+//!   joins, tuples)                                                           texts, conditions)
 //! ```
 //! Holds: the command, schedules and the listener have the same dialect. Instants have the zone UTC in their type, whatever the
 //! [`Zone`] of the session; it counts only where a calendar is needed.
 
+mod alternatives;
+mod conditions;
 pub(crate) mod function;
 mod functions;
+mod joins;
 pub(crate) mod literals;
 mod meaning;
 mod names;
@@ -16,9 +20,12 @@ mod numbers;
 mod operands;
 mod order;
 mod patterns;
+mod precedence;
+mod subqueries;
 pub(crate) mod syntax;
 mod texts;
 pub(crate) mod times;
+mod tuples;
 mod zone;
 
 use std::sync::Arc;
@@ -37,6 +44,8 @@ pub(crate) fn install(session: &mut SessionContext, zone: &SessionZone) -> Resul
     functions::register(session, zone)?;
     session.register_expr_planner(Arc::new(operands::Operators))?;
     session.register_function_rewrite(Arc::new(operands::Comparisons(zone.clone())))?;
+    session.register_function_rewrite(Arc::new(alternatives::Alternatives))?;
+    session.add_analyzer_rule(Arc::new(subqueries::Subqueries));
     session.add_analyzer_rule(Arc::new(meaning::Meaning(zone.clone())));
     Ok(())
 }
@@ -46,14 +55,20 @@ pub(crate) async fn plan(state: &SessionState, mut statement: Parsed, zone: &Zon
     if let Some(tree) = tree_of(&mut statement) {
         syntax::rewrite(tree, zone)?;
     }
-    let planned = state.statement_to_plan(statement.clone()).await;
+    let mut planned = state.statement_to_plan(statement.clone()).await;
     let cause = planned.as_ref().err().map(DataFusionError::find_root);
     if matches!(cause, Some(DataFusionError::Plan(_) | DataFusionError::SchemaError(..)))
         && tree_of(&mut statement).is_some_and(names::give)
     {
-        return state.statement_to_plan(statement).await;
+        planned = state.statement_to_plan(statement.clone()).await;
     }
-    planned
+    if planned.as_ref().map_or_else(names::is_clash, names::has_clashing_keys)
+        && let Some(tree) = tree_of(&mut statement)
+    {
+        names::label_casts(tree);
+        planned = state.statement_to_plan(statement).await;
+    }
+    alternatives::check_unions(planned?)
 }
 
 fn tree_of(statement: &mut Parsed) -> Option<&mut Statement> {

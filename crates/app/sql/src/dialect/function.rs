@@ -16,9 +16,9 @@ use datafusion::logical_expr::{
 
 type Compute = dyn Fn(&[ArrayRef]) -> Result<ArrayRef> + Send + Sync;
 
-/// Within a statement, functions with the same name and type must compute the same.
+/// Within a statement, functions with the same name and arguments must compute the same: DataFusion calls only one.
 pub(crate) struct Function {
-    name: &'static str,
+    name: String,
     signature: Signature,
     returns: DataType,
     /// The type of the result where it depends on the arguments.
@@ -35,7 +35,14 @@ impl Function {
         compute: impl Fn(&[ArrayRef]) -> Result<ArrayRef> + Send + Sync + 'static,
     ) -> Function {
         let signature = Signature::variadic_any(Volatility::Stable);
-        Function { name, signature, returns, returns_for: |_| None, is_cast: false, compute: Box::new(compute) }
+        Function {
+            name: name.to_owned(),
+            signature,
+            returns,
+            returns_for: |_| None,
+            is_cast: false,
+            compute: Box::new(compute),
+        }
     }
 
     /// A function from a text to a text, which keeps nulls.
@@ -43,6 +50,16 @@ impl Function {
         Function::new(name, DataType::Utf8, move |values| {
             Ok(Arc::new(as_texts(&values[0])?.iter().map(|text| text.map(&map)).collect::<StringArray>()))
         })
+    }
+
+    /// Returns its first argument. The optimizer does not see through it.
+    pub(super) fn identity(name: &'static str) -> Function {
+        Function::new(name, DataType::Null, |values| Ok(values[0].clone())).returning(|kinds| kinds.first().cloned())
+    }
+
+    /// For a function that exists with several types for the same arguments.
+    pub(super) fn named_by_type(self) -> Function {
+        Function { name: format!("{}<{}>", self.name, self.returns), ..self }
     }
 
     pub(crate) fn with_arguments(self, count: usize) -> Function {
@@ -83,7 +100,7 @@ pub(super) fn constant_text(expression: &Expr) -> Option<&str> {
 
 impl ScalarUDFImpl for Function {
     fn name(&self) -> &str {
-        self.name
+        &self.name
     }
 
     fn schema_name(&self, arguments: &[Expr]) -> Result<String> {
@@ -113,7 +130,7 @@ impl ScalarUDFImpl for Function {
 
 impl fmt::Debug for Function {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(self.name)
+        out.write_str(&self.name)
     }
 }
 

@@ -21,5 +21,8 @@ pub(super) fn register(session: &mut SessionContext, zone: &SessionZone) -> Resu
     session.register_udf(Function::new("format", DataType::Utf8, texts::format).into());
     session
         .register_udf(Function::new("to_varchar", DataType::Utf8, texts::cut).with_arguments(2).named_as_cast().into());
+    session.register_udf(times::rounding().into());
+    session.register_udf(Function::identity("labelled").into());
+    session.register_udf(Function::identity("subscript").named_as_cast().into());
     Ok(())
 }

@@ -15,13 +15,13 @@ use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{
-    Distinct, Expr, ExprSchemable, Like, LogicalPlan, Operator, Projection, SortExpr, binary_expr, cast, lit,
+    Distinct, Expr, ExprSchemable, Like, LogicalPlan, Operator, Projection, SortExpr, binary_expr, cast, lit, when,
 };
 use datafusion::optimizer::AnalyzerRule;
 
 use super::function::{Function, constant_text};
 use super::times::{self, Moment, is_instant, is_local, is_span};
-use super::{SessionZone, Zone, numbers, operands, order, patterns, texts};
+use super::{SessionZone, Zone, conditions, numbers, operands, order, patterns, texts};
 
 /// The functions that take the calendar from the zone in the type of their argument.
 const CALENDAR_FUNCTIONS: [&str; 7] =
@@ -77,6 +77,7 @@ impl Scope<'_> {
     /// Changes an expression in place, or returns its replacement.
     fn expression(&self, expression: &mut Expr) -> Result<Option<Expr>> {
         self.comparison(expression)?;
+        conditions::protect(expression, &self.schema)?;
         match expression {
             Expr::BinaryExpr(it) if it.op.is_numerical_operators() => {
                 return self.arithmetic(&mut it.left, it.op, &mut it.right);
@@ -86,6 +87,14 @@ impl Scope<'_> {
             }
             Expr::Cast(it) => return self.cast(&mut it.expr, it.field.data_type(), times::convert),
             Expr::TryCast(it) => return self.cast(&mut it.expr, it.field.data_type(), times::try_parse),
+            Expr::ScalarFunction(call) if matches!(call.name(), "array_element" | "array_slice") => {
+                call.args.iter_mut().skip(1).try_for_each(subscript)?
+            }
+            Expr::ScalarFunction(call) if call.name() == "regexp_replace" && call.args.len() > 2 => {
+                let given = take(&mut call.args[2]);
+                let kind = self.kind(&given)?;
+                call.args[2] = cast(Function::of_text("replacement", texts::replacement).call([given]), kind);
+            }
             Expr::ScalarFunction(call) => return self.call(call),
             Expr::Like(like) if like.escape_char.is_some() => {
                 self.pattern(like, "like_pattern", texts::like_pattern)?
@@ -139,6 +148,11 @@ impl Scope<'_> {
         else {
             return Ok(None);
         };
+        if [&left_type, &right_type].contains(&&times::INTERVAL) {
+            let [time, span] = if is_span(&left_type) { [right, left] } else { [left, right] }.map(take);
+            let span = if operator == Operator::Minus { -span } else { span };
+            return Ok(Some(times::shift(instant.clone(), self.zone.clone()).call([time, span])));
+        }
         for (value, kind) in [(&mut *left, &left_type), (&mut *right, &right_type)] {
             if is_local(kind) {
                 *value = times::convert(take(value), instant, self.zone);
@@ -192,7 +206,8 @@ impl Scope<'_> {
                 *second = in_days.call([take(second)]);
             }
         }
-        if self.zone.is_utc() {
+        let is_since_1970 = is_parser && call.args.iter().all(|it| self.kind(it).is_ok_and(|kind| kind.is_numeric()));
+        if self.zone.is_utc() || is_since_1970 {
             return Ok(None);
         }
         if is_clock {
@@ -258,4 +273,12 @@ impl Scope<'_> {
             _ => None,
         })
     }
+}
+
+/// A negative index in brackets lies before the list. Only in DataFusion's functions does it count from the end.
+fn subscript(index: &mut Expr) -> Result<()> {
+    if index.exists(|part| Ok(matches!(part, Expr::ScalarFunction(call) if call.name() == "subscript")))? {
+        *index = when(index.clone().lt(lit(0_i64)), lit(0_i64)).otherwise(take(index))?;
+    }
+    Ok(())
 }

@@ -6,11 +6,15 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
+use datafusion::common::tree_node::TreeNode;
+use datafusion::common::{DataFusionError, SchemaError};
+use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::{
-    Expr, Ident, Select, SelectItem, Statement, TableAliasColumnDef, TableFactor, VisitMut, VisitorMut,
+    CastKind, Expr, Ident, Select, SelectItem, Statement, TableAliasColumnDef, TableFactor, VisitMut, VisitorMut,
 };
 
-use super::syntax::{each_expression, folded, path};
+use super::literals::text;
+use super::syntax::{each_expression, folded, path, take, template};
 
 /// The text of a subquery has the names within it, so without a bound it would double with each level.
 const NAME_CHARS_MAX: usize = 63;
@@ -21,6 +25,40 @@ pub(super) fn give(statement: &mut Statement) -> bool {
     each_expression(statement, |expression| namer.columns.extend(column(expression).map(folded)));
     let _ = statement.visit(&mut namer);
     namer.is_changed
+}
+
+/// Whether planning failed because two expressions have one name.
+pub(super) fn is_clash(error: &DataFusionError) -> bool {
+    match error.find_root() {
+        DataFusionError::SchemaError(cause, _) => matches!(
+            **cause,
+            SchemaError::DuplicateUnqualifiedField { .. } | SchemaError::DuplicateQualifiedField { .. }
+        ),
+        other => matches!(other, DataFusionError::Plan(why) if why.contains("unique expression names")),
+    }
+}
+
+/// Whether two keys of a `GROUP BY` have one name, on which the optimizer would fail.
+pub(super) fn has_clashing_keys(plan: &LogicalPlan) -> bool {
+    let found = plan.exists(|step| {
+        let LogicalPlan::Aggregate(aggregate) = step else { return Ok(false) };
+        let mut names = BTreeSet::new();
+        Ok(!aggregate.group_expr.iter().all(|key| names.insert(key.schema_name().to_string())))
+    });
+    found.unwrap_or(false)
+}
+
+/// Puts the type of each cast into its name. Aggregates such as `min(x)` and `min(x::int)` are planned without their aliases.
+pub(super) fn label_casts(statement: &mut Statement) {
+    each_expression(statement, |expression| {
+        if let Expr::Cast { expr, data_type, kind, .. } = expression
+            && !matches!(**expr, Expr::Value(_))
+        {
+            let attempt = if *kind == CastKind::TryCast { "?" } else { "" };
+            let label = text(format!("{data_type}{attempt}"));
+            *expression = template("labelled($1, $2)", [take(expression), label]);
+        }
+    });
 }
 
 struct Namer {

@@ -73,10 +73,15 @@ pub(super) fn narrowing(kind: &DataType) -> Function {
 
 /// A value from which Arrow's cast gives what that of Postgres gives from `value`.
 pub(super) fn before_cast(value: Expr, from: &DataType, to: &DataType) -> Expr {
+    let places = if let DataType::Decimal128(_, scale) = to { Some(*scale) } else { to.is_integer().then_some(0) };
+    if let DataType::Decimal128(_, scale) = *from
+        && let Some(fewer) = places.filter(|places| *places < scale)
+    {
+        // In a comparison with a constant, the optimizer would drop the cast, and so the rounding.
+        return Function::identity("rounded")
+            .call([cast(value, DataType::Decimal128(DECIMAL128_MAX_PRECISION, fewer))]);
+    }
     match *from {
-        DataType::Decimal128(_, 1..) if to.is_integer() => {
-            cast(value, DataType::Decimal128(DECIMAL128_MAX_PRECISION, 0))
-        }
         // Arrow divides by a power of ten, which can miss the nearest double.
         DataType::Decimal128(..) if to.is_floating() && !value.any_column_refs() => cast(value, DataType::Utf8),
         DataType::Float32 | DataType::Float64 if to.is_integer() => {

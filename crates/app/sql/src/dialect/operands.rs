@@ -55,6 +55,7 @@ fn operand(value: Expr, kind: &DataType, other: &Expr, other_kind: &DataType) ->
     match kind {
         // Ranks and lengths of lists have no sign in DataFusion.
         DataType::UInt64 if !matches!(value, Expr::Literal(..)) => cast(value, DataType::Int64),
+        DataType::Date32 if is_instant(other_kind) => cast(value, other_kind.clone()),
         DataType::Date32 if is_span(other_kind) && !is_whole_days => cast(value, times::LOCAL),
         _ if kind.is_string() && value.any_column_refs() && (is_span(other_kind) || is_instant(other_kind)) => {
             cast(value, times::instant_type())
@@ -82,6 +83,16 @@ pub(super) fn compared(expression: &mut Expr) -> Vec<&mut Expr> {
     }
 }
 
+/// Whether it is a constant whose double stands for several integers of 64 bits.
+fn is_large_integer(value: &Expr) -> bool {
+    let size = match value.as_literal() {
+        Some(ScalarValue::Int64(Some(number))) => number.unsigned_abs(),
+        Some(ScalarValue::Float64(Some(number))) => number.abs() as u64,
+        _ => 0,
+    };
+    (1 << f64::MANTISSA_DIGITS..u64::MAX).contains(&size)
+}
+
 impl FunctionRewrite for Comparisons {
     fn name(&self) -> &str {
         "postgres_comparisons"
@@ -92,13 +103,14 @@ impl FunctionRewrite for Comparisons {
         let kinds: Vec<_> = values.iter().map(|value| value.get_type(schema).unwrap_or(DataType::Null)).collect();
         let has_double =
             values.iter().zip(&kinds).any(|(value, kind)| kind.is_floating() && !matches!(value, Expr::Literal(..)));
-        let has_decimal = kinds.iter().any(|kind| matches!(kind, DataType::Decimal128(..)));
+        let needs_digits = kinds.iter().any(|kind| matches!(kind, DataType::Decimal128(..)))
+            || (kinds.iter().any(DataType::is_integer) && values.iter().any(|value| is_large_integer(value)));
         let has_instant = kinds.iter().any(is_instant);
         let mut is_changed = false;
         for (value, kind) in values.into_iter().zip(&kinds) {
             let wanted = match (&*value, kind) {
                 (_, DataType::Decimal128(..)) if has_double => Some(DataType::Float64),
-                (Expr::Literal(ScalarValue::Float64(Some(number)), _), _) if has_decimal && !has_double => {
+                (Expr::Literal(ScalarValue::Float64(Some(number)), _), _) if needs_digits && !has_double => {
                     literals::decimal_size(&number.to_string())
                         .map(|(digits, scale)| DataType::Decimal128(digits, scale))
                 }

@@ -42,6 +42,7 @@ pub(super) fn parser(kind: DataType, zone: Zone) -> Function {
         })?;
         times::array(moments, &kind, &zone)
     })
+    .named_by_type()
 }
 
 /// Calls `convert` for each run of rows with the same pattern.

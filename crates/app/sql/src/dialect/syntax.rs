@@ -4,20 +4,21 @@ use std::mem::replace;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, CharacterLength, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
-    LimitClause, ObjectName, Query, SetExpr, SetOperator, SetQuantifier, Statement, TableAlias, TableFactor, Value,
-    VisitMut, VisitorMut, visit_expressions_mut,
+    AccessExpr, BinaryOperator, CastKind, CharacterLength, DataType, Expr, FunctionArg, FunctionArgExpr,
+    FunctionArguments, Ident, LimitClause, ObjectName, Query, SetExpr, SetOperator, SetQuantifier, Statement,
+    Subscript, TableAlias, TableFactor, Value, VisitMut, VisitorMut, visit_expressions_mut,
 };
-use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
+use datafusion::sql::sqlparser::dialect::{GenericDialect, PostgreSqlDialect};
 use datafusion::sql::sqlparser::parser::Parser;
 
-use super::Zone;
 use super::literals::{self, keep_digits, null, text_of};
+use super::{Zone, joins, precedence, tuples};
 use crate::SqlError;
 
 const OWN_SQL: &str = "the SQL of this crate is valid";
 
 pub(super) fn rewrite(statement: &mut Statement, zone: &Zone) -> Result<(), SqlError> {
+    each_expression(statement, precedence::regroup);
     statement.visit(&mut Rewriter { zone }).break_value().map_or(Ok(()), Err)
 }
 
@@ -53,10 +54,10 @@ pub(crate) fn template(sql: &str, values: impl AsRef<[Expr]>) -> Expr {
     expression
 }
 
-/// As [`template`], for a query.
+/// As [`template`], for a query. It may have `* EXCEPT` and `* REPLACE`.
 pub(crate) fn query(sql: &str, values: &[Expr]) -> Box<Query> {
     let mut query =
-        Parser::new(&PostgreSqlDialect {}).try_with_sql(sql).and_then(|mut it| it.parse_query()).expect(OWN_SQL);
+        Parser::new(&GenericDialect {}).try_with_sql(sql).and_then(|mut it| it.parse_query()).expect(OWN_SQL);
     fill(&mut query, values);
     query
 }
@@ -95,7 +96,16 @@ fn unnamed(arguments: &[FunctionArg]) -> Vec<&Expr> {
     values.collect()
 }
 
-fn take(expression: &mut Expr) -> Expr {
+/// One or more conditions with `AND` or `OR` between them, as a shallow tree.
+pub(super) fn joined(mut conditions: Vec<Expr>, operator: &str) -> Expr {
+    if conditions.len() <= 1 {
+        return conditions.pop().unwrap_or_else(null);
+    }
+    let later = conditions.split_off(conditions.len() / 2);
+    template(&format!("($1 {operator} $2)"), [joined(conditions, operator), joined(later, operator)])
+}
+
+pub(super) fn take(expression: &mut Expr) -> Expr {
     replace(expression, null())
 }
 
@@ -110,8 +120,16 @@ fn refuse(why: &str) -> ControlFlow<SqlError> {
 impl VisitorMut for Rewriter<'_> {
     type Break = SqlError;
 
+    fn pre_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<SqlError> {
+        if let Some(expanded) = tuples::expanded(expression) {
+            *expression = expanded;
+        }
+        ControlFlow::Continue(())
+    }
+
     fn post_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<SqlError> {
         constants(expression);
+        mark_subscripts(expression);
         if let Some(other) = respelled(expression) {
             *expression = other;
         }
@@ -131,7 +149,7 @@ impl VisitorMut for Rewriter<'_> {
             };
             *limit = Some(fetch.quantity.unwrap_or_else(|| template("1", [])));
         }
-        ControlFlow::Continue(())
+        joins::rewrite(&mut query.body, query.order_by.as_mut()).map_or_else(ControlFlow::Break, ControlFlow::Continue)
     }
 
     fn post_visit_table_factor(&mut self, table: &mut TableFactor) -> ControlFlow<SqlError> {
@@ -186,6 +204,21 @@ fn constants(expression: &mut Expr) {
     }
 }
 
+/// Marks the indexes in brackets that may be negative, because a plan does not tell them from arguments of functions.
+fn mark_subscripts(expression: &mut Expr) {
+    let Expr::CompoundFieldAccess { access_chain, .. } = expression else { return };
+    let indexes = access_chain.iter_mut().flat_map(|access| match access {
+        AccessExpr::Subscript(Subscript::Index { index }) => [Some(index), None],
+        AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, .. }) => {
+            [lower_bound.as_mut(), upper_bound.as_mut()]
+        }
+        AccessExpr::Dot(_) => [None, None],
+    });
+    for index in indexes.flatten().filter(|index| !matches!(index, Expr::Value(_))) {
+        *index = template("subscript($1)", [take(index)]);
+    }
+}
+
 fn respelled(expression: &mut Expr) -> Option<Expr> {
     Some(match expression {
         Expr::AtTimeZone { timestamp, time_zone } => {
@@ -196,6 +229,13 @@ fn respelled(expression: &mut Expr) -> Option<Expr> {
         Expr::Cast { expr, data_type: DataType::Varchar(Some(size)) | DataType::Char(Some(size)), .. } => {
             let CharacterLength::IntegerLength { length, .. } = size else { return None };
             template(&format!("to_varchar($1::text, {length})"), [take(expr)])
+        }
+        Expr::Cast { expr, kind, data_type: DataType::Timestamp(Some(digits @ (0 | 3)), zone), .. } => {
+            let cast = if *kind == CastKind::TryCast { "TRY_CAST" } else { "CAST" };
+            let exact = DataType::Timestamp(Some(6), *zone);
+            let micros = if *digits == 0 { 1_000_000 } else { 1_000 };
+            **expr = template(&format!("round_time({cast}($1 AS {exact}), {micros})"), [take(expr)]);
+            return None;
         }
         Expr::Substring { expr, substring_from: Some(pattern), substring_for: None, shorthand: false, .. }
             if text_of(pattern).is_some() =>

@@ -65,6 +65,25 @@ pub(super) fn translated(values: &[ArrayRef], translate: fn(&str, char) -> Strin
     strictly(&(Arc::new(rows.collect::<StringArray>()) as ArrayRef), values[0].data_type())
 }
 
+/// A replacement of `regexp_replace` as Rust's regular expressions take it.
+pub(super) fn replacement(text: &str) -> String {
+    let mut out = String::new();
+    let mut letters = text.chars().peekable();
+    while let Some(letter) = letters.next() {
+        match letter {
+            '$' => out += "$$",
+            '\\' => match letters.next_if(|next| matches!(next, '1'..='9' | '&' | '\\')) {
+                Some('&') => out += "${0}",
+                Some(group @ '1'..='9') => out.extend(['$', '{', group, '}']),
+                // An unknown group is empty. It keeps DataFusion from reading the backslash with a digit after it.
+                _ => out += r"\${-}",
+            },
+            _ => out.push(letter),
+        }
+    }
+    out
+}
+
 /// A pattern of `LIKE` with the backslash as its escape character.
 pub(super) fn like_pattern(pattern: &str, escape: char) -> String {
     let mut out = String::new();

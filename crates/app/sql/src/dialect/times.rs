@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chrono::{DateTime, FixedOffset, NaiveDate, NaiveDateTime, TimeDelta, Utc};
+use chrono::{DateTime, FixedOffset, Months, NaiveDate, NaiveDateTime, TimeDelta, Utc};
 use datafusion::arrow::array::{ArrayRef, AsArray, Int64Array, IntervalMonthDayNanoArray};
 use datafusion::arrow::compute::kernels::cast_utils::string_to_datetime;
 use datafusion::arrow::datatypes::{
@@ -155,6 +155,7 @@ pub(super) fn convert(value: Expr, kind: &DataType, zone: &Zone) -> Expr {
     let target = kind.clone();
     let zone = zone.clone();
     Function::new("cast_time", kind.clone(), move |values| array(moments(&values[0], &zone)?, &target, &zone))
+        .named_by_type()
         .call([value])
 }
 
@@ -168,7 +169,7 @@ pub(super) fn try_parse(text: Expr, kind: &DataType, zone: &Zone) -> Expr {
         let texts = as_texts(&values[0])?;
         array(texts.iter().map(|text| Moment::of_text(text?, &zone).ok().filter(fits)).collect(), &target, &zone)
     };
-    Function::new("try_cast_time", kind.clone(), parse).call([text])
+    Function::new("try_cast_time", kind.clone(), parse).named_by_type().call([text])
 }
 
 /// `AT TIME ZONE`: the wall clock of an instant, or the instant of a wall clock.
@@ -196,6 +197,45 @@ pub(super) fn at_time_zone(session: SessionZone) -> Function {
     };
     let function = Function::new("at_time_zone", LOCAL, compute).with_arguments(2).named_as_cast();
     function.returning(|kinds| kinds.first().map(reversed))
+}
+
+/// Rounds times to a multiple of their unit, where a cast to fewer digits would cut them.
+pub(super) fn rounding() -> Function {
+    let compute = |values: &[ArrayRef]| {
+        let counts = strictly(&values[0], &DataType::Int64)?;
+        let steps = strictly(&values[1], &DataType::Int64)?;
+        let round =
+            |(count, step): (i64, i64)| count.checked_add(step / 2)?.checked_div_euclid(step)?.checked_mul(step);
+        let pairs = counts.as_primitive::<Int64Type>().iter().zip(steps.as_primitive::<Int64Type>());
+        let rounded: Int64Array = pairs.map(|(count, step)| round(count.zip(step)?)).collect();
+        strictly(&(Arc::new(rounded) as ArrayRef), values[0].data_type())
+    };
+    Function::new("round_time", LOCAL, compute)
+        .with_arguments(2)
+        .named_as_cast()
+        .returning(|kinds| kinds.first().cloned())
+}
+
+/// Instants plus intervals. Arrow fails where the days lead to a time that the clocks skip or show twice.
+pub(super) fn shift(kind: DataType, zone: Zone) -> Function {
+    Function::new("shift_time", kind, move |values| {
+        let spans = intervals(&values[1])?;
+        let sum = |(moment, span)| {
+            shifted(moment, span, &zone).ok_or_else(|| exec_datafusion_err!("a time is out of range: add less to it"))
+        };
+        let pairs = moments(&values[0], &zone)?.into_iter().zip(&spans);
+        let sums = pairs.map(|(moment, span)| moment.zip(span).map(sum).transpose()).collect::<Result<_>>()?;
+        array(sums, values[0].data_type(), &zone)
+    })
+}
+
+fn shifted(mut moment: Moment, span: IntervalMonthDayNano, zone: &Zone) -> Option<Moment> {
+    if span.months != 0 || span.days != 0 {
+        let step = if span.months < 0 { NaiveDateTime::checked_sub_months } else { NaiveDateTime::checked_add_months };
+        let local = step(moment.local(zone), Months::new(span.months.unsigned_abs()))?;
+        moment = Moment::Local(local.checked_add_signed(TimeDelta::days(span.days.into()))?);
+    }
+    moment.instant(zone).checked_add_signed(TimeDelta::nanoseconds(span.nanoseconds)).map(Moment::Instant)
 }
 
 /// Intervals as they are, and differences of times as days and a rest.

@@ -1,7 +1,9 @@
 //! The types of Postgres, and values in them. Pure.
 //!
 //! `arrow-pg` writes most values. It lacks maps, lists of lists and decimals of more than 28 digits, writes a null interval as
-//! zero, and drops the minutes of an offset.
+//! zero, drops the minutes of an offset, and quotes the members of records wrongly.
+
+mod nested;
 
 use std::sync::Arc;
 
@@ -92,6 +94,10 @@ fn values(batch: &RecordBatch, nth: usize, column: &FieldInfo, zone: &Zone) -> R
     let kind = match array.data_type() {
         _ if *column.datatype() == Type::NUMERIC && !is_text => return printed(|number| binary_numeric(&number)),
         _ if [Type::NUMERIC, Type::JSON].contains(column.datatype()) => return printed(String::into_bytes),
+        DataType::Struct(_) | DataType::List(_) | DataType::LargeList(_) | DataType::FixedSizeList(..) if is_text => {
+            let texts = nested::texts(array, column, zone)?;
+            return Ok(Values::Written(texts.into_iter().map(|text| text.map(String::into_bytes)).collect()));
+        }
         DataType::Timestamp(_, Some(_)) if is_text && column.format_options().date_style.starts_with("ISO") => {
             let write = |moment: times::Moment| {
                 let text = moment.zoned(zone).format("%Y-%m-%d %H:%M:%S%.6f%::z").to_string();

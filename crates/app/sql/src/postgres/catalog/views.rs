@@ -62,6 +62,7 @@ pub(super) fn of(schema: &str, name: &str, settings: &Settings) -> Option<Box<Qu
             &without_rows(&[CONSTRAINT, unique, "match_option update_rule delete_rule"])
         }
         ("pg_catalog", "pg_attribute") => ATTRIBUTES,
+        ("pg_catalog", "pg_class") => "SELECT *, NULL::text[] AS reloptions FROM pg_catalog.pg_class",
         ("pg_catalog", "pg_settings") => {
             let (names, values) = settings.all().iter().map(|(name, value)| (text(name), text(value))).unzip();
             return Some(query(SETTINGS, &[list(names), list(values)]));
