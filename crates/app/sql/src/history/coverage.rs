@@ -9,7 +9,7 @@ use thalweg_client::{GroupStart, UnixMillis, wire};
 use thalweg_input::time;
 use thalweg_types::visible;
 
-use super::survey::{Survey, Unusable};
+use super::survey::{Survey, Unusable, written};
 use crate::SqlError;
 use crate::bounds::Bounds;
 
@@ -47,6 +47,10 @@ impl Facts<'_> {
 
     fn count(&self, of: impl Fn(&ReaderHealth) -> u64) -> u64 {
         self.counts.map_or(0, of)
+    }
+
+    fn has_partial_counts(&self) -> bool {
+        self.counts.is_none_or(|counts| counts.partial_counts)
     }
 
     fn written(&self) -> u64 {
@@ -87,6 +91,8 @@ impl Facts<'_> {
         };
         has_passed_over
             || self.counts.is_none()
+            // If more records are counted than have arrived since, the counts began before.
+            || (self.has_partial_counts() && self.written() <= self.rows_since(oldest))
             || self.oldest_archived().is_none_or(|archived| archived > oldest)
             || (self.delivery.version > 1 && self.delivery.changed_ms >= oldest.0)
             || (self.refused() > 0 && self.count(|counts| counts.last_error_ms) >= oldest.0)
@@ -151,7 +157,24 @@ impl Facts<'_> {
             lacks.push(format!("records at the end of their retention (`thalweg deliver flush {name}`)"));
         }
         let notice = |what| format!("the archive of `{name}` lacks {what}; the history may lack them too");
-        lacks.into_iter().map(notice).collect()
+        let mut notices: Vec<_> = lacks.into_iter().map(notice).collect();
+        if needs_dropped && self.has_partial_counts() {
+            notices.push(format!(
+                "the history may lack records from before {}: the counts of `{name}` do not go back beyond a seek, a restore \
+                 or an upgrade; check its error output and earlier destinations",
+                time::format(self.dropped_until)
+            ));
+        }
+        if let Some(orphan) =
+            self.survey.orphan.as_ref().filter(|it| needs_dropped || written(it) < self.stream_created)
+        {
+            notices.push(format!(
+                "objects of a deleted delivery are left out, such as `{}`: to read them, put `{name}` in the place of its \
+                 name in theirs",
+                visible(orphan.location.as_ref())
+            ));
+        }
+        notices
     }
 }
 
@@ -177,7 +200,7 @@ mod tests {
     }
 
     fn since(first: u64, version: u64) -> Survey {
-        Survey { objects: vec![Object::example(first..=2_999, version, "")], unusable: Vec::new() }
+        Survey { objects: vec![Object::example(first..=2_999, version, "")], ..Survey::default() }
     }
 
     #[test]
@@ -193,6 +216,25 @@ mod tests {
             assert!(coverage(&survey, 1_500, 0).unwrap_err().contains("_time >= '1970-01-01T00:00:01.500Z'"));
             assert!(coverage(&survey, 1_500, 1_500).unwrap().prefers_log);
         }
+    }
+
+    #[test]
+    fn the_log_is_read_while_it_has_records_from_before_the_counts() {
+        let mut survey = since(2_000, 1);
+        survey.objects.insert(0, Object::example(1_000..=1_999, 1, ""));
+        let prefers_log = |oldest| {
+            let facts = Facts {
+                delivery: &Delivery::default(),
+                counts: Some(&ReaderHealth { records_done: 1_500, partial_counts: true, ..ReaderHealth::default() }),
+                oldest_undelivered: None,
+                survey: &survey,
+                stream_created: UnixMillis(500),
+                dropped_until: UnixMillis(oldest),
+                oldest_in_log: Some(UnixMillis(oldest)),
+            };
+            facts.coverage(&Bounds::default()).unwrap().prefers_log
+        };
+        assert_eq!([1_000, 2_000].map(prefers_log), [true, false]);
     }
 
     #[test]

@@ -27,8 +27,8 @@ const YEAR_MS: u64 = 366 * 86_400_000;
 #[derive(Debug)]
 pub(super) struct Names {
     delivery: String,
-    /// Other deliveries whose names end with this one.
-    longer: Vec<String>,
+    /// The other deliveries of the cluster.
+    others: Vec<String>,
     zone: TimeZone,
     /// The [`shape`]s of what the prefix has after its last slash.
     heads: BTreeSet<String>,
@@ -65,14 +65,13 @@ impl Names {
         let heads = (0..YEAR_MS / STEP_MS).map(head).take_while(|head| !head.is_empty()).collect();
         let is_random =
             evaluate(0, 0).split('/').zip(evaluate(0, 1).split('/')).map(|(one, other)| one != other).collect();
-        all.retain(|other| other != delivery && other.ends_with(delivery));
-        Ok(Names { delivery: delivery.to_owned(), longer: all, zone, heads, is_random })
+        all.retain(|other| other != delivery);
+        Ok(Names { delivery: delivery.to_owned(), others: all, zone, heads, is_random })
     }
 
     /// `None` if the object is not one with records of this delivery.
     pub(super) fn parse(&self, object: &str) -> Option<Name> {
-        let (stem, rest) =
-            object.split_at(object.rmatch_indices('-').find(|(at, _)| is_time_and_id(&object[*at..]))?.0);
+        let (stem, rest) = split_at_time(object)?;
         let (named, version) = stem.rsplit_once('-')?;
         let prefix = named.strip_suffix(&self.delivery)?;
         let extension = rest.get(TIME.len() + ID.len()..)?;
@@ -89,14 +88,26 @@ impl Names {
         })
     }
 
+    /// Whether an object that is not of this delivery has the records of one that no longer exists.
+    pub(super) fn is_orphan(&self, object: &str) -> bool {
+        let named = split_at_time(object).and_then(|(stem, _)| stem.rsplit_once('-'));
+        !object.ends_with(ERRORS_EXTENSION)
+            && named.is_some_and(|(named, _)| !self.others.iter().any(|other| named.ends_with(other)))
+    }
+
     fn may_end_prefix(&self, head: &str, named: &str) -> bool {
         let head = shape(head);
+        let is_longer_match = |other: &String| other.len() > self.delivery.len() && named.ends_with(other);
         let fits = |wanted: &String| match wanted.rsplit_once(ANY) {
-            Some((_, end)) => head.ends_with(end) && !self.longer.iter().any(|other| named.ends_with(other)),
+            Some((_, end)) => head.ends_with(end) && !self.others.iter().any(is_longer_match),
             None => head == *wanted,
         };
         head.is_empty() || self.heads.iter().any(fits)
     }
+}
+
+fn split_at_time(object: &str) -> Option<(&str, &str)> {
+    Some(object.split_at(object.rmatch_indices('-').find(|(at, _)| is_time_and_id(&object[*at..]))?.0))
 }
 
 fn is_time_and_id(text: &str) -> bool {

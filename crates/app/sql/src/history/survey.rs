@@ -59,17 +59,26 @@ pub(super) struct Survey {
     /// The oldest first.
     pub(super) objects: Vec<Arc<Object>>,
     pub(super) unusable: Vec<Unusable>,
+    /// One of the objects that a deleted delivery of another name has left in the same folder.
+    pub(super) orphan: Option<ObjectMeta>,
 }
 
 impl Archive {
     pub(super) async fn survey(&self) -> Result<Survey, SqlError> {
-        let named = |meta: ObjectMeta| ready(Ok(self.names.parse(meta.location.as_ref()).map(|name| (meta, name))));
+        let mut orphan = None;
+        let named = |meta: ObjectMeta| {
+            let name = self.names.parse(meta.location.as_ref());
+            if name.is_none() && orphan.is_none() && self.names.is_orphan(meta.location.as_ref()) {
+                orphan = Some(meta.clone());
+            }
+            ready(Ok(name.map(|name| (meta, name))))
+        };
         let listed = self.store.list(Some(&self.folder)).try_filter_map(named).try_collect::<Vec<_>>().await;
         let listed = listed.map_err(|error| {
             SqlError::Failed(format!("cannot list the objects of delivery `{}`: {error}", self.delivery))
         })?;
         let mut examined = stream::iter(listed).map(|(meta, name)| self.examine(meta, name)).buffered(FOOTERS_AT_ONCE);
-        let mut survey = Survey::default();
+        let mut survey = Survey { orphan, ..Survey::default() };
         let mut shared = HashSet::<Fields>::new();
         let mut footer_bytes = 0;
         while let Some(found) = examined.try_next().await? {
