@@ -140,3 +140,20 @@ def test_the_second_program_typed_directly_is_the_same_command(cluster, orders):
         assert (direct.returncode, started.returncode, direct.stdout) == (code, code, started.stdout)
     version = subprocess.run([BINARY, "--version"], capture_output=True, text=True, check=True).stdout
     assert directly("--version").stdout == version.replace("thalweg", "thalweg-sql")
+
+
+@pytest.mark.parametrize(
+    ("names", "line", "notice"),
+    [
+        ("id name net tax", "id,name,tax_eur,net_eur", "its `tax_eur` as the column `net`"),
+        ("name city y", "city,name,2026", "is taken as a row"),
+        ("name type note", "name,type,hello", "is taken as a header"),
+    ],
+)
+def test_a_line_that_may_be_a_header_or_a_row_is_mentioned(cluster, names, line, notice):
+    stream = names.replace(" ", "_")
+    cluster.run("stream", "create", stream)
+    cluster.put(stream, [("k", line)])
+    columns = ", ".join(f"{name} string" for name in names.split())
+    options = ["--csv", stream, "--columns", f"{stream}={columns}"]
+    assert notice in cluster.attempt("sql", *options, f"SELECT count(*) FROM {stream}").stderr

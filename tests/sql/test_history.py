@@ -166,3 +166,33 @@ def test_refused_parts_of_a_packed_record_are_in_the_log_then_mentioned_and_afte
     archived.deliver("change", "--columns", "id int, n string")
     archived.deliver("retry")
     archived.check()
+
+
+def test_numbers_that_became_texts_in_the_archive_are_mentioned(cluster):
+    archived = Archived(cluster, "texts")
+    archived.write(1, v=9.5)
+    archived.write(1, v=10**16 + 1)
+    assert "as in v::numeric" in archived.ask("max(v)").stderr
+    assert archived.row("max(v::numeric)::bigint") == [10**16 + 1]
+
+
+def test_a_seek_does_not_hide_that_records_are_elsewhere(cluster):
+    archived = Archived(cluster, "sought")
+    archived.write(5)
+    archived.trim()
+    archived.deliver("change", "--to", "file:///sought-anew/")
+    archived.deliver("seek", "--to", "trim-horizon", "--yes")
+    archived.write(1)
+    assert "may lack records from before" in archived.ask("count(*)").stderr
+
+
+def test_objects_of_a_deleted_delivery_are_mentioned_and_can_be_adopted(cluster):
+    archived = Archived(cluster, "orphaned")
+    archived.write(5)
+    archived.trim()
+    archived.deliver("delete", "--yes")
+    cluster.run("deliver", "create", "heir", *archived.settings)
+    assert "objects of a deleted delivery" in archived.ask("count(*)").stderr
+    for path in list((cluster.delivered / "orphaned").rglob("*.parquet")):
+        path.rename(path.with_name(path.name.replace("orphaned", "heir")))
+    archived.check()

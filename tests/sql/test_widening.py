@@ -50,16 +50,16 @@ def test_a_result_that_has_begun_with_a_narrow_column_fails_and_names_the_column
 
 
 def test_a_schedule_widens_its_columns_and_counts_each_row_that_it_misses(cluster):
-    for stream in ("sales", "summed", "keyed"):
+    for stream in ("takings", "summed", "keyed"):
         cluster.run("stream", "create", stream)
-    cluster.put("sales", [("k", {"at": time.time(), "total": 10, "id": 1})])
+    cluster.put("takings", [("k", {"at": time.time(), "total": 10, "id": 1})])
     for name, condition in (("summed", "true"), ("keyed", "_key = 'k'")):
-        query = f"SELECT sum(total) AS total, max(id) AS id FROM sales WHERE {condition} HAVING count(*) > 0"
+        query = f"SELECT sum(total) AS total, max(id) AS id FROM takings WHERE {condition} HAVING count(*) > 0"
         timing = ["--every", "3s", "--by", "at", "--delay", "8s", "--from", "-20s"]
         cluster.run("sql", "schedule", "create", name, query, "--into", name, *timing)
     now = time.time()
     missed = [("other", {"at": at, "total": 1}) for at in (now - 3_600, now - 7_200, now + 3_600, None)]
-    cluster.put("sales", [("k", {"at": now, "total": 99.5, "id": LARGE}), *missed])
+    cluster.put("takings", [("k", {"at": now, "total": 99.5, "id": LARGE}), *missed])
 
     def rows(stream):
         return [json.loads(record["data"]) for record in cluster.records(stream)]
@@ -74,3 +74,17 @@ def test_a_schedule_widens_its_columns_and_counts_each_row_that_it_misses(cluste
             cluster.run("sql", "schedule", "delete", name, "--yes")
     finally:
         worker.terminate()
+
+
+def test_a_schedule_does_not_order_a_column_whose_type_is_unknown(cluster):
+    for stream in ("untyped", "largest"):
+        cluster.run("stream", "create", stream)
+    cluster.put("untyped", [("k", {"c": None, "o": {"m": None}, "name": "a", "paid": True})])
+
+    def create(query):
+        return cluster.attempt("sql", "schedule", "create", "largest", query, "--into", "largest", "--every", "1m")
+
+    for query in ("max(c) FROM untyped", "min(o.m) FROM untyped", "c AS d FROM untyped ORDER BY d"):
+        assert "::numeric" in create(f"SELECT {query}").stderr
+    assert create("SELECT max(c::numeric), count(c), max(name), max(paid) FROM untyped").returncode == 0
+    cluster.run("sql", "schedule", "delete", "largest", "--yes")

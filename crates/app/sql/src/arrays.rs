@@ -12,6 +12,7 @@ use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Fields, TimeUnit};
 use thalweg_client::UnixMillis;
 use thalweg_formats::{Column, ColumnType, Json, Picked, Picker, Scalar, Unfit};
 
+use crate::statement::Caveats;
 use crate::widening::{self, Needs};
 
 /// All times are instants, and are shown in UTC.
@@ -29,6 +30,7 @@ pub(crate) struct Remarks {
     pub(crate) reasons: Vec<Option<String>>,
     /// The columns that are too narrow, if they may widen.
     pub(crate) needs: Needs,
+    pub(crate) caveats: Caveats,
     widens: bool,
     /// The column that is being converted.
     path: Vec<String>,
@@ -36,7 +38,7 @@ pub(crate) struct Remarks {
 
 impl Remarks {
     pub(crate) fn new(reasons: Vec<Option<String>>, widens: bool) -> Remarks {
-        Remarks { reasons, needs: Needs::new(), widens, path: Vec::new() }
+        Remarks { reasons, needs: Needs::new(), caveats: Caveats::default(), widens, path: Vec::new() }
     }
 
     /// Converts a column, or a member of the present one.
@@ -151,6 +153,9 @@ pub(crate) fn array(values: &[Placed<'_>], kind: &ColumnType, remarks: &mut Rema
             let (scalars, _) = shaped(values, kind, convert, remarks);
             if is_too_narrow {
                 remarks.note_need(values);
+            }
+            if widens && *kind == ColumnType::String && values.iter().any(|(_, value)| value.number().is_some()) {
+                remarks.caveats.extend([widening::text_notice(&remarks.path.join(".").to_lowercase())]);
             }
             simple(scalars.into_iter().map(|(_, scalar)| scalar), kind)
         }

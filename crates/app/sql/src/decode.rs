@@ -18,6 +18,7 @@ use thalweg_formats::{Column, ColumnType, Picked, column_name, member};
 pub use self::csv::CsvHead;
 use crate::SqlError;
 use crate::rows::{Projection, RECORD_COLUMNS};
+use crate::statement::Caveats;
 use crate::widening::has_leaf;
 
 /// The members of a row, or why it has none.
@@ -100,7 +101,10 @@ impl TableDefinition {
                 *head = head.take().or_else(|| csv::head(separator, &columns, sample));
                 let csv = csv::Csv::new(separator, &columns, head.as_ref());
                 // A scan with bounds would not meet a header that contradicts this one.
-                sample.iter().filter(|_| head.is_some()).try_for_each(|record| csv.decode(record).map(drop))?;
+                sample
+                    .iter()
+                    .filter(|_| head.is_some())
+                    .try_for_each(|record| csv.decode(record, &mut Caveats::default()).map(drop))?;
                 (Decoder::Csv(csv), columns)
             }
             RecordFormat::Avro { schema } => {
@@ -140,6 +144,7 @@ impl Decoder {
         projection: &Projection,
         values: &mut Picked,
         reasons: &mut Vec<Option<String>>,
+        caveats: &mut Caveats,
     ) -> Result<(), SqlError> {
         let Projection { columns, picker, .. } = projection;
         let rows = match self {
@@ -150,7 +155,7 @@ impl Decoder {
                 }
                 Err(unfit) => vec![Err(unfit.to_string())],
             },
-            Decoder::Csv(csv) => csv.decode(record)?,
+            Decoder::Csv(csv) => csv.decode(record, caveats)?,
             Decoder::Avro(avro) => vec![avro.decode(record)],
             Decoder::Protobuf(protobuf) => vec![protobuf.decode(record)],
         };

@@ -15,6 +15,7 @@ use thalweg_formats::{Column, ColumnType, Picked, Picker, data_text};
 use crate::SqlError;
 use crate::arrays::{self, Remarks, UTC};
 use crate::decode::Decoder;
+use crate::statement::Caveats;
 
 pub(crate) const TIME: &str = "_time";
 pub(crate) const KEY: &str = "_key";
@@ -76,6 +77,7 @@ pub(crate) struct Rows {
     /// One for each converted column, row after row.
     values: Picked,
     reasons: Vec<Option<String>>,
+    caveats: Caveats,
     bytes: usize,
     rows_max: usize,
 }
@@ -83,12 +85,26 @@ pub(crate) struct Rows {
 impl Rows {
     pub(crate) fn new(projection: Arc<Projection>, limit: Option<usize>) -> Rows {
         let rows_max = limit.unwrap_or(usize::MAX).clamp(1, BATCH_ROWS);
-        Rows { projection, records: Vec::new(), values: Picked::default(), reasons: Vec::new(), bytes: 0, rows_max }
+        Rows {
+            projection,
+            records: Vec::new(),
+            values: Picked::default(),
+            reasons: Vec::new(),
+            caveats: Caveats::default(),
+            bytes: 0,
+            rows_max,
+        }
     }
 
     pub(crate) fn add(&mut self, record: UserRecord) -> Result<(), SqlError> {
         match &self.projection.decoder {
-            Some(decoder) => decoder.decode(&record.data, &self.projection, &mut self.values, &mut self.reasons)?,
+            Some(decoder) => decoder.decode(
+                &record.data,
+                &self.projection,
+                &mut self.values,
+                &mut self.reasons,
+                &mut self.caveats,
+            )?,
             None => self.reasons.push(None),
         }
         let rows = self.reasons.len() - self.records.len();
@@ -116,6 +132,7 @@ impl Rows {
     pub(crate) fn take(&mut self, widens: bool) -> Converted {
         let Projection { schema, columns, .. } = &*self.projection;
         let mut remarks = Remarks::new(std::mem::take(&mut self.reasons), widens);
+        remarks.caveats = std::mem::take(&mut self.caveats);
         let convert = |(place, column): (usize, &Column)| {
             let values: Vec<_> =
                 (0..self.records.len()).map(|row| (row, self.values.get(row * columns.len() + place))).collect();

@@ -18,6 +18,7 @@ mod progress;
 mod results;
 mod store;
 mod timing;
+pub(crate) mod untyped;
 mod window;
 mod worker;
 

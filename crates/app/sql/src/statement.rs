@@ -9,6 +9,26 @@ use thalweg_types::visible;
 
 use crate::schedule::Missed;
 
+const CAVEATS_MAX: usize = 32;
+
+/// Notices, each once. Records can cause any number of them, so only the first ones are kept.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Caveats(BTreeSet<String>);
+
+impl Caveats {
+    pub(crate) fn extend(&mut self, notices: impl IntoIterator<Item = String>) {
+        for notice in notices {
+            if self.0.len() < CAVEATS_MAX {
+                self.0.insert(notice);
+            }
+        }
+    }
+
+    pub(crate) fn into_notices(self) -> impl Iterator<Item = String> {
+        self.0.into_iter()
+    }
+}
+
 /// What a statement has read so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Figures {
@@ -23,7 +43,7 @@ pub struct Figures {
     /// The reason of one of them.
     pub unfit_reason: Option<String>,
     /// What else may make the result differ from what its user expects.
-    pub(crate) caveats: BTreeSet<String>,
+    pub(crate) caveats: Caveats,
     /// For each stream that a window by event time has read to its end.
     pub(crate) missed: BTreeMap<StreamName, Missed>,
 }
@@ -38,7 +58,7 @@ impl Figures {
                 visible(reason)
             )
         });
-        unfit.chain(self.caveats.iter().cloned()).collect()
+        unfit.chain(self.caveats.0.iter().cloned()).collect()
     }
 }
 

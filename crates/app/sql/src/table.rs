@@ -1,5 +1,6 @@
 //! A stream as a table of DataFusion: plans which records a scan reads, and divides them among its partitions.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -27,10 +28,10 @@ use crate::history::{Archive, ArchivePlan, Reading, Slice};
 use crate::log::{LOOKUPS_MAX, Log, Span, data_bytes, unpacked};
 use crate::rows::{self, Converted, Projection, Rows};
 use crate::sample::{self, Sample};
-use crate::schedule::Missed;
+use crate::schedule::{Missed, untyped};
 use crate::session::Context;
 use crate::statement::Statement;
-use crate::widening::{Needs, has_leaf, is_number};
+use crate::widening::{Needs, has_leaf, is_number, text_notice};
 use crate::{SqlError, TableDefinition};
 
 /// A scan that ends after so many rows reads little, however large the stream is.
@@ -48,6 +49,8 @@ pub(crate) struct StreamTable {
     is_placed_by_key: bool,
     /// The paths of the columns that have widened to texts.
     texts: Vec<String>,
+    /// For a new schedule, the columns whose type no record shows.
+    pub(crate) untyped: BTreeSet<String>,
     /// Where the older records are, if this is the history of the stream.
     archive: Option<Arc<Archive>>,
 }
@@ -86,9 +89,23 @@ impl StreamTable {
         }
         let mut columns = definition.visible_columns();
         let texts = context.learned.widen(log.stream.id, &mut columns);
+        let is_inferred_for_good =
+            context.window.is_some() && given.columns.is_none() && matches!(decoder, Decoder::Json);
+        let untyped = if is_inferred_for_good { untyped::names(&columns, &sample.records) } else { BTreeSet::new() };
         let (schema, is_placed_by_key) = (rows::schema(&columns), sample.is_placed_by_key);
         let (decoder, archive) = (Arc::new(decoder), archive.map(Arc::new));
-        Ok(StreamTable { context, log, definition, columns, schema, decoder, is_placed_by_key, texts, archive })
+        Ok(StreamTable {
+            context,
+            log,
+            definition,
+            columns,
+            schema,
+            decoder,
+            is_placed_by_key,
+            texts,
+            untyped,
+            archive,
+        })
     }
 
     fn widens(&self) -> bool {
@@ -264,14 +281,8 @@ impl Scan {
     fn announce(&self) {
         let has_numbers = self.projection.columns.iter().any(|column| has_leaf(&column.kind, is_number));
         self.statement.may_widen.fetch_or(has_numbers && self.table.widens(), Ordering::Relaxed);
-        let text = |path: &String| {
-            format!(
-                "column `{}` is a text, because no type holds all its numbers; cast it to compare them",
-                visible(path)
-            )
-        };
         let mut figures = self.statement.figures.lock();
-        figures.caveats.extend(self.table.texts.iter().map(text));
+        figures.caveats.extend(self.table.texts.iter().map(|path| text_notice(path)));
         figures.caveats.extend(self.archive.iter().flat_map(|archive| archive.notices.clone()));
     }
 
@@ -290,6 +301,7 @@ impl Scan {
             return Err(self.table.widen(remarks.needs));
         }
         self.statement.note_unfit(&remarks.reasons);
+        self.statement.figures.lock().caveats.extend(remarks.caveats.into_notices());
         Ok(batch)
     }
 }

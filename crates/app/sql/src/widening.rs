@@ -17,6 +17,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use thalweg_client::StreamId;
 use thalweg_formats::{Column, ColumnType, Json, Numbers};
+use thalweg_types::visible;
 
 use crate::SqlError;
 use crate::statement::Statement;
@@ -56,6 +57,11 @@ impl Learned {
         }
         texts
     }
+}
+
+/// The notice for an inferred column of texts that has numbers.
+pub(crate) fn text_notice(path: &str) -> String {
+    format!("column `{0}` is a text, so its numbers are ordered as texts: cast it, as in {0}::numeric", visible(path))
 }
 
 pub(crate) fn add(needs: &mut Needs, path: Vec<String>, numbers: Numbers) {

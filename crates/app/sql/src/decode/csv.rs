@@ -5,17 +5,16 @@
 //! after it. So a stream can have only one such order.
 
 mod header;
-
-use std::cell::RefCell;
+mod lines;
 
 use bytes::Bytes;
-use csv_core::{ReadFieldResult, Reader, ReaderBuilder};
 use serde::{Deserialize, Serialize};
 use thalweg_formats::{Column, ColumnType, Numbers};
 use thalweg_types::visible;
 
 use super::Row;
 use crate::SqlError;
+use crate::statement::Caveats;
 use crate::widening::is_number;
 use header::{Names, Order};
 
@@ -24,11 +23,6 @@ const INFERRED_COLUMNS_MAX: usize = 500;
 const TITLES_MAX: usize = 8;
 /// Of those that are equally frequent the later one counts, because numbers may have commas.
 const SEPARATORS: [u8; 3] = [b',', b';', b'\t'];
-
-thread_local! {
-    /// The reader that was used last, with its separator. Making one takes longer than reading a hundred lines.
-    static READER: RefCell<Option<(u8, Reader)>> = const { RefCell::new(None) };
-}
 
 /// The beginning of a file whose lines are records of their own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,13 +48,10 @@ impl Csv {
     }
 
     /// Fails if the record shows that the lines of other records would be misread.
-    pub(super) fn decode(&self, record: &[u8]) -> Result<Vec<Row>, SqlError> {
-        let lines = match lines(self.separator, record) {
-            Ok(lines) => lines,
-            Err(reason) => return Ok(vec![Err(reason)]),
-        };
-        let orders: Vec<_> = lines.iter().map(|line| self.names.order(line)).collect();
-        if let Some((Some(order), line)) = orders.last().zip(lines.last())
+    pub(super) fn decode(&self, record: &[u8], caveats: &mut Caveats) -> Result<Vec<Row>, SqlError> {
+        let lines = lines::read(self.separator, record);
+        let orders: Vec<_> = lines.iter().map(|line| self.names.order(line.as_ref().ok()?)).collect();
+        if let Some((Some(order), Ok(line))) = orders.last().zip(lines.last())
             && *order != self.order
         {
             return Err(SqlError::Invalid(format!(
@@ -73,12 +64,21 @@ impl Csv {
         let mut order = &self.order;
         let mut rows = Vec::with_capacity(lines.len());
         for (nth, line) in lines.into_iter().enumerate() {
+            let line = match line {
+                Ok(line) => line,
+                Err(reason) => {
+                    rows.push(Err(reason.to_owned()));
+                    continue;
+                }
+            };
             if let Some(given) = &orders[nth] {
+                caveats.extend(self.names.guess(given, &line));
                 order = given;
                 rows.extend(self.names.doubt(order).map(Err));
             } else if nth < titles || self.titles.contains(&line) {
                 rows.push(Err("a line before the header is a title, and no data".to_owned()));
             } else {
+                caveats.extend((nth <= TITLES_MAX).then(|| self.names.resemblance(&line)).flatten());
                 rows.push(self.names.row(order, line));
             }
         }
@@ -90,7 +90,7 @@ impl Csv {
 /// number. After an ordinary line, such lines are rather the end of another file.
 pub(super) fn head(separator: u8, columns: &[Column], sample: &[Bytes]) -> Option<CsvHead> {
     let names = Names::of(columns);
-    let last_lines = || sample.iter().filter_map(|record| lines(separator, record).ok()?.pop());
+    let last_lines = || sample.iter().filter_map(|record| lines::read(separator, record).pop()?.ok());
     let (before, header) = last_lines().enumerate().find(|(_, line)| names.order(line).is_some())?;
     let has_numbers = columns.iter().any(|column| is_number(&column.kind));
     let is_title = |line: &Vec<String>| {
@@ -101,30 +101,31 @@ pub(super) fn head(separator: u8, columns: &[Column], sample: &[Bytes]) -> Optio
     Some(CsvHead { titles: last_lines().take(if are_titles { before } else { 0 }).collect(), header })
 }
 
-/// The separator of a header, or else the most frequent one.
+/// The separator of a header, or else the most frequent one outside of quotes.
 pub(super) fn separator(columns: &[Column], sample: &[Bytes]) -> u8 {
     let names = Names::of(columns);
     let has_header = |separator: &u8| {
-        let lines = sample.iter().flat_map(|record| lines(*separator, record).unwrap_or_default());
+        let lines = sample.iter().flat_map(|record| lines::read(*separator, record)).flatten();
         lines.take(TITLES_MAX + 1).any(|line| line.len() > 1 && names.order(&line).is_some())
     };
     if let Some(separator) = SEPARATORS.into_iter().find(has_header) {
         return separator;
     }
-    let count = |separator: &u8| sample.iter().flatten().filter(|byte| *byte == separator).count();
+    let unquoted = || sample.iter().flat_map(|record| record.split(|byte| *byte == b'"').step_by(2));
+    let count = |separator: &u8| unquoted().flatten().filter(|byte| *byte == separator).count();
     SEPARATORS.into_iter().filter(|separator| count(separator) > 0).max_by_key(count).unwrap_or(b',')
 }
 
 /// Columns `c1`, `c2` and so on, as many as most lines have. One is a number if all its values are.
 pub(super) fn infer(separator: u8, sample: &[Bytes]) -> Vec<Column> {
-    let mut lines: Vec<_> = sample.iter().flat_map(|record| lines(separator, record).unwrap_or_default()).collect();
+    let mut lines: Vec<_> = sample.iter().flat_map(|record| lines::read(separator, record)).flatten().collect();
     lines.sort_by_key(Vec::len);
     let usual = lines.chunk_by(|one, other| one.len() == other.len()).max_by_key(|same| same.len()).unwrap_or_default();
     let column = |place: usize| {
         let values = usual.iter().map(|line| line[place].as_str()).filter(|value| !value.is_empty());
-        // A zero in front belongs to a code, such as that of a town.
-        let is_code = |value: &str| value.starts_with('0') && value.as_bytes().get(1).is_some_and(u8::is_ascii_digit);
-        let numbers: Option<Vec<_>> = values.map(|value| Numbers::of(value).filter(|_| !is_code(value))).collect();
+        let has_signs = values.clone().any(|value| value.starts_with('-'));
+        let numbers: Option<Vec<_>> =
+            values.map(|value| Numbers::of(value).filter(|_| !is_code(value, has_signs))).collect();
         let kind =
             numbers.into_iter().flatten().reduce(Numbers::and).map_or(ColumnType::String, Numbers::narrowest_type);
         Column { name: format!("c{}", place + 1), kind }
@@ -132,28 +133,10 @@ pub(super) fn infer(separator: u8, sample: &[Bytes]) -> Vec<Column> {
     (0..usual.first().map_or(0, Vec::len).min(INFERRED_COLUMNS_MAX)).map(column).collect()
 }
 
-fn lines(separator: u8, record: &[u8]) -> Result<Vec<Vec<String>>, String> {
-    // Each separator and line break of UTF-16 has a zero.
-    let decoded = record.contains(&0).then(|| thalweg_input::text::decode(record).ok()).flatten();
-    let record = decoded.as_ref().map_or(record, String::as_bytes);
-    READER.with_borrow_mut(|kept| {
-        kept.take_if(|(known, _)| *known != separator);
-        let (_, reader) = kept.get_or_insert_with(|| (separator, ReaderBuilder::new().delimiter(separator).build()));
-        reader.reset();
-        let (mut rest, mut value, mut filled) = (record, vec![0; record.len() + 1], 0);
-        let (mut lines, mut line) = (Vec::new(), Vec::new());
-        loop {
-            let (result, read, written) = reader.read_field(rest, &mut value[filled..]);
-            (rest, filled) = (&rest[read..], filled + written);
-            match result {
-                ReadFieldResult::InputEmpty => {}
-                ReadFieldResult::End | ReadFieldResult::OutputFull => return Ok(lines),
-                ReadFieldResult::Field { record_end } => {
-                    let text = std::str::from_utf8(&value[..std::mem::take(&mut filled)]);
-                    line.push(text.map_err(|_| "the record is not text in UTF-8")?.to_owned());
-                    lines.extend(record_end.then(|| std::mem::take(&mut line)));
-                }
-            }
-        }
-    })
+/// Whether a number is rather a code, such as `01067`, `12E3` or `+4917012345`. Beside negative numbers, a plus is a sign.
+fn is_code(number: &str, has_signs: bool) -> bool {
+    let is_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
+    matches!(number.as_bytes(), [b'0', b'0'..=b'9', ..])
+        || number.split_once(['e', 'E']).is_some_and(|(before, after)| is_digits(before) && is_digits(after))
+        || (!has_signs && number.strip_prefix('+').is_some_and(is_digits))
 }

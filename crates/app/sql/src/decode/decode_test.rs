@@ -102,6 +102,24 @@ fn each_record_may_have_its_own_header_but_single_lines_only_one() {
 }
 
 #[test]
+fn a_wrong_quote_costs_only_its_line() {
+    for wrong in ["\"Big", "\"Big\" Joe", "\"", "\"Big\"\""] {
+        for (next, name) in [("b", "b"), ("\"b\r\n\"\"c\"", "b\r\n\"c"), ("5\" nail", "5\" nail")] {
+            let rows =
+                table(CSV, Some("id int, name string"), &[format!("id,name\r\n1,{wrong}\r\n2,{next}").as_bytes()]);
+            assert!(rows[0]["_error"].as_str().unwrap().contains("quote"));
+            assert_eq!(rows[1..], [json!({"id": 2, "name": name})]);
+        }
+    }
+}
+
+#[test]
+fn quoted_separators_and_codes_stay_and_separators_alone_are_no_row() {
+    let rows = table(CSV, None, &[b"1.5e3,\"a;b;c;d;e;f;g;h\",+4917012345,12E3\n,,,\n"]);
+    assert_eq!(rows, [json!({"c1": 1500.0, "c2": "a;b;c;d;e;f;g;h", "c3": "+4917012345", "c4": "12E3"})]);
+}
+
+#[test]
 fn lines_keep_the_digits_of_their_numbers() {
     let rows = table(CSV, None, &[b"1234567890123456789,94.95886283158103", b"18446744073709551615,1"]);
     assert_eq!(rows[0], json!({"c1": 1_234_567_890_123_456_789_u64, "c2": 94.95886283158103}));

@@ -109,8 +109,10 @@ pub(super) async fn tables(
         }
         tables.insert(name, definition);
     }
-    if tables.is_empty() {
-        planned?;
+    if tables.is_empty() || planned.is_ok() {
+        let names = session.streams.opened().into_iter().flat_map(|table| table.untyped.clone());
+        let by = schedule.timing.by.as_ref().map(|by| by.to_lowercase());
+        super::untyped::check(planned?, names.filter(|name| Some(name) != by.as_ref()).collect())?;
     }
     let logs: Vec<_> = session.streams.opened().iter().map(|table| table.log.clone()).collect();
     check_streams(&schedule.timing, &logs).await?;

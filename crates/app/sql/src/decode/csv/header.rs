@@ -4,6 +4,9 @@ use serde_json::Value;
 use thalweg_formats::{Column, Number};
 use thalweg_types::visible;
 
+/// So much of a line is in a notice.
+const EXCERPT_CHARS_MAX: usize = 200;
+
 /// The names of the columns of a table.
 #[derive(Debug)]
 pub(super) struct Names {
@@ -30,6 +33,10 @@ fn width(line: &[String]) -> usize {
     line.iter().rposition(|value| !value.is_empty()).map_or(0, |last| last + 1)
 }
 
+fn excerpt(text: &str) -> String {
+    visible(&text.chars().take(EXCERPT_CHARS_MAX).collect::<String>()).to_string()
+}
+
 impl Names {
     pub(super) fn of(columns: &[Column]) -> Names {
         let given: Vec<_> = columns.iter().map(|column| column.name.clone()).collect();
@@ -53,12 +60,43 @@ impl Names {
         };
         let order = Order { places: self.given.iter().zip(&self.plain).map(place).collect(), width: width(line) };
         let count = self.given.len();
-        if order.places.iter().flatten().count() < count.div_ceil(2).max(2).min(count.max(1)) {
+        if order.places.iter().flatten().count() < self.names_min() {
             return None;
         }
         // If the known names are at their places, the others are other words for the remaining columns.
         let is_in_place = order.places.iter().enumerate().all(|(nth, place)| place.is_none_or(|place| place == nth));
         Some(if is_in_place && order.width == count { self.given_order() } else { order })
+    }
+
+    fn names_min(&self) -> usize {
+        self.given.len().div_ceil(2).max(2).min(self.given.len().max(1))
+    }
+
+    /// The notice for a header in which another word is taken for a column.
+    pub(super) fn guess(&self, order: &Order, header: &[String]) -> Option<String> {
+        let mut words = order.places.iter().enumerate().filter_map(|(nth, place)| Some((nth, &header[(*place)?])));
+        let (nth, word) = words.find(|(nth, word)| !letters(word).eq(self.plain[*nth].chars()))?;
+        Some(format!(
+            "the line `{}` is taken as a header, and its `{}` as the column `{}`: if that is wrong, give other --columns",
+            excerpt(&header.join(",")),
+            excerpt(word),
+            visible(&self.given[nth])
+        ))
+    }
+
+    /// The notice for a row that would be a header without its numbers.
+    pub(super) fn resemblance(&self, row: &[String]) -> Option<String> {
+        let is_name = |value: &&String| {
+            let Some(first) = letters(value).next() else { return false };
+            self.plain.iter().any(|name| name.starts_with(first) && letters(value).eq(name.chars()))
+        };
+        let others_max = row.len().checked_sub(self.names_min())?;
+        row.iter().filter(|value| !is_name(value)).nth(others_max).is_none().then(|| {
+            format!(
+                "the line `{}` is taken as a row: if it is a header, give all its names in --columns",
+                excerpt(&row.join(","))
+            )
+        })
     }
 
     /// Says which column a header lacks, if it has another name that may stand for it.
