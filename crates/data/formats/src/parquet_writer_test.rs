@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use thalweg_types::{ShardId, UnixMillis};
 
 use super::*;
-use crate::schema::{ColumnType, Inference, KeptColumns, infer};
+use crate::schema::{ColumnType, Inference, KeptColumns};
 
 fn schema(columns: &str, record_columns: &[RecordColumn]) -> Schema {
     let ColumnType::Struct(columns) = format!("struct<{columns}>").parse().unwrap() else { unreachable!() };
@@ -144,6 +144,14 @@ fn a_member_that_no_kept_column_holds_is_in_the_rest() {
     assert_eq!(rows(file(&schema, ParquetCompression::None, &records).0), expected);
 }
 
+#[test]
+fn a_second_spelling_of_a_numbered_name_is_in_the_rest() {
+    let records = [r#"{"A__2": null, "a__2": false}"#, r#"{"A__2": []}"#];
+    let schema = Inference::of(records.map(str::as_bytes)).widen(&KeptColumns::default(), &[]).schema(&[]);
+    let expected = ["{a__2: false, _rest: null}", r#"{a__2: null, _rest: "{"A__2":[]}"}"#];
+    assert_eq!(rows(file(&schema, ParquetCompression::None, &records).0), expected);
+}
+
 proptest! {
     /// So an object that is written again, when the columns are wider, has the same records.
     #[test]
@@ -163,7 +171,7 @@ proptest! {
     #[test]
     fn records_fit_the_schema_that_was_inferred_from_them(objects in prop::collection::vec(objects(), 1..8)) {
         let records: Vec<String> = objects.iter().map(Value::to_string).collect();
-        let schema = Schema::new(infer(records.iter().map(String::as_bytes)), &[]).unwrap();
+        let schema = Inference::of(records.iter().map(String::as_bytes)).widen(&KeptColumns::default(), &[]).schema(&[]);
         let (first, failures) = file(&schema, ParquetCompression::Snappy, &records);
         prop_assert_eq!(failures, []);
         prop_assert_eq!(rows(first.clone()).len(), records.len());
