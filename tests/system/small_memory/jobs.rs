@@ -9,6 +9,7 @@ use axum::http::{HeaderMap, Uri};
 use base64_simd::STANDARD as BASE64;
 use serde_json::{Value, json};
 use thalweg_client::deliveries::{DeliverySettings, Place};
+use thalweg_client::tables::Operation;
 use thalweg_client::triggers::TriggerSettings;
 use thalweg_client::{Client, GroupStart};
 use thalweg_test_cluster::eventually;
@@ -146,7 +147,14 @@ async fn a_large_table_is_loaded_and_shrinks_the_other_shares() {
     let Some(mut node) = SmallNode::start("lease tables with the least memory").await else { return };
     let tables = node.cluster.client().with_request_timeout(PATIENCE).tables();
     let saved = json!({ "Items": (0..16_000).map(lease).collect::<Value>() });
-    assert_eq!(tables.load("billing", &saved, false).await.unwrap()["ItemCount"], 16_000);
+    // On a busy machine, a debug build needs longer than one call may take. The load is then perhaps applied.
+    let is_loaded = async || {
+        if tables.names().await.ok()?.is_empty() {
+            tables.load("billing", &saved, false).await.inspect_err(|error| println!("{error}")).ok()?;
+        }
+        tables.call_json(Operation::DescribeTable, &json!({ "TableName": "billing" })).await.ok()
+    };
+    assert_eq!(eventually("the table is loaded", PATIENCE, is_loaded).await.unwrap()["Table"]["ItemCount"], 16_000);
     let share = r#"thalweg_memory_share_limit_bytes{share="deliveries"}"#;
     let has_shrunk = async || (node.metric(share).await < 20 * MIB).then_some(());
     eventually("the table takes memory from the deliveries", PATIENCE, has_shrunk).await.unwrap();
