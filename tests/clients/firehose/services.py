@@ -42,7 +42,7 @@ class Service(ThreadingHTTPServer):
 
     def fails_with(self, text):
         def says_so():
-            described = json.loads(thalweg("deliver", "describe", self.name, "-o", "json"))
+            described = json.loads(thalweg("deliver", "describe", self.name, "-o", "json").splitlines()[0])
             return "failing" in json.dumps(described["health"]) and text in json.dumps(described["nodes"])
 
         eventually(f"{self.name} fails with {text}", says_so)

@@ -26,7 +26,7 @@ FULL = {
 }
 for step, declared in enumerate((PLAIN, FULL, PLAIN), 1):
     work.apply(step)
-    trigger = json.loads(thalweg("trigger", "describe", uuid("mail"), "-o", "json"))
+    trigger = json.loads(thalweg("trigger", "describe", uuid("mail"), "-o", "json").splitlines()[0])
     assert {name: trigger[name] for name in declared} == declared, trigger
 
 for before, after in work.import_again(
