@@ -104,7 +104,10 @@ impl<'t> Number<'t> {
     pub(crate) fn is_spelling_of(&self, double: f64) -> bool {
         let is_same = |text: String| Number::parse(&text).is_some_and(|other| self.compare_digits(&other).is_eq());
         let decimals = self.digit_count().clamp(1, DIGITS_MAX as usize) - 1;
-        serde_json::to_string(&double).is_ok_and(is_same) || is_same(format!("{double:.decimals$e}"))
+        // Between two shortest spellings, the first takes the even one and the last the higher one.
+        serde_json::to_string(&double).is_ok_and(is_same)
+            || is_same(format!("{double:.decimals$e}"))
+            || is_same(format!("{double:e}"))
     }
 
     fn nearest_double(&self) -> f64 {
@@ -155,6 +158,11 @@ mod tests {
         for (one, same) in [("-0.0", "0e9"), ("1200", "+01.20E3"), ("0.1", "0.10000000000000001")] {
             assert!(number(one).compare(&number(same)).is_eq(), "{one}");
         }
+    }
+
+    #[test]
+    fn a_double_between_two_shortest_spellings_has_both() {
+        assert!(number("763254757187025.2").is_double() && number("763254757187025.3").is_double());
     }
 
     proptest! {
