@@ -40,6 +40,12 @@ pub(super) struct Operator {
     doubtful: BTreeSet<u64>,
 }
 
+impl Operator {
+    pub(super) fn is_idle(&self) -> bool {
+        self.todo.is_empty()
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 enum Step {
     /// The machine is switched off.
