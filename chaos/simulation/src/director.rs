@@ -232,7 +232,7 @@ impl Director {
             Phase::Forming => None,
             Phase::Load => {
                 let from = *self.load_from.get_or_insert(now);
-                // An operator who is still at work would switch nodes off during the last reads.
+                // The director waits for the remaining operator steps, which would stop nodes during the last reads.
                 if now >= from + self.world.plan.load_ms && self.operator.is_idle() {
                     self.make_peace();
                 }
