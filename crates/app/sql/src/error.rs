@@ -8,6 +8,7 @@ use futures::FutureExt;
 use thalweg_client::tables::TableError;
 use thalweg_client::{CallError, ConsumeError};
 use thalweg_input::size;
+use thalweg_schedules::ScheduleError;
 
 /// Why a query has no result.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -75,11 +76,16 @@ impl SqlError {
     }
 }
 
-impl From<TableError> for SqlError {
-    fn from(error: TableError) -> SqlError {
+impl From<ScheduleError> for SqlError {
+    fn from(error: ScheduleError) -> SqlError {
         match error {
-            TableError::Failed(error) => SqlError::Call(error),
-            TableError::Refused(refusal) => SqlError::Failed(format!("the table of schedules refuses: {refusal}")),
+            ScheduleError::NotFound(_) => SqlError::NotFound(error.to_string()),
+            ScheduleError::Exists(_) => SqlError::Exists(error.to_string()),
+            ScheduleError::Busy(_) | ScheduleError::Unreadable { .. } => SqlError::failed(error),
+            ScheduleError::Table(TableError::Failed(error)) => SqlError::Call(error),
+            ScheduleError::Table(TableError::Refused(refusal)) => {
+                SqlError::Failed(format!("the table of schedules refuses: {refusal}"))
+            }
         }
     }
 }

@@ -3,7 +3,6 @@
 //! Holds: an end is confirmed by a majority, and reading waits for a replica that has not reached it. So a range has the same
 //! records whenever it is read, until retention drops them.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use async_stream::try_stream;
@@ -14,6 +13,7 @@ use thalweg_client::{
     Client, ConsumedRecord, HashRange, ListShards, Position, ReadPage, ShardDescription, ShardId, StreamDescription,
     StreamName, UnixMillis, UserRecord,
 };
+use thalweg_schedules::Cut;
 
 use crate::SqlError;
 
@@ -22,9 +22,6 @@ pub(crate) const LOOKUPS_MAX: usize = 32;
 /// Bytes of a page that is read to learn something about a shard.
 pub(crate) const PROBE_BYTES: u32 = 32 * 1024;
 const PAGE_BYTES: u32 = 1024 * 1024;
-
-/// A log index in each shard of a stream.
-pub(crate) type Cut = BTreeMap<u32, u64>;
 
 /// One incarnation of a stream.
 #[derive(Clone, Debug)]

@@ -10,9 +10,9 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use thalweg_client::{Client, UnixMillis};
 use thalweg_input::duration;
+use thalweg_schedules::{Counts, Cuts};
 use tokio::net::UnixStream;
 
-use super::progress::{Counts, Cuts};
 use super::{Schedule, window};
 use crate::process::{Process, Processes, Role, receive, send};
 use crate::{Engine, Options, SqlError};

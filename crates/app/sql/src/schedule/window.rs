@@ -16,10 +16,10 @@ use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder, ident, lit};
 use thalweg_client::{Client, ShardId, StreamId, StreamName, UnixMillis};
 use thalweg_formats::ColumnType;
 use thalweg_input::time;
+use thalweg_schedules::{Counts, Cuts};
 use thalweg_types::visible;
 
 use super::computing::WindowRequest;
-use super::progress::{Counts, Cuts};
 use super::results::{Results, WINDOW_COLUMNS};
 use super::{Missed, Schedule, Timing};
 use crate::arrays::{UTC, millis};
@@ -130,7 +130,7 @@ pub(super) async fn check_streams(timing: &Timing, logs: &[Log]) -> Result<(), S
         shards += log.shards().await?.len();
         if !timing.fits(log.retention_ms()) {
             return Err(SqlError::Invalid(format!(
-                "records of `{}` would expire before their window is computed: raise `thalweg stream retention`",
+                "records of `{}` would expire before their window is computed: raise `thalweg stream change --retention`",
                 log.stream.name
             )));
         }

@@ -11,11 +11,11 @@ use futures::future::try_join_all;
 use futures::stream::{FuturesUnordered, StreamExt};
 use thalweg_client::{Client, Reason, UnixMillis};
 use thalweg_input::time;
+use thalweg_schedules::{Begun, Counts, Cuts, LEASE_MS};
 use thalweg_types::Clock;
 
 use super::computing::{WindowProcesses, WindowRequest};
-use super::progress::{Begun, Counts, Cuts, LEASE_MS};
-use super::{Missed, Progress, Schedules, Stored, results, window};
+use super::{Missed, Progress, ScheduleError, Schedules, Stored, results, window};
 use crate::SqlError;
 use crate::log::Log;
 
@@ -43,7 +43,7 @@ impl Worker {
     pub async fn run(&self, stop: impl Future<Output = ()>) -> Result<(), SqlError> {
         let schedules = Schedules::of(&self.client);
         let is_refused = |reason| matches!(reason, Reason::Unauthenticated | Reason::PermissionDenied);
-        if let Err(SqlError::Call(error)) = schedules.list().await
+        if let Err(SqlError::Call(error)) = schedules.list().await.map_err(SqlError::from)
             && error.reason().is_some_and(is_refused)
         {
             return Err(error.into());
@@ -98,7 +98,7 @@ impl Worker {
         name
     }
 
-    async fn own_window(&self, schedules: &Schedules, read: Stored) -> Result<(), SqlError> {
+    async fn own_window(&self, schedules: &Schedules, read: Stored) -> Result<(), ScheduleError> {
         let earlier = read.progress.begun.as_ref().map(|begun| begun.at);
         let (progress, problem) = match self.begin(&read).await {
             Ok(progress) => (progress, None),

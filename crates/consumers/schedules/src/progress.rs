@@ -1,21 +1,20 @@
 //! How far a schedule is, and the steps from one window to the next. Pure.
-//!
-//! Nodes read the stored form too, for the health of the schedule.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use thalweg_client::UnixMillis;
 
-use super::{Missed, Timing};
-use crate::log::Cut;
+use crate::{Missed, Timing};
 
 /// How long a window stays with a worker that is silent. Clocks only decide who works, and never what is written.
-pub(super) const LEASE_MS: u64 = 15_000;
+pub const LEASE_MS: u64 = 15_000;
 const PROBLEM_CHARS_MAX: usize = 500;
 
+/// A log index in each shard of a stream.
+pub type Cut = BTreeMap<u32, u64>;
 /// A cut of each stream, by its incarnation.
-pub(crate) type Cuts = BTreeMap<u64, Cut>;
+pub type Cuts = BTreeMap<u64, Cut>;
 
 /// How far a schedule is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,12 +36,16 @@ pub struct Progress {
     /// Rows of the streams that windows by event time have missed.
     #[serde(default)]
     pub missed: Missed,
-    /// When a window was last done or passed over, and the last problem with its time.
-    pub(super) done_at: Option<UnixMillis>,
-    pub(super) expired_at: Option<UnixMillis>,
-    pub(super) last_error: Option<(UnixMillis, String)>,
-    pub(super) starts: Option<Cuts>,
-    pub(super) begun: Option<Begun>,
+    /// When a window was last done.
+    pub done_at: Option<UnixMillis>,
+    /// When one was last passed over.
+    pub expired_at: Option<UnixMillis>,
+    /// The last problem, with its time.
+    pub last_error: Option<(UnixMillis, String)>,
+    /// Where the next window begins.
+    pub starts: Option<Cuts>,
+    /// Where it ends, once a worker has taken it.
+    pub begun: Option<Begun>,
 }
 
 /// The worker that has a window.
@@ -56,22 +59,27 @@ pub struct Owner {
 
 /// A window of which rows may have been written.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Begun {
-    pub(super) at: UnixMillis,
-    pub(super) ends: Cuts,
+pub struct Begun {
+    /// When it was first taken.
+    pub at: UnixMillis,
+    /// Where it ends.
+    pub ends: Cuts,
 }
 
 /// What one window adds to the counts of its schedule.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Counts {
-    pub(super) rows: u64,
-    pub(super) unfit_rows: u64,
-    pub(super) missed: Missed,
+pub struct Counts {
+    /// Rows that it has written.
+    pub rows: u64,
+    /// Rows whose record did not fit the columns.
+    pub unfit_rows: u64,
+    /// Rows that have missed their windows.
+    pub missed: Missed,
 }
 
 impl Progress {
     /// Before the window with this end.
-    pub(super) fn new(end: UnixMillis) -> Progress {
+    pub fn new(end: UnixMillis) -> Progress {
         let (windows, expired_windows, rows, unfit_rows) = (0, 0, 0, 0);
         Progress {
             end,
@@ -91,16 +99,17 @@ impl Progress {
     }
 
     /// When a worker may take the next window.
-    pub(super) fn free_at(&self, timing: &Timing) -> UnixMillis {
+    pub fn free_at(&self, timing: &Timing) -> UnixMillis {
         self.owner.as_ref().map_or(timing.due(self.end), |owner| owner.until)
     }
 
-    pub(super) fn owned_by(self, worker: &str, now: UnixMillis) -> Progress {
+    /// With a new lease of this worker.
+    pub fn owned_by(self, worker: &str, now: UnixMillis) -> Progress {
         Progress { owner: Some(Owner { name: worker.to_owned(), until: UnixMillis(now.0 + LEASE_MS) }), ..self }
     }
 
     /// Passes over the windows that would lack records, because the streams have none from before `oldest`.
-    pub(super) fn without_expired(self, timing: &Timing, oldest: UnixMillis, now: UnixMillis) -> Progress {
+    pub fn without_expired(self, timing: &Timing, oldest: UnixMillis, now: UnixMillis) -> Progress {
         let end = timing.first_whole_end(oldest);
         if end <= self.end {
             return self;
@@ -110,12 +119,13 @@ impl Progress {
     }
 
     /// The owner stays, so that the window is tried again when its lease has ended.
-    pub(super) fn failed(self, problem: &str, now: UnixMillis) -> Progress {
+    pub fn failed(self, problem: &str, now: UnixMillis) -> Progress {
         let problem: String = problem.chars().take(PROBLEM_CHARS_MAX).collect();
         Progress { last_error: Some((now, problem.clone())), problem: Some(problem), ..self }
     }
 
-    pub(super) fn done(self, timing: &Timing, counts: Counts, now: UnixMillis) -> Progress {
+    /// Before the next window.
+    pub fn done(self, timing: &Timing, counts: Counts, now: UnixMillis) -> Progress {
         Progress {
             windows: self.windows + 1,
             expired_windows: self.expired_windows,

@@ -2,24 +2,26 @@
 //!
 //! Holds: progress is saved only over the version that its worker has read, so of two workers only one succeeds.
 
+use std::marker::PhantomData;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use thalweg_client::readers::{SCHEDULE_PAUSED, SCHEDULES_TABLE as TABLE};
 use thalweg_client::tables::{Operation, RefusalKind, TableError, Tables};
 use thalweg_client::{Client, UnixMillis};
-use thalweg_types::visible;
 
-use super::{Progress, Schedule};
-use crate::SqlError;
+use crate::{Progress, Schedule, ScheduleError};
 
 /// The schedules of a cluster.
 #[derive(Clone, Debug)]
-pub struct Schedules(Tables);
+pub struct Schedules<Table = Value>(Tables, PhantomData<Table>);
 
 /// A schedule, as it was read.
 #[derive(Clone, Debug)]
-pub struct Stored {
+pub struct Stored<Table = Value> {
     /// What it does.
-    pub schedule: Schedule,
+    pub schedule: Schedule<Table>,
     /// How far it is.
     pub progress: Progress,
     /// Whether workers leave it alone.
@@ -27,19 +29,17 @@ pub struct Stored {
     saves: u64,
 }
 
-impl Stored {
+impl<Table: DeserializeOwned> Stored<Table> {
     /// Differs from all earlier ones, also from those of a deleted schedule of this name.
     fn version(&self) -> Value {
         json!({"S": format!("{}-{}", self.schedule.created.0, self.saves)})
     }
 
-    fn of(item: &Value) -> Result<Stored, SqlError> {
+    fn of(item: &Value) -> Result<Stored<Table>, ScheduleError> {
         let text = |name: &str| item[name]["S"].as_str().unwrap_or_default();
-        let unreadable = |error| {
-            let name = visible(text("name"));
-            SqlError::Failed(format!(
-                "schedule `{name}` is damaged, or of a newer version; delete it or upgrade: {error}"
-            ))
+        let unreadable = |error: serde_json::Error| ScheduleError::Unreadable {
+            name: text("name").to_owned(),
+            why: error.to_string(),
         };
         Ok(Stored {
             schedule: serde_json::from_str(text("schedule")).map_err(unreadable)?,
@@ -50,7 +50,7 @@ impl Stored {
     }
 }
 
-fn attribute(value: &impl serde::Serialize) -> Value {
+fn attribute(value: &impl Serialize) -> Value {
     json!({"S": serde_json::to_string(value).expect("schedules have only texts and numbers as keys")})
 }
 
@@ -58,12 +58,12 @@ fn key(name: &str) -> Value {
     json!({"name": {"S": name}})
 }
 
-fn missing(name: &str) -> SqlError {
-    SqlError::NotFound(format!("there is no schedule `{}`; `thalweg sql schedule ls` lists them", visible(name)))
+fn missing(name: &str) -> ScheduleError {
+    ScheduleError::NotFound(name.to_owned())
 }
 
 /// `None` if the table or the item is not as the request needs it.
-fn unless(kinds: &[RefusalKind], answer: Result<Value, TableError>) -> Result<Option<Value>, SqlError> {
+fn unless(kinds: &[RefusalKind], answer: Result<Value, TableError>) -> Result<Option<Value>, ScheduleError> {
     match answer {
         Err(error) if error.kind().is_some_and(|kind| kinds.contains(&kind)) => Ok(None),
         answer => Ok(Some(answer?)),
@@ -72,14 +72,19 @@ fn unless(kinds: &[RefusalKind], answer: Result<Value, TableError>) -> Result<Op
 
 const GONE_OR_CHANGED: &[RefusalKind] = &[RefusalKind::ResourceNotFound, RefusalKind::ConditionalCheckFailed];
 
-impl Schedules {
+impl<Table: Clone + Serialize + DeserializeOwned> Schedules<Table> {
     /// With access control, the client needs a key that may administer the cluster.
-    pub fn of(client: &Client) -> Schedules {
-        Schedules(client.tables())
+    pub fn of(client: &Client) -> Schedules<Table> {
+        Schedules::in_tables(client.tables())
+    }
+
+    /// For a caller that shares its queue of writes.
+    pub fn in_tables(tables: Tables) -> Schedules<Table> {
+        Schedules(tables, PhantomData)
     }
 
     /// Creates a schedule whose first window ends after `from`. Creating the same one again changes nothing.
-    pub async fn create(&self, schedule: Schedule, from: UnixMillis) -> Result<Stored, SqlError> {
+    pub async fn create(&self, schedule: Schedule<Table>, from: UnixMillis) -> Result<Stored<Table>, ScheduleError> {
         let table = json!({
             "TableName": TABLE,
             "KeySchema": [{"AttributeName": "name", "KeyType": "HASH"}],
@@ -100,18 +105,41 @@ impl Schedules {
         if (&known.schedule.query, &known.schedule.into, &known.schedule.timing) == (query, into, timing) {
             return Ok(known);
         }
-        Err(SqlError::Exists(format!("another schedule is called `{name}`: delete it first, or use a new name")))
+        Err(ScheduleError::Exists(name.clone()))
+    }
+
+    /// Gives a schedule another query for its next windows. It must have the same timing, and read the same streams.
+    pub async fn redefine(&self, schedule: Schedule<Table>) -> Result<(), ScheduleError> {
+        let read = self.get(&schedule.name).await?;
+        let busy = || ScheduleError::Busy(read.schedule.name.clone());
+        if read.progress.begun.is_some() {
+            return Err(busy());
+        }
+        let new = Stored {
+            schedule: Schedule { created: read.schedule.created, ..schedule },
+            saves: read.saves + 1,
+            ..read.clone()
+        };
+        let update = json!({
+            "TableName": TABLE,
+            "Key": key(&read.schedule.name),
+            "UpdateExpression": "SET #schedule = :schedule, version = :new",
+            "ConditionExpression": "version = :read",
+            "ExpressionAttributeNames": {"#schedule": "schedule"},
+            "ExpressionAttributeValues": {":schedule": attribute(&new.schedule), ":new": new.version(), ":read": read.version()},
+        });
+        unless(GONE_OR_CHANGED, self.0.call_json(Operation::UpdateItem, &update).await)?.map(drop).ok_or_else(busy)
     }
 
     /// The schedule of this name.
-    pub async fn get(&self, name: &str) -> Result<Stored, SqlError> {
+    pub async fn get(&self, name: &str) -> Result<Stored<Table>, ScheduleError> {
         let answer = self.0.call_json(Operation::GetItem, &json!({"TableName": TABLE, "Key": key(name)})).await;
         let answer = unless(GONE_OR_CHANGED, answer)?.unwrap_or_default();
         Stored::of(answer.get("Item").ok_or_else(|| missing(name))?)
     }
 
     /// All schedules. One that cannot be read hides no other.
-    pub async fn list(&self) -> Result<Vec<Result<Stored, SqlError>>, SqlError> {
+    pub async fn list(&self) -> Result<Vec<Result<Stored<Table>, ScheduleError>>, ScheduleError> {
         let (mut all, mut scan) = (Vec::new(), json!({"TableName": TABLE}));
         while let Some(mut page) = unless(GONE_OR_CHANGED, self.0.call_json(Operation::Scan, &scan).await)? {
             all.extend(page["Items"].as_array().into_iter().flatten().map(Stored::of));
@@ -122,7 +150,7 @@ impl Schedules {
     }
 
     /// Pauses or resumes a schedule. A window that is being computed is finished.
-    pub async fn set_paused(&self, name: &str, is_paused: bool) -> Result<Stored, SqlError> {
+    pub async fn set_paused(&self, name: &str, is_paused: bool) -> Result<Stored<Table>, ScheduleError> {
         let update = json!({
             "TableName": TABLE,
             "Key": key(name),
@@ -136,14 +164,14 @@ impl Schedules {
     }
 
     /// Deletes a schedule. The rows of a window that is being computed may still be written.
-    pub async fn delete(&self, name: &str) -> Result<(), SqlError> {
+    pub async fn delete(&self, name: &str) -> Result<(), ScheduleError> {
         let delete = json!({"TableName": TABLE, "Key": key(name), "ConditionExpression": "attribute_exists(version)"});
         let deleted = unless(GONE_OR_CHANGED, self.0.call_json(Operation::DeleteItem, &delete).await)?;
         deleted.map(drop).ok_or_else(|| missing(name))
     }
 
     /// `None` if another worker was faster, or the schedule is deleted.
-    pub(super) async fn save(&self, read: &Stored, progress: Progress) -> Result<Option<Stored>, SqlError> {
+    pub async fn save(&self, read: &Stored<Table>, progress: Progress) -> Result<Option<Stored<Table>>, ScheduleError> {
         let saved =
             Stored { schedule: read.schedule.clone(), progress, is_paused: read.is_paused, saves: read.saves + 1 };
         let update = json!({

@@ -11,8 +11,6 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 use thalweg_client::UnixMillis;
 
-use crate::SqlError;
-
 /// The wait after the end of a window, for records that are on their way and clocks that differ.
 const SETTLE_MS: u64 = 1_000;
 /// No stream keeps its records longer.
@@ -32,7 +30,8 @@ pub struct Timing {
 }
 
 impl Timing {
-    pub(super) fn check(&self) -> Result<(), SqlError> {
+    /// Says why these times make no windows.
+    pub fn check(&self) -> Result<(), &'static str> {
         let why = if self.every_ms == 0 || !self.every_ms.is_multiple_of(1_000) {
             "--every must be a whole number of seconds"
         } else if self.over_ms < self.every_ms {
@@ -46,7 +45,7 @@ impl Timing {
         } else {
             return Ok(());
         };
-        Err(SqlError::invalid(why))
+        Err(why)
     }
 
     /// The end of the first window that ends after this time.
@@ -54,12 +53,13 @@ impl Timing {
         UnixMillis((time.0 / self.every_ms + 1) * self.every_ms)
     }
 
-    pub(super) fn window(&self, end: UnixMillis) -> Range<UnixMillis> {
+    /// The times of the window with this end.
+    pub fn window(&self, end: UnixMillis) -> Range<UnixMillis> {
         UnixMillis(end.0.saturating_sub(self.over_ms))..end
     }
 
     /// When the records arrived that are read for a window.
-    pub(super) fn arrivals(&self, end: UnixMillis) -> Range<UnixMillis> {
+    pub fn arrivals(&self, end: UnixMillis) -> Range<UnixMillis> {
         UnixMillis(end.0.saturating_sub(self.over_ms + self.delay_ms))..UnixMillis(end.0 + self.delay_ms)
     }
 
@@ -69,17 +69,17 @@ impl Timing {
     }
 
     /// Whether all records of a window are still there when it is due.
-    pub(super) fn fits(&self, retention_ms: u64) -> bool {
+    pub fn fits(&self, retention_ms: u64) -> bool {
         self.over_ms + 2 * self.delay_ms + SETTLE_MS < retention_ms
     }
 
     /// Whether each window reads on from where the one before it ended.
-    pub(super) fn tiles(&self) -> bool {
+    pub fn tiles(&self) -> bool {
         self.over_ms == self.every_ms && self.delay_ms == 0
     }
 
     /// The end of the first window that has records which arrived at `oldest` or later, and all of them.
-    pub(super) fn first_whole_end(&self, oldest: UnixMillis) -> UnixMillis {
+    pub fn first_whole_end(&self, oldest: UnixMillis) -> UnixMillis {
         UnixMillis((oldest.0 + self.over_ms + self.delay_ms).next_multiple_of(self.every_ms))
     }
 

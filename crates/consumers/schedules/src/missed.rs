@@ -7,7 +7,7 @@ use std::ops::Add;
 use serde::{Deserialize, Serialize};
 use thalweg_client::UnixMillis;
 
-use super::Timing;
+use crate::Timing;
 
 /// Rows that a window of their time lacks, or that have no time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,7 +22,7 @@ pub struct Missed {
 
 impl Missed {
     /// Counts a row if it is missed.
-    pub(super) fn count(&mut self, timing: &Timing, arrived: UnixMillis, time: Option<UnixMillis>) {
+    pub fn count(&mut self, timing: &Timing, arrived: UnixMillis, time: Option<UnixMillis>) {
         let last_end = |time: UnixMillis| UnixMillis((time.0 + timing.over_ms) / timing.every_ms * timing.every_ms);
         match time {
             None => self.untimed_rows += 1,

@@ -1,0 +1,65 @@
+//! Scheduled queries as the cluster stores them.
+//!
+//! The crate `sql` computes them. Nodes, the console and `thalweg apply` use this crate, and need no query engine.
+//!
+//! Read in this order: [`timing`], [`progress`], [`missed`], [`store`].
+
+mod missed;
+mod progress;
+mod store;
+mod timing;
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use thalweg_client::tables::TableError;
+use thalweg_client::{StreamName, UnixMillis};
+use thalweg_types::visible;
+
+pub use missed::Missed;
+pub use progress::{Begun, Counts, Cut, Cuts, LEASE_MS, Owner, Progress};
+pub use store::{Schedules, Stored};
+pub use timing::Timing;
+
+/// A query with its windows. `Table` says how a stream becomes a table; only the engine has a type for that.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Schedule<Table = Value> {
+    /// Its name, which is also the partition key of its rows.
+    pub name: String,
+    /// The text of the query.
+    pub query: String,
+    /// The stream for its rows.
+    pub into: StreamName,
+    /// Its windows.
+    pub timing: Timing,
+    /// The streams that it reads. Each window begins with the columns of its creation, so that each worker gets the same rows.
+    pub tables: BTreeMap<StreamName, Table>,
+    /// Tells it from an earlier schedule of its name.
+    pub created: UnixMillis,
+}
+
+/// Why a schedule cannot be read or stored.
+#[derive(Debug, thiserror::Error)]
+pub enum ScheduleError {
+    /// No schedule has this name.
+    #[error("there is no schedule `{}`; `thalweg sql schedule ls` lists them", visible(.0))]
+    NotFound(String),
+    /// Another one has this name.
+    #[error("another schedule is called `{0}`: delete it first, or use a new name")]
+    Exists(String),
+    /// Rows of a window may be written already, and another query would have other rows.
+    #[error("schedule `{0}` has begun a window: try again when that is done, or delete the schedule if it fails")]
+    Busy(String),
+    /// Its item cannot be decoded.
+    #[error("schedule `{}` is damaged, or of a newer version; delete it or upgrade: {why}", visible(name))]
+    Unreadable {
+        /// The schedule.
+        name: String,
+        /// What the decoder says.
+        why: String,
+    },
+    /// The call has failed.
+    #[error(transparent)]
+    Table(#[from] TableError),
+}
