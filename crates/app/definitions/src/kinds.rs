@@ -1,0 +1,172 @@
+//! The kinds of definitions. Each module has a [`Table`], `list` and `apply`; [`forms`] has what several share.
+//!
+//! `apply` names every field of the API's settings, so that the compiler finds a new one.
+
+mod connection;
+mod consumer;
+mod delivery;
+mod forms;
+mod function;
+mod group;
+mod queue;
+mod schedule;
+mod schema;
+mod stream;
+mod trigger;
+
+use std::fmt;
+
+use serde_json::json;
+use thalweg_client::{Client, StreamDescription};
+
+use crate::setting::{Parse, Setting};
+use crate::values::{Values, members};
+use crate::{ApplyError, Cluster, Step};
+
+/// A kind of definition. One names only those of earlier kinds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    /// Storage or a service, with its credentials.
+    Connection,
+    /// The columns of a table.
+    Schema,
+    /// A Lambda function.
+    Function,
+    /// A stream.
+    Stream,
+    /// A fan-out consumer.
+    Consumer,
+    /// A consumer group.
+    Group,
+    /// A queue.
+    Queue,
+    /// A trigger, or an event source mapping.
+    Trigger,
+    /// A delivery, a delivery stream or a channel.
+    Delivery,
+    /// A scheduled query.
+    Schedule,
+}
+
+/// Definitions by name.
+type Listed = Vec<(String, Values)>;
+/// The error has the setting that is wrong, and why.
+type Settled = Result<(), (&'static str, &'static str)>;
+/// Other definitions, each with the setting that leads to it.
+type Needed = Vec<(&'static str, Kind, String)>;
+
+/// The rules of a kind.
+pub(crate) struct Table {
+    pub(crate) noun: &'static str,
+    pub(crate) section: &'static str,
+    pub(crate) name: Parse,
+    /// In the order of the file.
+    pub(crate) settings: &'static [Setting],
+    /// What the cluster describes for settings that were left out. It may depend on the others.
+    pub(crate) defaults: fn(&Values) -> Values,
+    /// Gets the present values and the wanted ones. Checks those together, and makes them as the cluster will describe them.
+    pub(crate) settle: fn(&Values, &mut Values) -> Settled,
+    /// What a definition of this name needs, beside what its settings name.
+    pub(crate) implied: fn(&str, &Values) -> Needed,
+    /// What a deletion costs.
+    pub(crate) lost_with_it: &'static str,
+}
+
+impl Table {
+    const fn new(noun: &'static str, section: &'static str, settings: &'static [Setting]) -> Table {
+        Table {
+            noun,
+            section,
+            name: forms::name,
+            settings,
+            defaults: |_| json!({}),
+            settle: |_, _| Ok(()),
+            implied: |_, _| Vec::new(),
+            lost_with_it: "its positions",
+        }
+    }
+
+    pub(crate) fn without_defaults(&self, values: &Values) -> Values {
+        let defaults = (self.defaults)(values);
+        members(values)
+            .filter(|(name, value)| defaults[name] != **value)
+            .map(|(name, value)| (name.clone(), value.clone()))
+            .collect()
+    }
+}
+
+/// The first of these mistakes that is made.
+fn refuse(mistakes: &[(bool, &'static str, &'static str)]) -> Settled {
+    mistakes.iter().find(|(is_made, ..)| *is_made).map_or(Ok(()), |(_, setting, why)| Err((setting, why)))
+}
+
+impl Kind {
+    pub(crate) const ALL: [Kind; 10] = [
+        Kind::Connection,
+        Kind::Schema,
+        Kind::Function,
+        Kind::Stream,
+        Kind::Consumer,
+        Kind::Group,
+        Kind::Queue,
+        Kind::Trigger,
+        Kind::Delivery,
+        Kind::Schedule,
+    ];
+
+    /// Its section in a file.
+    pub fn section(self) -> &'static str {
+        self.table().section
+    }
+
+    pub(crate) fn table(self) -> &'static Table {
+        match self {
+            Kind::Connection => &connection::TABLE,
+            Kind::Schema => &schema::TABLE,
+            Kind::Function => &function::TABLE,
+            Kind::Stream => &stream::TABLE,
+            Kind::Consumer => &consumer::TABLE,
+            Kind::Group => &group::TABLE,
+            Kind::Queue => &queue::TABLE,
+            Kind::Trigger => &trigger::TABLE,
+            Kind::Delivery => &delivery::TABLE,
+            Kind::Schedule => &schedule::TABLE,
+        }
+    }
+
+    pub(crate) async fn list(self, client: &Client, streams: &[StreamDescription]) -> Result<Listed, ApplyError> {
+        match self {
+            Kind::Connection => connection::list(client).await,
+            Kind::Schema => schema::list(client).await,
+            Kind::Function => function::list(client).await,
+            Kind::Stream => Ok(stream::list(streams)),
+            Kind::Consumer => consumer::list(client, streams).await,
+            Kind::Group => group::list(client, streams).await,
+            Kind::Queue => queue::list(client).await,
+            Kind::Trigger => trigger::list(client).await,
+            Kind::Delivery => delivery::list(client).await,
+            Kind::Schedule => schedule::list(client).await,
+        }
+    }
+
+    pub(crate) async fn apply(self, cluster: &Cluster, step: &Step) -> Result<(), ApplyError> {
+        match self {
+            Kind::Connection => connection::apply(cluster, step).await,
+            Kind::Schema => schema::apply(cluster, step).await,
+            Kind::Function => function::apply(cluster, step).await,
+            Kind::Stream => stream::apply(cluster, step).await,
+            Kind::Consumer => consumer::apply(cluster, step).await,
+            Kind::Group => group::apply(cluster, step).await,
+            Kind::Queue => queue::apply(cluster, step).await,
+            Kind::Trigger => trigger::apply(cluster, step).await,
+            Kind::Delivery => delivery::apply(cluster, step).await,
+            Kind::Schedule => schedule::apply(cluster, step).await,
+        }
+    }
+}
+
+impl fmt::Display for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.table().noun)
+    }
+}

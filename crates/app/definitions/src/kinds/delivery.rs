@@ -1,0 +1,236 @@
+//! Deliveries. One that Firehose or Kinesis has made keeps what its client said in `aws`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+use thalweg_client::backup::{JobKind, JobResource};
+use thalweg_client::deliveries::{Delivery, DeliverySettings, RequestSettings, TableSettings};
+use thalweg_client::{Client, Reason, wire};
+use thalweg_formats::Split;
+use thalweg_types::secrets::masked_address;
+
+use super::forms::{self, FROM, PAUSED, STREAM};
+use super::{Listed, Needed, Settled, Table, refuse};
+use crate::setting::{Form, Rule, Setting, setting};
+use crate::values::{Typed, Values};
+use crate::{Action, ApplyError, Cluster, Kind, Step};
+
+const PARQUET: &[Setting] = &[
+    setting("only_columns", Form::Flag),
+    setting("case_sensitive", Form::Flag),
+    setting("dots_as_underscores", Form::Flag),
+    setting("members", Form::Map(&Form::Text)),
+    setting("uncompressed", Form::Flag),
+    setting("no_dictionary", Form::Flag),
+    setting("version_2", Form::Flag),
+    setting("page_size", Form::Size),
+    setting("row_group_size", Form::Size),
+];
+const REQUEST: &[Setting] =
+    &[setting("source_arn", Form::Text), setting("attributes", Form::Map(&Form::Text)), setting("gzip", Form::Flag)];
+const SETTINGS: &[Setting] = &[
+    STREAM,
+    setting("to", Form::Address).required(),
+    setting("connection", Form::Name(Kind::Connection)),
+    FROM,
+    setting("every", Form::Time),
+    setting("size", Form::Size),
+    setting("format", Form::Choice(&["lines", "json-lines", "parquet", "raw"])),
+    setting("compress", Form::Choice(&["none", "gzip", "zstd", "snappy", "hadoop-snappy", "zip"])),
+    setting("columns", Form::Parsed(|given| forms::columns(given).map(|_| given.to_owned()))),
+    setting("schema", Form::Name(Kind::Schema)),
+    setting("partition_by", Form::Map(&Form::Text)),
+    setting("time_zone", Form::Text),
+    setting("extension", Form::Text),
+    setting("errors", Form::Text),
+    setting("errors_connection", Form::Name(Kind::Connection)),
+    setting("decompress", Form::Choice(&["auto", "gzip"])),
+    setting("extract", Form::Choice(&["cloudwatch-logs"])),
+    setting("split", Form::Parsed(split)),
+    setting("function", Form::Name(Kind::Function)),
+    setting("function_retries", Form::Number(0, 300)),
+    setting("hold", Form::Time),
+    setting("accepts", Form::Choice(&["json", "text"])),
+    setting("short_names", Form::Flag),
+    setting("parquet", Form::Record(PARQUET)),
+    setting("request", Form::Record(REQUEST)),
+    PAUSED,
+    setting("aws", Form::Parsed(compact_json)).with(Rule::Kept),
+];
+
+pub(super) const TABLE: Table = Table {
+    defaults,
+    settle,
+    implied,
+    lost_with_it: "its positions; records that wait are not delivered",
+    ..Table::new("delivery", "deliveries", SETTINGS)
+};
+
+fn split(given: &str) -> Result<String, String> {
+    given.parse::<Split>().map(|split| split.to_string()).map_err(|error| error.to_string())
+}
+
+fn compact_json(given: &str) -> Result<String, String> {
+    serde_json::from_str::<Value>(given).map(|json| json.to_string()).map_err(|error| format!("it is no JSON: {error}"))
+}
+
+fn defaults(_: &Values) -> Values {
+    json!({"every": 300_000, "size": 64 << 20, "format": "lines", "compress": "none", "hold": 0})
+}
+
+fn settle(_: &Values, after: &mut Values) -> Settled {
+    refuse(&[
+        (!after["to"].text().contains("://"), "to", "`to` is an address, such as s3://BUCKET/PREFIX"),
+        (!after["columns"].is_null() && !after["schema"].is_null(), "schema", "give either `columns` or `schema`"),
+    ])
+}
+
+fn implied(_: &str, values: &Values) -> Needed {
+    let named = json!({"to": values["to"], "place": values["connection"], "errors": values["errors"], "errors_place": values["errors_connection"]});
+    JobResource::is_place_used("default", &named)
+        .then(|| ("to", Kind::Connection, "default".to_owned()))
+        .into_iter()
+        .collect()
+}
+
+pub(super) async fn list(client: &Client) -> Result<Listed, ApplyError> {
+    let deliveries = client.deliveries().list(None).await?;
+    let streams: BTreeSet<String> = deliveries.iter().map(|delivery| delivery.stream_name.clone()).collect();
+    let mut aws = BTreeMap::new();
+    for stream in streams {
+        let jobs = match client.backups().jobs(&forms::stream(&stream)?, false).await {
+            // Only administrators see this part.
+            Err(error) if error.reason() == Some(Reason::PermissionDenied) => break,
+            jobs => jobs?.unwrap_or_default(),
+        };
+        aws.extend(
+            jobs.into_iter()
+                .filter_map(|saved| Some((saved.group.name, saved.group.job?.settings().get("aws")?.to_string()))),
+        );
+    }
+    deliveries
+        .into_iter()
+        .map(|delivery| entry(aws.remove(&JobKind::Deliver.group_name(&delivery.name)), delivery))
+        .collect()
+}
+
+fn entry(aws: Option<String>, delivery: Delivery) -> Result<(String, Values), ApplyError> {
+    let settings = delivery.settings.ok_or_else(|| forms::too_new(Kind::Delivery, &delivery.name))?;
+    let table = settings.table.unwrap_or_default();
+    let parquet = json!({
+        "only_columns": table.only_columns,
+        "case_sensitive": table.case_sensitive,
+        "dots_as_underscores": table.dots_as_underscores,
+        "members": table.members,
+        "uncompressed": table.uncompressed,
+        "no_dictionary": table.no_dictionary,
+        "version_2": table.version_2,
+        "page_size": (table.page_bytes > 0).then_some(table.page_bytes),
+        "row_group_size": (table.row_group_bytes > 0).then_some(table.row_group_bytes),
+    });
+    let RequestSettings { source_arn, attributes, gzip } = settings.request.unwrap_or_default();
+    let request =
+        json!({"source_arn": Some(source_arn).filter(|arn| !arn.is_empty()), "attributes": attributes, "gzip": gzip});
+    let values = json!({
+        "stream": delivery.stream_name,
+        "to": settings.to,
+        "connection": settings.place,
+        "from": forms::from(wire::group_start(delivery.start)),
+        "every": settings.every_ms,
+        "size": settings.size_bytes,
+        "format": settings.format.replace('_', "-"),
+        "compress": settings.compression.replace('_', "-"),
+        "columns": settings.columns,
+        "schema": settings.schema,
+        "partition_by": settings.partition_by,
+        "time_zone": settings.time_zone,
+        "extension": settings.extension,
+        "errors": settings.errors,
+        "errors_connection": settings.errors_place,
+        "decompress": settings.decompress,
+        "extract": settings.extract.replace('_', "-"),
+        "split": settings.split,
+        "function": settings.function,
+        "function_retries": settings.function_retries,
+        "hold": settings.hold_ms,
+        "accepts": settings.accepts,
+        "short_names": settings.short_names,
+        "parquet": parquet,
+        "request": request,
+        "paused": delivery.paused,
+        "aws": aws,
+    });
+    Ok((delivery.name, values))
+}
+
+fn settings(step @ Step { after: values, .. }: &Step) -> DeliverySettings {
+    let parquet = &values["parquet"];
+    let request = &values["request"];
+    let to = values["to"].text();
+    DeliverySettings {
+        // Without it, the cluster refuses changes that would make the description in Amazon's API untrue.
+        aws: if step.sends("aws") {
+            values["aws"].text().replace(&json!(masked_address(&to)).to_string(), &json!(to).to_string())
+        } else {
+            String::new()
+        },
+        to,
+        place: values["connection"].text(),
+        format: values["format"].text().replace('-', "_"),
+        compression: values["compress"].text().replace('-', "_"),
+        every_ms: values["every"].as_u64(),
+        size_bytes: values["size"].as_u64(),
+        errors: values["errors"].text(),
+        errors_place: values["errors_connection"].text(),
+        time_zone: values["time_zone"].text(),
+        partition_by: values["partition_by"].pairs(),
+        extension: values["extension"].text(),
+        columns: values["columns"].text(),
+        schema: values["schema"].text(),
+        hold_ms: values["hold"].as_u64().unwrap_or_default(),
+        table: Some(TableSettings {
+            only_columns: parquet["only_columns"] == true,
+            case_sensitive: parquet["case_sensitive"] == true,
+            dots_as_underscores: parquet["dots_as_underscores"] == true,
+            members: parquet["members"].pairs(),
+            uncompressed: parquet["uncompressed"] == true,
+            no_dictionary: parquet["no_dictionary"] == true,
+            version_2: parquet["version_2"] == true,
+            page_bytes: parquet["page_size"].as_u64().unwrap_or_default(),
+            row_group_bytes: parquet["row_group_size"].as_u64().unwrap_or_default(),
+        }),
+        request: Some(RequestSettings {
+            source_arn: request["source_arn"].text(),
+            attributes: request["attributes"].pairs(),
+            gzip: request["gzip"] == true,
+        }),
+        accepts: values["accepts"].text(),
+        short_names: values["short_names"] == true,
+        function: values["function"].text(),
+        function_retries: values["function_retries"].count(),
+        decompress: values["decompress"].text(),
+        extract: values["extract"].text(),
+        split: values["split"].text(),
+    }
+}
+
+pub(super) async fn apply(cluster: &Cluster, step @ Step { name, after, .. }: &Step) -> Result<(), ApplyError> {
+    let deliveries = cluster.client.deliveries();
+    let paused = after["paused"] == true;
+    match step.action {
+        Action::Delete => deliveries.delete(name).await?,
+        Action::Create => {
+            let stream = forms::stream(&after["stream"].text())?;
+            deliveries.create_in_state(name, &stream, settings(step), forms::start(cluster, step), paused).await?;
+        }
+        _ => {
+            if step.sends_beside(&["paused"]) {
+                deliveries.update(name, settings(step), 0).await?;
+            }
+            if step.sends("paused") {
+                deliveries.pause(name, paused).await?;
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,50 @@
+//! Functions.
+
+use serde_json::json;
+use thalweg_client::Client;
+use thalweg_client::functions::Function;
+use thalweg_types::secrets::MASK;
+
+use super::{Listed, Table};
+use crate::setting::{Form, Rule, Setting, setting};
+use crate::values::Typed;
+use crate::{Action, ApplyError, Cluster, Step};
+
+const SETTINGS: &[Setting] = &[
+    setting("url", Form::Address),
+    setting("concurrency", Form::Number(1, 256)),
+    setting("call_timeout", Form::Time),
+    setting("secret", Form::Secret).with(Rule::Kept),
+];
+
+pub(super) const TABLE: Table = Table {
+    defaults: |_| json!({"concurrency": 1, "call_timeout": 300_000}),
+    lost_with_it: "its settings",
+    ..Table::new("function", "functions", SETTINGS)
+};
+
+pub(super) async fn list(client: &Client) -> Result<Listed, ApplyError> {
+    let entry = |Function { name, url, concurrency, timeout_ms, has_secret, changed_ms: _, used_by: _ }| {
+        let secret = (has_secret && url.is_empty()).then_some(MASK);
+        (
+            name,
+            json!({"url": url, "concurrency": concurrency.unwrap_or(1), "call_timeout": timeout_ms, "secret": secret}),
+        )
+    };
+    Ok(client.functions().list().await?.into_iter().map(entry).collect())
+}
+
+pub(super) async fn apply(cluster: &Cluster, Step { name, action, after, .. }: &Step) -> Result<(), ApplyError> {
+    if *action == Action::Delete {
+        return Ok(cluster.client.functions().delete(name).await?);
+    }
+    let function = Function {
+        name: name.clone(),
+        url: after["url"].text(),
+        concurrency: after["concurrency"].count(),
+        timeout_ms: after["call_timeout"].as_u64(),
+        ..Function::default()
+    };
+    cluster.client.functions().put(function, &after["secret"].secret()).await?;
+    Ok(())
+}

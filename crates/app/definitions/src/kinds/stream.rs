@@ -1,0 +1,239 @@
+//! Streams.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use thalweg_client::sizes::{SizeLimit, WhenFull};
+use thalweg_client::{
+    CallError, CreateStream, Distribution, Durability, LimitsProfile, ShardLimits, ShardMetric, StreamDescription,
+    StreamMode, StreamName, StreamPatch, StreamSettings, StreamStatus, Streams,
+};
+use thalweg_types::limits::{RETENTION_HOURS_MAX, RETENTION_HOURS_MIN};
+
+use super::forms::{self, TAGS, edit};
+use super::{Listed, Settled, Table, refuse};
+use crate::setting::{Form, Rule, Setting, setting};
+use crate::values::{Typed, Values, removed};
+use crate::{Action, ApplyError, Cluster, Step};
+
+const HOUR_MS: u64 = 3_600_000;
+/// How long a step waits for the shards of a stream, and how often it looks.
+const ACTIVE_TIMEOUT: Duration = Duration::from_secs(600);
+const ACTIVE_INTERVAL: Duration = Duration::from_millis(100);
+
+const SHARD_LIMITS: &[Setting] = &[
+    setting("write_bytes", Form::Size),
+    setting("write_records", Form::Number(1, u32::MAX)),
+    setting("read_bytes", Form::Size),
+    setting("read_calls", Form::Number(1, u32::MAX)),
+];
+const SETTINGS: &[Setting] = &[
+    setting("shards", Form::Number(1, 100_000)).with(Rule::Kept),
+    setting("retention", Form::Time),
+    setting("replication", Form::Number(1, 7)).with(Rule::Kept),
+    setting("durability", Form::Choice(&["fsync", "os"])).with(Rule::Fixed),
+    setting("mode", Form::Choice(&["provisioned", "on-demand"])),
+    setting("distribution", Form::Choice(&["user-partition-key", "auto"])),
+    setting("warm_throughput", Form::Number(0, 10_240)),
+    setting("max_record_size", Form::Size),
+    setting("max_size", Form::Size),
+    setting("when_full", Form::Choice(&["refuse", "drop-oldest"])),
+    setting("limits", Form::Choice(&["unlimited", "kinesis"])),
+    setting("shard_limits", Form::Record(SHARD_LIMITS)),
+    setting("shard_metrics", Form::List(&Form::Parsed(metric))),
+    setting("encryption_key", Form::Text),
+    setting("policy", Form::Json),
+    TAGS,
+];
+
+pub(super) const TABLE: Table = Table {
+    name: |given| forms::stream(given).map(|name| name.to_string()).map_err(|error| error.to_string()),
+    defaults,
+    settle,
+    lost_with_it: "all its records",
+    ..Table::new("stream", "streams", SETTINGS)
+};
+
+fn metric(given: &str) -> Result<String, String> {
+    given.parse::<ShardMetric>().map(|metric| metric.to_string()).map_err(|error| error.to_string())
+}
+
+fn defaults(_: &Values) -> Values {
+    json!({
+        "retention": 24 * HOUR_MS,
+        "durability": "fsync",
+        "mode": "provisioned",
+        "distribution": "user-partition-key",
+        "max_record_size": 1 << 20,
+        "when_full": "refuse",
+        "limits": "unlimited",
+    })
+}
+
+fn settle(before: &Values, after: &mut Values) -> Settled {
+    // The cluster chooses the shards of an on-demand stream.
+    if after["mode"] == "on-demand" && !before.is_null() {
+        after["shards"] = before["shards"].clone();
+    }
+    after["shard_metrics"] = json!(settings(after).monitoring);
+    let is_retention = hours(after).is_some_and(|hours| (RETENTION_HOURS_MIN..=RETENTION_HOURS_MAX).contains(&hours));
+    refuse(&[
+        (!is_retention, "retention", "`retention` may be 24h to 365d, in whole hours"),
+        (after["max_record_size"] == 0, "max_record_size", "`max_record_size` must be above 0"),
+        (after["when_full"] != "refuse" && after["max_size"].is_null(), "when_full", "`when_full` needs `max_size`"),
+        (
+            after["limits"] != "unlimited" && !after["shard_limits"].is_null(),
+            "limits",
+            "give either `limits` or `shard_limits`",
+        ),
+    ])
+}
+
+fn hours(values: &Values) -> Option<u32> {
+    let millis = values["retention"].as_u64().filter(|millis| millis.is_multiple_of(HOUR_MS))?;
+    u32::try_from(millis / HOUR_MS).ok()
+}
+
+/// Whether a file has a stream.
+pub(super) fn is_defined(stream: &&StreamDescription) -> bool {
+    !stream.name.is_internal() && stream.status != StreamStatus::Deleting
+}
+
+pub(super) fn list(streams: &[StreamDescription]) -> Listed {
+    streams.iter().filter(is_defined).map(|stream| (stream.name.to_string(), values(stream))).collect()
+}
+
+fn values(stream: &StreamDescription) -> Values {
+    let settings = &stream.settings;
+    let drops = settings.size_limit.is_some_and(|limit| limit.when_full == WhenFull::DropOldest);
+    let limits = if let LimitsProfile::Custom(limits) = settings.limits { limits } else { ShardLimits::NONE };
+    json!({
+        "shards": stream.open_shard_count,
+        "retention": u64::from(stream.retention_hours) * HOUR_MS,
+        "replication": stream.replication,
+        "durability": if stream.durability == Durability::Os { "os" } else { "fsync" },
+        "mode": if settings.mode == StreamMode::OnDemand { "on-demand" } else { "provisioned" },
+        "distribution": if settings.distribution == Distribution::Auto { "auto" } else { "user-partition-key" },
+        "warm_throughput": settings.warm_mibps,
+        "max_record_size": stream.record_bytes_max,
+        "max_size": settings.size_limit.map(|limit| limit.bytes),
+        "when_full": if drops { "drop-oldest" } else { "refuse" },
+        "limits": if settings.limits == LimitsProfile::Kinesis { "kinesis" } else { "unlimited" },
+        "shard_limits": {
+            "write_bytes": limits.write_bytes_per_second,
+            "write_records": limits.write_records_per_second,
+            "read_bytes": limits.read_bytes_per_second,
+            "read_calls": limits.read_calls_per_second,
+        },
+        "shard_metrics": settings.monitoring,
+        "encryption_key": settings.encryption_key,
+        "policy": settings.policy,
+        "tags": settings.tags,
+    })
+}
+
+fn settings(values: &Values) -> StreamSettings {
+    let when_full = if values["when_full"] == "drop-oldest" { WhenFull::DropOldest } else { WhenFull::Refuse };
+    StreamSettings {
+        mode: if values["mode"] == "on-demand" { StreamMode::OnDemand } else { StreamMode::Provisioned },
+        tags: values["tags"].pairs(),
+        encryption_key: values["encryption_key"].as_str().map(str::to_owned),
+        monitoring: values["shard_metrics"].texts().iter().filter_map(|metric| metric.parse().ok()).collect(),
+        warm_mibps: values["warm_throughput"].count(),
+        distribution: if values["distribution"] == "auto" {
+            Distribution::Auto
+        } else {
+            Distribution::UserPartitionKey
+        },
+        policy: values["policy"].as_str().map(str::to_owned),
+        limits: match &values["shard_limits"] {
+            Value::Null if values["limits"] == "kinesis" => LimitsProfile::Kinesis,
+            Value::Null => LimitsProfile::Unlimited,
+            limits => LimitsProfile::Custom(ShardLimits {
+                write_bytes_per_second: limits["write_bytes"].as_u64(),
+                write_records_per_second: limits["write_records"].count(),
+                read_bytes_per_second: limits["read_bytes"].as_u64(),
+                read_calls_per_second: limits["read_calls"].count(),
+            }),
+        },
+        mode_changes: Vec::new(),
+        size_limit: values["max_size"].as_u64().map(|bytes| SizeLimit { bytes, when_full }),
+    }
+}
+
+pub(super) async fn apply(cluster: &Cluster, step: &Step) -> Result<(), ApplyError> {
+    let streams = cluster.client.streams();
+    let name = forms::stream(&step.name)?;
+    match step.action {
+        Action::Delete => Ok(streams.delete_with_consumers(&name).await?),
+        Action::Create => create(&streams, &name, &step.after).await,
+        _ => change(&streams, &name, step).await,
+    }
+}
+
+async fn create(streams: &Streams, name: &StreamName, values: &Values) -> Result<(), ApplyError> {
+    let wanted = CreateStream {
+        shard_count: values["shards"].count(),
+        replication: values["replication"].count(),
+        retention_hours: hours(values),
+        durability: Some(if values["durability"] == "os" { Durability::Os } else { Durability::Fsync }),
+        record_bytes_max: values["max_record_size"].count(),
+        settings: settings(values),
+    };
+    match streams.create(name, wanted).await {
+        Err(CallError::Refused(error)) if error.is_under_way() => active(streams, name, None).await,
+        created => Ok(created.map(drop)?),
+    }
+}
+
+async fn change(streams: &Streams, name: &StreamName, step: &Step) -> Result<(), ApplyError> {
+    let before = settings(&step.before);
+    let after = settings(&step.after);
+    let changed = |setting: &str| step.after[setting].count().filter(|_| step.sends(setting));
+    let patch = StreamPatch {
+        mode: (before.mode != after.mode).then_some(after.mode),
+        encryption_key: edit(before.encryption_key, after.encryption_key),
+        enable_metrics: &after.monitoring - &before.monitoring,
+        disable_metrics: &before.monitoring - &after.monitoring,
+        warm_mibps: edit(before.warm_mibps, after.warm_mibps),
+        distribution: (before.distribution != after.distribution).then_some(after.distribution),
+        policy: edit(before.policy, after.policy),
+        limits: (before.limits != after.limits).then_some(after.limits),
+        record_bytes_max: changed("max_record_size"),
+        replication: changed("replication"),
+        size_limit: edit(before.size_limit, after.size_limit),
+    };
+    // An earlier run may have begun to scale it.
+    active(streams, name, None).await?;
+    if let Some(hours) = hours(&step.after).filter(|_| step.sends("retention")) {
+        streams.set_retention(name, hours).await?;
+    }
+    if step.sends("tags") {
+        streams.tag(name, after.tags, removed(&step.before["tags"], &step.after["tags"])).await?;
+    }
+    if patch != StreamPatch::default() {
+        streams.update(name, &patch).await?;
+    }
+    if let Some(shards) = changed("shards")
+        && streams.describe(name).await?.open_shard_count != shards
+    {
+        streams.scale(name, shards).await?;
+        active(streams, name, Some(shards)).await?;
+    }
+    Ok(())
+}
+
+/// Waits until a stream is active, with so many shards if that is given.
+async fn active(streams: &Streams, name: &StreamName, shards: Option<u32>) -> Result<(), ApplyError> {
+    let deadline = tokio::time::Instant::now() + ACTIVE_TIMEOUT;
+    while tokio::time::Instant::now() < deadline {
+        let stream = streams.describe(name).await?;
+        if stream.status == StreamStatus::Active && shards.is_none_or(|shards| shards == stream.open_shard_count) {
+            return Ok(());
+        }
+        tokio::time::sleep(ACTIVE_INTERVAL).await;
+    }
+    Err(ApplyError::Conflict(format!(
+        "its shards are not ready yet; `thalweg stream describe {name}` shows how far they are"
+    )))
+}

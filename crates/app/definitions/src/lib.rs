@@ -1,0 +1,35 @@
+//! All definitions of a cluster as one file of YAML: writing it, and making a cluster match it.
+//!
+//! ```text
+//!   text ──► file ──► Definitions ─┐
+//!                                  ├─► plan ──► Plan ──► cluster
+//!   cluster ──► kinds ──► Present ─┘
+//!                            └──► file ──► text
+//! ```
+//! Each of the [`kinds`] is a table of [settings](setting), from which reading, writing and comparing follow. Only [`cluster`]
+//! and the kinds make calls.
+//!
+//! Holds: no text that is made here contains a secret. Records and positions are lost only by steps that say so.
+
+mod cluster;
+mod file;
+mod kinds;
+mod plan;
+mod setting;
+mod values;
+
+use std::collections::BTreeMap;
+
+pub use cluster::{ApplyError, Cluster, CompleteSchedule, StepError};
+pub use file::{Definitions, Mistake, Sources};
+pub use kinds::Kind;
+pub use plan::{Action, Change, Plan, Step};
+use values::Values;
+
+/// The definitions that a cluster has, with masks in place of secrets.
+#[derive(Clone, Debug, Default)]
+pub struct Present {
+    entries: BTreeMap<(Kind, String), Values>,
+    /// The kinds that the access key may not list.
+    pub hidden: Vec<Kind>,
+}

@@ -1,0 +1,241 @@
+//! The steps that make a cluster match a file. Pure.
+//!
+//! Holds: a definition is made after those that it names, and deleted before them. Nothing is deleted in order to change it.
+
+#[cfg(test)]
+mod plan_test;
+
+use serde_json::Value;
+use thalweg_types::secrets::MASK;
+
+use crate::file::{Entry, inline};
+use crate::setting::{Form, Rule};
+use crate::values::{Values, fill, normal};
+use crate::{Definitions, Kind, Mistake, Present};
+
+/// What has to be done.
+#[derive(Default)]
+pub struct Plan {
+    /// In their order, with one for each definition of the file.
+    pub steps: Vec<Step>,
+    /// What differs from the file and stays so.
+    pub remarks: Vec<String>,
+}
+
+/// What happens to one definition.
+pub struct Step {
+    /// Its kind.
+    pub kind: Kind,
+    /// Its name.
+    pub name: String,
+    /// Its line, if the file has it.
+    pub line: Option<usize>,
+    /// What is done.
+    pub action: Action,
+    /// The settings that differ, or for a new one those that are no defaults.
+    pub changes: Vec<Change>,
+    /// What is lost for good.
+    pub loss: Option<&'static str>,
+    pub(crate) before: Values,
+    pub(crate) after: Values,
+}
+
+/// What a step does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Nothing: the cluster matches the file.
+    Keep,
+    /// Sends its secrets again, because the cluster shows none and so they cannot be compared.
+    SetSecrets,
+    /// Creates it.
+    Create,
+    /// Changes it in place.
+    Change,
+    /// Deletes it.
+    Delete,
+    /// Nothing, although the file lacks it.
+    Leave,
+}
+
+/// A setting before and after a step, as in a file. Secrets are masked.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Change {
+    /// Its name.
+    pub setting: &'static str,
+    /// `None` if it is not set.
+    pub before: Option<String>,
+    /// `None` if it is removed.
+    pub after: Option<String>,
+}
+
+impl Step {
+    /// Whether a setting must be sent: it changes, or has a secret.
+    pub(crate) fn sends(&self, setting: &str) -> bool {
+        self.before[setting] != self.after[setting]
+    }
+
+    /// Whether any other setting than these must be sent.
+    pub(crate) fn sends_beside(&self, settings: &[&str]) -> bool {
+        self.kind.table().settings.iter().any(|setting| !settings.contains(&setting.name) && self.sends(setting.name))
+    }
+}
+
+impl Plan {
+    /// The plan for a file. With `prunes`, it deletes what the file lacks.
+    pub fn new(file: &Definitions, present: &Present, prunes: bool) -> Result<Plan, Vec<Mistake>> {
+        let mut plan = Plan::default();
+        let mut mistakes = Vec::new();
+        for (key @ (kind, name), entry) in &file.entries {
+            if present.hidden.contains(kind) {
+                let text =
+                    format!("this access key may not list {}: use one that may administer the cluster", kind.section());
+                mistakes.push(Mistake::at(entry.line, text));
+                continue;
+            }
+            match step(*kind, name, entry, present.entries.get(key).unwrap_or(&Value::Null)) {
+                Ok(step) => {
+                    mistakes.extend(unknown_names(&step, entry, file, present, prunes));
+                    if step.after["paused"] == true && entry.values["paused"].is_null() {
+                        plan.remarks.push(format!("{kind} `{name}` stays paused; `paused: false` resumes it"));
+                    }
+                    plan.remarks.extend(
+                        entry.unset.iter().map(|unset| format!("{kind} `{name}` keeps its {}", unset.mistake.text)),
+                    );
+                    plan.steps.push(step);
+                }
+                Err(found) => mistakes.extend(found),
+            }
+        }
+        for ((kind, name), values) in present.entries.iter().rev().filter(|(key, _)| !file.entries.contains_key(key)) {
+            plan.steps.push(Step {
+                kind: *kind,
+                name: name.clone(),
+                line: None,
+                action: if prunes { Action::Delete } else { Action::Leave },
+                changes: Vec::new(),
+                loss: prunes.then_some(kind.table().lost_with_it),
+                before: values.clone(),
+                after: Value::Null,
+            });
+        }
+        mistakes.sort();
+        if mistakes.is_empty() { Ok(plan) } else { Err(mistakes) }
+    }
+}
+
+/// The values of the file, with what it leaves to the cluster and to the defaults.
+fn wanted(kind: Kind, entry: &Entry, before: &Values) -> Result<Values, Vec<Mistake>> {
+    let table = kind.table();
+    let mut values = entry.values.clone();
+    let mut mistakes = Vec::new();
+    for unset in &entry.unset {
+        let known = unset.path.iter().fold(before, |value, name| &value[name]);
+        if !unset.form.hides(known) {
+            mistakes.push(unset.mistake.clone());
+        }
+        *unset.path.iter().fold(&mut values, |value, name| &mut value[name]) = known.clone();
+    }
+    for setting in table.settings.iter().filter(|_| !before.is_null()) {
+        match setting.rule {
+            Rule::Kept => fill(&mut values[setting.name], &before[setting.name]),
+            Rule::Initial => values[setting.name] = before[setting.name].clone(),
+            Rule::Set | Rule::Fixed => {}
+        }
+    }
+    let mut values = normal(values);
+    let defaults = (table.defaults)(&values);
+    fill(&mut values, &defaults);
+    if mistakes.is_empty() { Ok(values) } else { Err(mistakes) }
+}
+
+fn step(kind: Kind, name: &str, entry: &Entry, before: &Values) -> Result<Step, Vec<Mistake>> {
+    let table = kind.table();
+    let mut after = wanted(kind, entry, before)?;
+    let refuse = |setting, text: String| vec![entry.mistake(setting, format!("{kind} `{name}`: {text}"))];
+    if let Some(missing) = table.settings.iter().find(|setting| setting.is_required && after[setting.name].is_null()) {
+        return Err(refuse(missing.name, format!("`{}` is missing", missing.name)));
+    }
+    (table.settle)(before, &mut after).map_err(|(setting, text)| refuse(setting, text.to_owned()))?;
+    let after = normal(after);
+    let shown = if before.is_null() { table.without_defaults(&after) } else { after.clone() };
+    let mut changes = Vec::new();
+    for setting in table.settings {
+        let old = &before[setting.name];
+        let new = &setting.form.masked(&shown[setting.name]);
+        if old == new {
+            continue;
+        }
+        let text = |value: &Value| {
+            (!value.is_null()).then(|| if *value == MASK { MASK.to_owned() } else { inline(setting.form, value) })
+        };
+        if setting.rule == Rule::Fixed && !before.is_null() {
+            let old = text(old).unwrap_or_else(|| "not set".to_owned());
+            let text = format!(
+                "`{}` is {old} in the cluster, and cannot be changed: use a new name, or delete it first",
+                setting.name
+            );
+            return Err(refuse(setting.name, text));
+        }
+        changes.push(Change { setting: setting.name, before: text(old), after: text(new) });
+    }
+    let action = match (before.is_null(), changes.is_empty()) {
+        (true, _) => Action::Create,
+        (false, false) => Action::Change,
+        (false, true) if *before == after => Action::Keep,
+        (false, true) => Action::SetSecrets,
+    };
+    let loss = loss(before, &after).filter(|_| action == Action::Change);
+    Ok(Step {
+        kind,
+        name: name.to_owned(),
+        line: Some(entry.line),
+        action,
+        changes,
+        loss,
+        before: before.clone(),
+        after,
+    })
+}
+
+/// What a change of a stream or a delivery deletes.
+fn loss(before: &Values, after: &Values) -> Option<&'static str> {
+    let falls = |setting: &str| after[setting].as_u64() < before[setting].as_u64();
+    let begins_to_drop =
+        after["when_full"] == "drop-oldest" && (falls("max_size") || before["when_full"] != "drop-oldest");
+    [
+        (falls("retention"), "records that are older than the new retention"),
+        (begins_to_drop, "the oldest records beyond the new size"),
+        (falls("hold"), "undelivered records that only the hold keeps"),
+    ]
+    .into_iter()
+    .find_map(|(is_lost, what)| is_lost.then_some(what))
+}
+
+/// A mistake for each definition that a step names, and that will not exist.
+fn unknown_names(step: &Step, entry: &Entry, file: &Definitions, present: &Present, prunes: bool) -> Vec<Mistake> {
+    let table = step.kind.table();
+    let mut named = (table.implied)(&step.name, &step.after);
+    for setting in table.settings {
+        if let (Form::Name(kind), Some(name)) = (setting.form, step.after[setting.name].as_str()) {
+            named.push((setting.name, kind, name.to_owned()));
+        }
+    }
+    let mistake = |(setting, kind, name): (&str, Kind, String)| {
+        let key = (kind, name);
+        let why = match present.entries.contains_key(&key) {
+            _ if file.entries.contains_key(&key) || present.hidden.contains(&kind) => return None,
+            true if prunes => "--prune would delete",
+            false if step.action != Action::Keep => "does not exist",
+            _ => return None,
+        };
+        let text = format!(
+            "{} `{}` needs the {kind} `{}`, which {why}: add it under `{}`",
+            step.kind,
+            step.name,
+            key.1,
+            kind.section()
+        );
+        Some(entry.mistake(setting, text))
+    };
+    named.into_iter().filter_map(mistake).collect()
+}

@@ -1,0 +1,73 @@
+//! Plans from one file to another.
+
+use super::*;
+
+fn plan(before: &str, after: &str, prunes: bool) -> Result<Plan, Vec<Mistake>> {
+    let mut present = Present::default();
+    for step in Plan::new(&Definitions::parse(before, &())?, &present, false)?.steps {
+        let described = step
+            .kind
+            .table()
+            .settings
+            .iter()
+            .map(|setting| (setting.name, setting.form.masked(&step.after[setting.name])));
+        present.entries.insert((step.kind, step.name.clone()), normal(described.collect()));
+    }
+    Plan::new(&Definitions::parse(after, &())?, &present, prunes)
+}
+
+fn actions(before: &str, after: &str, prunes: bool) -> Vec<(Kind, Action)> {
+    plan(before, after, prunes).unwrap().steps.iter().map(|step| (step.kind, step.action)).collect()
+}
+
+fn refusal(before: &str, after: &str, prunes: bool) -> String {
+    plan(before, after, prunes).err().unwrap().remove(0).text
+}
+
+const QUEUE: &str = "queues: {q: {stream: a, paused: true}}\nstreams: {a: {shards: 4}}";
+
+#[test]
+fn a_stream_is_made_before_its_queue_and_deleted_after_it_and_only_when_pruning() {
+    assert_eq!(actions("", QUEUE, false), [(Kind::Stream, Action::Create), (Kind::Queue, Action::Create)]);
+    assert_eq!(actions(QUEUE, "", false), [(Kind::Queue, Action::Leave), (Kind::Stream, Action::Leave)]);
+    assert_eq!(actions(QUEUE, "", true), [(Kind::Queue, Action::Delete), (Kind::Stream, Action::Delete)]);
+    assert!(refusal(QUEUE, "queues: {q: {stream: a}}", true).contains("--prune would delete"));
+}
+
+#[test]
+fn shards_a_pause_and_the_start_stay_and_spellings_do_not_count() {
+    let after = "queues: {q: {stream: a, from: latest, visibility: 30000ms}}\nstreams: {a: {retention: 1d}}";
+    assert_eq!(actions(QUEUE, after, true), [(Kind::Stream, Action::Keep), (Kind::Queue, Action::Keep)]);
+    assert!(plan(QUEUE, after, true).unwrap().remarks[0].contains("stays paused"));
+    assert_eq!(actions(QUEUE, &QUEUE.replace("true", "false"), true)[1], (Kind::Queue, Action::Change));
+}
+
+#[test]
+fn a_reader_is_not_made_anew_for_another_stream() {
+    assert!(refusal(QUEUE, "queues: {q: {stream: b}}\nstreams: {b: }", true).contains("cannot be changed"));
+}
+
+#[test]
+fn a_change_that_deletes_records_says_so() {
+    for (before, after, is_loss) in [
+        ("retention: 7d", "", true),
+        ("", "retention: 7d", false),
+        ("", "max_size: 1GiB", false),
+        ("max_size: 1GiB", "max_size: 1GiB, when_full: drop-oldest", true),
+        ("max_size: 1GiB, when_full: drop-oldest", "max_size: 2GiB, when_full: drop-oldest", false),
+    ] {
+        let [before, after] = [before, after].map(|settings| format!("streams: {{a: {{{settings}}}}}"));
+        assert_eq!(plan(&before, &after, false).unwrap().steps[0].loss.is_some(), is_loss, "{after}");
+    }
+}
+
+#[test]
+fn a_variable_is_needed_only_where_the_cluster_cannot_keep_its_secret() {
+    let set = "connections: {c: {url: 'http://a', secret: {env: SET}}}";
+    let unset = set.replace("SET", "UNSET");
+    assert_eq!(actions(set, set, false), [(Kind::Connection, Action::SetSecrets)]);
+    assert_eq!(actions(set, &unset, false), [(Kind::Connection, Action::Keep)]);
+    assert!(refusal("", &unset, false).contains("UNSET is not set"));
+    assert!(refusal(set, &unset.replace("//a", "//b"), false).contains("together with its secret"));
+    assert!(!format!("{:?}", plan("", set, false).unwrap().steps[0].changes).contains("hush"));
+}
