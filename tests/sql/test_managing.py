@@ -64,3 +64,23 @@ def test_only_an_administrator_sees_schedules(tmp_path):
         (tmp_path / "team").write_text(f"aws_access_key_id = {key['id']}\naws_secret_access_key = {key['secret']}\n")
         seen = node.attempt("status", "--credentials", str(tmp_path / "team"))
         assert (seen.returncode, "private" in seen.stdout) == (0, False)
+
+
+def test_exported_schedules_work_in_an_empty_cluster_and_take_another_query(node, tmp_path_factory):
+    node.run("stream", "create", "lines")
+    node.run("put", "lines", "7;2026-12-20T06:36:38Z")
+    options = ["--every", "1m", "--by", "c2", "--delay", "5s", "--into", "counts", "--csv", "lines"]
+    node.run("sql", "schedule", "create", "of-csv", *options, "SELECT sum(c1) AS n\nFROM lines")
+    node.run("sql", "schedule", "pause", "other")
+    file = node.attempt("export").stdout
+    with closing(Cluster(tmp_path_factory.mktemp("copy"), 1, KEY)) as copy:
+        copy.run("apply", "-", given=file)
+        assert copy.attempt("export").stdout == file
+        assert copy.run("apply", "-", given=file) == []
+        refused = copy.attempt("apply", "-", given=file.replace("count(*)", "sum(nothing)"))
+        assert refused.returncode == 2
+        assert f"line {file.splitlines().index('  one:') + 1}: schedule `one`" in refused.stderr
+        assert len(copy.run("apply", "-", given=file.replace("count(*)", "sum(n)"))) == 2
+        copy.put("orders", [("k", {"n": 42})])
+        copy.start("sql", "worker")
+        eventually(lambda: any('"n":42' in row["data"] for row in copy.records("counts")))

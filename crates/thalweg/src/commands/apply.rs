@@ -1,0 +1,174 @@
+//! `thalweg apply`: makes a cluster match a file. [`show`] prints the plan, and [`engine`] has scheduled queries checked.
+
+mod engine;
+mod show;
+
+use std::cell::Cell;
+use std::path::{Path, PathBuf};
+
+use thalweg_cli::{confirm, text_file};
+use thalweg_client::Client;
+use thalweg_definitions::{Action, ApplyError, Cluster, Definitions, Mistake, Plan, Present, Sources, Step, StepError};
+use thalweg_types::{Clock, SystemClock, visible};
+
+use crate::cli::{ConnectArgs, OutputArgs};
+use crate::exit::{Exit, Failure};
+use crate::output::tell;
+
+/// More than the export of a full catalog.
+const FILE_MIB_MAX: u64 = 64;
+const MISTAKES_SHOWN: usize = 20;
+
+/// Arguments of `thalweg apply`.
+#[derive(clap::Args, Debug)]
+#[command(after_help = "\
+A file, in which settings are called like the options of commands:
+  streams:
+    orders: {shards: 4, retention: 7d}
+  queues:
+    invoices: {stream: orders}
+  triggers:
+    mail: {stream: orders, url: 'https://mail.example/hook', secret: {env: MAIL_SECRET}}")]
+pub(crate) struct Args {
+    /// A file of YAML or JSON, as `thalweg export` prints it; `-` is standard input
+    file: PathBuf,
+    /// Has no effect; kubectl has it before the file
+    #[arg(short = 'f', long = "file", hide = true)]
+    _before_file: bool,
+    /// Show the plan, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Delete all that the file lacks, also streams with their records
+    #[arg(long)]
+    prune: bool,
+    /// Do not ask before records or positions are deleted
+    #[arg(short, long)]
+    yes: bool,
+    #[command(flatten)]
+    connect: ConnectArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// The definitions of a file.
+#[derive(Clone)]
+pub(crate) struct SetUp {
+    /// What errors call the file.
+    name: String,
+    definitions: Definitions,
+}
+
+/// The variables of this process, and the files beside the one with the definitions.
+struct Beside<'p>(&'p Path);
+
+impl Sources for Beside<'_> {
+    fn variable(&self, name: &str) -> Option<String> {
+        std::env::var(name).ok()
+    }
+
+    fn file(&self, path: &str) -> Result<String, String> {
+        text_file::read(&self.0.with_file_name("").join(path)).map_err(|error| error.to_string())
+    }
+}
+
+/// Runs the command.
+pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
+    let set_up = SetUp::read(&args.file)?;
+    // A failed `export` in a pipe looks like this.
+    if args.prune && set_up.definitions.is_empty() {
+        return Err(
+            Failure::usage(format!("{} defines nothing, so --prune would delete everything", set_up.name)).into()
+        );
+    }
+    let cluster = args.connect.open()?;
+    let plan = cluster.wait("reading the definitions", set_up.plan(&cluster.client(), args.prune)).await?;
+    show::plan(&plan, args.output.format())?;
+    if args.dry_run {
+        return Ok(());
+    }
+    if plan.steps.iter().any(|step| step.loss.is_some()) {
+        let question = "What the plan names as lost cannot be brought back. Type `yes` to confirm: ";
+        confirm::by_word("apply a plan that deletes data", question, "yes", args.yes)?;
+    }
+    let all = plan.steps.iter().filter(|step| is_change(step)).count();
+    let done = Cell::new(0);
+    let applying =
+        set_up.carry_out(&plan, cluster.client(), |step| done.set(done.get() + usize::from(is_change(step))));
+    let outcome = cluster.watch(|| format!("applying: {} of {all} steps are done", done.get()), applying).await;
+    if all > 0 {
+        let rest = if outcome.is_ok() { "" } else { "; applying the file again takes the rest" };
+        tell(&format!("steps done: {} of {all}{rest}", done.get()));
+    }
+    outcome
+}
+
+fn is_change(step: &Step) -> bool {
+    matches!(step.action, Action::Create | Action::Change | Action::Delete)
+}
+
+impl SetUp {
+    /// Reads a file with its secrets.
+    pub(crate) fn read(path: &Path) -> anyhow::Result<SetUp> {
+        let name =
+            if path == Path::new("-") { "stdin".to_owned() } else { visible(&path.to_string_lossy()).to_string() };
+        let text = text_file::read_up_to(path, FILE_MIB_MAX)?;
+        let definitions = Definitions::parse(&text, &Beside(path)).map_err(|mistakes| refusal(&name, &mistakes))?;
+        Ok(SetUp { name, definitions })
+    }
+
+    /// Creates and changes what the file has, without output. Refuses a plan that needs a confirmation.
+    pub(crate) async fn apply(&self, client: &Client) -> anyhow::Result<()> {
+        let plan = self.plan(client, false).await?;
+        if let Some((step, loss)) = plan.steps.iter().find_map(|step| Some((step, step.loss?))) {
+            return Err(Failure::usage(format!(
+                "{} would lose {loss}: confirm that with `thalweg apply`",
+                self.position(step)
+            ))
+            .into());
+        }
+        self.carry_out(&plan, client.clone(), |_| ()).await
+    }
+
+    async fn plan(&self, client: &Client, prunes: bool) -> anyhow::Result<Plan> {
+        let present = read_cluster(client).await?;
+        Ok(Plan::new(&self.definitions, &present, prunes).map_err(|mistakes| refusal(&self.name, &mistakes))?)
+    }
+
+    async fn carry_out(&self, plan: &Plan, client: Client, on_done: impl FnMut(&Step)) -> anyhow::Result<()> {
+        let cluster = Cluster { client, now: SystemClock.now(), complete_schedule: engine::complete };
+        plan.apply(&cluster, on_done)
+            .await
+            .map_err(|StepError { step, error }| with_exit(error).context(self.position(step)))
+    }
+
+    fn position(&self, Step { kind, name, line, .. }: &Step) -> String {
+        match line {
+            Some(line) => format!("{}, line {line}: {kind} `{name}`", self.name),
+            None => format!("deleting {kind} `{name}`"),
+        }
+    }
+}
+
+pub(super) async fn read_cluster(client: &Client) -> anyhow::Result<Present> {
+    Present::read(client).await.map_err(with_exit)
+}
+
+fn with_exit(error: ApplyError) -> anyhow::Error {
+    match error {
+        ApplyError::Call(error) => error.into(),
+        ApplyError::Invalid(why) => Failure::usage(why).into(),
+        ApplyError::Conflict(why) => Failure::new(Exit::Conflict, why).into(),
+    }
+}
+
+fn refusal(file: &str, mistakes: &[Mistake]) -> Failure {
+    let mut lines: Vec<_> = mistakes
+        .iter()
+        .take(MISTAKES_SHOWN)
+        .map(|Mistake { line, text }| format!("{file}, line {line}: {text}"))
+        .collect();
+    if mistakes.len() > MISTAKES_SHOWN {
+        lines.push(format!("and {} more", mistakes.len() - MISTAKES_SHOWN));
+    }
+    Failure::usage(lines.join("\n       "))
+}

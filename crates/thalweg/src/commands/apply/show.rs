@@ -1,0 +1,68 @@
+//! Prints a plan.
+
+use serde_json::{Value, json};
+use thalweg_definitions::{Action, Change, Plan, Step};
+
+use super::is_change;
+use crate::cli::Format;
+use crate::output::{print_text, tell};
+
+/// Definitions that a remark names.
+const NAMES_SHOWN: usize = 5;
+
+pub(super) fn plan(plan: &Plan, format: Format) -> std::io::Result<()> {
+    for step in plan.steps.iter().filter(|step| is_change(step)) {
+        print_text(&if format == Format::Json { format!("{}\n", object(step)) } else { lines(step) })?;
+    }
+    plan.remarks.iter().for_each(|remark| tell(remark));
+    let with = |action| plan.steps.iter().filter(move |step| step.action == action);
+    for (action, remark) in [
+        (Action::SetSecrets, "secrets cannot be compared, and are set again"),
+        (Action::Leave, "not in the file, and deleted only with --prune"),
+    ] {
+        let names: Vec<_> =
+            with(action).take(NAMES_SHOWN).map(|step| format!("{} `{}`", step.kind, step.name)).collect();
+        match with(action).count() {
+            0 => {}
+            1..=NAMES_SHOWN => tell(&format!("{remark}: {}", names.join(", "))),
+            count => tell(&format!("{remark}: {} and {} more", names.join(", "), count - NAMES_SHOWN)),
+        }
+    }
+    match [Action::Create, Action::Change, Action::Delete].map(|action| with(action).count()) {
+        _ if plan.steps.iter().all(|step| step.line.is_none()) => tell("warning: the file defines nothing"),
+        [0, 0, 0] => tell("no changes: the cluster has what the file defines"),
+        [create, change, delete] => tell(&format!("plan: {create} to create, {change} to change, {delete} to delete")),
+    }
+    Ok(())
+}
+
+fn sign_and_verb(step: &Step) -> (char, &'static str) {
+    match step.action {
+        Action::Create => ('+', "create"),
+        Action::Delete => ('-', "delete"),
+        _ => ('~', "change"),
+    }
+}
+
+fn lines(step: &Step) -> String {
+    let (sign, verb) = sign_and_verb(step);
+    let mut text = format!("{sign} {verb} {} {}\n", step.kind, step.name);
+    for Change { setting, before, after } in &step.changes {
+        let [before, after] = [before, after].map(|value| value.as_deref().unwrap_or("(none)"));
+        text += &match step.action {
+            Action::Create => format!("    {setting}: {after}\n"),
+            _ => format!("    {setting}: {before} -> {after}\n"),
+        };
+    }
+    text.extend(step.loss.map(|loss| format!("    LOST: {loss}\n")));
+    text
+}
+
+fn object(step: &Step) -> Value {
+    let changes: Value = step
+        .changes
+        .iter()
+        .map(|change| (change.setting, json!({"before": change.before, "after": change.after})))
+        .collect();
+    json!({"action": sign_and_verb(step).1, "kind": step.kind.to_string(), "name": step.name, "changes": changes, "lost": step.loss})
+}

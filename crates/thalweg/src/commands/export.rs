@@ -1,0 +1,26 @@
+//! `thalweg export`: all definitions of a cluster as a file for `thalweg apply`.
+
+use super::apply::read_cluster;
+use crate::cli::ConnectArgs;
+use crate::output::{print_text, tell};
+
+/// Arguments of `thalweg export`.
+#[derive(clap::Args, Debug)]
+#[command(after_help = "\
+The file has no records and no positions, and the names of variables in place of secrets.
+Example:
+  thalweg export > thalweg.yaml")]
+pub(crate) struct Args {
+    #[command(flatten)]
+    connect: ConnectArgs,
+}
+
+/// Runs the command.
+pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
+    let cluster = args.connect.open()?;
+    let present = cluster.wait("reading the definitions", read_cluster(&cluster.client())).await?;
+    for kind in &present.hidden {
+        tell(&format!("warning: {} are left out, because this access key may not list them", kind.section()));
+    }
+    Ok(print_text(&present.to_file())?)
+}
