@@ -119,6 +119,17 @@ tls:
   # of the same authority.
   clients: optional
 
+apply:
+  # Streams, queues, triggers and the rest, as `thalweg export` prints them: as YAML, or with
+  # --set-file apply.definitions=FILE. A job applies them after each installation and upgrade.
+  definitions: null
+  # A secret with the variables that they name.
+  secretName: ""
+  # Delete all that they lack, also streams with their records. It needs `allowLoss`.
+  prune: false
+  # Allow steps that delete records or positions, such as a shorter retention.
+  allowLoss: false
+
 backup:
   # When to make a backup of all streams, for example "0 3 * * *". Empty: never.
   schedule: ""

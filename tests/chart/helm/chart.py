@@ -98,7 +98,7 @@ def of_kind(kind: str, among: list[dict[str, Any]]) -> dict[str, Any]:
 
 def files(among: list[dict[str, Any]]) -> dict[str, dict[str, str]]:
     """The files of each ConfigMap and secret by its name."""
-    found = {found["metadata"]["name"]: found["data"] for found in among if found["kind"] == "ConfigMap"}
+    found = {found["metadata"]["name"]: found.get("data", {}) for found in among if found["kind"] == "ConfigMap"}
     for secret in (found for found in among if found["kind"] == "Secret"):
         data = {name: base64.b64decode(text).decode() for name, text in secret["data"].items()}
         found[secret["metadata"]["name"]] = data

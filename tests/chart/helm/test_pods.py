@@ -1,5 +1,6 @@
 """The pods of the chart through the life of a cluster, while records are written."""
 
+import base64
 import json
 import re
 import shlex
@@ -154,3 +155,23 @@ def test_nodes_use_tls_with_each_other(tmp_path: Path) -> None:
             connect(cluster.pods[0].address).list_streams()
     finally:
         cluster.close()
+
+
+def test_the_job_applies_definitions_given_as_values_or_as_a_file(cluster, tmp_path):
+    """The arguments and the file of the job, with the variable of its secret."""
+    as_values = {"streams": {"a": {"max_size": 5_000_000_000}}, "functions": {"f": {"secret": {"env": "KEY"}}}}
+    as_file = "\ufeffstreams:\r\n  a: {max_size: 5GB}\r\n"
+    for values, last in [
+        ({"definitions": as_values, "secretName": "set-up"}, "+ create stream a\n    max_size: 5GB\n"),
+        ({"definitions": as_file, "prune": True, "allowLoss": True}, "- delete function f\n    LOST: its settings\n"),
+    ]:
+        made = {found["metadata"]["name"]: found for found in manifests({"apply": values})}
+        (pod,) = [found["spec"]["template"]["spec"] for found in made.values() if found["kind"] == "Job"]
+        (volume,) = [volume for volume in pod["volumes"] if "configMap" in volume]
+        for name, data in made[volume["configMap"]["name"]]["binaryData"].items():
+            (tmp_path / name).write_bytes(base64.b64decode(data))
+        (container,) = pod["containers"]
+        (folder,) = [mount["mountPath"] for mount in container["volumeMounts"] if mount["name"] == volume["name"]]
+        has_secret = container.get("envFrom") == [{"secretRef": {"name": "set-up"}}]
+        arguments = [argument.replace(folder, str(tmp_path)) for argument in container["args"]]
+        assert cluster.pods[0].run(*arguments, variables={"KEY": "k" * 32} if has_secret else {}).endswith(last)

@@ -58,6 +58,11 @@ alerts:
 dashboard:
   enabled: true
   labels: {grafana: "yes"}
+apply:
+  definitions: {streams: {orders: {shards: 4}}}
+  secretName: set-up
+  prune: true
+  allowLoss: true
 podLabels: {team: data}
 podAnnotations: {example.org/note: kept}
 nodeSelector: {disk: ssd}
