@@ -4,12 +4,15 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use serde_json::json;
+use thalweg_client::history::{HistoryMetric, HistoryOf};
+use thalweg_client::readers::ReaderKind;
 use thalweg_client::traffic::KeysOf;
 use thalweg_client::{
     AccessKey, Client, CreateStream, Credentials, Edit, NewAccessKey, NodeId, Options, Reason, Record, Secret,
     StreamName, StreamPatch,
 };
-use thalweg_proto::v1::KclReport;
+use thalweg_proto::v1::history_service_client::HistoryServiceClient;
+use thalweg_proto::v1::{GetHistoryRequest, KclReport};
 use thalweg_server::OPERATOR_FILE;
 use thalweg_test_cluster::{ClusterOptions, TestCluster, eventually, wait_applied};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -114,6 +117,20 @@ async fn a_key_sees_in_the_console_only_what_it_may_read_from_its_own_address() 
         assert_eq!(direct.traffic(&orders, keys).await.unwrap_err().reason(), Some(Reason::PermissionDenied));
     }
 
+    direct.history(HistoryOf::Stream(&orders)).await.unwrap();
+    let lister = key(&operator, &["ListStreams"]).await;
+    let lister = connect(&cluster, Credentials::new(lister.id, lister.secret));
+    for (client, of) in [
+        (&direct, HistoryOf::Node(NodeId(1))),
+        (&direct, HistoryOf::Schedule("totals")),
+        (&lister, HistoryOf::Stream(&orders)),
+        (&lister, HistoryOf::Reader(&orders, ReaderKind::Group, "billing")),
+    ] {
+        let is_denied =
+            async || (client.history(of).await.unwrap_err().reason() == Some(Reason::PermissionDenied)).then_some(());
+        eventually("all nodes know the key, and deny it", PATIENCE, is_denied).await.unwrap();
+    }
+
     let reader = key(&operator, &["*"]).await;
     browser.log_in(&reader).await;
     browser.sees("records?stream=orders", "secret-data").await;
@@ -211,4 +228,35 @@ async fn it_shows_a_late_kcl_application_with_its_leases() {
     let browser = Browser::at(node);
     browser.sees("", "kcl?stream=orders&amp;name=ledger").await;
     assert!(browser.sees("kcl?stream=orders&name=ledger", "&lt;a&gt;").await.contains("5\u{a0}min"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_history_of_a_stream_outlives_its_leader_and_goes_on_after_a_gap() {
+    let mut cluster = TestCluster::start(ClusterOptions::new(env!("CARGO_BIN_EXE_test-node"))).await.unwrap();
+    let orders: StreamName = "orders".parse().unwrap();
+    cluster.create_stream(&orders, 1).await.unwrap();
+    let client = cluster.client().clone();
+    // Writes a record, and returns the last ten minutes: `+` for a step with records, `?` for a gap.
+    let steps = async || {
+        client.append(&orders, vec![Record::new("k", "data")]).await.ok()?;
+        let all = client.history(HistoryOf::Stream(&orders)).await.ok()?.series;
+        let records = all.into_iter().find(|series| series.metric() == HistoryMetric::Records)?;
+        let sign = |rate: &f32| if rate.is_nan() { Some('?') } else { (*rate > 0.0).then_some('+') };
+        Some(records.values.iter().filter_map(sign).collect::<String>())
+    };
+    eventually("it has a rate", PATIENCE, async || steps().await.filter(|steps| steps.ends_with('+'))).await.unwrap();
+
+    let leader = client.streams().list_shards(&orders, Default::default()).await.unwrap()[0].leader.unwrap();
+    cluster.node(leader).kill().unwrap();
+    let goes_on = async || steps().await.filter(|steps| steps.contains("+?") && steps.ends_with('+'));
+    eventually("it goes on after a gap", PATIENCE, goes_on).await.unwrap();
+
+    cluster.node(leader).restart().await.unwrap();
+    let node = format!("http://{}", cluster.endpoints()[leader.0 as usize - 1]);
+    let has_copied = async || {
+        let request = GetHistoryRequest { stream_name: orders.to_string(), ..Default::default() };
+        let own = HistoryServiceClient::connect(node.clone()).await.ok()?.get_history(request).await.ok()?.into_inner();
+        own.series.first()?.values.windows(2).any(|pair| pair[0] > 0.0 && pair[1].is_nan()).then_some(())
+    };
+    eventually("the restarted node has the time before its death", PATIENCE, has_copied).await.unwrap();
 }

@@ -6,7 +6,7 @@ use prost::Message;
 
 /// A link to that folder. A package has a copy in its place.
 const ROOT: &str = "proto";
-const FILES: [&str; 18] = [
+const FILES: [&str; 19] = [
     "thalweg/v1/stream.proto",
     "thalweg/v1/record.proto",
     "thalweg/v1/cluster.proto",
@@ -18,6 +18,7 @@ const FILES: [&str; 18] = [
     "thalweg/v1/queue_shard.proto",
     "thalweg/v1/kcl.proto",
     "thalweg/v1/health.proto",
+    "thalweg/v1/history.proto",
     "thalweg/v1/traffic.proto",
     "thalweg/v1/size.proto",
     "thalweg/v1/delivery.proto",

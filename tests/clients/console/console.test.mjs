@@ -1,5 +1,5 @@
 // What the console promises, in a real browser, on the shop of shop.mjs. The cluster is a new one of `thalweg dev --auth`.
-// With SCREENSHOTS=FOLDER it saves a picture of each page, light and dark.
+// With SCREENSHOTS=FOLDER it saves a picture of each page: light, dark and narrow.
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
@@ -27,6 +27,13 @@ const PAGES = {
   trigger: "trigger?name=mail",
   queue: "queue?name=bank",
   letters: "letters?stream=unsent",
+  refused: "refused?name=by-region",
+  functions: "functions",
+  function: "function?name=report",
+  schedules: "schedules",
+  schedule: "schedule?name=revenue",
+  create: "change?action=create&name=parcels&shards=2",
+  delete: "change?action=delete&stream=orders",
   cluster: "cluster",
   events: "events",
   change: "change?action=seek&stream=orders&name=billing&to=oldest",
@@ -68,6 +75,11 @@ function shows(address, wanted, of = page) {
   });
 }
 
+async function screenshot(name) {
+  const folder = process.env.SCREENSHOTS;
+  if (folder) await page.screenshot({ path: `${folder}/${name}.png`, fullPage: true, caret: "initial" });
+}
+
 async function listen(handler) {
   const server = createServer(handler);
   await once(server.listen(0, "127.0.0.1"), "listening");
@@ -98,6 +110,7 @@ promise("what a customer ordered at a time of the viewer's day", async () => {
   assert.match(await text("#summary"), /in shard 3, which is all/);
   assert.match(await text(".moment"), new RegExp(clock));
   await link(new RegExp(clock)).click();
+  await link("Download").waitFor();
   assert.match(await text(".data"), /"item": "gramophone"/);
   await shows("records?stream=orders&text=customer.id+%3D+42", /1 record found.*gramophone/);
 });
@@ -110,6 +123,70 @@ promise("why a group is late", async () => {
   await page.getByText(/anvil|customer-\d+/).first().waitFor();
 });
 
+promise("charts have the past, and read out a step in the viewer's time", async () => {
+  await shows(PAGES.stream, /Records writtenpeak [1-9].*Bytes writtenpeak [1-9]/);
+  await page.locator(".chart").first().press("ArrowLeft");
+  const { start, step, values } = await page.locator(".chart").first().evaluate((chart) => ({ ...chart.dataset }));
+  const clock = (index) => new Date(Number(start) + index * step).toLocaleTimeString("en-GB", { timeZone: "Asia/Kolkata" });
+  assert.ok(values.split("|").map((value, index) => `${value} at ${clock(index)}`).includes(await text(".chart output")));
+  await link("Day").click();
+  await page.getByText(/Averages over 10\smin\. Grey was not measured/).waitFor();
+  await page.locator(".plot").first().hover();
+  assert.match(await text(".chart output"), /^no data at/);
+  await shows(PAGES.group, /Lagpeak \d+\s(s|min)/);
+  await shows(PAGES.schedule, /sum\(total\).*Lagpeak \d/s);
+  await shows(PAGES.cluster, /Disk of node 1.*Free on its diskpeak [1-9]/);
+});
+
+promise("a search takes a condition, and says if it is broken", async () => {
+  const search = (wanted) => `records?${new URLSearchParams({ stream: "orders", text: wanted })}`;
+  await shows(search("total > 80 AND item = 'lamp'"), /[1-9]\d* records found where total > 80/);
+  const orders = (await page.locator("summary").allTextContents()).map((line) => JSON.parse(line));
+  assert.ok(orders.every(({ total, item }) => total > 80 && item === "lamp"));
+  assert.match(await text(".command code"), / --where 'total > 80 /);
+  await shows(search("total >"), /searched as plain text, not as a condition/);
+  const following = Array.from({ length: 8 }, (_, tab) => page.request.get(`${search(`absent-${tab}`)}&follow=on`));
+  const answers = await Promise.all([...following, page.request.get(search("gramophone"))]);
+  for (const answer of answers) assert.match(await answer.text(), /Following\.|1 record found/);
+});
+
+promise("JSON unfolds in the list, and right-to-left text stays beside its name", async () => {
+  await thalweg("stream create names --timeout 2m");
+  await thalweg("put names --key k", JSON.stringify({ שם: "דנה", עיר: "חיפה", 7: 80, rest: "x".repeat(300), last: true }));
+  await shows("records?stream=names", /1 record/);
+  const lefts = await page.locator("summary > *").evaluateAll((tokens) => tokens.map((token) => token.getBoundingClientRect().left));
+  assert.equal(lefts.length, 8);
+  assert.deepEqual(lefts, lefts.toSorted((one, other) => one - other));
+  await page.locator("summary").click();
+  assert.match(await text("details .data"), /\n {2}"last": true\n/);
+  await screenshot("unfolded");
+});
+
+promise("each failure has its own remark, and refused records have their reasons", async () => {
+  await shows("readers?name=bank", /Last error: .*exit status: 1/);
+  await shows("readers?name=mail", /Last error: .*500/);
+  await shows(PAGES.functions, /reportno runtime.*trigger reports.*thalweg function run report/);
+  await shows(PAGES.schedules, /revenue.*orders.*totals.*thalweg sql worker/);
+  await shows(PAGES.refused, /GET \/kettles/);
+  assert.match(await text("tr:has-text('/lamps') .wrap"), /no partition key r: it is missing/);
+  assert.match(await text("tr:has-text('/kettles') .wrap"), /JSON/);
+  assert.equal(await page.locator("tbody tr").count(), 2);
+
+  const [key] = await thalweg("admin access-key create --allow Describe*");
+  const { page: viewer } = await newPage(browser);
+  await viewer.request.post("login", { form: { id: key.id, secret: key.secret } });
+  await shows(PAGES.refused, /Refused records.*does not allow Get/, viewer);
+  await viewer.context().close();
+});
+
+promise("a large backlog has the same size in the list and on the page of its reader", async () => {
+  await thalweg("stream create backlog --timeout 2m");
+  await thalweg("group create slow --stream backlog --from oldest");
+  await thalweg("put backlog --key k --timeout 2m", `${"x".repeat(200)}\n`.repeat(20_000));
+  await shows("readers?stream=backlog", /about 20,000/);
+  await shows("group?stream=backlog&name=slow", /Records waitingabout 20,000/);
+});
+
 promise("each page is accessible, light and dark, and fits a phone", async () => {
   await shows(PAGES.queue, /exit status: 1/);
   await shows(PAGES.letters, /trigger:mail.*500/);
@@ -120,11 +197,15 @@ promise("each page is accessible, light and dark, and fits a phone", async () =>
       await page.emulateMedia({ colorScheme });
       const { violations } = await page.evaluate("axe.run()");
       assert.deepEqual(violations.map(({ id, nodes }) => `${name}, ${colorScheme}: ${id} at ${nodes[0].html}`), []);
-      const folder = process.env.SCREENSHOTS;
-      if (folder) await page.screenshot({ path: `${folder}/${name}-${colorScheme}.png`, fullPage: true, caret: "initial" });
+      await screenshot(`${name}-${colorScheme}`);
     }
     await page.setViewportSize({ width: 390, height: 800 });
     assert.equal(await page.evaluate("document.documentElement.scrollWidth"), 390, name);
+    for (const reason of await page.locator("td.wrap:visible").all()) {
+      const { x, width } = await reason.boundingBox();
+      assert.ok(x + width <= 390, `${name}: a reason is out of sight`);
+    }
+    await screenshot(`${name}-narrow`);
     await page.setViewportSize({ width: 1280, height: 720 });
   }
 });
@@ -136,7 +217,7 @@ promise("the text of users stays text, and numbers stay whole", async () => {
   await put("turned\u202eabc", "nul\0line\nend");
   await put(key, `{"n":${number},"html":"${MARKUP}"}`);
   await shows("records?stream=texts", /2 records/);
-  const cells = await page.locator("tbody td.clip").allTextContents();
+  const cells = await page.locator("tbody td.clip, tbody summary").allTextContents();
   assert.deepEqual(cells, [key, `{"n":${number},"html":"${MARKUP}"}`, "turnedU+202Eabc", "nul␀line␊end"]);
   await link(key).click();
   await page.getByText("1 record found").waitFor();
@@ -191,7 +272,7 @@ test("records, shards and lag are there without the script", async () => {
   const { page: plain } = await newPage(browser, { javaScriptEnabled: false, storageState: session });
   await shows("stream?stream=orders", /Shard 4 is hot.*billing.*late/, plain);
   await link("Records", plain).click();
-  await plain.getByLabel("Text in key or data").fill("GRAMOPHONE");
+  await plain.getByLabel("Text or condition").fill("GRAMOPHONE");
   await button("Show", plain).click();
   await plain.getByText("1 record found").waitFor();
   assert.match(await text("tbody th", plain), / UTC$/);
@@ -264,6 +345,23 @@ promise("each change shows its command, asks, and is made", async () => {
     await button(verb).click();
     assert.match(await text("#outcome, #error"), done);
   };
+  await page.goto("./");
+  const parcels = { Name: "parcels", Shards: "2", Retention: "7d" };
+  await change("Create a stream", parcels, /^thalweg stream create parcels --shards 2 --retention 168h /, /is created/);
+  await shows("stream?stream=parcels", /Open shards2Stateactive.*Retention7\sdays/);
+  await shows("change?action=create&name=parcels", /exists already/);
+  await shows("change?action=create&name=other&retention=1h", /from 24h to 365d/);
+  await shows(PAGES.delete, /billing is deleted too.*revenue will fail.*You lose/);
+  await page.goto("stream?stream=parcels");
+  await change("Delete", {}, /^thalweg stream delete parcels /, /is deleted/);
+  await shows("stream?stream=parcels", /Not found/);
+  for (const job of ["delivery", "trigger", "queue", "schedule"]) {
+    await page.goto(PAGES[job]);
+    await change("Pause", {}, / pause /, /is paused/);
+    await shows(PAGES[job], /paused: /);
+    await change("Resume", {}, / resume /, /is resumed/);
+    await link("Pause…").waitFor();
+  }
   await page.goto("queue?name=bank");
   await change("Restore", {}, /^thalweg queue restore bank /, /are restored/);
   await page.goto("letters?stream=unsent");
@@ -271,7 +369,7 @@ promise("each change shows its command, asks, and is made", async () => {
   await page.goto("delivery?name=archive");
   await change("Retry errors", {}, /^thalweg deliver retry archive /, /are delivered/);
   await page.goto("group?stream=orders&name=billing");
-  await change("Move its position", { "Go on at": "latest" }, /^thalweg group seek orders billing --to latest /, /is moved/);
+  await change("Move its position", { "Go on at": "latest" }, /^thalweg group seek billing --to latest --stream orders /, /is moved/);
   await page.goto("stream?stream=texts");
   await change("Put a record", { Key: "typed", Data: "\ntwo\nlines" }, /^thalweg put texts /, /is written/);
   assert.equal(await text(".data"), "\ntwo\nlines");

@@ -1,5 +1,6 @@
 // A small shop on the cluster in THALWEG_ENDPOINT, with something wrong in each corner: one customer orders most, a worker
-// of `billing` hangs at one record, a webhook refuses some records, and a queue has dead letters.
+// of `billing` hangs at one record, a webhook and a delivery refuse some records, a queue has dead letters, and neither
+// a function nor a schedule has a program that runs it.
 // To look at it: `thalweg dev`, then `THALWEG_BIN=thalweg node shop.mjs 600` keeps it busy for ten minutes.
 
 import { execFile, spawn } from "node:child_process";
@@ -40,6 +41,21 @@ function order(number, customer, item = ["kettle", "lamp", "towel", "teapot", "r
   return `customer-${customer}:${JSON.stringify({ order: 1_000 + number, customer: { id: customer }, item, total })}\n`;
 }
 
+/** Stores a schedule as `thalweg sql schedule create` does, which needs a second program. */
+function loadSchedule() {
+  const query = "SELECT item, sum(total) AS revenue\nFROM orders\nGROUP BY item";
+  const timing = { every_ms: 60_000, over_ms: 60_000, delay_ms: 0 };
+  const schedule = { name: "revenue", query, into: "totals", timing, tables: { orders: {} }, created: Date.now() };
+  const progress = { end: Date.now() - (Date.now() % 60_000), windows: 0, expired_windows: 0, rows: 0, unfit_rows: 0 };
+  const fields = { name: "revenue", schedule: JSON.stringify(schedule), progress: JSON.stringify(progress), version: `${schedule.created}-0` };
+  const Table = {
+    KeySchema: [{ AttributeName: "name", KeyType: "HASH" }],
+    AttributeDefinitions: [{ AttributeName: "name", AttributeType: "S" }],
+  };
+  const item = Object.fromEntries(Object.entries(fields).map(([name, S]) => [name, { S }]));
+  return thalweg("table load thalweg-sql-schedules - --timeout 2m", JSON.stringify({ Table, Items: [item] }));
+}
+
 /** Sets the shop up, and keeps orders coming for at most `seconds`. Returns what ends it. */
 export async function openShop(seconds) {
   const webhook = createServer(async (request, response) => {
@@ -55,6 +71,13 @@ export async function openShop(seconds) {
   await eventually(() => thalweg("deliver create archive --stream orders --to s3://lake/orders/ --every 5min"));
   await thalweg(`trigger create mail --stream refunds --url ${url} --from trim-horizon --batch-size 1 --retries 0 --dead-letters unsent`);
   await thalweg("put refunds --key-from prefix", order(1, 3) + order(2, 9, "anvil") + order(3, 4));
+  await thalweg("stream create visits --timeout 2m");
+  await thalweg("put visits --key-from prefix", `a:{"region":"eu"}\nb:{"page":"/lamps","seconds":12}\nc:GET /kettles\n`);
+  await thalweg("deliver create by-region --stream visits --to s3://lake/!{partitionKeyFromQuery:r}/ --partition-by r=.region --every 1s");
+  await thalweg("stream create totals --timeout 2m");
+  await thalweg("function create report");
+  await thalweg("trigger create reports --stream totals --function report");
+  await loadSchedule();
   const children = [];
   const start = (words, ...handler) => {
     children.push(spawn(BIN, [...words.split(" "), ...handler], { stdio: ["pipe", "ignore", "ignore"], timeout: seconds * 1_000 }));

@@ -1,12 +1,11 @@
-// The one script of the console. Every page works without it: it refreshes, shows local times, draws curves and copies.
+// The one script of the console. Every page works without it: it refreshes, shows local times, reads out charts and copies.
 // Holds: it makes no markup from text. Whole nodes come from the server's documents, and text goes into `textContent`.
 
-const CURVE_POINTS_MAX = 60;
 const FOLLOWED_ROWS_MAX = 200;
 const REFRESH_TIMEOUT_MS = 45_000;
 
-/** @type {Map<string, number[]>} The values that each curve has had since the page was opened. */
-const curves = new Map();
+/** @type {number | undefined} The step that the charts read out. */
+let chosenStep;
 
 /**
  * @param {Date} date
@@ -30,14 +29,50 @@ function enrich(content) {
   for (const zone of content.querySelectorAll("input[name=zone]")) {
     zone.setAttribute("value", String(-new Date().getTimezoneOffset()));
   }
-  for (const curve of content.querySelectorAll("[data-curve]")) {
-    const name = curve.getAttribute("data-curve") ?? "";
-    const values = [...(curves.get(name) ?? []), Number(curve.getAttribute("data-value"))].slice(-CURVE_POINTS_MAX);
-    curves.set(name, values);
-    const [step, top] = [100 / Math.max(values.length - 1, 1), Math.max(...values) || 1];
-    const points = values.map((value, place) => `${place * step},${24 - (value / top) * 24}`);
-    curve.firstElementChild?.setAttribute("points", points.join(" "));
+  for (const tick of content.querySelectorAll("[data-at]")) {
+    tick.textContent = localTime(new Date(Number(tick.getAttribute("data-at"))), false).slice(11, 11 + tick.textContent.length);
   }
+  readOut(content);
+}
+
+/** @param {Element} chart */
+function valuesOf(chart) {
+  return (chart.getAttribute("data-values") ?? "").split("|");
+}
+
+/**
+ * Shows the chosen step in all charts, which have the same times.
+ * @param {ParentNode} content
+ */
+function readOut(content) {
+  for (const chart of content.querySelectorAll(".chart")) {
+    const values = valuesOf(chart);
+    const step = Math.min(chosenStep ?? 0, values.length - 1);
+    const at = new Date(Number(chart.getAttribute("data-start")) + step * Number(chart.getAttribute("data-step")));
+    chart.classList.toggle("is-read", chosenStep !== undefined);
+    chart.querySelector("output")?.replaceChildren(chosenStep === undefined ? "" : `${values[step]} at ${localTime(at, false).slice(11)}`);
+    for (const end of ["x1", "x2"]) chart.querySelector(".cursor")?.setAttribute(end, `${((step + 0.5) * 100) / values.length}%`);
+  }
+}
+
+/**
+ * Chooses a step by the pointer or the arrow keys.
+ * @param {PointerEvent | KeyboardEvent} event
+ */
+function chooseStep(event) {
+  const chart = event.target instanceof Element ? event.target.closest(".chart") : null;
+  const box = chart?.querySelector(".plot")?.getBoundingClientRect();
+  let step;
+  if (chart && box) {
+    const steps = valuesOf(chart).length;
+    if (event instanceof PointerEvent) step = Math.floor(((event.clientX - box.left) / box.width) * steps);
+    else if (event.key === "ArrowLeft") step = (chosenStep ?? steps) - 1;
+    else if (event.key === "ArrowRight") step = (chosenStep ?? steps) + 1;
+    if (step !== undefined) step = Math.max(0, Math.min(step, steps - 1));
+  }
+  if (step === chosenStep) return;
+  chosenStep = step;
+  readOut(document);
 }
 
 /**
@@ -125,6 +160,19 @@ async function keepFresh(main) {
   }
 }
 
+/**
+ * Fetches a record of which the list has only a line.
+ * @param {Event} event
+ */
+async function unfold({ target }) {
+  const link = target instanceof HTMLDetailsElement && target.open && target.querySelector(".rest a");
+  if (!(link instanceof HTMLAnchorElement)) return;
+  const page = (await request(new URL(link.href))).responseXML;
+  const parts = [...(page?.querySelectorAll(".data, .data + .caption") ?? [])];
+  if (parts.length > 0) link.parentElement?.replaceWith(...parts);
+  else link.parentElement?.replaceChildren(link, `: ${page?.querySelector("#error")?.textContent ?? "it could not be fetched."}`);
+}
+
 /** @param {MouseEvent} event */
 async function copy({ target }) {
   const command = target instanceof HTMLElement && target.matches(".copy") && target.previousElementSibling;
@@ -154,6 +202,10 @@ function logInByCode() {
 const main = document.querySelector("main");
 document.documentElement.classList.add("has-script");
 document.addEventListener("click", (event) => void copy(event));
+document.addEventListener("toggle", (event) => void unfold(event), true);
+document.addEventListener("pointermove", chooseStep);
+document.addEventListener("pointerdown", chooseStep);
+document.addEventListener("keydown", chooseStep);
 // A plan that was made for other values must not be confirmed.
 document.addEventListener("input", () => document.getElementById("plan")?.remove());
 addEventListener("hashchange", logInByCode);

@@ -8,7 +8,9 @@ use http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, LOCATION};
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use maud::Markup;
 use thalweg_client::dead_letters::DeadLetterError;
+use thalweg_client::tables::TableError;
 use thalweg_client::{CallError, ConsumeError, ReadError, Reason, RoutingError, WireError};
+use thalweg_schedules::ScheduleError;
 
 use crate::query::Link;
 
@@ -181,6 +183,16 @@ impl From<DeadLetterError> for PageError {
                 WireError::new(cause.first().reason(), format!("{error}: {cause}")).into()
             }
             error => PageError::unavailable(error),
+        }
+    }
+}
+
+impl From<ScheduleError> for PageError {
+    fn from(error: ScheduleError) -> PageError {
+        match error {
+            ScheduleError::NotFound(_) => PageError::not_found(error),
+            ScheduleError::Table(TableError::Failed(error)) => error.into(),
+            error => PageError::new(StatusCode::CONFLICT, error),
         }
     }
 }

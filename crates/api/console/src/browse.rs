@@ -10,7 +10,6 @@
 //! shards there are. [`scan`] merges, [`shard_reader`] reads one shard, and [`filter`] says which records count.
 
 pub(crate) mod filter;
-pub(crate) mod moment;
 mod place;
 pub(crate) mod scan;
 mod shard_reader;

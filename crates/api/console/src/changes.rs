@@ -7,6 +7,7 @@
 //! Holds: only a confirmed POST changes anything, and only with `console = "full"`. What is confirmed is what was shown:
 //! a plan has times as instants, and names the incarnation of its stream where the API can check that.
 
+mod jobs;
 mod nodes;
 mod readers;
 mod streams;
@@ -20,6 +21,7 @@ use maud::{Markup, html};
 use thalweg_access::{ADMINISTER, AuditedCall};
 use thalweg_types::StreamName;
 
+pub(crate) use self::jobs::{Job, pause_button};
 use crate::answer::{Answer, PageError};
 use crate::query::{Link, Query};
 use crate::view::command::Command;
@@ -35,6 +37,10 @@ const ONLY_READS: &str = "this console only reads: run the command, or give the 
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
+    Create,
+    Delete,
+    Pause(Job),
+    Resume(Job),
     Split,
     Scale,
     Put,
@@ -55,17 +61,30 @@ struct Row {
     verb: &'static str,
     /// What a key needs for the button to appear.
     right: &'static str,
-    /// Whether the console writes the line in the audit log, because the API writes none for calls about records.
+    /// Whether the console writes the line in the audit log, because the API writes none for calls about records or items of tables.
     is_about_records: bool,
     done: &'static str,
 }
 
 const fn row(action: Action, name: &'static str, verb: &'static str, right: &'static str, done: &'static str) -> Row {
-    let is_about_records = matches!(action, Action::Put | Action::PutBack | Action::Restore);
+    let is_about_records = matches!(
+        action,
+        Action::Put | Action::PutBack | Action::Restore | Action::Pause(Job::Schedule) | Action::Resume(Job::Schedule)
+    );
     Row { action, name, verb, right, is_about_records, done }
 }
 
-const ACTIONS: [Row; 9] = [
+const ACTIONS: [Row; 19] = [
+    row(Action::Create, "create", "Create a stream", "CreateStream", "The stream is created."),
+    row(Action::Delete, "delete", "Delete", "DeleteStream", "The stream is deleted."),
+    row(Action::Pause(Job::Delivery), "pause-delivery", "Pause", "UpdateDelivery", "The delivery is paused."),
+    row(Action::Resume(Job::Delivery), "resume-delivery", "Resume", "UpdateDelivery", "The delivery is resumed."),
+    row(Action::Pause(Job::Trigger), "pause-trigger", "Pause", "UpdateTrigger", "The trigger is paused."),
+    row(Action::Resume(Job::Trigger), "resume-trigger", "Resume", "UpdateTrigger", "The trigger is resumed."),
+    row(Action::Pause(Job::Queue), "pause-queue", "Pause", "UpdateQueue", "The queue is paused."),
+    row(Action::Resume(Job::Queue), "resume-queue", "Resume", "UpdateQueue", "The queue is resumed."),
+    row(Action::Pause(Job::Schedule), "pause-schedule", "Pause", ADMINISTER, "The schedule is paused."),
+    row(Action::Resume(Job::Schedule), "resume-schedule", "Resume", ADMINISTER, "The schedule is resumed."),
     row(Action::Split, "split", "Split", "SplitShard", "The shard is split."),
     row(Action::Scale, "scale", "Scale", "UpdateShardCount", "The stream is being scaled."),
     row(Action::Put, "put", "Put a record", "PutRecords", "The record is written."),
@@ -122,6 +141,10 @@ async fn draft(visit: &Visit) -> Result<(&'static Row, Draft), PageError> {
     let row = named(&visit.query, "action").ok_or_else(|| PageError::not_found("the console makes no such change"))?;
     let visit = &Visit { client: visit.client.with_request_timeout(CALL_TIMEOUT), ..visit.clone() };
     let draft = match row.action {
+        Action::Create => Ok(streams::create(visit).await),
+        Action::Delete => streams::delete(visit).await,
+        Action::Pause(job) => jobs::pause(visit, job, true),
+        Action::Resume(job) => jobs::pause(visit, job, false),
         Action::Split => streams::split(visit).await,
         Action::Scale => streams::scale(visit).await,
         Action::Put => streams::put(visit).await,
@@ -143,7 +166,7 @@ pub(crate) fn button(
 ) -> Markup {
     let row = ACTIONS.iter().find(|row| row.action == action).expect("each action has a row");
     let link = fields(Link::to("change").with("action", row.name).with_some("stream", stream));
-    html! { @if visit.may(row.right, stream) { a.button href=(link) { (row.verb) "…" } } }
+    html! { @if visit.may(row.right, stream) { a.button.danger[action == Action::Delete] href=(link) { (row.verb) "…" } } }
 }
 
 /// What the page after a change says about it.
@@ -180,7 +203,12 @@ async fn make(visit: Visit, row: &Row, run: BoxFuture<'static, Result<Link, Page
     };
     let outcome = tokio::time::timeout(CHANGE_TIMEOUT, run).await.unwrap_or_else(late);
     if row.is_about_records {
-        let action = if row.action == Action::PutBack { "PutBackDeadLetters" } else { row.right };
+        let action = match row.action {
+            Action::PutBack => "PutBackDeadLetters",
+            Action::Pause(Job::Schedule) => "PauseSchedule",
+            Action::Resume(Job::Schedule) => "ResumeSchedule",
+            _ => row.right,
+        };
         let call = AuditedCall {
             key: visit.viewer.key.as_deref(),
             peer: Some(visit.viewer.peer),
@@ -218,12 +246,13 @@ fn render(visit: &Visit, row: &Row, Draft { title, inputs, plan, back }: &Draft)
                 Ok(None) => {}
                 Ok(Some(plan)) => {
                     div #plan {
-                        (Tone::Plain.note(&plan.effect))
+                        @let tone = if row.action == Action::Delete { Tone::Bad } else { Tone::Plain };
+                        (tone.note(&plan.effect))
                         (plan.command)
                         @if visit.makes_changes() {
                             form action="change" method="post" {
                                 (parts::hidden_fields(&plan.fields.clone().with("confirm", "yes")))
-                                p.buttons { button.primary { (row.verb) } a.button href=(back) { "Cancel" } }
+                                p.buttons { button.primary.danger[row.action == Action::Delete] { (row.verb) } a.button href=(back) { "Cancel" } }
                             }
                         } @else { p.faint { (text::message(ONLY_READS)) "." } }
                     }
@@ -231,10 +260,12 @@ fn render(visit: &Visit, row: &Row, Draft { title, inputs, plan, back }: &Draft)
             }
         }
     };
-    let frame = visit
-        .query
-        .stream()
-        .map_or_else(|_| Frame::new("cluster", "Cluster"), |stream| Frame::of_stream(&stream, "", row.verb));
+    let frame = match (visit.query.stream(), row.action) {
+        (Ok(stream), _) => Frame::of_stream(&stream, "", row.verb),
+        (_, Action::Drain | Action::CancelDrain) => Frame::new("cluster", "Cluster"),
+        (_, Action::Pause(Job::Schedule) | Action::Resume(Job::Schedule)) => Frame::new("schedules", "Schedules"),
+        _ => Frame::new("", "Streams"),
+    };
     frame.around(visit, content)
 }
 

@@ -2,8 +2,10 @@
 //!
 //! Holds: all that a page shows follows from its address, so that people can send links to each other.
 
+mod charts;
 mod cluster;
 mod events;
+mod functions;
 mod kcl;
 mod letters;
 pub(crate) mod login;
@@ -12,6 +14,8 @@ mod reader;
 mod readers;
 mod record;
 mod records;
+mod refused;
+mod schedules;
 mod shard;
 mod shards;
 mod stream;
@@ -52,6 +56,11 @@ const PAGES: &[Page] = pages! {
     "queue" => queue::page,
     "kcl" => kcl::page,
     "letters" => letters::page,
+    "refused" => refused::page,
+    "functions" => functions::list,
+    "function" => functions::page,
+    "schedules" => schedules::list,
+    "schedule" => schedules::page,
     "cluster" => cluster::page,
     "events" => events::page,
     "change" => changes::page,

@@ -5,9 +5,18 @@
 use std::fmt;
 use std::str::FromStr;
 
-use thalweg_types::{StreamName, trim_invisible};
+use thalweg_input::time::{self, Moment};
+use thalweg_types::{StreamName, UnixMillis, trim_invisible};
 
 use crate::answer::PageError;
+
+/// Where in a stream a viewer wants to look.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum When {
+    Oldest,
+    At(UnixMillis),
+    Newest,
+}
 
 /// Names with their values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,6 +56,20 @@ impl Query {
         self.parsed(name)?.ok_or_else(|| {
             PageError::invalid(format!("the address lacks `{name}`: follow a link from the list of streams"))
         })
+    }
+
+    /// A time of the past, in the zone that the script has put into the field `zone`: minutes ahead of UTC.
+    pub(crate) fn when(&self, name: &str, now: UnixMillis) -> Result<Option<When>, PageError> {
+        let Some(text) = self.get(name) else { return Ok(None) };
+        let zone_ms = i64::from(self.parsed::<i16>("zone")?.unwrap_or(0)) * 60_000;
+        match time::parse(text).map_err(PageError::invalid)? {
+            Moment::Oldest => Ok(Some(When::Oldest)),
+            Moment::Newest => Ok(Some(When::Newest)),
+            moment => match moment.seen_in_zone(now, zone_ms) {
+                instant if instant <= now => Ok(Some(When::At(instant))),
+                _ => Err(PageError::invalid(format!("`{text}` is in the future: it is now {}", time::format(now)))),
+            },
+        }
     }
 
     /// The stream that the field `stream` names.
@@ -118,6 +141,15 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn a_time_is_in_the_zone_of_the_viewer_and_not_in_the_future() {
+        let hour = |hour: u64| UnixMillis(hour * 3_600_000);
+        let when = |fields: &str| Query::parse(fields.as_bytes()).when("at", hour(13));
+        assert_eq!(when("at=12:00&zone=60"), Ok(Some(When::At(hour(11)))));
+        assert_eq!(when("at=oldest"), Ok(Some(When::Oldest)));
+        assert!(when("at=today+23:00").unwrap_err().text.contains("in the future"));
+    }
 
     proptest! {
         #[test]

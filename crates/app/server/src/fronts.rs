@@ -16,6 +16,8 @@ mod consumer_groups;
 mod deliveries;
 mod front;
 mod functions;
+mod health_paths;
+mod history;
 mod kinesis;
 mod lease_tables;
 mod native;
@@ -39,6 +41,7 @@ use tonic::service::Routes;
 
 use crate::Config;
 use crate::core::Core;
+use crate::dev::DevLink;
 use crate::metrics::Collectors;
 use crate::sizes::Sizes;
 use crate::tls::Tls;
@@ -55,8 +58,10 @@ const FRONTS: &[fn(&FrontParts<'_>) -> Front] = &[
     triggers::front,
     queues::front,
     readers::front,
+    history::front,
     functions::front,
     console::front,
+    health_paths::front,
     kinesis::front,
 ];
 
@@ -81,6 +86,8 @@ pub(crate) struct HttpParts<'a> {
     pub(crate) config: &'a Config,
     pub(crate) access: &'a Arc<Access>,
     pub(crate) tls: Option<&'a Tls>,
+    /// Only in a development cluster.
+    pub(crate) dev: Option<&'a DevLink>,
 }
 
 /// What a front is made from.
@@ -95,6 +102,8 @@ struct FrontParts<'a> {
     /// Knows the members of the groups that this node advises.
     adviser: AdviserApi,
     kcl_reports: Arc<KclReports>,
+    /// The health of the readers that this node reports.
+    monitor: Arc<thalweg_health::HealthMonitor>,
     /// Calls Lambda functions by name.
     functions: thalweg_lambda::Dispatcher,
 }
@@ -137,6 +146,7 @@ pub(crate) fn build(core: &mut Core, calling: &Calling, http: Option<HttpParts<'
         consumer_groups,
         adviser,
         kcl_reports: Arc::default(),
+        monitor: Arc::default(),
         functions,
     };
     let all = FRONTS.iter().map(|front| front(&parts)).fold(Front::default(), Front::and);

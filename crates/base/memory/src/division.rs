@@ -44,6 +44,8 @@ pub enum Purpose {
     TriggerCalls,
     /// Events that wait for a function.
     Inboxes,
+    /// The last day of streams, readers and disks.
+    History,
 }
 
 /// The name and the sizes of a share.
@@ -58,7 +60,7 @@ struct Row {
 
 impl Purpose {
     /// All, in the order of their declaration.
-    pub const ALL: [Purpose; 11] = [
+    pub const ALL: [Purpose; 12] = [
         Purpose::Appends,
         Purpose::PlainRecords,
         Purpose::Requests,
@@ -70,6 +72,7 @@ impl Purpose {
         Purpose::TriggerPages,
         Purpose::TriggerCalls,
         Purpose::Inboxes,
+        Purpose::History,
     ];
 
     /// Its label in metrics.
@@ -85,13 +88,14 @@ impl Purpose {
             // A body is reserved piece by piece, so the largest one must fit.
             Purpose::Requests => row("requests", 16, 16, 512),
             Purpose::Answers => row("answers", 4, 14, 512),
-            Purpose::Events => row("events", 2, 8, 512),
+            Purpose::Events => row("events", 2, 7, 512),
             Purpose::WaitingEvents => row("waiting_events", 1, 2, 128),
             Purpose::QueueBatches => row("queue_batches", 1, 2, 64),
             Purpose::Deliveries => row("deliveries", 6, 24, 768),
             Purpose::TriggerPages => row("trigger_pages", 2, 4, 256),
             Purpose::TriggerCalls => row("trigger_calls", 3, 12, 768),
-            Purpose::Inboxes => row("inboxes", 3, 8, 384),
+            Purpose::Inboxes => row("inboxes", 3, 7, 384),
+            Purpose::History => row("history", 1, 2, 64),
         }
     }
 }

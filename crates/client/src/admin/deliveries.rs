@@ -1,11 +1,13 @@
 //! Deliveries, the places outside the cluster to which they go, and the schemas of their tables.
 
+pub use thalweg_catalog::DestinationKind;
 use thalweg_catalog::FeatureLevel;
 use thalweg_proto::v1;
 pub use thalweg_proto::v1::{
     Delivery, DeliveryNode, DeliverySettings, DescribeDeliveryResponse as DeliveryDescription, GroupShard,
-    GroupShardState, Place, PreviewDeliveryResponse as DeliveryPreview, RequestSettings,
-    RetryDeliveryResponse as RetriedDelivery, Schema, SchemaColumn, TableSettings,
+    GroupShardState, ListRefusedRecordsResponse as RefusedRecords, Place, PreviewDeliveryResponse as DeliveryPreview,
+    RefusedRecord, RequestSettings, RetryDeliveryResponse as RetriedDelivery, RowSettings, Schema, SchemaColumn,
+    TableSettings,
 };
 use thalweg_types::{StreamName, UnixMillis};
 
@@ -44,7 +46,10 @@ macro_rules! call {
 
 fn needs_of(settings: &DeliverySettings) -> Needs {
     let unpacks = [&settings.decompress, &settings.extract, &settings.split].iter().any(|step| !step.is_empty());
-    unpacks.then_some((FeatureLevel::MANAGED_JOBS, "deliveries that unpack records"))
+    let is_table = DestinationKind::of(&settings.to).is_table()
+        || settings.rows.as_ref().is_some_and(|rows| *rows != RowSettings::default());
+    let what = if is_table { "deliveries into tables" } else { "deliveries that unpack records" };
+    (unpacks || is_table).then_some((FeatureLevel::MANAGED_JOBS, what))
 }
 
 fn known(delivery: Option<Delivery>) -> Result<Delivery, CallError> {
@@ -60,8 +65,22 @@ impl Deliveries {
         settings: DeliverySettings,
         start: GroupStart,
     ) -> Result<Delivery, CallError> {
-        let needs = needs_of(&settings);
+        self.create_in_state(name, stream, settings, start, false).await
+    }
+
+    /// As [`Deliveries::create`], for a delivery that may be paused from its beginning.
+    pub async fn create_in_state(
+        &self,
+        name: &str,
+        stream: &StreamName,
+        settings: DeliverySettings,
+        start: GroupStart,
+        paused: bool,
+    ) -> Result<Delivery, CallError> {
+        let needs =
+            needs_of(&settings).or(paused.then_some((FeatureLevel::MANAGED_JOBS, "deliveries that begin paused")));
         let request = v1::CreateDeliveryRequest {
+            paused,
             name: name.to_owned(),
             stream_name: stream.to_string(),
             settings: Some(settings),
@@ -104,9 +123,15 @@ impl Deliveries {
 
     /// Moves a delivery to another position.
     pub async fn seek(&self, name: &str, start: GroupStart) -> Result<Delivery, CallError> {
+        self.seek_with(name, start, false).await
+    }
+
+    /// As [`Deliveries::seek`]. With `only_missing`, a table gets only the records after its own positions.
+    pub async fn seek_with(&self, name: &str, start: GroupStart, only_missing: bool) -> Result<Delivery, CallError> {
         let start = Some(thalweg_proto::wire::to_group_start(start));
-        let request = v1::SeekDeliveryRequest { name: name.to_owned(), start };
-        known(call!(self, NotIdempotent, seek_delivery, request)?.delivery)
+        let request = v1::SeekDeliveryRequest { name: name.to_owned(), start, only_missing };
+        let needs = only_missing.then_some((FeatureLevel::MANAGED_JOBS, "deliveries into tables"));
+        known(call!(self, NotIdempotent, seek_delivery, request, needs)?.delivery)
     }
 
     /// Delivers records again that are in the error output, some of them with each call. `after` is `next` of the
@@ -114,6 +139,11 @@ impl Deliveries {
     pub async fn retry(&self, name: &str, after: &str) -> Result<RetriedDelivery, CallError> {
         let request = v1::RetryDeliveryRequest { name: name.to_owned(), after: after.to_owned() };
         call!(self, IdempotentAndSlow, retry_delivery, request)
+    }
+
+    /// Some of the newest records in the error output, with their reasons.
+    pub async fn refused(&self, name: &str) -> Result<RefusedRecords, CallError> {
+        call!(self, IdempotentAndSlow, list_refused_records, v1::ListRefusedRecordsRequest { name: name.to_owned() })
     }
 
     /// The names that objects would get.

@@ -13,6 +13,7 @@ pub mod events;
 pub mod fan_out;
 pub mod functions;
 pub mod groups;
+pub mod history;
 mod kcl;
 mod problems;
 pub mod queues;

@@ -133,7 +133,7 @@ impl Client {
     }
 
     /// The answers of the nodes that give one. Fails only if a node refuses the caller.
-    async fn ask_each<T, Fut>(
+    pub(super) async fn ask_each<T, Fut>(
         &self,
         addresses: impl IntoIterator<Item = &str>,
         ask: impl Fn(CallChannel) -> Fut,

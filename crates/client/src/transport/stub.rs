@@ -7,6 +7,7 @@ use thalweg_proto::v1::cursor_service_client::CursorServiceClient;
 use thalweg_proto::v1::delivery_service_client::DeliveryServiceClient;
 use thalweg_proto::v1::function_service_client::FunctionServiceClient;
 use thalweg_proto::v1::group_service_client::GroupServiceClient;
+use thalweg_proto::v1::history_service_client::HistoryServiceClient;
 use thalweg_proto::v1::load_service_client::LoadServiceClient;
 use thalweg_proto::v1::plain_record_service_client::PlainRecordServiceClient;
 use thalweg_proto::v1::queue_service_client::QueueServiceClient;
@@ -87,6 +88,10 @@ pub(crate) fn functions(channel: CallChannel) -> FunctionServiceClient<CallChann
 
 pub(crate) fn readers(channel: CallChannel) -> ReaderServiceClient<CallChannel> {
     ReaderServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
+}
+
+pub(crate) fn history(channel: CallChannel) -> HistoryServiceClient<CallChannel> {
+    HistoryServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 pub(crate) fn sizes(channel: CallChannel) -> SizeServiceClient<CallChannel> {

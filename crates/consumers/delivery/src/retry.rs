@@ -4,6 +4,7 @@
 //! written, under names that follow from its own name and content. So a call that is repeated, here or at another node,
 //! writes nothing twice. Objects of other deliveries and programs in the same folder are left alone.
 
+pub(crate) mod listing;
 mod source;
 
 use std::collections::BTreeSet;
@@ -12,9 +13,9 @@ use std::sync::Arc;
 use futures::TryStreamExt;
 use thalweg_client::{ConsumedRecord, SequenceNumber, UserRecord};
 use thalweg_formats::FailedRecord;
+use thalweg_sink::compute;
 use thalweg_types::{HashKey, ShardId, UnixMillis};
 
-use crate::compute::compute;
 use crate::contents::Contents;
 use crate::definition::Parsed;
 use crate::failed::{Cause, Failed};
@@ -181,8 +182,8 @@ fn read(name: &str, lines: &[u8]) -> Result<ErrorObject, TargetError> {
 }
 
 /// A record may leave one of its parts behind, so the count of an object's records does not show each change.
-fn hash_of_ids(records: &[UserRecord]) -> u64 {
-    records.iter().fold(0, |hash, record| hash ^ HashKey::of_partition_key(&record_id(record)).0 as u64)
+pub(crate) fn hash_of_ids<'r>(records: impl IntoIterator<Item = &'r UserRecord>) -> u64 {
+    records.into_iter().fold(0, |hash, record| hash ^ HashKey::of_partition_key(&record_id(record)).0 as u64)
 }
 
 async fn keep_only(errors: &dyn Storage, name: String, refused: &[Failed]) -> Result<(), TargetError> {

@@ -4,11 +4,17 @@
 
 mod messages;
 mod places;
+mod refused;
 mod schemas;
+mod tables;
 
 use std::sync::Arc;
 
-use thalweg_catalog::{Catalog, CatalogOperation, FeatureLevel, JobChange, JobKind};
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+use thalweg_catalog::{
+    Catalog, CatalogOperation, DestinationKind, Distribution, FeatureLevel, JobChange, JobKind, Stream,
+};
 use thalweg_client::{Client, Position};
 use thalweg_jobs::JobAdmin;
 use thalweg_lambda::Dispatcher;
@@ -31,6 +37,7 @@ use crate::function::Transformer;
 use crate::naming::Naming;
 use crate::read::{Reader, Until};
 use crate::retry::{self, Retried, Source};
+use crate::table::Attempt;
 use crate::target::{Outside, Target, TargetError};
 use messages::{from_message, to_json, to_message};
 
@@ -54,6 +61,7 @@ pub struct DeliveryApi {
     clock: Arc<dyn Clock>,
     /// One object of an error output is in memory at a time.
     retries: Arc<tokio::sync::Mutex<()>>,
+    random: Arc<parking_lot::Mutex<StdRng>>,
 }
 
 /// The public service for deliveries.
@@ -61,6 +69,7 @@ pub fn delivery_service(
     parts: thalweg_consumer_groups::Parts,
     outside: Outside,
     functions: Dispatcher,
+    seed: u64,
 ) -> DeliveryServiceServer<DeliveryApi> {
     let (catalog, change, clock) = (parts.node.catalog.clone(), parts.node.change.clone(), parts.node.clock.clone());
     let client = parts.node.client.clone();
@@ -76,6 +85,7 @@ pub fn delivery_service(
         functions,
         clock,
         retries: Arc::default(),
+        random: Arc::new(StdRng::seed_from_u64(seed).into()),
     })
 }
 
@@ -86,7 +96,10 @@ impl DeliveryApi {
         definition.check().map_err(|error| invalid(error.to_string()))?;
         let level = definition.feature_level();
         if level > FeatureLevel::JOBS && !self.node.has_level(level).await {
-            return Err(not_upgraded(Reason::InUse, "deliveries that unpack records or write to Azure"));
+            return Err(not_upgraded(
+                Reason::InUse,
+                "deliveries that unpack records, or write to Azure or into tables",
+            ));
         }
         if !definition.function.is_empty() {
             self.functions.find(&definition.function).await?;
@@ -103,7 +116,11 @@ impl DeliveryApi {
         let definition = self.definition(request.settings).await?;
         definition.check_effects().map_err(|error| invalid(error.to_string()))?;
         unmasked_address(definition.to.clone(), "").map_err(|error| invalid(error.to_string()))?;
-        let created = self.jobs.create(&stream, &request.name, (to_json(&definition)?, definition.hold_ms), start);
+        if !definition.rows.key.is_empty() {
+            check_order(&definition, &*self.jobs.stream(&stream).await?)?;
+        }
+        let defined = (to_json(&definition)?, definition.hold_ms);
+        let created = self.jobs.create_in_state(&stream, &request.name, defined, start, request.paused);
         Ok(to_message(&created.await?))
     }
 
@@ -113,6 +130,8 @@ impl DeliveryApi {
             let before: Definition = serde_json::from_str(&found.job.definition).unwrap_or_default();
             settings.to = unmasked_address(settings.to, &before.to).map_err(|error| invalid(error.to_string()))?;
             let definition = self.definition(Some(settings)).await?;
+            check_order(&definition, &found.stream)?;
+            let definition = Definition { history: definition.history_after(&before, self.clock.now()), ..definition };
             let definition = definition.after(before, &request.name).map_err(|error| invalid(error.to_string()))?;
             definition.check_effects().map_err(|error| invalid(error.to_string()))?;
             let (hold_ms, definition) = (definition.hold_ms, to_json(&definition)?);
@@ -161,6 +180,7 @@ impl DeliveryApi {
         let parsed = definition.parse(name).map_err(|error| failed(error.into()))?;
         let target = Target::of(&parsed, &self.catalog.borrow().clone(), &self.outside, None).map_err(failed)?;
         let target = target.with_columns_of(ColumnStore { catalog: self.catalog.clone(), change: self.change.clone() });
+        let target = target.for_attempt(Attempt::new(&found.group, self.clock.now(), self.random.lock().random()));
         let function = Transformer::of(&definition, (name, &found.stream.name), &self.functions);
         let source = Source { client: &self.client, stream: &found.stream, created_at: found.group.created_at };
         // The creator of the delivery gets the records, whichever key asks for the retry.
@@ -180,6 +200,10 @@ impl DeliveryApi {
         let unread = |error: thalweg_client::ReadError| WireError::new(Reason::Unavailable, error.to_string());
         let (reader, now) = (Reader { client: &self.client, stream: &stream }, self.clock.now());
         let parsed = definition.parse(&request.name).map_err(|error| invalid(error.to_string()))?;
+        if DestinationKind::of(&definition.to).is_table() {
+            let problems = self.check_table(&parsed, &stream).await?;
+            return Ok(PreviewDeliveryResponse { objects: vec![masked_address(&definition.to)], problems });
+        }
         let mut contents = Contents::new(&parsed);
         for position in [Position::AtTime(now.minus_ms(PREVIEWED_MS)), Position::TrimHorizon] {
             for shard in stream.visible_shards().filter(|shard| shard.is_open()).take(PREVIEWED_SHARDS) {
@@ -204,7 +228,7 @@ impl DeliveryApi {
             Destination::Search { url, .. } => {
                 vec![format!("{}/{}", masked_address(&url), naming.names.index(naming.time))]
             }
-            Destination::Bucket { .. } | Destination::Folder { .. } => {
+            _ => {
                 let (objects, failed) = contents.into_objects(&naming);
                 problems = failed.into_iter().map(|failed| failed.message).collect();
                 objects.into_iter().map(|object| object.name).collect()
@@ -216,6 +240,18 @@ impl DeliveryApi {
         problems.truncate(PROBLEMS_MAX);
         Ok(PreviewDeliveryResponse { objects, problems })
     }
+}
+
+/// Refuses upserts from a stream in which the records of a key have no order.
+fn check_order(Definition { rows, .. }: &Definition, stream: &Stream) -> Result<(), WireError> {
+    let scatters = stream.settings.distribution == Distribution::Auto || stream.name.as_str().starts_with("firehose.");
+    if scatters && !rows.key.is_empty() && rows.newer.is_empty() {
+        return Err(invalid(format!(
+            "`{}` places records at random: with `key`, set `newer` to a column that rises with each change",
+            stream.name
+        )));
+    }
+    Ok(())
 }
 
 fn invalid(text: String) -> WireError {
@@ -252,8 +288,7 @@ impl DeliveryService for DeliveryApi {
     }
 
     async fn seek_delivery(&self, request: Request<SeekDeliveryRequest>) -> Answer<SeekDeliveryResponse> {
-        let SeekDeliveryRequest { name, start } = request.into_inner();
-        let delivery = Some(to_message(&self.jobs.seek(&name, wire::group_start(start)).await?));
+        let delivery = Some(to_message(&self.seek(request.into_inner()).await?));
         Ok(Response::new(SeekDeliveryResponse { delivery }))
     }
 
@@ -266,6 +301,14 @@ impl DeliveryService for DeliveryApi {
         let permit = CallerPermit::of(&request);
         let RetryDeliveryRequest { name, after } = request.into_inner();
         Ok(Response::new(self.retry(&name, &after, &permit).await?))
+    }
+
+    async fn list_refused_records(
+        &self,
+        request: Request<ListRefusedRecordsRequest>,
+    ) -> Answer<ListRefusedRecordsResponse> {
+        let permit = CallerPermit::of(&request);
+        Ok(Response::new(self.refused(&request.into_inner().name, &permit).await?))
     }
 
     async fn preview_delivery(&self, request: Request<PreviewDeliveryRequest>) -> Answer<PreviewDeliveryResponse> {

@@ -18,5 +18,6 @@ mod schedules;
 mod service;
 
 pub use monitor::HealthMonitor;
+pub use observe::{kind_of, name_of};
 pub use parts::{Health, JobSettings, LedShards};
-pub use service::reader_service;
+pub use service::{actions_to_see, reader_service};

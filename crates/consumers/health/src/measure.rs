@@ -122,6 +122,7 @@ fn add(sum: &mut ReaderFacts, other: ReaderFacts) {
     let mut counts = reader_counts(sum.counts.as_ref());
     counts.add(&reader_counts(other.counts.as_ref()));
     sum.counts = Some((&counts).into());
+    sum.records_uncounted += other.records_uncounted;
     sum.in_flight += other.in_flight;
     sum.dead_letters += other.dead_letters;
     sum.full_shards += other.full_shards;

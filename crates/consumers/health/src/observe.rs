@@ -98,7 +98,8 @@ impl Health {
     }
 }
 
-pub(crate) fn kind_of(group: &ConsumerGroup) -> ReaderKind {
+/// The kind of reader that a group is, or works for.
+pub fn kind_of(group: &ConsumerGroup) -> ReaderKind {
     match group.job.as_ref().map(|job| job.kind) {
         None => ReaderKind::Group,
         Some(JobKind::Deliver) => ReaderKind::Delivery,
@@ -107,7 +108,8 @@ pub(crate) fn kind_of(group: &ConsumerGroup) -> ReaderKind {
     }
 }
 
-pub(crate) fn name_of(group: &ConsumerGroup) -> &str {
+/// The name of that reader.
+pub fn name_of(group: &ConsumerGroup) -> &str {
     group.job_name().unwrap_or(&group.name)
 }
 
@@ -122,6 +124,7 @@ fn of_group(stream: &Stream, group: &ConsumerGroup, facts: ReaderFacts, now: Uni
         millis_behind: age(waiting.oldest_arrived_ms).unwrap_or(0),
         records_behind: waiting.records,
         has_more_records: waiting.has_more,
+        records_uncounted: facts.records_uncounted,
         millis_to_loss: age(facts.oldest_undone_ms).map(|age| group.keeps_records_ms(stream).saturating_sub(age)),
         counts: reader_counts(facts.counts.as_ref()),
         has_partial_counts: group.has_partial_counts(),

@@ -31,6 +31,17 @@ pub fn reader_service(health: Arc<Health>) -> ReaderServiceServer<Health> {
     ReaderServiceServer::from_arc(health)
 }
 
+/// A key needs one of these actions to see how readers of this kind are.
+pub fn actions_to_see(kind: ReaderKind) -> &'static [&'static str] {
+    match kind {
+        ReaderKind::Group | ReaderKind::Kcl => &["ListGroups", "DescribeGroup"],
+        ReaderKind::Delivery => &["ListDeliveries", "DescribeDelivery"],
+        ReaderKind::Trigger => &["ListTriggers", "DescribeTrigger"],
+        ReaderKind::Queue => &["ListQueues", "DescribeQueue"],
+        ReaderKind::Schedule | ReaderKind::Unspecified => &["AdministerCluster"],
+    }
+}
+
 /// The readers that a caller asks for and may see.
 struct Selection {
     request: ListReadersRequest,
@@ -47,13 +58,7 @@ impl Selection {
     }
 
     fn has_kind(&self, kind: ReaderKind, stream: Option<&Stream>) -> bool {
-        let actions: &[&str] = match kind {
-            ReaderKind::Group | ReaderKind::Kcl => &["ListGroups", "DescribeGroup"],
-            ReaderKind::Delivery => &["ListDeliveries", "DescribeDelivery"],
-            ReaderKind::Trigger => &["ListTriggers", "DescribeTrigger"],
-            ReaderKind::Queue => &["ListQueues", "DescribeQueue"],
-            ReaderKind::Schedule | ReaderKind::Unspecified => &["AdministerCluster"],
-        };
+        let actions = actions_to_see(kind);
         [ReaderKind::Unspecified, kind].contains(&self.request.kind())
             && actions.iter().any(|action| self.permit.covers(Shown::Action(action, stream.map(|stream| stream.id))))
     }

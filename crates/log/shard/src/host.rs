@@ -12,6 +12,7 @@
 mod duties;
 mod observation;
 mod reconcile;
+pub(crate) mod stream_counters;
 mod supervisor;
 mod sweep;
 

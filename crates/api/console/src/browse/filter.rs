@@ -1,15 +1,17 @@
 //! Which records a viewer looks for. Pure.
 
-use std::collections::HashMap;
 use std::fmt::Write;
 
 use regex::bytes::{Regex, RegexBuilder};
-use serde_json::value::RawValue;
+use thalweg_sql_filter::{Filter as Condition, FilterError};
+use thalweg_types::RecordView;
 
 use crate::answer::PageError;
 
 const TEXT_BYTES_MAX: usize = 1_024;
-const PATH_DEPTH_MAX: usize = 8;
+const SIGNS: [char; 3] = ['=', '<', '>'];
+const COMPARING_WORDS: [&str; 4] = ["LIKE", "IN", "BETWEEN", "IS"];
+const JOINING_WORDS: [&str; 3] = ["AND", "OR", "NOT"];
 
 /// All conditions must hold.
 #[derive(Debug, Default)]
@@ -20,20 +22,14 @@ pub(crate) struct Filter {
     text: Option<Text>,
 }
 
-/// Is found anywhere in the key or the data, or else as a member of JSON.
+/// A record passes if it has the text in its key or data, or meets it as a condition.
 #[derive(Debug)]
 struct Text {
     anywhere: Regex,
-    member: Option<Member>,
-}
-
-/// `customer.id = 42`
-#[derive(Debug)]
-struct Member {
-    path: Vec<String>,
-    value: String,
-    /// Spares most records the parser.
-    name: Regex,
+    /// An error if the text looks like a condition and is none.
+    condition: Result<Option<Condition>, FilterError>,
+    /// The first member that the condition names.
+    member: Option<Regex>,
 }
 
 /// Finds these bytes, with ASCII letters in either case.
@@ -67,7 +63,7 @@ impl Filter {
                 "the text may have {TEXT_BYTES_MAX} bytes: search for a part of it"
             )));
         }
-        let text = text.map(|text| Text { anywhere: literal(text), member: Member::parse(text) });
+        let text = text.map(Text::new);
         Ok(Filter { key: key.map(str::to_owned), word: None, text })
     }
 
@@ -80,10 +76,21 @@ impl Filter {
         self.key.is_some() || self.word.is_some() || self.text.is_some()
     }
 
-    pub(super) fn accepts(&self, key: &str, data: &[u8]) -> bool {
+    /// The condition as which the text is understood.
+    pub(crate) fn condition(&self) -> Option<&str> {
+        self.text.as_ref()?.condition.as_ref().ok()?.as_ref().map(Condition::text)
+    }
+
+    /// Why the text is no condition, if it looks like one.
+    pub(crate) fn mistake(&self) -> Option<&FilterError> {
+        self.text.as_ref()?.condition.as_ref().err()
+    }
+
+    pub(super) fn accepts(&self, record: RecordView<'_>) -> bool {
+        let key = record.partition_key;
         let has_text = |text: &Text| {
-            let is_anywhere = text.anywhere.is_match(data) || text.anywhere.is_match(key.as_bytes());
-            is_anywhere || text.member.as_ref().is_some_and(|member| member.is_in(data))
+            let is_anywhere = text.anywhere.is_match(record.data) || text.anywhere.is_match(key.as_bytes());
+            is_anywhere || matches!(&text.condition, Ok(Some(condition)) if condition.passes(record))
         };
         self.key.as_ref().is_none_or(|wanted| wanted == key)
             && self.word.as_ref().is_none_or(|word| has_word(key, word))
@@ -93,40 +100,75 @@ impl Filter {
     /// Where in the data the text is first, so that a row can show that part.
     pub(super) fn place_in(&self, data: &[u8]) -> Option<usize> {
         let text = self.text.as_ref()?;
-        Some(text.anywhere.find(data).or_else(|| text.member.as_ref()?.name.find(data))?.start())
+        Some(text.anywhere.find(data).or_else(|| text.member.as_ref()?.find(data))?.start())
     }
 }
 
-impl Member {
-    fn parse(text: &str) -> Option<Member> {
-        let (path, value) = text.split_once('=')?;
-        let path: Vec<String> = path.trim().split('.').map(str::to_owned).collect();
-        let value = value.strip_prefix('=').unwrap_or(value).trim();
-        let unquoted = ['"', '\''].iter().find_map(|quote| value.strip_prefix(*quote)?.strip_suffix(*quote));
-        let name = literal(&format!("\"{}\"", path.last()?));
-        (path.len() <= PATH_DEPTH_MAX).then(|| Member { path, value: unquoted.unwrap_or(value).to_owned(), name })
+impl Text {
+    fn new(text: &str) -> Text {
+        let condition = condition_of(text);
+        let path = text.split([' ', '!', '=', '<', '>']).next().filter(|_| matches!(condition, Ok(Some(_))));
+        let member = path.and_then(|path| path.rsplit('.').next()).map(|name| literal(&format!("\"{name}\"")));
+        Text { anywhere: literal(text), condition, member }
     }
+}
 
-    /// Numbers are compared as they are written, so that long ones stay whole.
-    fn is_in(&self, data: &[u8]) -> bool {
-        let Some(text) = self.name.is_match(data).then(|| std::str::from_utf8(data).ok()).flatten() else {
-            return false;
-        };
-        let found = self.path.iter().try_fold(text, |object, name| {
-            Some(serde_json::from_str::<HashMap<String, &RawValue>>(object).ok()?.remove(name)?.get())
-        });
-        found.is_some_and(|found| serde_json::from_str::<String>(found).as_deref().unwrap_or(found) == self.value)
+/// `failed` and `not found` are conditions of SQL too, but a viewer means them as text.
+fn condition_of(text: &str) -> Result<Option<Condition>, FilterError> {
+    let words = || text.split(|character: char| character.is_whitespace() || character == '(');
+    let is_meant =
+        text.contains(SIGNS) || words().any(|word| COMPARING_WORDS.contains(&word) || JOINING_WORDS.contains(&word));
+    let compares = words().skip(1).any(|word| COMPARING_WORDS.iter().any(|known| known.eq_ignore_ascii_case(word)));
+    match text.parse::<Condition>() {
+        Ok(condition) => Ok((is_meant || compares).then_some(condition)),
+        Err(error) if is_meant => loose_equality(text).map(Some).ok_or(error),
+        Err(_) => Ok(None),
     }
+}
+
+/// `item = lamp` and `order-id = "a 7"`, which lack the quotes of SQL.
+fn loose_equality(text: &str) -> Option<Condition> {
+    let (path, value) = text.split_once('=')?;
+    let value = value.strip_prefix('=').unwrap_or(value).trim();
+    let is_word = |word: &str| !word.is_empty() && !word.contains([' ', '\'', '"', '!', '(', '=', '<', '>']);
+    let unquoted = ['"', '\'']
+        .iter()
+        .find_map(|quote| value.strip_prefix(*quote)?.strip_suffix(*quote).filter(|inner| !inner.contains(*quote)));
+    let value = unquoted.or(is_word(value).then_some(value))?.replace('\'', "''");
+    let path = Some(path.trim()).filter(|path| is_word(path))?;
+    let quoted = format!("\"{}\"", path.replace('.', "\".\""));
+    [path, &quoted].iter().find_map(|path| format!("{path} = '{value}'").parse().ok())
 }
 
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use thalweg_types::{ShardId, UnixMillis};
 
     use super::*;
 
     fn finds(text: &str, data: &str) -> bool {
-        Filter::new(None, Some(text)).unwrap().accepts("customer-7", data.as_bytes())
+        let record = RecordView {
+            shard: ShardId(0),
+            arrived: UnixMillis(0),
+            partition_key: "customer-7",
+            data: data.as_bytes(),
+        };
+        Filter::new(None, Some(text)).unwrap().accepts(record)
+    }
+
+    #[test]
+    fn a_condition_is_evaluated_and_a_broken_one_is_named() {
+        let order = r#"{"total": 80.5, "item": "lamp", "order-id": 7, "found": false}"#;
+        for text in
+            ["total > 80", "item in ('lamp') and _key like '%-7'", "item = lamp", "item=\"lamp\"", "order-id = 7"]
+        {
+            assert!(finds(text, order), "{text}");
+        }
+        assert!(!finds("total > 81", order) && !finds("not found", order));
+        let is_mistake = |text: &&str| Filter::new(None, Some(text)).unwrap().mistake().is_some();
+        assert!(["total >", "total >= x", "total = 1 AND", "item = 'lamp", "item LIKE lamp"].iter().all(is_mistake));
+        assert!(!["lamp", "it is in stock", "o'clock"].iter().any(is_mistake));
     }
 
     #[test]

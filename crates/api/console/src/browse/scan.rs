@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use thalweg_client::{ConsumedRecord, SequenceNumber, ShardDescription, ShardId, UserRecord};
+use thalweg_types::RecordView;
 use tokio::time::Instant;
 
 use super::Source;
@@ -17,6 +17,7 @@ use super::filter::Filter;
 use super::place::{Direction, Place, Rank};
 use super::shard_reader::ShardReader;
 use crate::answer::PageError;
+use crate::view::excerpt::Excerpt;
 
 /// Shards that are read at a time.
 const READS_MAX: usize = 8;
@@ -27,8 +28,7 @@ const BUSY_LOAD: f64 = 0.1;
 /// After a read it pauses for this many times as long as that took, on a node that does nothing but write.
 const PAUSES_MAX: f64 = 120.0;
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// Bytes of a record that a row keeps, and how many of them precede the text that was searched for.
-const EXCERPT_BYTES: usize = 240;
+/// Bytes of an excerpt that precede the text that was searched for.
 const CONTEXT_BYTES: usize = 40;
 
 /// What to read.
@@ -55,9 +55,7 @@ pub(crate) struct Row {
     pub(crate) packed: Option<u32>,
     pub(crate) key: String,
     pub(crate) data_bytes: usize,
-    /// Where in the data the excerpt begins.
-    pub(crate) excerpt_at: usize,
-    pub(crate) excerpt: Bytes,
+    pub(crate) excerpt: Excerpt,
 }
 
 /// The result of a scan.
@@ -156,7 +154,12 @@ impl Scan<'_> {
         let rank = self.direction.rank(place);
         if rank <= self.direction.rank(self.from)
             || rank >= self.direction.rank(self.until)
-            || !self.filter.accepts(key, data)
+            || !self.filter.accepts(RecordView {
+                shard: record.shard,
+                arrived: record.arrived,
+                partition_key: key,
+                data,
+            })
         {
             return;
         }
@@ -166,10 +169,9 @@ impl Scan<'_> {
         }
         let excerpt_at =
             self.filter.place_in(data).filter(|at| *at > 2 * CONTEXT_BYTES).map_or(0, |at| at - CONTEXT_BYTES);
-        // A slice would keep the whole page in memory.
-        let excerpt = Bytes::copy_from_slice(&data[excerpt_at..data.len().min(excerpt_at + EXCERPT_BYTES)]);
+        let excerpt = Excerpt::of(data, excerpt_at);
         let (number, key, data_bytes) = (record.sequence_number, key.to_owned(), data.len());
-        rows.insert(rank, Row { place, number, packed, key, data_bytes, excerpt_at, excerpt });
+        rows.insert(rank, Row { place, number, packed, key, data_bytes, excerpt });
         if rows.len() > self.rows_max {
             rows.pop_last();
         }

@@ -1,5 +1,6 @@
 //! Scans of streams in memory.
 
+use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use thalweg_client::{HashRange, Position, ReadPage, UnixMillis};

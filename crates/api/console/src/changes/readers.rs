@@ -10,8 +10,7 @@ use thalweg_input::time;
 
 use super::{CALL_TIMEOUT, Draft, Plan, fields, input};
 use crate::answer::PageError;
-use crate::browse::moment::{self, When};
-use crate::query::Link;
+use crate::query::{Link, When};
 use crate::view::{text, units};
 use crate::visit::Visit;
 
@@ -39,7 +38,8 @@ async fn plan_seek(
     after: Option<SequenceNumber>,
     back: Link,
 ) -> Result<Option<Plan>, PageError> {
-    let (groups, command) = (visit.client.groups(), visit.command("group seek").argument(&stream).argument(&group));
+    let (groups, command) =
+        (visit.client.groups(), visit.command("group seek").argument(&group).flag("stream", &stream));
     let present = groups.describe(&stream, &group).await?.shards;
     if let Some(number) = after {
         let (shard, start) = (number.shard(), ShardStart::After(number));
@@ -48,9 +48,9 @@ async fn plan_seek(
         let run = async move { Ok(groups.seek_shard(&stream, &group, shard, start).await.map(|_| back)?) };
         return Ok(Some(Plan::new(effect, command.flag("after", number), fields(visit), run)));
     }
-    let (start, to, place) = match moment::field(&visit.query, "to", visit.now)? {
+    let (start, to, place) = match visit.query.when("to", visit.now)? {
         None => return Ok(None),
-        Some(When::Oldest) => (GroupStart::TrimHorizon, "trim-horizon".to_owned(), html! { "the oldest record" }),
+        Some(When::Oldest) => (GroupStart::TrimHorizon, "oldest".to_owned(), html! { "the oldest record" }),
         Some(When::Newest) => (GroupStart::Latest, "latest".to_owned(), html! { "the next new record" }),
         Some(When::At(instant)) => (GroupStart::At(instant), time::format(instant), units::instant(instant)),
     };
@@ -60,7 +60,7 @@ async fn plan_seek(
     Ok(Some(Plan::new(effect, command.flag("to", &to), fields(visit).with("to", to), run)))
 }
 
-fn without_inputs(title: String, plan: Plan, back: Link) -> Draft {
+pub(super) fn without_inputs(title: String, plan: Plan, back: Link) -> Draft {
     Draft { title, inputs: Vec::new(), plan: Ok(Some(plan)), back }
 }
 

@@ -1,10 +1,16 @@
-//! Splitting a shard, scaling a stream, and putting a record.
+//! Creating, scaling and deleting a stream, splitting a shard, and putting a record.
 
 use std::num::NonZeroU32;
 
 use maud::html;
-use thalweg_client::{HashKey, Record, ShardId, StreamDescription, StreamId, Streams, WireError};
+use thalweg_client::readers::{ReaderHealth, ReaderKind};
+use thalweg_client::sizes::LossSubject;
+use thalweg_client::{
+    CreateStream, HashKey, Record, ShardId, StreamDescription, StreamId, StreamName, Streams, WireError,
+};
+use thalweg_types::limits::{RETENTION_HOURS_MAX, RETENTION_HOURS_MIN};
 
+use super::readers::without_inputs;
 use super::{Draft, Plan, fields, input};
 use crate::answer::PageError;
 use crate::query::Link;
@@ -15,6 +21,85 @@ use crate::visit::Visit;
 fn of_incarnation(visit: &Visit, stream: &StreamDescription) -> Result<(Streams, Link), PageError> {
     let id = visit.query.parsed("id")?.map_or(stream.id, StreamId);
     Ok((visit.client.streams().incarnation(id), fields(visit).with("id", id.0)))
+}
+
+pub(super) async fn create(visit: &Visit) -> Draft {
+    let inputs = vec![
+        input(&visit.query, "name", "Name", "Letters, digits, hyphens, underscores and dots."),
+        input(&visit.query, "shards", "Shards", "1 if empty. You can scale it later."),
+        input(&visit.query, "retention", "Retention", "How long records stay: from 24h to 365d. 24h if empty."),
+    ];
+    Draft { title: "create a stream".to_owned(), inputs, plan: plan_create(visit).await, back: Link::to("") }
+}
+
+fn retention_hours(text: &str) -> Result<u32, PageError> {
+    let seconds = thalweg_input::duration::parse(text).map_err(PageError::invalid)?.as_secs();
+    let hours = u32::try_from(seconds / 3_600)
+        .ok()
+        .filter(|hours| (RETENTION_HOURS_MIN..=RETENTION_HOURS_MAX).contains(hours) && seconds.is_multiple_of(3_600));
+    hours.ok_or_else(|| PageError::invalid(format!("`{text}` is no retention: write whole hours from 24h to 365d")))
+}
+
+async fn plan_create(visit: &Visit) -> Result<Option<Plan>, PageError> {
+    let Some(name) = visit.query.parsed::<StreamName>("name")? else {
+        let is_begun = visit.query.has("shards") || visit.query.has("retention");
+        return if is_begun { Err(PageError::invalid("a stream needs a name")) } else { Ok(None) };
+    };
+    let no_count = |_| PageError::invalid("the number of shards must be a whole number, 1 or more");
+    let shard_count = visit.query.parsed::<NonZeroU32>("shards").map_err(no_count)?.map(NonZeroU32::get);
+    let retention_hours = visit.query.get("retention").map(retention_hours).transpose()?;
+    let streams = visit.client.streams();
+    if visit.may("DescribeStreamSummary", Some(&name)) && streams.exists(&name).await? {
+        return Err(PageError::invalid(format!("stream `{name}` exists already: choose another name")));
+    }
+    let effect = html! {
+        "The stream " code { (name) } " gets " (units::count(shard_count.unwrap_or(1), "shard")) ", and keeps each record for "
+        (units::count(retention_hours.unwrap_or(RETENTION_HOURS_MIN), "hour")) "."
+    };
+    let command = visit.command("stream create").argument(&name);
+    let command =
+        command.flag_if("retention", retention_hours.map(|hours| format!("{hours}h"))).flag_if("shards", shard_count);
+    let run = async move {
+        streams.create(&name, CreateStream { shard_count, retention_hours, ..CreateStream::default() }).await?;
+        Ok(Link::of_stream("stream", &name))
+    };
+    Ok(Some(Plan::new(effect, command, fields(visit), run)))
+}
+
+pub(super) async fn delete(visit: &Visit) -> Result<Draft, PageError> {
+    let name = visit.query.stream()?;
+    let stream = visit.client.streams().describe(&name).await?;
+    let (streams, fields) = of_incarnation(visit, &stream)?;
+    let (loss, own, schedules) = tokio::join!(
+        streams.preview_loss(LossSubject::StreamName(name.to_string()), None),
+        visit.client.readers().of_stream(Some(&name)).health(),
+        visit.client.readers().of_kind(ReaderKind::Schedule).health(),
+    );
+    let reads_it = |schedule: &ReaderHealth| schedule.read_streams.contains(&name.to_string());
+    let readers: Vec<_> = own?.readers.into_iter().chain(schedules?.readers.into_iter().filter(reads_it)).collect();
+    let lost = loss?.lost;
+    let has_consumers = stream.consumer_count > 0;
+    let effect = html! {
+        p { "The stream " code { (name) } " is deleted with all its records. " strong { "This cannot be undone." } }
+        ul {
+            @for reader in &readers {
+                li {
+                    "The " (reader.kind().name()) " " code { (text::line(&reader.name)) }
+                    @if matches!(reader.kind(), ReaderKind::Schedule | ReaderKind::Kcl) { " will fail." } @else { " is deleted too." }
+                }
+            }
+            @if has_consumers { li { "It loses " (units::count(stream.consumer_count, "fan-out consumer")) "." } }
+            @for records in &lost { li { (text::message(&format!("you lose {records}."))) } }
+        }
+    };
+    let command = visit.command("stream delete").argument(&name);
+    let command = if has_consumers { command.switch("with-consumers") } else { command };
+    let back = Link::of_stream("stream", &name);
+    let run = async move {
+        if has_consumers { streams.delete_with_consumers(&name).await } else { streams.delete(&name).await }?;
+        Ok(Link::to(""))
+    };
+    Ok(without_inputs("delete the stream".to_owned(), Plan::new(effect, command, fields, run), back))
 }
 
 pub(super) async fn split(visit: &Visit) -> Result<Draft, PageError> {

@@ -1,9 +1,11 @@
 //! The nodes, and what is wrong with them.
 
 use maud::{Markup, html};
-use thalweg_client::{ClusterDescription, NodeDescription, NodeState};
+use thalweg_access::ADMINISTER;
+use thalweg_client::history::HistoryOf;
+use thalweg_client::{ClusterDescription, NodeDescription, NodeId, NodeState};
 
-use super::events;
+use super::{charts, events};
 use crate::answer::{Answer, PageError};
 use crate::changes::{self, Action};
 use crate::view::layout::Frame;
@@ -35,15 +37,29 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
         (cluster?, ["Node", "State", "Address", "Zone", "#Leads", "#Replicas", "Controller", "Change"]);
     let (problems, rows) =
         (cluster.problems(), html! { @for node in nodes(&cluster) { (row(visit, &cluster, node)) } });
+    let disk = disk(visit, &cluster).await?;
     let content = html! {
         @if problems.is_empty() { (health(&cluster)) }
         @for problem in &problems { (Tone::Bad.note(html! { (text::message(problem)) "." })) }
         (parts::table("Nodes", &headings, rows))
-        p.caption { "Cluster " code { (cluster.cluster_id) } }
+        p.caption { "Choose a node to see its disk. Cluster " code { (cluster.cluster_id) } }
+        (disk)
         section { div.heading { h2 { "Latest events" } a href="events" { "All events" } } (latest) }
         (parts::commands(&[visit.command("admin nodes"), visit.command("stream check")]))
     };
     Ok(Frame::new("cluster", "Cluster").refreshed(3).around(visit, content))
+}
+
+/// The charts of the node in the field `node`, or of the first one.
+async fn disk(visit: &Visit, cluster: &ClusterDescription) -> Result<Markup, PageError> {
+    let chosen = visit.query.parsed("node")?.map(NodeId);
+    Ok(match nodes(cluster).find(|node| chosen.is_none_or(|id| id == node.id)) {
+        _ if !visit.may(ADMINISTER, None) => {
+            html! { p.faint { "Disks need an access key that may administer the cluster." } }
+        }
+        Some(node) => charts::section(visit, "cluster", HistoryOf::Node(node.id)).await,
+        None => Tone::Plain.note("The cluster has no such node. Choose one in the table to see its disk."),
+    })
 }
 
 fn row(visit: &Visit, cluster: &ClusterDescription, node: &NodeDescription) -> Markup {
@@ -58,7 +74,7 @@ fn row(visit: &Visit, cluster: &ClusterDescription, node: &NodeDescription) -> M
     let action = if node.state == NodeState::Draining { Action::CancelDrain } else { Action::Drain };
     html! {
         tr {
-            th scope="row" { "Node " (node.id) }
+            th scope="row" { a href=(visit.query.link("cluster").without(&["done"]).with("node", node.id)) title="Show its disk" { "Node " (node.id) } }
             td { (state) }
             td { code { (text::line(&node.public_address)) } }
             td { @if node.zone.is_empty() { span.faint { "none" } } (text::line(&node.zone)) }

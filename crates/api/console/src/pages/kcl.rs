@@ -3,10 +3,12 @@
 use maud::{Markup, html};
 use serde_json::{Value, json};
 use thalweg_access::ADMINISTER;
+use thalweg_client::history::HistoryOf;
 use thalweg_client::readers::ReaderKind;
 use thalweg_client::tables::{Operation, TableError};
 use thalweg_client::{SequenceNumber, UnixMillis};
 
+use super::charts;
 use crate::answer::{Answer, PageError};
 use crate::view::layout::Frame;
 use crate::view::parts::{self, Tone};
@@ -28,14 +30,15 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     let content = html! {
         div.heading { h2 { span.faint { "KCL application " } (text::line(name)) " " (health::label(&health)) } }
         dl.figures {
-            @if let Some(behind) = application.millis_behind { (parts::figure_with_curve("Behind", units::duration(behind), behind as f64)) }
+            @if let Some(behind) = application.millis_behind { (parts::figure("Behind", units::duration(behind))) }
             @if let Some(left) = health.millis_to_loss { (parts::figure("Oldest expires in", units::duration(left))) }
             (parts::figure("Records processed", units::number(application.records)))
             (parts::figure("Failures", units::number(application.failures)))
         }
         (health::section(&health))
+        (charts::section(visit, "kcl", HistoryOf::Reader(&stream, ReaderKind::Kcl, name)).await)
         section { h2 { "Leases" } (leases(visit, name).await.unwrap_or_else(|error| parts::missing(&error))) }
-        (parts::commands(&[visit.command("group ls").argument(&stream)]))
+        (parts::commands(&[visit.command("group ls").flag("stream", &stream)]))
     };
     Ok(Frame::of_reader(&stream, name).refreshed(10).around(visit, content))
 }
@@ -56,7 +59,7 @@ async fn leases(visit: &Visit, table: &str) -> Result<Markup, PageError> {
     let rows = html! { @for item in page["Items"].as_array().into_iter().flatten().filter(|item| item.get("checkpoint").is_some()) { (row(item)) } };
     Ok(html! {
         (parts::table("Leases", &["Lease", "Held by", "Checkpoint"], rows))
-        @if page.get("LastEvaluatedKey").is_some() { p.caption { "These are the first. " code { "thalweg table show" } " shows all." } }
+        @if page.get("LastEvaluatedKey").is_some() { p.caption { "These are the first. " code { "thalweg table describe" } " shows all." } }
     })
 }
 

@@ -11,11 +11,10 @@ use crate::answer::{Answer, PageError};
 use crate::changes::{self, Action};
 use crate::view::layout::Frame;
 use crate::view::parts::{self, Tone};
-use crate::view::{data, text, traffic, units};
+use crate::view::{excerpt, text, traffic, units};
 use crate::visit::Visit;
 
 const LETTERS_SHOWN: usize = 50;
-const EXCERPT_BYTES: usize = 120;
 /// Letters that were put back are read too, and may be many.
 const READING_TIMEOUT: Duration = Duration::from_secs(8);
 
@@ -42,16 +41,15 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
 }
 
 fn row(stream: &StreamName, number: SequenceNumber, letter: &DeadLetter) -> Markup {
-    let excerpt = &letter.record.data[..letter.record.data.len().min(EXCERPT_BYTES)];
     html! {
         tr {
             th scope="row" { a href=(record::link(stream, number, None)) { (units::exact_instant(letter.record.arrived)) } }
             td.clip.short { (text::line(&letter.stream.to_string())) }
             td.clip.short { (text::line(&letter.group)) }
             td.clip.short { (traffic::key_link(&letter.stream, &letter.record.partition_key)) }
-            td.n { (letter.attempts) }
+            td.n data-label="attempts" { (letter.attempts) }
             td.wrap { span.faint { (letter.cause_name().replace('_', " ")) ": " } (text::line(&letter.reason)) }
-            td.clip.short.excerpt { (data::excerpt(excerpt, false, excerpt.len() < letter.record.data.len(), None)) }
+            td.excerpt { (excerpt::unfolding(&letter.record.data, letter.record.data.len() as u64)) }
         }
     }
 }

@@ -1,13 +1,14 @@
 //! A queue: its counts, why records wait, and its dead letters.
 
 use maud::{Markup, html};
+use thalweg_client::history::HistoryOf;
 use thalweg_client::queues::QueueDescription;
 use thalweg_client::readers::ReaderKind;
 use thalweg_client::{ShardId, StreamName, UnixMillis};
 
-use super::{reader, record};
+use super::{charts, reader, record};
 use crate::answer::{Answer, PageError};
-use crate::changes::{self, Action};
+use crate::changes::{self, Action, Job};
 use crate::view::layout::Frame;
 use crate::view::parts::{self, Tone, fact};
 use crate::view::{health, text, units};
@@ -26,21 +27,22 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     let (stream, settings, dead) =
         (reader::stream_of_job(&queue.stream_name)?, queue.settings.unwrap_or_default(), dead_letters(&described));
     let health = visit.health(ReaderKind::Queue, &stream, &name).await;
-    let waiting = reader::waiting(counts.visible, counts.has_more_visible);
+    let waiting = units::waiting(counts.visible, counts.has_more_visible);
     let behind = health.millis_behind;
     let troubled: Vec<_> =
         described.full_shards.iter().chain(&described.unknown_shards).map(|shard| ShardId(*shard)).collect();
     let content = html! {
-        div.heading { h2 { span.faint { "Queue " } (text::line(&name)) " " (health::label(&health)) } }
+        div.heading { h2 { span.faint { "Queue " } (text::line(&name)) " " (health::label(&health)) } p.buttons { (changes::pause_button(visit, Job::Queue, Some(&stream), &name, queue.paused)) } }
         dl.figures {
-            (parts::figure_with_curve("Visible", &waiting, counts.visible as f64))
-            (parts::figure_with_curve("In flight", units::number(counts.in_flight), counts.in_flight as f64))
+            (parts::figure("Visible", &waiting))
+            (parts::figure("In flight", units::number(counts.in_flight)))
             (parts::figure("Dead letters", units::number(dead)))
             (parts::figure("Oldest visible", if behind > 0 { units::duration(behind) } else { "none".to_owned() }))
             @if let Some(left) = health.millis_to_loss { (parts::figure("Oldest expires in", units::duration(left))) }
         }
         (health::section(&health))
         @if !troubled.is_empty() { (Tone::Warn.note(html! { "Shards that are full or have no leader: " (parts::shard_list(&stream, &troubled)) "." })) }
+        (charts::section(visit, "queue", HistoryOf::Reader(&stream, ReaderKind::Queue, &name)).await)
         @if dead > 0 {
             section {
                 div.heading { h2 { "Dead letters" } p.buttons { (changes::button(visit, Action::Restore, Some(&stream), |link| link.with("name", &name))) } }
@@ -69,7 +71,7 @@ async fn letters(visit: &Visit, stream: &StreamName, queue: &str) -> Result<Mark
         @for (letter, number) in letters.iter().filter_map(|letter| Some((letter, letter.sequence_number.parse().ok()?))) {
             tr {
                 th scope="row" { a href=(record::link(stream, number, None)) { (units::exact_instant(UnixMillis(letter.arrived_ms))) } }
-                td.n { (letter.receive_count) }
+                td.n data-label="receives" { (letter.receive_count) }
                 td.wrap { @if letter.reason.is_empty() { span.faint { "none was kept" } } (text::line(&letter.reason)) }
             }
         }

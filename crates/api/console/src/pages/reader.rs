@@ -1,15 +1,16 @@
 //! A consumer group, a delivery or a trigger: how far it is behind, why, and which member holds which shard.
 
 use maud::{Markup, html};
+use thalweg_client::history::HistoryOf;
 use thalweg_client::readers::{ReaderHealth, ReaderKind, ReaderState};
 use thalweg_client::traffic::{KeysOf, StreamTraffic};
 use thalweg_client::triggers::RETRIES_ENDLESS;
 use thalweg_client::{GroupShard, GroupShardState, MemberState, ShardId, StreamName};
 
-use super::record;
+use super::{charts, functions, record};
 use crate::answer::{Answer, PageError};
 use crate::browse::Place;
-use crate::changes::{self, Action};
+use crate::changes::{self, Action, Job};
 use crate::query::Link;
 use crate::readers::Progress;
 use crate::readers::causes::{Cause, causes};
@@ -22,7 +23,7 @@ const ROWS_SHOWN: usize = 50;
 
 /// What differs between the kinds of readers.
 struct Subject {
-    kind: &'static str,
+    kind: ReaderKind,
     name: String,
     stream: StreamName,
     progress: Progress,
@@ -40,7 +41,11 @@ pub(super) async fn group(visit: &Visit) -> Result<Answer, PageError> {
     };
     let buttons = changes::button(visit, Action::Seek, Some(&stream), |link| link.with("name", &name));
     let health = visit.health(ReaderKind::Group, &stream, &name).await;
-    Ok(render(visit, Subject { kind: "group", health, name, stream, progress: described.into(), facts, buttons }).await)
+    Ok(render(
+        visit,
+        Subject { kind: ReaderKind::Group, health, name, stream, progress: described.into(), facts, buttons },
+    )
+    .await)
 }
 
 pub(super) async fn delivery(visit: &Visit) -> Result<Answer, PageError> {
@@ -54,12 +59,19 @@ pub(super) async fn delivery(visit: &Visit) -> Result<Answer, PageError> {
         (fact("Format", format!("{}, compression {}", settings.format, settings.compression)))
         (fact("Writes", format!("every {}, or at {}", units::duration(settings.every_ms()), units::bytes(settings.size_bytes()))))
         @if !settings.errors.is_empty() { (fact("Error output", html! { code { (text::line(&settings.errors)) } })) }
-        @if !settings.function.is_empty() { (fact("Function", text::line(&settings.function))) }
+        @if !settings.function.is_empty() { (fact("Function", functions::link(&settings.function))) }
     };
-    let buttons = changes::button(visit, Action::RetryDelivery, Some(&stream), |link| link.with("name", &name));
     let health = visit.health(ReaderKind::Delivery, &stream, &name).await;
-    Ok(render(visit, Subject { kind: "delivery", health, name, stream, progress: described.into(), facts, buttons })
-        .await)
+    let buttons = html! {
+        a.button.primary[health.records_refused > health.records_retried] href=(Link::to("refused").with("name", &name)) { "Refused records" }
+        (changes::button(visit, Action::RetryDelivery, Some(&stream), |link| link.with("name", &name)))
+        (changes::pause_button(visit, Job::Delivery, Some(&stream), &name, delivery.paused))
+    };
+    Ok(render(
+        visit,
+        Subject { kind: ReaderKind::Delivery, health, name, stream, progress: described.into(), facts, buttons },
+    )
+    .await)
 }
 
 pub(super) async fn trigger(visit: &Visit) -> Result<Answer, PageError> {
@@ -69,7 +81,7 @@ pub(super) async fn trigger(visit: &Visit) -> Result<Answer, PageError> {
     let (stream, settings) = (stream_of_job(&trigger.stream_name)?, trigger.settings.unwrap_or_default());
     let retries = settings.retries.filter(|retries| *retries != RETRIES_ENDLESS);
     let facts = html! {
-        (fact("Calls", html! { code { (text::line(&settings.url)) (text::line(&settings.function)) } }))
+        (fact("Calls", html! { @if settings.function.is_empty() { code { (text::line(&settings.url)) } } @else { (functions::link(&settings.function)) } }))
         (creator(&trigger.created_by))
         (fact("Batches", format!("up to {}", units::count(settings.batch_size(), "record"))))
         (fact("Retries", retries.map_or_else(|| "without end".to_owned(), |retries| retries.to_string())))
@@ -78,9 +90,15 @@ pub(super) async fn trigger(visit: &Visit) -> Result<Answer, PageError> {
     let letters = settings.dead_letters.parse::<StreamName>().ok();
     let health = visit.health(ReaderKind::Trigger, &stream, &name).await;
     let has_letters = health.conditions.iter().any(|condition| condition.state() == ReaderState::DeadLetters);
-    let buttons = html! { @if let Some(letters) = letters { a.button.primary[has_letters] href=(Link::of_stream("letters", &letters)) { "Dead letters" @if has_letters { " are waiting" } } } };
-    Ok(render(visit, Subject { kind: "trigger", health, name, stream, progress: described.into(), facts, buttons })
-        .await)
+    let buttons = html! {
+        @if let Some(letters) = letters { a.button.primary[has_letters] href=(Link::of_stream("letters", &letters)) { "Dead letters" @if has_letters { " are waiting" } } }
+        (changes::pause_button(visit, Job::Trigger, Some(&stream), &name, trigger.paused))
+    };
+    Ok(render(
+        visit,
+        Subject { kind: ReaderKind::Trigger, health, name, stream, progress: described.into(), facts, buttons },
+    )
+    .await)
 }
 
 /// The access key that has created a job, if that is known.
@@ -90,10 +108,6 @@ pub(super) fn creator(key: &str) -> Markup {
 
 pub(super) fn stream_of_job(name: &str) -> Result<StreamName, PageError> {
     name.parse().map_err(PageError::unavailable)
-}
-
-pub(super) fn waiting(records: u64, has_more: bool) -> String {
-    format!("{}{}", units::number(records), if has_more { " or more" } else { "" })
 }
 
 async fn render(visit: &Visit, subject: Subject) -> Answer {
@@ -108,15 +122,15 @@ async fn render(visit: &Visit, subject: Subject) -> Answer {
         None => None,
     };
     let command = match *kind {
-        "group" => visit.command("group describe").argument(stream),
-        "delivery" => visit.command("deliver describe"),
+        ReaderKind::Group => visit.command("group describe").flag("stream", stream),
+        ReaderKind::Delivery => visit.command("deliver describe"),
         _ => visit.command("trigger describe"),
     };
     let content = html! {
-        div.heading { h2 { span.faint { (text::message(kind)) " " } (text::line(name)) " " (health::label(health)) } p.buttons { (buttons) } }
+        div.heading { h2 { span.faint { (text::message(kind.name())) " " } (text::line(name)) " " (health::label(health)) } p.buttons { (buttons) } }
         dl.figures {
-            (parts::figure_with_curve("Behind", units::duration(lag.millis_behind), lag.millis_behind as f64))
-            (parts::figure_with_curve("Records waiting", waiting(lag.records, lag.has_more), lag.records as f64))
+            (parts::figure("Behind", units::duration(lag.millis_behind)))
+            (parts::figure("Records waiting", if health.name.is_empty() { units::waiting(lag.records, true) } else { health::waiting(health) }))
             (parts::figure("Oldest expires in", lag.millis_to_loss.map_or_else(|| "–".to_owned(), units::duration)))
         }
         (health::section(health))
@@ -127,6 +141,7 @@ async fn render(visit: &Visit, subject: Subject) -> Answer {
                 @if let Some((measured, worst)) = measured.as_ref().zip(worst) { (if_hot(visit, measured, worst.shard)) }
             }
         }
+        (charts::section(visit, kind.name(), HistoryOf::Reader(stream, *kind, name)).await)
         (members(&subject))
         (shards(visit, &subject))
         div.columns { section { h2 { "Settings" } dl.facts { (facts) } } (parts::commands(&[command.argument(name)])) }
@@ -145,7 +160,7 @@ fn sentences(visit: &Visit, Subject { kind, name, stream, progress, .. }: &Subje
         @match cause {
             Cause::Paused => {
                 p { strong { "It is paused." } " This lets it go on:" }
-                (visit.command(if *kind == "trigger" { "trigger resume" } else { "deliver resume" }).argument(name))
+                (visit.command(if *kind == ReaderKind::Trigger { "trigger resume" } else { "deliver resume" }).argument(name))
             }
             Cause::Problem { node, text: problem } => { strong { (text::line(node)) } ": " (text::message(problem)) }
             Cause::NoLeader(shards) => { strong { "No leader answers for " (list(shards)) "." } " See the " a href="cluster" { "cluster" } "." }
@@ -160,7 +175,7 @@ fn sentences(visit: &Visit, Subject { kind, name, stream, progress, .. }: &Subje
             }
             Cause::Free(shards) => { strong { "No member reads " (list(shards)) " yet." } " Shards are handed out within seconds, once their last member has finished its records." }
             Cause::Slow(shards) => {
-                strong { "It has not caught up in " (list(shards)) "." } " If the curve above falls, it is catching up. "
+                strong { "It has not caught up in " (list(shards)) "." } " If the lag below falls, it is catching up. "
                 @if progress.is_job { "Otherwise the receiver is too slow for the stream." }
                 @else if progress.members.iter().any(|member| member.shards.len() > 1) { "Otherwise start more workers: some read several shards." }
                 @else { "Otherwise make the handler faster, or split these shards: more workers would get no shard." }
@@ -214,7 +229,7 @@ fn members(Subject { stream, progress, .. }: &Subject) -> Markup {
 fn shards(visit: &Visit, Subject { kind, stream, progress, .. }: &Subject) -> Markup {
     let mut shards: Vec<_> = progress.shards.iter().filter(|shard| shard.state != GroupShardState::Finished).collect();
     shards.sort_by_key(|shard| (std::cmp::Reverse(shard.millis_behind), shard.shard));
-    let (shown, pager) = parts::paged(&shards, ROWS_SHOWN, &visit.query, kind);
+    let (shown, pager) = parts::paged(&shards, ROWS_SHOWN, &visit.query, kind.name());
     let rows = html! {
         @for shard in shown {
             tr {
@@ -228,7 +243,7 @@ fn shards(visit: &Visit, Subject { kind, stream, progress, .. }: &Subject) -> Ma
                     }
                 }
                 td.n { (units::duration(shard.millis_behind)) }
-                td.n { (waiting(shard.records_behind, shard.has_more_records)) }
+                td.n { (units::waiting(shard.records_behind, shard.has_more_records)) }
                 td.n { (units::bytes(shard.bytes_behind)) }
                 td.n { (shard.millis_to_loss.map(units::duration).unwrap_or_default()) }
                 td { @if shard.records_behind > 0 { a href=(next_record(visit, stream, shard)) { "Next record" } } }

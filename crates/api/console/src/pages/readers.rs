@@ -6,7 +6,6 @@ use maud::{Markup, html};
 use thalweg_client::readers::{HealthReport, ReaderHealth, ReaderKind, ReaderState};
 use thalweg_client::{StreamDescription, StreamName};
 
-use super::reader;
 use crate::answer::{Answer, PageError};
 use crate::query::Link;
 use crate::view::layout::Frame;
@@ -70,11 +69,14 @@ pub(super) async fn section(visit: &Visit, stream: &StreamDescription) -> Markup
     html! { section { h2 { "Readers" } (content) } }
 }
 
+/// All readers, if they can be measured at once.
+pub(super) async fn glance(visit: &Visit) -> Option<HealthReport> {
+    tokio::time::timeout(GLANCE_TIMEOUT, measure(visit, None)).await.ok()?.ok()
+}
+
 /// The readers that need attention, for the first page.
-pub(super) async fn troubled(visit: &Visit) -> Markup {
-    let Ok(Ok(HealthReport { readers, problems, .. })) =
-        tokio::time::timeout(GLANCE_TIMEOUT, measure(visit, None)).await
-    else {
+pub(super) fn troubled(report: Option<HealthReport>) -> Markup {
+    let Some(HealthReport { readers, problems, .. }) = report else {
         return html! { div { p.caption { "Not measured for this page: " a href="readers" { "the readers" } "." } } };
     };
     let troubled = readers.iter().filter(|reader| reader.state() != ReaderState::Active).count();
@@ -92,16 +94,18 @@ pub(super) async fn troubled(visit: &Visit) -> Markup {
     }
 }
 
-fn notes(problems: &[String]) -> Markup {
+pub(super) fn notes(problems: &[String]) -> Markup {
     html! { @for problem in problems { (Tone::Warn.note(text::message(problem))) } }
 }
 
-/// The page of a reader. A schedule has none.
+/// The page of a reader. A kind of a newer version has none.
 fn link(reader: &ReaderHealth) -> Option<Link> {
     let page = match reader.kind() {
         kind @ (ReaderKind::Group | ReaderKind::Kcl) => Link::to(kind.name()).with("stream", &reader.stream_name),
-        kind @ (ReaderKind::Delivery | ReaderKind::Trigger | ReaderKind::Queue) => Link::to(kind.name()),
-        ReaderKind::Schedule | ReaderKind::Unspecified => return None,
+        kind @ (ReaderKind::Delivery | ReaderKind::Trigger | ReaderKind::Queue | ReaderKind::Schedule) => {
+            Link::to(kind.name())
+        }
+        ReaderKind::Unspecified => return None,
     };
     Some(page.with("name", &reader.name))
 }
@@ -110,17 +114,18 @@ fn rows(readers: &[ReaderHealth], has_streams: bool) -> Markup {
     let rows = html! {
         @for one in readers {
             @let is_kcl = one.kind() == ReaderKind::Kcl;
+            @let is_schedule = one.kind() == ReaderKind::Schedule;
             tr {
                 th.clip.short scope="row" { @if let Some(link) = link(one) { a href=(link) { (text::line(&one.name)) } } @else { (text::line(&one.name)) } }
                 td {
                     @if is_kcl { "KCL application" } @else { (one.kind().name()) }
-                    @if has_streams { " of " a href=(Link::to("stream").with("stream", &one.stream_name)) { (text::line(&one.stream_name)) } }
+                    @if has_streams { @if is_schedule { " into " } @else { " of " } a href=(Link::to("stream").with("stream", &one.stream_name)) { (text::line(&one.stream_name)) } }
                 }
-                td { (health::label(one)) }
-                td.n { (units::duration(one.millis_behind)) }
-                td.n { @if !is_kcl { (reader::waiting(one.records_behind, one.has_more_records)) } }
-                td.n { (one.millis_to_loss.map(units::duration).unwrap_or_default()) }
-                td.wrap { (text::message(one.reason())) }
+                td.state { (health::label(one)) }
+                td.n data-label="behind" { (units::duration(one.millis_behind)) }
+                td.n data-label="waiting" { @if is_schedule { (units::count(one.records_behind, "window")) } @else if !is_kcl { (health::waiting(one)) } }
+                td.n data-label="expires in" { (one.millis_to_loss.map(units::duration).unwrap_or_default()) }
+                td.wrap { (health::remarks(one)) }
             }
         }
     };

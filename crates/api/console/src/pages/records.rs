@@ -15,10 +15,9 @@ use self::listing::Listing;
 use super::record;
 use crate::answer::{Answer, PageError};
 use crate::browse::filter::{Filter, has_word};
-use crate::browse::moment::{self, When};
 use crate::browse::scan::Scan;
 use crate::browse::{Direction, Place, Source};
-use crate::query::Query;
+use crate::query::{Query, When};
 use crate::view::command::Command;
 use crate::view::layout::Frame;
 use crate::view::parts;
@@ -29,7 +28,7 @@ const ROWS: usize = 50;
 const ROWS_AROUND: usize = 10;
 /// Shards that one page reads. Each costs at least three calls.
 const SHARDS_MAX: usize = 128;
-/// How long a search reads before it shows what it has, and how long a refresh does.
+/// How long a search reads before it shows what it has, and how long a page that follows does.
 const PATIENCE: Duration = Duration::from_secs(8);
 const FOLLOW_PATIENCE: Duration = Duration::from_millis(500);
 /// Similar keys are looked for briefly, from shortly after the viewer's time backwards.
@@ -50,7 +49,7 @@ impl Start {
     const NEWEST: Start = Start::From(Direction::Older, Place::END);
 
     fn of(query: &Query, now: UnixMillis) -> Result<Start, PageError> {
-        Ok(match (query.parsed("before")?, query.parsed("after")?, moment::field(query, "at", now)?) {
+        Ok(match (query.parsed("before")?, query.parsed("after")?, query.when("at", now)?) {
             (Some(place), ..) => Start::From(Direction::Older, place),
             (_, Some(place), _) => Start::From(Direction::Newer, place),
             (.., Some(When::At(time))) => Start::Around(time),
@@ -74,7 +73,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
             Ok(listing) => {
                 (listing.render(visit))
                 (parts::commands(&[command(visit, listing)]))
-                @if listing.is_search { p.caption { "It reads the same shards at the same place, and does not filter by key or text." } }
+                @if query.has("text") && listing.condition.is_none() { p.caption { "It reads the same shards at the same position, and does not filter by text." } }
             }
             Err(error) => { div #error { (parts::missing(error)) } }
         }
@@ -106,14 +105,15 @@ async fn list<'v>(visit: &'v Visit, image: &'v Image) -> Result<Listing<'v>, Pag
     let shards = &all[skipped..all.len().min(skipped + SHARDS_MAX)];
     let is_following = query.has("follow") && start == Start::NEWEST;
     let since = query.parsed("since")?.filter(|_| is_following).map(|ms| Place::at(UnixMillis(ms)).min(Place::END));
-    let _permit = (filter.is_search() && since.is_none())
+    // A page that follows waits for new records. It reads only briefly, and leaves the permits to searches.
+    let _permit = (filter.is_search() && !is_following)
         .then(|| visit.console.reading().begin_search(&visit.viewer))
         .transpose()?;
     let (source, rows_max) =
         ((visit, image.stream()), if matches!(start, Start::Around(_)) { ROWS_AROUND } else { ROWS });
     let scan = async |direction, from| {
         let until = if direction == Direction::Older { since.unwrap_or(Place::START) } else { Place::END };
-        let (unpacks, patience) = (!query.has("packed"), if since.is_some() { FOLLOW_PATIENCE } else { PATIENCE });
+        let (unpacks, patience) = (!query.has("packed"), if is_following { FOLLOW_PATIENCE } else { PATIENCE });
         Scan { shards, filter: &filter, unpacks, direction, from, until, rows_max, patience }
             .run(&source)
             .await
@@ -142,6 +142,8 @@ async fn list<'v>(visit: &'v Visit, image: &'v Image) -> Result<Listing<'v>, Pag
         newer,
         older,
         is_search: filter.is_search(),
+        condition: filter.condition().map(str::to_owned),
+        mistake: filter.mistake().map(ToString::to_string),
         shards: shard_ids,
         skipped,
         candidates: all.len(),
@@ -182,12 +184,19 @@ fn command(visit: &Visit, listing: &Listing<'_>) -> Command {
         .filter(|_| listing.candidates == 1 && listing.image.shards().nth(1).is_some())
         .map(|shards| shards[0].0);
     let tail = visit.command("tail").argument(&listing.image.stream().name).flag_if("shard", shard);
+    let key = visit.query.exact("key");
+    let tail = tail.flag_if("key", key).flag_if("where", listing.condition.as_ref());
     match listing.start {
+        // `--last` takes no filter.
+        Start::NEWEST if key.is_some() || listing.condition.is_some() => match listing.follow_since {
+            Some(_) => tail,
+            None => tail.switch("no-follow").flag("from", "oldest"),
+        },
         // `--last` needs the leaders.
-        Start::NEWEST if !listing.stale().is_empty() => tail.switch("no-follow").flag("from", "trim-horizon"),
+        Start::NEWEST if !listing.stale().is_empty() => tail.switch("no-follow").flag("from", "oldest"),
         Start::NEWEST if listing.follow_since.is_some() => tail.flag("last", ROWS),
         Start::NEWEST => tail.switch("no-follow").flag("last", ROWS),
-        Start::From(_, Place::START) => tail.flag("limit", ROWS).flag("from", "trim-horizon"),
+        Start::From(_, Place::START) => tail.flag("limit", ROWS).flag("from", "oldest"),
         Start::From(_, place) => tail.flag("limit", ROWS).flag("from", thalweg_input::time::format(place.time())),
         Start::Around(time) => tail.flag("limit", ROWS).flag("from", thalweg_input::time::format(time)),
     }

@@ -1,11 +1,12 @@
 //! One stream: its hot shards and keys, its readers, and its settings.
 
 use maud::{Markup, html};
+use thalweg_client::history::HistoryOf;
 use thalweg_client::sizes::WhenFull;
 use thalweg_client::traffic::{KeysOf, StreamTraffic};
 use thalweg_client::{Distribution, Durability, StreamDescription, StreamMode};
 
-use super::{readers, streams};
+use super::{charts, readers, streams};
 use crate::answer::{Answer, PageError};
 use crate::changes::{self, Action};
 use crate::query::Link;
@@ -25,7 +26,8 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     let stream = visit.client.streams().describe(&name).await?;
     let measuring = traffic::fetch(visit, &name, KeysOf::Busiest(SHARDS_SHOWN as u32));
     let sizing = async { visit.client.streams().size(&name).await.ok() };
-    let (measured, size, readers) = tokio::join!(measuring, sizing, readers::section(visit, &stream));
+    let drawing = charts::section(visit, "stream", HistoryOf::Stream(&name));
+    let (measured, size, charts, readers) = tokio::join!(measuring, sizing, drawing, readers::section(visit, &stream));
     let content = html! {
         dl.figures {
             @if let Ok(measured) = &measured { (traffic::figures(measured.total)) }
@@ -33,6 +35,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
             (parts::figure("Open shards", units::number(stream.open_shard_count.into())))
             (parts::figure("State", streams::state(&stream, size.as_ref()).unwrap_or_else(|| html! { "active" })))
         }
+        (charts)
         @match &measured {
             Ok(measured) => { (shards(visit, measured)) }
             Err(error) => { (parts::missing(error)) }
@@ -45,6 +48,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
                 p.buttons {
                     (changes::button(visit, Action::Scale, Some(&name), |link| link))
                     (changes::button(visit, Action::Put, Some(&name), |link| link))
+                    (changes::button(visit, Action::Delete, Some(&name), |link| link))
                 }
             }
             (parts::commands(&["stream describe", "stream hot", "stream shards", "tail"].map(|words| visit.command(words).argument(&name))))

@@ -1,16 +1,20 @@
-//! The first page: the health of the cluster in one sentence, and all streams with their traffic.
+//! The first page: all streams with their traffic, those that need attention first; then troubled readers and the nodes.
+
+use std::collections::BTreeMap;
 
 use maud::{Markup, html};
+use thalweg_client::readers::ReaderState;
 use thalweg_client::sizes::StreamSize;
 use thalweg_client::traffic::{Traffic, TrafficSummary};
 use thalweg_client::{ShardId, StreamDescription, StreamStatus};
 
 use super::{cluster, readers};
 use crate::answer::{Answer, PageError};
+use crate::changes::{self, Action};
 use crate::query::Link;
 use crate::view::layout::Frame;
 use crate::view::parts::{self, Tone};
-use crate::view::{traffic, units};
+use crate::view::units;
 use crate::visit::Visit;
 
 const STREAMS_SHOWN: usize = 50;
@@ -23,39 +27,54 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     }
     let calls = visit.client.streams();
     let (streams, summaries) = tokio::try_join!(calls.list(), visit.client.traffic_summaries(&described.nodes))?;
-    let sizes = calls.sizes().await.unwrap_or_default();
+    let (sizes, report) = tokio::join!(calls.sizes(), readers::glance(visit));
+    let no_sizes = sizes.as_ref().err().map(|error| format!("sizes are unknown: {error}"));
+    let sizes = sizes.unwrap_or_default();
+    let mut by_stream = BTreeMap::<&str, usize>::new();
+    for reader in
+        report.iter().flat_map(|report| &report.readers).filter(|reader| reader.state() != ReaderState::Active)
+    {
+        *by_stream.entry(&reader.stream_name).or_default() += 1;
+    }
+    let troubled = |stream: &StreamDescription| by_stream.get(stream.name.as_str()).copied().unwrap_or(0);
     let mut listed: Vec<_> = streams
         .iter()
         .filter(|stream| parts::passes_name_filter(&visit.query, stream.name.as_str()))
         .map(|stream| (stream, summaries.get(&stream.id)))
         .collect();
     listed.sort_by_key(|(stream, summary)| {
-        !is_full(sizes.get(&stream.id)) && lacking_shards(stream) == 0 && hot_shard(stream, *summary).is_none()
+        !is_full(sizes.get(&stream.id))
+            && lacking_shards(stream) == 0
+            && hot_shard(stream, *summary).is_none()
+            && troubled(stream) == 0
     });
     let (shown, pager) = parts::paged(&listed, STREAMS_SHOWN, &visit.query, "");
-    let rows = html! { @for (stream, summary) in shown { (row(stream, *summary, sizes.get(&stream.id))) } };
-    let troubled = readers::troubled(visit).await;
+    let rows =
+        html! { @for (stream, summary) in shown { (row(stream, *summary, sizes.get(&stream.id), troubled(stream))) } };
+    let total: Traffic = summaries.values().map(|summary| summary.total).sum();
+    let shards: u64 = streams.iter().map(|stream| u64::from(stream.open_shard_count)).sum();
+    let create = changes::button(visit, Action::Create, None, |link| link);
+    let is_healthy = described.problems().is_empty();
     let content = html! {
-        (cluster::health(&described))
+        div { @if !is_healthy { (cluster::health(&described)) } }
         @if streams.is_empty() {
             section {
                 h2 { "There is no stream yet" }
                 p { "Create one and write a record. It appears here by itself." }
                 (visit.command("stream create").argument("orders").flag("shards", 4))
                 (visit.command("put").argument("orders").argument("hello").flag("key", "k"))
+                p.buttons { (create) }
             }
         } @else {
-            dl.figures {
-                (traffic::figures(summaries.values().map(|summary| summary.total).sum()))
-                (parts::figure("Streams", units::number(streams.len() as u64)))
-                (parts::figure("Open shards", units::number(streams.iter().map(|stream| u64::from(stream.open_shard_count)).sum())))
-            }
-            (troubled)
-            (parts::name_filter(&visit.query, ""))
+            div.heading { (parts::name_filter(&visit.query, "")) (create) }
             @if shown.is_empty() { p { "No stream has such a name. Groups and jobs are under " a href=(visit.query.link("readers")) { "Readers" } "." } }
-            @else { (parts::table("Streams", &["Stream", "State", "#Records/s", "#Written", "#Size", "#Shards", "#Retention", "Look at"], rows)) }
+            @else { div.cards { (parts::table("Streams", &["Stream", "State", "#Records/s", "#Written", "#Size", "#Shards", "#Retention", "Look at"], rows)) } }
             (pager)
+            p.caption { "In all: " (units::count(streams.len(), "stream")) ", " (units::count(shards, "open shard")) ", " (units::records_rate(total)) " records a second, " (units::bytes_rate(total)) "." }
+            (readers::notes(no_sizes.as_slice()))
+            (readers::troubled(report))
         }
+        @if is_healthy { (cluster::health(&described)) }
     };
     Ok(frame.refreshed(5).around(visit, content))
 }
@@ -97,23 +116,29 @@ pub(super) fn state(stream: &StreamDescription, size: Option<&StreamSize>) -> Op
     })
 }
 
-fn row(stream: &StreamDescription, summary: Option<&TrafficSummary>, size: Option<&StreamSize>) -> Markup {
+fn row(
+    stream: &StreamDescription,
+    summary: Option<&TrafficSummary>,
+    size: Option<&StreamSize>,
+    troubled_readers: usize,
+) -> Markup {
     let (total, link) =
         (summary.map_or(Traffic::default(), |summary| summary.total), |page| Link::of_stream(page, &stream.name));
     let (unusual, hot) = (state(stream, size), hot_shard(stream, summary));
     html! {
         tr {
             th scope="row" { a href=(link("stream")) { (stream.name) } }
-            td {
-                @if unusual.is_none() && hot.is_none() { span.faint { "active" } }
+            td.state {
+                @if unusual.is_none() && hot.is_none() && troubled_readers == 0 { span.faint { "active" } }
                 (unusual.unwrap_or_default())
-                @if let Some(shard) = hot { a.label.warn href=(link("stream")) { "shard " (shard.0) " is hot" } }
+                @if let Some(shard) = hot { a.label.warn href=(link("stream")) { "shard " (shard.0) " is hot" } " " }
+                @if troubled_readers > 0 { a.label.warn href=(link("readers")) { (units::count(troubled_readers, "reader")) @if troubled_readers == 1 { " needs" } @else { " need" } " attention" } }
             }
-            td.n { (units::records_rate(total)) }
-            td.n { (units::bytes_rate(total)) }
-            td.n { (size_text(size)) @if let Some(limit) = stream.settings.size_limit { span.faint { " of " (units::bytes(limit.bytes)) } } }
-            td.n { (units::number(stream.open_shard_count.into())) }
-            td.n { (units::duration(u64::from(stream.retention_hours) * 3_600_000)) }
+            td.n data-label="records/s" { (units::records_rate(total)) }
+            td.n data-label="written" { (units::bytes_rate(total)) }
+            td.n data-label="size" { (size_text(size)) @if let Some(limit) = stream.settings.size_limit { span.faint { " of " (units::bytes(limit.bytes)) } } }
+            td.n data-label="shards" { (units::number(stream.open_shard_count.into())) }
+            td.n data-label="retention" { (units::duration(u64::from(stream.retention_hours) * 3_600_000)) }
             td { a href=(link("records")) { "Records" } }
         }
     }

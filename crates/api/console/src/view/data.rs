@@ -69,29 +69,18 @@ impl Form {
     }
 }
 
-/// A piece of data in one line. It may begin and end within a character. `wanted` is highlighted.
-pub(crate) fn excerpt(data: &[u8], is_cut_before: bool, is_cut_after: bool, wanted: Option<&str>) -> Markup {
-    let lossy = String::from_utf8_lossy(data);
-    let whole = if is_cut_before { lossy.trim_start_matches(char::REPLACEMENT_CHARACTER) } else { &lossy };
-    let whole = if is_cut_after { whole.trim_end_matches(char::REPLACEMENT_CHARACTER) } else { whole };
-    let is_text = std::str::from_utf8(data).is_ok() || !whole.contains(char::REPLACEMENT_CHARACTER);
-    let found = wanted.and_then(|wanted| {
-        whole.to_ascii_lowercase().find(&wanted.to_ascii_lowercase()).map(|at| at..at + wanted.len())
-    });
+/// A token of JSON in its colour. The style isolates each, so that right-to-left text stays beside its name.
+pub(super) fn coloured(token: &str, next: Option<&str>, content: Markup) -> Markup {
     html! {
-        @if is_cut_before { "…" }
-        @if data.is_empty() { span.faint { "empty" } }
-        @else if let Some(found) = found.filter(|_| is_text) {
-            (text::line(&whole[..found.start])) mark { (text::line(&whole[found.clone()])) } (text::line(&whole[found.end..]))
-        }
-        @else if is_text { (text::line(whole)) }
-        @else { span.faint { @for byte in data.iter().take(32) { (format!("{byte:02x} ")) } } }
-        @if is_cut_after { "…" }
+        @if next == Some(":") { b { (content) } }
+        @else if token.starts_with('"') { i { (content) } }
+        @else if matches!(token, "{" | "}" | "[" | "]" | "," | ":") { (content) }
+        @else { var { (content) } }
     }
 }
 
 /// The tokens of JSON, which may be cut off, without the blanks between them.
-fn tokens(json: &str) -> impl Iterator<Item = &str> {
+pub(super) fn tokens(json: &str) -> impl Iterator<Item = &str> {
     let mut rest = json;
     std::iter::from_fn(move || {
         rest = rest.trim_start();
@@ -127,7 +116,7 @@ fn indented(json: &str) -> Markup {
     html! {
         @for (at, token) in all.iter().enumerate() {
             (blanks_before(at))
-            @if all.get(at + 1) == Some(&":") { b { (text::lines(token)) } } @else { (text::lines(token)) }
+            (coloured(token, all.get(at + 1).copied(), text::lines(token)))
         }
     }
 }
@@ -150,7 +139,9 @@ mod tests {
     use super::*;
 
     fn read(shown: Markup) -> String {
-        let tags = ["<b>", "</b>"].iter().fold(shown.into_string(), |text, tag| text.replace(tag, ""));
+        let tags = ["<b>", "</b>", "<i>", "</i>", "<var>", "</var>"]
+            .iter()
+            .fold(shown.into_string(), |text, tag| text.replace(tag, ""));
         tags.replace("&quot;", "\"")
     }
 
@@ -167,8 +158,6 @@ mod tests {
     fn what_is_no_utf_8_is_shown_as_bytes() {
         assert_eq!(Form::all_of(b"a\xff"), [Form::Bytes]);
         assert_eq!(hex_dump(b"a\xff"), format!("0000  {:47}  a.\n", "61 ff"));
-        assert!(excerpt(b"a\xffb", false, false, None).into_string().contains("61 ff 62"));
-        assert_eq!(excerpt(&"äöü".as_bytes()[1..5], true, true, None).into_string(), "…<bdi>ö</bdi>…");
     }
 
     proptest! {

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use thalweg_client::UnixMillis;
-use thalweg_client::readers::{ReaderHealth, ReaderState};
+use thalweg_client::readers::{ReaderHealth, ReaderKind, ReaderState};
 
 use super::parts::{Tone, fact};
 use super::{text, units};
@@ -20,6 +20,28 @@ pub(crate) fn label(health: &ReaderHealth) -> Markup {
     tone(health.state()).label(health.state().name())
 }
 
+/// The records that wait. Lists count fewer of them than the page of a reader does, and both estimate the rest.
+pub(crate) fn waiting(health: &ReaderHealth) -> String {
+    let lacks_shards = health.conditions.iter().any(|condition| condition.state() == ReaderState::Unknown);
+    let all = health.records_behind.saturating_add(health.records_uncounted);
+    match health.records_uncounted {
+        1.. if !lacks_shards => units::about(all),
+        _ => units::waiting(all, health.has_more_records || lacks_shards),
+    }
+}
+
+/// For a list: each thing that needs attention, and the error behind records that were given up.
+pub(crate) fn remarks(health: &ReaderHealth) -> Markup {
+    use ReaderState::{DeadLetters, Failing, Refusing};
+    let has_failed =
+        health.conditions.iter().any(|condition| matches!(condition.state(), DeadLetters | Failing | Refusing));
+    let is_said = health.conditions.iter().any(|condition| condition.reason.contains(&health.last_error));
+    html! {
+        @for condition in &health.conditions { div { (text::message(&condition.reason)) } }
+        @if has_failed && !is_said { div.faint { (text::message(&format!("last error: {}", health.last_error))) } }
+    }
+}
+
 /// All that needs attention, and what has become of the reader's records.
 pub(crate) fn section(health: &ReaderHealth) -> Markup {
     let counts: Vec<_> =
@@ -32,7 +54,7 @@ pub(crate) fn section(health: &ReaderHealth) -> Markup {
             }
             @if !health.name.is_empty() {
                 dl.facts {
-                    (fact("Records", html! { @if health.partial_counts { "at least " } (counts.join(", ")) }))
+                    (fact(if health.kind() == ReaderKind::Schedule { "Windows" } else { "Records" }, html! { @if health.partial_counts { "at least " } (counts.join(", ")) }))
                     @if health.last_success_ms > 0 { (fact("Last success", units::instant(UnixMillis(health.last_success_ms)))) }
                     @if health.last_error_ms > 0 {
                         (fact("Last error", html! { (units::instant(UnixMillis(health.last_error_ms))) " " (text::line(&health.last_error)) }))

@@ -13,8 +13,14 @@ use crate::visit::Visit;
 
 const RETRY_S: u32 = 5;
 /// The pages in the header, by their names.
-const SECTIONS: [(&str, &str); 4] =
-    [("", "Streams"), ("readers", "Readers"), ("cluster", "Cluster"), ("events", "Events")];
+const SECTIONS: [(&str, &str); 6] = [
+    ("", "Streams"),
+    ("readers", "Readers"),
+    ("functions", "Functions"),
+    ("schedules", "Schedules"),
+    ("cluster", "Cluster"),
+    ("events", "Events"),
+];
 /// The pages of a stream.
 const TABS: [(&str, &str); 4] =
     [("stream", "Overview"), ("records", "Records"), ("shards", "Shards"), ("readers", "Readers")];

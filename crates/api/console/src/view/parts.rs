@@ -56,17 +56,6 @@ pub(crate) fn figure(name: &str, value: impl Render) -> Markup {
     html! { div { dt { (name) } dd { (value) } } }
 }
 
-/// The same with a curve, which the script draws from the values that it has seen since the page was opened.
-pub(crate) fn figure_with_curve(name: &str, shown: impl Render, value: f64) -> Markup {
-    figure(
-        name,
-        html! {
-            (shown)
-            svg.curve data-curve=(name) data-value=(value) viewBox="0 0 100 24" preserveAspectRatio="none" aria-hidden="true" { polyline {} }
-        },
-    )
-}
-
 /// One line of a `dl.facts`.
 pub(crate) fn fact(name: &str, value: impl Render) -> Markup {
     html! { dt { (name) } dd { (value) } }

@@ -38,7 +38,12 @@ fn marked(text: &str, is_kept: impl Fn(char) -> bool) -> Markup {
 
 /// Text in one line.
 pub(crate) fn line(text: &str) -> Markup {
-    html! { bdi { (marked(text, |_| false)) } }
+    html! { bdi { (piece(text)) } }
+}
+
+/// A part of a line, for an element that isolates its direction.
+pub(super) fn piece(text: &str) -> Markup {
+    marked(text, |_| false)
 }
 
 /// Text with its line feeds and tabs, for an element that keeps them.

@@ -22,8 +22,8 @@ pub(crate) async fn fetch(visit: &Visit, stream: &StreamName, keys: KeysOf) -> R
 
 pub(crate) fn figures(traffic: Traffic) -> Markup {
     html! {
-        (parts::figure_with_curve("Records a second", units::records_rate(traffic), traffic.records))
-        (parts::figure_with_curve("Written", units::bytes_rate(traffic), traffic.bytes))
+        (parts::figure("Records a second", units::records_rate(traffic)))
+        (parts::figure("Written", units::bytes_rate(traffic)))
     }
 }
 

@@ -21,6 +21,21 @@ pub(crate) fn count(count: impl TryInto<u64>, thing: &str) -> String {
     format!("{} {thing}{}", number(count), if count == 1 { "" } else { "s" })
 }
 
+/// A number of waiting records. How far a count gets varies, so one that has not reached the end keeps one digit.
+pub(crate) fn waiting(records: u64, has_more: bool) -> String {
+    match records.checked_ilog10() {
+        _ if !has_more => number(records),
+        None => "unknown".to_owned(),
+        Some(digits) => format!("{} or more", number(records - records % 10_u64.pow(digits))),
+    }
+}
+
+/// An estimate, rounded to two digits.
+pub(crate) fn about(estimate: u64) -> String {
+    let unit = 10_u64.pow(estimate.max(10).ilog10() - 1);
+    format!("about {}", number(estimate.saturating_add(unit / 2) / unit * unit))
+}
+
 /// Records a second, without the unit.
 pub(crate) fn records_rate(traffic: Traffic) -> String {
     match traffic.records {

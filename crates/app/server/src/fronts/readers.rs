@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use thalweg_catalog::{ConsumerGroup, Job, JobKind};
 use thalweg_consumer_groups::KclApi;
-use thalweg_health::{Health, HealthMonitor, JobSettings, LedShards, reader_service};
+use thalweg_health::{Health, JobSettings, LedShards, reader_service};
 use thalweg_proto::v1::ReaderFacts;
 use thalweg_shard::LeaderCheck;
 use thalweg_types::{ShardId, StreamId};
@@ -28,7 +28,7 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
         tables: parts.node.client.tables(),
         settings_of,
     });
-    let monitor = Arc::new(HealthMonitor::default());
+    let monitor = parts.monitor.clone();
     Front::default()
         .service(reader_service(health.clone()))
         .metrics(Some("reader"), ReaderMetrics(monitor.clone()))

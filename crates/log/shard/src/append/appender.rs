@@ -21,6 +21,7 @@ use super::pending_append::{PendingAppend, SubmittedAppend, to_append_error, to_
 use super::sealed_answer::{SealedAnswer, leading_term};
 use super::{AppendError, Appended, admit};
 use crate::command::{EntryFacts, ProducerTag, ShardCommand};
+use crate::host::stream_counters::StreamCounters;
 use crate::metrics::Metrics;
 use crate::options::Options;
 use crate::replica::heavy_keys::HeavyKeys;
@@ -41,6 +42,7 @@ pub(crate) struct NodeLimits {
     /// Refusals that may wait for a leader.
     waiting_refusals: Arc<Semaphore>,
     pub(crate) size_gate: SizeGate,
+    pub(crate) stream_counters: StreamCounters,
     feature_level: Arc<AtomicU32>,
     catalog: parking_lot::Mutex<Option<Arc<Catalog>>>,
 }
@@ -56,6 +58,7 @@ impl NodeLimits {
             metrics: Arc::default(),
             waiting_refusals,
             size_gate,
+            stream_counters: StreamCounters::default(),
             feature_level,
             catalog: Default::default(),
         })
@@ -111,6 +114,7 @@ pub(crate) struct Appender {
     order: tokio::sync::Mutex<()>,
     in_flight: Arc<Mutex<InFlight>>,
     written: Arc<WriteCounters>,
+    written_to_stream: Arc<WriteCounters>,
     /// Only while this replica leads a shard that is written to.
     heavy_keys: Mutex<Option<Box<HeavyKeys>>>,
     leader_hint: Arc<LeaderHint>,
@@ -145,6 +149,8 @@ impl Appender {
         let bytes = Arc::new(Semaphore::new(node.options.shard_in_flight_bytes_max));
         let status = group.status();
         let (order, in_flight, written, heavy_keys) = Default::default();
+        let stream = spec.borrow().stream_id;
+        let written_to_stream = node.stream_counters.of(stream);
         let leader_hint =
             Arc::new(LeaderHint { status: status.clone(), node_id, waiting: node.waiting_refusals.clone() });
         Appender {
@@ -158,6 +164,7 @@ impl Appender {
             order,
             in_flight,
             written,
+            written_to_stream,
             heavy_keys,
             leader_hint,
         }
@@ -373,6 +380,8 @@ impl Appender {
             in_flight: self.in_flight.clone(),
             state: self.state.clone(),
             written: self.written.clone(),
+            written_to_stream: self.written_to_stream.clone(),
+            counted_bytes: batch.counted_bytes(),
             sender,
             permits: Some(permits),
             node_permit_until: since + APPEND_TIMEOUT_MAX,

@@ -73,7 +73,7 @@ pub enum AppendError {
     /// The stream has reached its size limit.
     #[error(
         "stream `{stream}` is full: it has {bytes} bytes, and its size limit is {limit_bytes}; make room with \
-         `thalweg stream trim`, or raise the limit with `thalweg stream set --max-size`"
+         `thalweg stream trim`, or raise the limit with `thalweg stream change --max-size`"
     )]
     StreamFull {
         /// The stream.

@@ -86,6 +86,9 @@ pub(super) struct PendingAppend {
     pub(super) in_flight: Arc<Mutex<InFlight>>,
     pub(super) state: Arc<SharedState>,
     pub(super) written: Arc<WriteCounters>,
+    pub(super) written_to_stream: Arc<WriteCounters>,
+    /// Its data and keys, without headers.
+    pub(super) counted_bytes: usize,
     pub(super) sender: watch::Sender<Option<Result<Appended, AppendError>>>,
     /// Its share of the bounds of shard and node.
     pub(super) permits: Option<InFlightPermits>,
@@ -121,6 +124,7 @@ impl PendingAppend {
         };
         if outcome.is_ok() {
             self.written.add(self.bytes as u64, u64::from(self.facts.record_count));
+            self.written_to_stream.add(self.counted_bytes as u64, u64::from(self.facts.record_count));
             metrics.append_records.add(u64::from(self.facts.record_count));
             metrics.append_bytes.add(self.bytes as u64);
             metrics.commit_latency.record(self.since.elapsed());

@@ -28,10 +28,15 @@ impl Replica {
         }
         let start = CursorStart { after: group.starts_after(shard), since: group.since };
         let cursor = self.newest_cursor(&group.name).filter(|cursor| cursor.generation == reader.generation);
-        let waiting =
-            CursorLag::from(self.lag(cursor.or_else(|| start.cursor()).as_ref(), start.since, counted_bytes).await?);
-        let oldest_undone_ms = waiting.oldest_arrived_ms;
-        Ok(ReaderFacts { waiting: Some(waiting), oldest_undone_ms, counts, ..ReaderFacts::default() })
+        let lag = self.lag(cursor.or_else(|| start.cursor()).as_ref(), start.since, counted_bytes).await?;
+        let waiting = CursorLag::from(lag);
+        Ok(ReaderFacts {
+            waiting: Some(waiting),
+            oldest_undone_ms: waiting.oldest_arrived_ms,
+            records_uncounted: lag.uncounted,
+            counts,
+            ..ReaderFacts::default()
+        })
     }
 
     /// `None` if no call has opened the queue in this shard.

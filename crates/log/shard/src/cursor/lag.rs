@@ -22,12 +22,14 @@ pub(crate) struct Lag {
     pub(crate) bytes: u64,
     /// Whether more follow after those that were counted.
     pub(crate) has_more: bool,
+    /// An estimate of those, if they are as large as the counted ones.
+    pub(crate) uncounted: u64,
     /// When the oldest of them arrived.
     pub(crate) oldest: Option<UnixMillis>,
 }
 
 impl From<Lag> for CursorLag {
-    fn from(Lag { records, bytes, has_more, oldest }: Lag) -> CursorLag {
+    fn from(Lag { records, bytes, has_more, oldest, .. }: Lag) -> CursorLag {
         CursorLag { records, has_more, oldest_arrived_ms: oldest.map_or(0, |time| time.0), bytes }
     }
 }
@@ -148,7 +150,9 @@ impl Replica {
         }
         if lag.has_more {
             let (first, bytes) = first.unwrap_or((page.next_index - 1, 0));
+            let counted_bytes = lag.bytes;
             lag.bytes = bytes + self.bytes_after(first).await;
+            lag.uncounted = lag.bytes.saturating_sub(counted_bytes).saturating_mul(lag.records) / counted_bytes.max(1);
         }
         Ok(lag)
     }

@@ -50,8 +50,8 @@ impl WriteCounters {
 /// The counters at one time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
-    bytes: u64,
-    records: u64,
+    pub(crate) bytes: u64,
+    pub(crate) records: u64,
 }
 
 /// Computes rates from the counters.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use thalweg_catalog::FeatureLevel;
 use thalweg_lease_tables::limits::{REQUEST_BYTES_MAX, WRITES_PER_ENTRY_MAX};
-use thalweg_lease_tables::{Operation, Request as TableRequest, Write};
+use thalweg_lease_tables::{Operation, Request as TableRequest};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::table_service_server::{TableService, TableServiceServer};
 use thalweg_proto::v1::{
@@ -43,7 +43,10 @@ impl TableApi {
 
     async fn read(&self, request: ReadTablesRequest) -> Result<ReadTablesResponse, WireError> {
         let replica = self.leader(request.shard.as_ref())?;
-        let (_, TableRequest::Read(read)) = parse(&request.call.unwrap_or_default())? else {
+        let call = request.call.unwrap_or_default();
+        // Below feature level 4 this operation is a read, and its caller may not know of a higher level yet.
+        let is_below_level_4 = call.operation == Operation::UpdateContinuousBackups.name();
+        let (_, TableRequest::Read(read)) = parse(&call, is_below_level_4)? else {
             return Err(invalid("the operation writes; use WriteTables"));
         };
         let answer = replica.read_tables(&read).await.map_err(|error| self.check.read_error(&replica, error))?;
@@ -60,22 +63,23 @@ impl TableApi {
             true => Some((self.loading.lock().await, replica.node().options.memory.count(LOAD_COPIES * bytes))),
             false => None,
         };
-        let write = |call| match parse(&call)? {
+        let is_below_level_4 = replica.node().feature_level() < FeatureLevel::MANAGED_JOBS;
+        let write = |call| match parse(&call, is_below_level_4)? {
             (operation, TableRequest::Write(write)) if operation.changes_table() == changes_tables => Ok(write),
             (operation, _) => Err(invalid(format!("{} belongs to another method", operation.name()))),
         };
         let writes: Vec<_> = decoding(bytes, || request.calls.into_iter().map(write).collect::<Result<_, _>>())?;
-        if replica.node().feature_level() < FeatureLevel::MANAGED_JOBS && writes.iter().any(Write::uses_contains) {
-            return Err(invalid("CONTAINS and NOT_CONTAINS need feature level 4: finish the upgrade of all nodes"));
-        }
         let answers = replica.write_tables(writes).await.map_err(|error| self.check.append_error(&replica, error))?;
         Ok(WriteTablesResponse { answers })
     }
 }
 
 /// Callers check each request before they send it, so that a wrong one does not fail the others of its call.
-fn parse(call: &TableCall) -> Result<(Operation, TableRequest), WireError> {
-    let parse = |operation| Ok((operation, TableRequest::parse(operation, &call.request)?));
+fn parse(call: &TableCall, is_below_level_4: bool) -> Result<(Operation, TableRequest), WireError> {
+    let parse = |operation| {
+        let request = TableRequest::parse(operation, &call.request)?;
+        Ok((operation, if is_below_level_4 { request.below_level_4(operation)? } else { request }))
+    };
     Operation::by_name(&call.operation).and_then(parse).map_err(|refusal| invalid(refusal.message))
 }
 

@@ -16,7 +16,7 @@ pub(super) fn render(query: &Query, image: &Image) -> Markup {
             input type="hidden" name="stream" value=(image.stream().name);
             input type="hidden" name="zone";
             (field("key", "Key", query.exact("key"), "exactly this partition key"))
-            (field("text", "Text in key or data", query.get("text"), "any text, or customer.id = 42"))
+            (field("text", "Text or condition", query.get("text"), "any text, or total > 80 AND item = 'lamp'"))
             (field("at", "Around", query.get("at"), "12:00, -1h, 2026-12-20 08:30, oldest"))
             (field("shard", "Shard", query.get("shard"), "all"))
             button.primary { "Show" }

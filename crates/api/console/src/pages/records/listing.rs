@@ -1,6 +1,6 @@
 //! The records that were found, the newest first, with what was read for them and the ways on.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use maud::{Markup, html};
 use thalweg_client::{Image, ShardId};
@@ -11,7 +11,7 @@ use crate::browse::{Direction, Place};
 use crate::pages::record;
 use crate::query::Link;
 use crate::view::parts::{self, Tone};
-use crate::view::{data, text, traffic, units};
+use crate::view::{text, traffic, units};
 use crate::visit::Visit;
 
 /// The fields of the address that say where the list begins.
@@ -28,6 +28,9 @@ pub(super) struct Listing<'i> {
     pub(super) newer: Option<Found>,
     pub(super) older: Option<Found>,
     pub(super) is_search: bool,
+    /// The condition as which the text is understood, or why it is none although it looks like one.
+    pub(super) condition: Option<String>,
+    pub(super) mistake: Option<String>,
     /// The shards that were read: some of `candidates` many, after the first `skipped`.
     pub(super) shards: Vec<ShardId>,
     pub(super) skipped: usize,
@@ -46,6 +49,15 @@ impl Listing<'_> {
     /// The shards whose newest records may be missing.
     pub(super) fn stale(&self) -> BTreeSet<ShardId> {
         self.found().flat_map(|found| &found.stale).copied().collect()
+    }
+
+    /// The shards that could not be read, by their errors.
+    fn failures(&self) -> BTreeMap<&str, BTreeSet<ShardId>> {
+        let mut failures = BTreeMap::<_, BTreeSet<_>>::new();
+        for (shard, error) in self.found().flat_map(|found| &found.failed) {
+            failures.entry(error.text.as_str()).or_default().insert(*shard);
+        }
+        failures
     }
 
     fn named(&self, shards: &BTreeSet<ShardId>) -> Markup {
@@ -97,15 +109,17 @@ impl Listing<'_> {
                 }
             }
             @if self.candidates > SHARDS_MAX { (self.other_shards(visit)) }
-            @if let Some((_, error)) = self.found().flat_map(|found| &found.failed).next() {
-                @let failed: BTreeSet<_> = self.found().flat_map(|found| &found.failed).map(|(shard, _)| *shard).collect();
-                (Tone::Bad.note(html! { "Records of " (self.named(&failed)) " are missing here. " (text::message(&error.text)) }))
+            @if let Some(mistake) = &self.mistake {
+                (Tone::Warn.note(html! { strong { "This was searched as plain text, not as a condition. " } (text::message(mistake)) }))
+            }
+            @for (error, shards) in self.failures() {
+                (Tone::Bad.note(html! { "Records of " (self.named(&shards)) " are missing here. " (text::message(error)) }))
             }
             @if !stale.is_empty() {
                 (Tone::Warn.note(html! { "The newest records of " (self.named(&stale)) " may be missing here. The replicas that answer have no leader, or are catching up. " a href="cluster" { "See the cluster" } }))
             }
             @if !self.similar_keys.is_empty() { (self.suggestions(visit)) }
-            @else if count == 0 { (self.hints(visit)) }
+            @else if count == 0 && self.follow_since.is_none() { (self.hints(visit)) }
             @if count > 0 || self.follow_since.is_some() {
                 div #records data-since=[self.follow_since] { (parts::table("Records", &["Arrived", "#Shard", "Key", "#Size", "Data"], rows)) }
                 p.pager { (ways_on) }
@@ -122,7 +136,7 @@ impl Listing<'_> {
                 td.n { (row.number.shard().0) }
                 td.clip.short { (traffic::key_link(name, &row.key)) }
                 td.n { (units::bytes(row.data_bytes as u64)) }
-                td.clip.excerpt { a href=(link) tabindex="-1" { (data::excerpt(&row.excerpt, row.excerpt_at > 0, row.excerpt_at + row.excerpt.len() < row.data_bytes, visit.query.get("text"))) } }
+                td.excerpt { (row.excerpt.unfolding_from(&link, visit.query.get("text"))) }
             }
         }
     }
@@ -137,7 +151,7 @@ impl Listing<'_> {
         let (from, until) = (self.next(Direction::Older), self.next(Direction::Newer));
         let is_certain = self.found().all(|found| found.failed.is_empty() && found.stale.is_empty());
         html! {
-            strong { (units::count(count, "record")) @if self.is_search { " found" } @if self.is_search && (from.is_some() || until.is_some()) { ", and there may be more" } "." }
+            strong { (units::count(count, "record")) @if self.is_search { " found" } @if let Some(condition) = &self.condition { " where " code { (text::line(condition)) } } @if self.is_search && (from.is_some() || until.is_some()) { ", and there may be more" } "." }
             " Read " (units::bytes(read))
             @if let Some(left) = left.filter(|left| *left > 0 && self.is_search) { " of about " (units::bytes(read + left)) }
             @match self.shards[..] {
@@ -178,6 +192,7 @@ impl Listing<'_> {
         let is_read_whole = self.found().all(|found| found.reached.is_none());
         html! {
             @if !is_read_whole { (Tone::Plain.note("The search has not read everything yet. It gives way to writers; go on to read more.")) }
+            @if self.condition.is_some() && is_read_whole { (Tone::Plain.note(html! { "A record that lacks a member meets no comparison with it. A nested member needs its whole path, as in " code { "customer.id" } "." })) }
             @if let Some(key) = visit.query.exact("key") {
                 (Tone::Plain.note(html! {
                     p { "No record here has exactly the key “" code { (text::line(key)) } "”. " a href=(here.clone().without(&["key"]).with("text", key)) { "Search for it as a text" } "." }

@@ -230,6 +230,8 @@ const METHODS: &[Method] = &[
     records("thalweg.v1.CursorService/AddCounts", Rule::Administrators),
     question("thalweg.v1.ReaderService/ListReaders", Rule::Permit),
     question("thalweg.v1.ReaderService/MeasureReaders", Rule::Administrators),
+    question("thalweg.v1.HistoryService/GetHistory", Rule::Message(history)),
+    question("thalweg.v1.HistoryService/SampleNode", ADMINISTERS),
     records("thalweg.v1.AdviserService/Advise", Rule::Administrators),
     question("thalweg.v1.AdviserService/ListMembers", Rule::Administrators),
     records("thalweg.v1.RecordService/Append", Rule::Permit),
@@ -279,11 +281,20 @@ const METHODS: &[Method] = &[
     question(
         "thalweg.v1.DeliveryService/PreviewDelivery",
         Rule::Message(|message| {
+            let PreviewDeliveryRequest { stream_name, settings, .. } = decode(message)?;
+            // A table is checked with the credentials of its place.
+            let of_table = settings.filter(|settings| thalweg_catalog::DestinationKind::of(&settings.to).is_table());
             // The names of objects and the problems show values from the records.
-            let actions = [&["CreateDelivery"] as OneOf].iter().chain(READ_RECORDS).copied().collect();
-            Ok(RequiredPermission::of_stream(actions, decode::<PreviewDeliveryRequest>(message)?.stream_name))
+            let actions = [&["CreateDelivery"] as OneOf]
+                .iter()
+                .chain(READ_RECORDS)
+                .copied()
+                .chain(of_table.as_ref().map(|_| USE_PLACE))
+                .collect();
+            Ok(RequiredPermission::of_stream(actions, stream_name).delivering(of_table))
         }),
     ),
+    question("thalweg.v1.DeliveryService/ListRefusedRecords", Rule::Message(refused_records)),
     change("thalweg.v1.DeliveryService/DeleteDelivery", of_delivery!(DeleteDeliveryRequest, "DeleteDelivery")),
     change("thalweg.v1.DeliveryService/PutPlace", Rule::Message(place_change)),
     question("thalweg.v1.DeliveryService/ListPlaces", ADMINISTERS),
@@ -431,6 +442,20 @@ fn sizes(message: &[u8]) -> Result<RequiredPermission, WireError> {
         name if name.is_empty() => RequiredPermission::of_cluster(&["ListStreams"]),
         name => RequiredPermission::of_stream(vec![DESCRIBE], name),
     })
+}
+
+fn history(message: &[u8]) -> Result<RequiredPermission, WireError> {
+    let request: GetHistoryRequest = decode(message)?;
+    Ok(match (request.node_id, request.reader_kind()) {
+        (1.., _) | (_, ReaderKind::Schedule) => RequiredPermission::of_cluster(ADMINISTRATION),
+        (_, ReaderKind::Unspecified) => RequiredPermission::of_stream(vec![&["ListShards"]], request.stream_name),
+        (_, kind) => RequiredPermission::of_stream(vec![thalweg_health::actions_to_see(kind)], request.stream_name),
+    })
+}
+
+fn refused_records(message: &[u8]) -> Result<RequiredPermission, WireError> {
+    let actions = [&[&["DescribeDelivery"] as OneOf], READ_RECORDS].concat();
+    Ok(RequiredPermission::of_delivery(actions, decode::<ListRefusedRecordsRequest>(message)?.name))
 }
 
 fn loss_preview(message: &[u8]) -> Result<RequiredPermission, WireError> {

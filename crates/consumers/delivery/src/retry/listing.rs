@@ -1,0 +1,103 @@
+//! Reads the newest records of an error output, and changes nothing.
+//!
+//! Holds: an object has the records of one kind of failure. Only some of each are listed, so a frequent failure hides no
+//! rare one of the same time.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use futures::TryStreamExt;
+use thalweg_formats::FailedRecord;
+use thalweg_proto::v1::{ListRefusedRecordsResponse, RefusedRecord};
+use thalweg_sink::compute;
+
+use super::{BYTES_MAX, Source, folders, record};
+use crate::naming::is_error_of;
+use crate::storage::Storage;
+use crate::target::TargetError;
+
+const OBJECTS_MAX: usize = 20;
+const RECORDS_MAX: usize = 100;
+const RECORDS_OF_AN_OBJECT_MAX: usize = 25;
+const DATA_BYTES_MAX: usize = 2 * 1024;
+const TEXT_CHARS_MAX: usize = 1_024;
+
+/// With `only`, objects that may have the records of another stream are left out.
+pub(crate) async fn newest(
+    errors: &dyn Storage,
+    prefix: &str,
+    delivery: &str,
+    only: Option<&Source<'_>>,
+) -> Result<ListRefusedRecordsResponse, TargetError> {
+    let mut listed = ListRefusedRecordsResponse::default();
+    let mut bytes = 0;
+    for (count, name) in newest_names(errors, prefix, delivery).await?.into_iter().enumerate() {
+        if count == OBJECTS_MAX || bytes >= BYTES_MAX || listed.records.len() + RECORDS_OF_AN_OBJECT_MAX > RECORDS_MAX {
+            listed.has_more = true;
+            break;
+        }
+        let Some(lines) = errors.get(&name).await? else { continue };
+        bytes += lines.len();
+        let Some(failed) = compute(move || last_records(&lines)).await else {
+            listed.problems.push(format!("`{name}` is left out, because it has lines that no delivery has written"));
+            continue;
+        };
+        let records: Vec<_> = failed.iter().cloned().map(record).collect();
+        if let Some(source) = only
+            && !source.has_produced(&records).await?
+        {
+            listed.problems.push(
+                "objects that may be of a former delivery of this name need a key that may read all streams".to_owned(),
+            );
+            continue;
+        }
+        listed.has_more |= failed.len() > RECORDS_OF_AN_OBJECT_MAX;
+        listed.records.extend(failed.iter().take(RECORDS_OF_AN_OBJECT_MAX).map(to_message));
+    }
+    listed.problems.dedup();
+    listed.records.sort_by_key(|record| Reverse(record.arrived_ms));
+    Ok(listed)
+}
+
+/// The newest first, and one more than are read.
+async fn newest_names(errors: &dyn Storage, prefix: &str, delivery: &str) -> Result<Vec<String>, TargetError> {
+    let mut newest = BTreeSet::new();
+    for folder in folders(prefix) {
+        let mut names = errors.names(&folder);
+        while let Some(name) = names.try_next().await? {
+            if let Some(time) = time_in(&name, delivery) {
+                newest.insert((time, name));
+            }
+            if newest.len() > OBJECTS_MAX + 1 {
+                newest.pop_first();
+            }
+        }
+    }
+    Ok(newest.into_iter().rev().map(|(_, name)| name).collect())
+}
+
+/// What follows the delivery and its version in the name of one of its error objects. It sorts by time.
+fn time_in(name: &str, delivery: &str) -> Option<String> {
+    let time = name.rsplit('/').next()?.strip_prefix(delivery)?.splitn(3, '-').nth(2)?;
+    is_error_of(delivery, name).then(|| time.to_owned())
+}
+
+/// The last first, and one more than are listed. `None` if the object is damaged.
+fn last_records(lines: &[u8]) -> Option<Vec<FailedRecord>> {
+    let lines = lines.rsplit(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty());
+    lines.take(RECORDS_OF_AN_OBJECT_MAX + 1).map(|line| FailedRecord::from_line(line).ok()).collect()
+}
+
+fn to_message(failed: &FailedRecord) -> RefusedRecord {
+    let cut = |text: &str| text.chars().take(TEXT_CHARS_MAX).collect::<String>();
+    RefusedRecord {
+        sequence_number: cut(failed.sequence_number.as_deref().unwrap_or_default()),
+        partition_key: cut(failed.partition_key.as_deref().unwrap_or_default()),
+        arrived_ms: failed.arrived.0,
+        data: Bytes::copy_from_slice(&failed.data[..failed.data.len().min(DATA_BYTES_MAX)]),
+        data_bytes: failed.data.len() as u64,
+        error_code: cut(&failed.error_code),
+        error_message: cut(&failed.error_message),
+    }
+}
