@@ -59,9 +59,18 @@ async fn a_body_that_cannot_be_read_comes_before_an_operation_that_does_not_exis
             assert_eq!(reply.text(), r#"{"__type":"SerializationException"}"#, "{operation} {body}");
         }
     }
-    for target in ["Kinesis_20131202.NoSuchOperation", "Kinesis_20131202.", "AmazonSQS.ListQueues", "nonsense"] {
+    for target in ["Kinesis_20131202.NoSuchOperation", "Kinesis_20131202.", "nonsense"] {
         let reply = reply(post(&[("content-type", JSON), ("x-amz-target", target)], "{}")).await;
         assert_eq!((reply.status, reply.text()), (400, r#"{"__type":"UnknownOperationException"}"#), "{target}");
+    }
+}
+
+#[tokio::test]
+async fn an_operation_of_another_service_is_told_what_this_server_is() {
+    let reply = reply(post(&[("content-type", JSON), ("x-amz-target", "AmazonSQS.ListQueues")], "{}")).await;
+    assert_eq!(reply.status, 400);
+    for part in [r#""__type":"UnknownOperationException""#, "This server is Thalweg", "`AmazonSQS`"] {
+        assert!(reply.text().contains(part), "{}", reply.text());
     }
 }
 

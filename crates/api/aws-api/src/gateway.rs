@@ -25,10 +25,12 @@ use crate::http::request_ids::RequestIds;
 use crate::http::{self, AnswerMemory, BodyMemory, Head, STALL_MAX};
 use crate::limits::Limits;
 use crate::monitoring::metrics::Metrics;
+use crate::other_services::OtherService;
 use crate::pipeline::{self, reason_of};
+use crate::reset::{Reset, ResetApi};
 use crate::resources::freshness::Freshness;
 use crate::resources::shard_ends::ShardEnds;
-use crate::{GatewayConfig, kinesis, lambda, tables};
+use crate::{GatewayConfig, kinesis, lambda, sts, tables};
 
 /// The parts of a gateway.
 pub struct GatewayParts {
@@ -57,6 +59,7 @@ pub struct Gateway {
     long_polls: LongPolls,
     answers: AnswerMemory,
     kcl_reports: KclReportSink,
+    reset: Option<Reset>,
 }
 
 struct Inner {
@@ -113,6 +116,7 @@ impl Gateway {
             long_polls: LongPolls::default(),
             answers,
             kcl_reports: Arc::new(drop),
+            reset: None,
         }
     }
 
@@ -120,6 +124,12 @@ impl Gateway {
     #[must_use]
     pub fn with_kcl_reports(self, kcl_reports: KclReportSink) -> Gateway {
         Gateway { kcl_reports, ..self }
+    }
+
+    /// The same gateway with a way to reset its cluster. Without one, it refuses resets.
+    #[must_use]
+    pub fn with_reset(self, reset: Option<Reset>) -> Gateway {
+        Gateway { reset, ..self }
     }
 
     /// The same gateway with another length of subscriptions than the service's five minutes, for tests
@@ -179,6 +189,17 @@ impl Gateway {
             let api = cloudwatch::CloudWatchApi { protocol, request_id: id.clone(), sink: &self.kcl_reports };
             return pipeline::serve(self, api, id, parts, body).await;
         }
+        if let Some(service) = OtherService::of(parts) {
+            // A client that is still sending would see a broken connection in place of the error.
+            let _ = self.bodies().read(body, &parts.headers).await;
+            return service.refuse(id.as_str());
+        }
+        if let Some(api) = ResetApi::of(parts, self.reset.as_ref()) {
+            return pipeline::serve(self, api, id, parts, body).await;
+        }
+        if sts::is_asked(parts) {
+            return pipeline::serve(self, sts::StsApi(id.clone()), id, parts, body).await;
+        }
         if let Some(api) = lambda::LambdaApi::of(parts) {
             return pipeline::serve(self, api, id, parts, body).await;
         }
@@ -191,7 +212,7 @@ impl Gateway {
     /// The operations of all services by their names in metrics, such as `PutRecord` and `lambda:Invoke`.
     pub fn operations() -> impl Iterator<Item = String> {
         let others = tables::counted_names().chain(lambda::counted_names());
-        kinesis::counted_names().chain(others).chain([cloudwatch::COUNTED_NAME.to_owned()])
+        kinesis::counted_names().chain(others).chain([cloudwatch::COUNTED_NAME, sts::COUNTED_NAME].map(str::to_owned))
     }
 
     /// Notes that records of a request were not written although the request has another answer than an error.

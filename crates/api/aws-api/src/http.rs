@@ -6,8 +6,10 @@
 mod answers;
 mod body;
 mod cors;
+pub(crate) mod envelope;
 mod head;
 mod html_page;
+pub(crate) mod query;
 mod refusal;
 pub(crate) mod request_ids;
 mod respond;

@@ -11,7 +11,7 @@
 //! parsed), [`resources`] (what a request names, and whether it exists), [`authorization`], [`actions`] (the handlers),
 //! [`conversions`] (values of the API and of the cluster), [`failure`] (the only mapping from the cluster's errors to
 //! Kinesis errors). [`firehose`] and [`lambda`] have other APIs, [`cloudwatch`] takes the metrics of the KCL, and
-//! [`monitoring`] the metrics.
+//! [`monitoring`] the metrics. [`sts`], [`other_services`] and [`reset`] are what tests expect of an emulator.
 //!
 //! Holds: any node can answer any request. Nothing that a client needs again (iterators, page tokens) is
 //! kept in memory. A refused request costs the cluster nothing, or a share of a round that many requests
@@ -31,9 +31,12 @@ mod kinesis;
 mod lambda;
 mod limits;
 mod monitoring;
+mod other_services;
 mod output;
 mod pipeline;
+mod reset;
 mod resources;
+mod sts;
 mod subscription;
 mod tables;
 #[cfg(test)]
@@ -44,3 +47,4 @@ pub use config::{AccountLimits, GatewayConfig, Regions};
 pub use gateway::{Gateway, GatewayParts};
 pub use http::{HtmlPage, refusal, unavailable};
 pub use monitoring::metrics::{FollowerState, Metrics, ShardCounts, ShardKey};
+pub use reset::Reset;

@@ -8,12 +8,12 @@ use std::fmt;
 use std::io::Read;
 
 use flate2::read::GzDecoder;
-use percent_encoding::percent_decode;
 use serde::{Deserialize, Deserializer, de};
 use thalweg_aws_protocol::error::excerpt;
 use thalweg_aws_protocol::{ApiError, ErrorKind};
 
 use super::Protocol;
+use crate::http::query::fields;
 
 /// Most bytes of a body, as it is sent and when it is unpacked.
 pub(super) const BODY_BYTES_MAX: usize = 1024 * 1024;
@@ -132,18 +132,6 @@ pub(super) fn parse(protocol: Protocol, body: &[u8]) -> Result<MetricData, ApiEr
         }
     }
     Ok(data)
-}
-
-/// The names and values of a form.
-pub(super) fn fields(body: &[u8]) -> impl Iterator<Item = (String, String)> {
-    let text = |bytes: &[u8]| {
-        let spaced: Vec<u8> = bytes.iter().map(|byte| if *byte == b'+' { b' ' } else { *byte }).collect();
-        percent_decode(&spaced).decode_utf8_lossy().into_owned()
-    };
-    body.split(|byte| *byte == b'&').filter_map(move |field| {
-        let sign = field.iter().position(|byte| *byte == b'=')?;
-        Some((text(&field[..sign]), text(&field[sign + 1..])))
-    })
 }
 
 fn parse_form(body: &[u8]) -> Result<MetricData, ApiError> {

@@ -12,7 +12,7 @@ use super::world::{Names, arn, delivery_stream, mapping, role, table};
 /// Operations that list what all streams have.
 const LISTS: [&str; 5] = ["ListStreams", "ListChannels", "ListQueues", "ListDeliveryStreams", "ListTables"];
 /// The other operations that take no name.
-const NAMELESS: [&str; 3] = ["DescribeLimits", "DescribeAccountSettings", "UpdateAccountSettings"];
+const NAMELESS: [&str; 4] = ["GetCallerIdentity", "DescribeLimits", "DescribeAccountSettings", "UpdateAccountSettings"];
 
 fn attempt(operation: &str, member: &str, body: Value, expected: Expected) -> Attempt {
     Attempt { operation: operation.to_owned(), member: member.to_owned(), message: Message::Aws(body), expected }
@@ -133,14 +133,18 @@ fn of_lambda(operation: &str, a: &Names, b: &Names) -> Vec<Attempt> {
     let stream = arn(&format!("stream/{}", b.name));
     let mut with_letters = mapping(&a.name, &a.name);
     with_letters["DestinationConfig"] = json!({"OnFailure": {"Destination": stream}});
+    let mut with_queue = with_letters.clone();
+    with_queue["DestinationConfig"]["OnFailure"]["Destination"] =
+        format!("arn:aws:sqs:us-east-1:000000000000:{}", b.name).into();
     match operation {
-        "CreateEventSourceMapping" => [mapping(&b.name, &a.name), mapping(&a.name, &b.name), with_letters]
+        "CreateEventSourceMapping" => [mapping(&b.name, &a.name), mapping(&a.name, &b.name), with_letters, with_queue]
             .map(|body| request(format!("POST {ALL}"), body, Denied))
             .into(),
         "UpdateEventSourceMapping" => vec![
             denied(format!("PUT {ALL}/{}", b.mapping)),
             request(format!("PUT {ALL}/{}", a.mapping), mapping(&a.name, &b.name), Denied),
             request(format!("PUT {ALL}/{}", a.mapping), with_letters, Denied),
+            request(format!("PUT {ALL}/{}", a.mapping), with_queue, Denied),
         ],
         "ListEventSourceMappings" => vec![
             request(format!("GET {ALL}"), json!({}), OwnEntries),
@@ -165,6 +169,11 @@ fn of_tables(operation: &str, a: &Names, b: &Names) -> Option<Value> {
         "DeleteTable" | "DescribeTable" | "Scan" => json!({"TableName": name}),
         "UpdateTable" => json!({"TableName": name, "BillingMode": "PAY_PER_REQUEST"}),
         "UpdateContinuousBackups" => json!({"TableName": name, "PointInTimeRecoverySpecification": {}}),
+        "DescribeContinuousBackups" | "DescribeTimeToLive" => json!({"TableName": name}),
+        "UpdateTimeToLive" => json!({"TableName": name, "TimeToLiveSpecification": {"Enabled": false}}),
+        "TagResource" => json!({"ResourceArn": resource, "Tags": []}),
+        "UntagResource" => json!({"ResourceArn": resource, "TagKeys": []}),
+        "ListTagsOfResource" => json!({"ResourceArn": resource}),
         "PutResourcePolicy" => json!({"ResourceArn": resource, "Policy": "{}"}),
         "GetResourcePolicy" | "DeleteResourcePolicy" => json!({"ResourceArn": resource}),
         "PutItem" => put(name),
