@@ -15,4 +15,6 @@ RUN apt-get update && apt-get install -y --no-install-recommends libstdc++6 ca-c
 COPY --from=build /thalweg /thalweg-sql /usr/bin/
 USER 65532:65532
 EXPOSE 4567
+# For containers with THALWEG_DEV=1, which run `dev` without a command. It checks no others.
+HEALTHCHECK --interval=5s --start-period=120s CMD ["/usr/bin/thalweg", "dev", "health", "--if-enabled"]
 ENTRYPOINT ["/usr/bin/thalweg"]

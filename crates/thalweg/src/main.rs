@@ -22,5 +22,8 @@ use std::process::ExitCode;
 use thalweg_cli::{connection, dev_key, human, names, output, progress, text_file};
 
 fn main() -> ExitCode {
+    if commands::dev::is_entry_point() {
+        return thalweg_cli::program::main(commands::dev::EntryPoint::run, exit::report);
+    }
     thalweg_cli::program::main(commands::run, exit::report)
 }

@@ -18,6 +18,8 @@ def make(out: Path) -> dict[str, bytes]:
         "try:1",
         "--entrypoint",
         "/usr/bin/env",
+        "--health-check",
+        "A=1 true",
         "/usr/bin/env=/usr/bin/env",
     ]
     subprocess.run(command, check=True, capture_output=True)
@@ -36,7 +38,9 @@ def test_an_image_is_complete_and_the_same_each_time(tmp_path: Path) -> None:
         return blobs[named["digest"].removeprefix("sha256:")]
 
     manifest = json.loads(part(json.loads(files["index.json"])["manifests"][0]))
-    assert json.loads(part(manifest["config"]))["config"]["User"] == "65532:65532"
+    config = json.loads(part(manifest["config"]))["config"]
+    assert config["User"] == "65532:65532"
+    assert config["Healthcheck"]["Test"] == ["CMD", "/usr/bin/env", "A=1", "true"]
     root = tmp_path / "root"
     with tarfile.open(fileobj=io.BytesIO(part(manifest["layers"][0]))) as layer:
         layer.extractall(root, members=[entry for entry in layer if entry.isfile()], filter="data")

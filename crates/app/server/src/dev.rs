@@ -1,5 +1,8 @@
 //! A whole cluster in one process, for a laptop or CI: real nodes, real gRPC on loopback.
 
+mod clear;
+mod reset;
+
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -7,6 +10,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 use tempfile::TempDir;
+use thalweg_catalog::FeatureLevel;
 use thalweg_client::Credentials;
 use thalweg_tls::directory::DirectoryError;
 use thalweg_types::{Clock, SystemClock};
@@ -15,6 +19,8 @@ use crate::access::operator_key;
 use crate::machine_clock::MachineClock;
 use crate::memory::available_memory_bytes;
 use crate::{Auth, Config, Listeners, Node, Regions, StartError, TlsSettings};
+pub(crate) use reset::DevLink;
+use reset::Resets;
 
 /// How often a temporary directory is deleted until nothing is left, and the pause in between.
 const DELETIONS_MAX: usize = 100;
@@ -22,6 +28,8 @@ const DELETION_PAUSE: Duration = Duration::from_millis(100);
 
 /// The nodes may deliver to services on this machine.
 const DEV_HOSTS: [&str; 3] = ["localhost", "127.0.0.0/8", "[::1]"];
+/// The folder in the data directory that stands in for buckets.
+const DELIVERED: &str = "delivered";
 
 /// Options of a development cluster.
 #[derive(Clone, Debug)]
@@ -46,6 +54,8 @@ pub struct DevOptions {
     pub regions: Regions,
     /// The account in all Kinesis names: 12 digits. Default `000000000000`.
     pub account: String,
+    /// Hosts that the nodes may call besides this machine, as in the setting `outgoing_hosts`.
+    pub outgoing_hosts: Vec<String>,
 }
 
 impl Default for DevOptions {
@@ -61,6 +71,7 @@ impl Default for DevOptions {
             auth: Auth::Off,
             regions: Regions::Shared,
             account: Config::default().account,
+            outgoing_hosts: Vec::new(),
         }
     }
 }
@@ -88,6 +99,7 @@ pub struct DevReady {
 pub struct DevCluster {
     nodes: Vec<Node>,
     ready: DevReady,
+    resets: Resets,
     retain: bool,
     temporary: Option<TempDir>,
 }
@@ -118,7 +130,7 @@ pub enum DevError {
 }
 
 impl DevCluster {
-    /// Starts the nodes and returns when all of them can serve.
+    /// Starts the nodes and returns when all of them can serve. `/health` also waits for [`DevCluster::set_up`].
     pub async fn start(options: DevOptions) -> Result<DevCluster, DevError> {
         let temporary = match options.data_dir {
             Some(_) => None,
@@ -144,8 +156,8 @@ impl DevCluster {
                 console: crate::ConsoleMode::Full,
                 regions: options.regions,
                 account: options.account.clone(),
-                outgoing_hosts: DEV_HOSTS.map(str::to_owned).to_vec(),
-                outgoing_dir: Some(data_dir.join("delivered")),
+                outgoing_hosts: [DEV_HOSTS.map(str::to_owned).as_slice(), &options.outgoing_hosts].concat(),
+                outgoing_dir: Some(data_dir.join(DELIVERED)),
                 buckets_as_folders: true,
                 // The ports change at each start.
                 confirm_move: true,
@@ -169,13 +181,22 @@ impl DevCluster {
             pid: std::process::id(),
             certificate: tls.map(|tls| tls.authority.unwrap_or(tls.certificate)),
         };
+        let (resets, link) = Resets::new(options.nodes.max(1));
         let starting = prepared.into_iter().map(|(config, listeners)| {
             let config = Config { seeds: seeds.clone(), ..config };
-            Node::start_among(Some(options.nodes.max(1)), config, listeners, Arc::new(MachineClock))
+            Node::start_among(Some(&link), config, listeners, Arc::new(MachineClock))
         });
         let nodes = futures::future::try_join_all(starting).await?;
         futures::future::try_join_all(nodes.iter().map(Node::wait_ready)).await.map_err(DevError::Form)?;
-        Ok(DevCluster { nodes, ready, retain: options.retain, temporary })
+        let cluster = DevCluster { nodes, ready, resets, retain: options.retain, temporary };
+        // The data of an older version keeps its level for the rollback window.
+        if found == 0 {
+            tokio::select! {
+                () = cluster.until_all_show(|catalog| catalog.feature_level() >= FeatureLevel::CURRENT) => {}
+                reason = cluster.failed() => return Err(DevError::Form(reason)),
+            }
+        }
+        Ok(cluster)
     }
 
     /// The addresses of the cluster.

@@ -29,6 +29,7 @@ use crate::access::operator_key::{self, OperatorKeyFile};
 use crate::core::{Core, CoreParts};
 use crate::data::sealing::{self, KeyWatch, check_sealing};
 use crate::data::{self, Rebuild, identity, private_files};
+use crate::dev::DevLink;
 use crate::fronts::{self, HttpParts};
 use crate::health::reachability;
 use crate::machine_clock::MachineClock;
@@ -44,6 +45,7 @@ use serve::PortParts;
 /// A running node: a [`Core`] on sockets, with all fronts.
 pub struct Node {
     core: Core,
+    client: Client,
     /// The identity of this node, and how its record store is rebuilt, if that is allowed.
     rebuilds: Option<(Arc<dyn IdentityStore>, Rebuild)>,
     operator_key: OperatorKeyFile,
@@ -76,9 +78,9 @@ impl Node {
         Node::start_among(None, config, listeners, clock).await
     }
 
-    /// As [`Node::start_with`]. `fixed_nodes` is the size of a cluster that is not meant to grow.
+    /// As [`Node::start_with`]. `dev` makes it a node of a development cluster.
     pub(crate) async fn start_among(
-        fixed_nodes: Option<u32>,
+        dev: Option<&DevLink>,
         mut config: Config,
         listeners: Listeners,
         clock: Arc<dyn Clock>,
@@ -112,7 +114,7 @@ impl Node {
         let connectors = Connectors::new(tls.as_ref());
         let parts = CoreParts { id, data, clock, seed: drawn.core_seed, connector: connectors.peer };
         let mut options = core_options(&config, &listeners, budget);
-        options.controller.fixed_nodes = fixed_nodes;
+        options.controller.fixed_nodes = dev.map(|dev| dev.nodes);
         let mut core = Core::start(options, parts).map_err(StartError::Identity)?;
         let (seed, advertised) = (drawn.front_seed, public_address(&config, &listeners));
         let client = own_client::client(&config, (public, advertised.clone()), connectors.public, &core, seed);
@@ -135,16 +137,24 @@ impl Node {
         core.add_task(tokio::spawn(demands));
         core.add_task(tokio::spawn(memory::warn_of_replicas(core.reports(), memory_bytes)));
         let operator_key = OperatorKeyFile::keep(&config, (sealing, sealing_keys), catalog);
-        let fronts =
-            fronts::build(&mut core, &calling, Some(HttpParts { config: &config, access: &access, tls: tls.as_ref() }));
+        let fronts = fronts::build(
+            &mut core,
+            &calling,
+            Some(HttpParts { config: &config, access: &access, tls: tls.as_ref(), dev }),
+        );
         let ports = PortParts { tls, grpc_access, metrics_token, sealing_keys: key_watch, unfound };
         serve::start(&mut core, listeners, fronts, ports);
-        Ok(Node { core, rebuilds, operator_key, data_dir: config.data_dir })
+        Ok(Node { core, client: calling.client, rebuilds, operator_key, data_dir: config.data_dir })
     }
 
     /// This node's id.
     pub fn id(&self) -> NodeId {
         self.core.id()
+    }
+
+    /// The client of this node. It may do everything, and reaches the node whatever address that advertises.
+    pub(crate) fn client(&self) -> &Client {
+        &self.client
     }
 
     /// The cluster as this node knows it.

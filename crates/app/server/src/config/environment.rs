@@ -2,8 +2,8 @@
 
 const PREFIX: &str = "thalweg_";
 /// Variables of the prefix that are not a node's settings.
-const NOT_SETTINGS: [&str; 9] =
-    ["endpoint", "credentials", "cache", "log", "bench", "bin", "plant", "chaos_required", "chaos_inside"];
+const NOT_SETTINGS: [&str; 10] =
+    ["context", "endpoint", "credentials", "cache", "log", "bench", "bin", "plant", "chaos_required", "chaos_inside"];
 
 /// The keys of settings, with the texts of their variables. This excludes the variables of the client, and those with
 /// which Kubernetes describes a service called `thalweg` (`THALWEG_SERVICE_HOST`, `THALWEG_PORT_4567_TCP`).
@@ -11,7 +11,8 @@ pub(super) fn settings() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os().filter_map(|(name, text)| {
         let (name, text) = (name.to_string_lossy().trim().to_lowercase(), text.to_string_lossy().into_owned());
         let key = name.strip_prefix(PREFIX).filter(|key| !key.is_empty())?;
-        let is_setting = !NOT_SETTINGS.contains(&key) && !is_by_kubernetes(key, &text);
+        let is_of_dev = key == "dev" || key.starts_with("dev_");
+        let is_setting = !is_of_dev && !NOT_SETTINGS.contains(&key) && !is_by_kubernetes(key, &text);
         is_setting.then(|| (key.strip_prefix("tls_").map_or_else(|| key.to_owned(), |key| format!("tls.{key}")), text))
     })
 }

@@ -6,7 +6,7 @@ use super::{Front, FrontParts, HttpParts};
 use crate::tls::Tls;
 
 pub(super) fn front(parts: &FrontParts<'_>) -> Front {
-    let Some(HttpParts { config, access, tls }) = parts.http.filter(|http| http.config.console != ConsoleMode::Off)
+    let Some(HttpParts { config, access, tls, .. }) = parts.http.filter(|http| http.config.console != ConsoleMode::Off)
     else {
         return Front::default();
     };

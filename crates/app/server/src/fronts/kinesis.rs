@@ -8,12 +8,13 @@ use thalweg_consumer_groups::kcl_service;
 
 use super::{Front, FrontParts, HttpParts};
 use crate::Config;
+use crate::dev::DevLink;
 use crate::metrics::calls::CallMetrics;
 use crate::metrics::kcl::KclMetrics;
 use crate::metrics::kinesis::KinesisMetrics;
 
 pub(super) fn front(parts: &FrontParts<'_>) -> Front {
-    let Some(HttpParts { config, access, .. }) = parts.http else { return Front::default() };
+    let Some(HttpParts { config, access, dev, .. }) = parts.http else { return Front::default() };
     let gateway = Gateway::new(GatewayParts {
         client: parts.calling.client.clone(),
         catalog: parts.core.controller().catalog(),
@@ -24,7 +25,7 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
     });
     let reports = parts.kcl_reports.clone();
     let taken = reports.clone();
-    let gateway = gateway.with_kcl_reports(Arc::new(move |more| taken.take(&more)));
+    let gateway = gateway.with_kcl_reports(Arc::new(move |more| taken.take(&more))).with_reset(dev.map(DevLink::reset));
     let shards = KinesisMetrics { gateway: gateway.clone(), image: parts.core.image(), shown: config.shard_metrics };
     Front::default()
         .http(gateway.clone().with_stop(parts.core.stopping()).router())
