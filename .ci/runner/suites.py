@@ -68,6 +68,18 @@ def make(target: str) -> Job:
     return Job(target, ("make", "--no-print-directory", target), alone=True, repeat=Repeat.NEVER)
 
 
+def tables(name: str, about: str, tools: tuple[str, ...]) -> Suite:
+    crates = ("consumers/delivery", "consumers/jobs", "data/egress", "data/formats", "data/sink", f"data/{name}")
+    tests = ("tests/tables", "tests/sql/cluster.py", "tests/sql/postgresql.py")
+    return Suite(
+        name,
+        about,
+        subject=(*AWS_API, *(f"crates/{crate}" for crate in crates), *tests),
+        tools=tools,
+        commands=(Job(name, ("make", "--no-print-directory", f"test-{name}"), repeat=Repeat.PYTEST),),
+    )
+
+
 SUITES = (
     library("go", ("go",)),
     library("java", ("java",)),
@@ -146,6 +158,24 @@ SUITES = (
         tools=("node", "cmake", "openssl"),
         tests={"clients": ("lambda::",)},
     ),
+    Suite(
+        "localstack",
+        "tests that were written for LocalStack, with boto3 and Terraform, against the image's entry point",
+        subject=(
+            *AWS_API,
+            "crates/app/definitions",
+            "crates/app/server",
+            "crates/thalweg",
+            "docs/clients",
+            "docs/coming-from/localstack.md",
+            "docs/using/tests.md",
+            "packaging",
+            *in_client_tests("localstack", "localstack.rs"),
+        ),
+        tests={"clients": ("localstack::",)},
+    ),
+    tables("postgres", "deliveries into PostgreSQL, with faults", ("openssl", "pgbouncer", "postgresql")),
+    tables("iceberg", "deliveries into Iceberg, with faults, read by pyiceberg and DuckDB", ("java",)),
     Suite(
         "browser",
         "the console in Chromium",

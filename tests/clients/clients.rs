@@ -8,6 +8,7 @@
 mod console;
 mod firehose;
 mod lambda;
+mod localstack;
 mod queues;
 
 use std::path::Path;
