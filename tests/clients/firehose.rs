@@ -110,6 +110,14 @@ async fn terraform_finds_no_difference_after_any_step() {
     }
 }
 
+#[tokio::test]
+async fn terraform_finds_no_difference_in_tables_after_any_step() {
+    if has_terraform() {
+        let program = Program { run: "PYTHONPATH=../firehose exec $OUT/venv/bin/python -B tables.py", ..TERRAFORM };
+        checks_itself(program, "terraform-tables").await;
+    }
+}
+
 pub(crate) fn has_terraform() -> bool {
     let has_providers = std::env::var_os("TERRAFORM_PROVIDERS").is_some();
     if !has_providers {

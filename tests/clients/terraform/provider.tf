@@ -18,6 +18,8 @@ provider "aws" {
   max_retries                 = 3
 
   endpoints {
+    dynamodb = var.endpoint
+    kms      = var.endpoint
     firehose = var.endpoint
     kinesis  = var.endpoint
     lambda   = var.endpoint

@@ -7,8 +7,6 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from cluster import NAME
-
 TERRAFORM = os.environ.get("TERRAFORM") or shutil.which("tofu") or "terraform"
 
 
@@ -28,7 +26,7 @@ class Work:
             # The same for any service that provider.tf does not name.
             AWS_ENDPOINT_URL=os.environ["AWS_ENDPOINT_URL_FIREHOSE"],
             TF_VAR_endpoint=os.environ["AWS_ENDPOINT_URL_FIREHOSE"],
-            TF_VAR_name=NAME,
+            TF_VAR_name=os.environ["STREAM"],
             **environment,
         )
         self.run("init")

@@ -19,6 +19,7 @@ use ::http::{Method, Response};
 use axum::body::Body;
 use bytes::Bytes;
 use serde_json::{Value, json};
+use thalweg_catalog::FeatureLevel;
 use thalweg_client::tables::{Operation, Refusal, Request, limits};
 
 use crate::call::{Call, RegionScope};
@@ -83,6 +84,8 @@ impl Api for TableApi<'_> {
         let call = TableCall { gateway, region: &call.region, caller: call.caller() };
         call.authorize(operation, &request).await?;
         call.check_policy(&request)?;
+        let is_upgraded = gateway.catalog().feature_level() >= FeatureLevel::MANAGED_JOBS;
+        let request = if is_upgraded { request } else { request.below_level_4(operation)? };
         let room = match operation {
             Operation::ListTables => return Ok(answer::respond(page(call.listed().await?, &body), None)),
             Operation::Scan | Operation::Query => Some(gateway.answers().room(PAGE).await?),

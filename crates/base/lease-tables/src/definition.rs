@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::limits::KEY_BYTES_MAX;
-use crate::{Item, Refusal, Value};
+use crate::{Item, Refusal, RefusalKind, Value};
 
 /// The key and the settings of a table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +46,16 @@ impl Definition {
     pub(crate) fn indexed<'i>(&self, item: &'i Item) -> Result<Option<&'i str>, Refusal> {
         let attribute = self.index.as_ref().and_then(|index| item.get_key_value(&index.attribute));
         attribute.map(|(name, value)| key_text(name, value)).transpose()
+    }
+
+    pub(crate) fn must_have_index(&self, name: &str) -> Result<(), Refusal> {
+        if self.index.as_ref().is_some_and(|index| index.name == name) {
+            return Ok(());
+        }
+        Err(Refusal::new(
+            RefusalKind::ResourceNotFound,
+            format!("Requested resource not found: Index: {name} not found"),
+        ))
     }
 
     /// Refuses an index that does not fit the table.

@@ -4,8 +4,9 @@
 //! condition = all { OR all }          all = term { AND term }
 //! term      = NOT term │ ( condition ) │ operand (= <> < <= > >=) operand │ begins_with(operand, operand)
 //!           │ attribute_exists(name) │ attribute_not_exists(name)
-//! update    = { SET name = operand [(+ -) operand], … │ REMOVE name, … │ ADD name :value, … }
-//! operand   = name │ :value           name = word │ #placeholder
+//! update    = { SET name = value, … │ REMOVE name, … │ ADD name :value, … }
+//! value     = operand [(+ -) operand] │ ( value )
+//! operand   = name │ :value │ ( operand )          name = word │ #placeholder
 //! ```
 //! Holds: time and memory are bounded by the limits on the length of an expression, on its depth, and on what its
 //! placeholders stand for.
@@ -89,18 +90,16 @@ impl Parser<'_> {
     }
 
     fn term(&mut self, depth: usize) -> Result<Condition, Refusal> {
-        if depth > EXPRESSION_DEPTH_MAX {
-            return Err(Refusal::invalid(format!("The expression is nested more than {EXPRESSION_DEPTH_MAX} times")));
-        }
+        check_depth(depth)?;
         if self.tokens.take("NOT") {
             return Ok(Condition::Not(Box::new(self.term(depth + 1)?)));
         }
-        let enclosed = if self.tokens.take("(") {
+        let enclosed = if self.tokens.take_group() {
             self.condition(depth + 1)?
         } else if self.tokens.take_call("attribute_exists") {
-            Condition::Exists(self.name()?)
+            Condition::Exists(self.enclosed(Self::name)?)
         } else if self.tokens.take_call("attribute_not_exists") {
-            Condition::Absent(self.name()?)
+            Condition::Absent(self.enclosed(Self::name)?)
         } else if self.tokens.take_call("begins_with") {
             let whole = self.operand()?;
             self.tokens.expect(",")?;
@@ -146,12 +145,7 @@ impl Parser<'_> {
         match clause {
             "SET" => {
                 self.tokens.expect("=")?;
-                let first = self.operand()?;
-                Ok(match ["+", "-"].into_iter().find(|sign| self.tokens.take(sign)) {
-                    Some("+") => Update::Sum(first, self.operand()?),
-                    Some(_) => Update::Difference(first, self.operand()?),
-                    None => Update::Set(first),
-                })
+                self.value(0)
             }
             "REMOVE" => Ok(Update::Remove),
             "ADD" if self.tokens.peek().starts_with(':') => {
@@ -162,11 +156,34 @@ impl Parser<'_> {
         }
     }
 
-    fn operand(&mut self) -> Result<Operand, Refusal> {
-        match self.tokens.peek().starts_with(':') {
-            true => self.placeholders.value(self.tokens.advance()).map(Operand::Value),
-            false => self.name().map(Operand::Name),
+    /// The right side of an assignment.
+    fn value(&mut self, depth: usize) -> Result<Update, Refusal> {
+        check_depth(depth)?;
+        if self.tokens.take_group() {
+            let value = self.value(depth + 1)?;
+            return self.tokens.expect(")").map(|()| value);
         }
+        let first = self.operand()?;
+        Ok(match ["+", "-"].into_iter().find(|sign| self.tokens.take(sign)) {
+            Some("+") => Update::Sum(first, self.operand()?),
+            Some(_) => Update::Difference(first, self.operand()?),
+            None => Update::Set(first),
+        })
+    }
+
+    fn operand(&mut self) -> Result<Operand, Refusal> {
+        self.enclosed(|parser| match parser.tokens.peek().starts_with(':') {
+            true => parser.placeholders.value(parser.tokens.advance()).map(Operand::Value),
+            false => parser.name().map(Operand::Name),
+        })
+    }
+
+    /// An element with or without parentheses around it.
+    fn enclosed<T>(&mut self, element: impl FnOnce(&mut Self) -> Result<T, Refusal>) -> Result<T, Refusal> {
+        let opened = self.tokens.take_all("(");
+        check_depth(opened)?;
+        let element = element(self)?;
+        (0..opened).try_for_each(|_| self.tokens.expect(")")).map(|()| element)
     }
 
     fn name(&mut self) -> Result<String, Refusal> {
@@ -184,6 +201,13 @@ impl Parser<'_> {
             "." | "[" => Err(Refusal::unsupported("A path into a map or a list")),
             _ => Ok(name),
         }
+    }
+}
+
+fn check_depth(depth: usize) -> Result<(), Refusal> {
+    match depth <= EXPRESSION_DEPTH_MAX {
+        true => Ok(()),
+        false => Err(Refusal::invalid(format!("The expression is nested more than {EXPRESSION_DEPTH_MAX} times"))),
     }
 }
 

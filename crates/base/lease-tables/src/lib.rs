@@ -8,8 +8,8 @@
 //! and changes), `expression` (their text form), [`Request`] (the operations), [`Tables`] (the state). [`limits`] has
 //! all bounds.
 //!
-//! Holds: whatever a request contains beyond that part is refused by name, unless it only concerns billing. A refused
-//! write changes nothing. [`Tables::apply`] is total and deterministic.
+//! Holds: whatever a request contains beyond that part is refused by name, unless it is one of the `recorded`
+//! settings. A refused write changes nothing. [`Tables::apply`] is total and deterministic.
 
 mod condition;
 mod definition;
@@ -19,6 +19,7 @@ mod members;
 mod number;
 mod operation;
 mod packed;
+mod recorded;
 mod refusal;
 mod request;
 mod store;

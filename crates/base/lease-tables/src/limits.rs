@@ -44,5 +44,11 @@ pub const PAGE_BYTES_MAX: usize = MIB;
 pub const POLICY_BYTES_MAX: usize = 20 * KIB;
 /// Most bytes of the policies of all tables. Each node reads them all.
 pub const POLICIES_BYTES_MAX: usize = MIB;
+/// Most tags of a table.
+pub const TAGS_MAX: usize = 50;
+/// What a tag counts for besides its key and its value.
+pub(crate) const TAG_OVERHEAD_BYTES: usize = 16;
+/// Most bytes of the tags and the other recorded texts of all tables.
+pub const RECORDED_BYTES_MAX: usize = MIB;
 /// Most writes that share an entry of the log.
 pub const WRITES_PER_ENTRY_MAX: usize = 128;

@@ -24,7 +24,7 @@ macro_rules! operations {
 operations! {
     /// Creates a table, which is active at once.
     CreateTable,
-    /// Adds the index, or changes the protection against deletion.
+    /// Adds or deletes the index, or changes the protection against deletion and the recorded settings.
     UpdateTable,
     /// Deletes a table with its items.
     DeleteTable,
@@ -32,7 +32,7 @@ operations! {
     DescribeTable,
     /// The names of tables.
     ListTables,
-    /// Changes nothing. The KCL does not start if this is refused.
+    /// Records whether recovery to a point in time is wanted. The KCL does not start if this is refused.
     UpdateContinuousBackups,
     /// Gives a table a policy.
     PutResourcePolicy,
@@ -61,6 +61,18 @@ operations! {
     /// Not of DynamoDB: creates `TableName` with `Items` in one step, and with `Table` and `Policy` if they are given. With
     /// `Replace`, an existing table gives way, and passes on its policy if none is given.
     LoadTable,
+    /// What `UpdateContinuousBackups` has recorded.
+    DescribeContinuousBackups,
+    /// Records the attribute with the time of expiry. No item expires.
+    UpdateTimeToLive,
+    /// What `UpdateTimeToLive` has recorded.
+    DescribeTimeToLive,
+    /// Adds or replaces tags of a table.
+    TagResource,
+    /// Removes tags of a table.
+    UntagResource,
+    /// The tags of a table.
+    ListTagsOfResource,
 }
 
 impl Operation {
@@ -79,8 +91,9 @@ impl Operation {
 
     /// Whether it creates, changes or deletes a table as a whole.
     pub fn changes_table(self) -> bool {
-        use Operation::{CreateTable, DeleteResourcePolicy, DeleteTable, LoadTable, PutResourcePolicy, UpdateTable};
+        use Operation::*;
         matches!(self, CreateTable | UpdateTable | DeleteTable | LoadTable | PutResourcePolicy | DeleteResourcePolicy)
+            || matches!(self, UpdateContinuousBackups | UpdateTimeToLive | TagResource | UntagResource)
     }
 
     /// Whether it writes one item.

@@ -4,8 +4,10 @@
 //! would have to parse, and so a later version may accept more expressions.
 
 mod items;
+mod level;
 mod old_style;
 mod pages;
+mod settings;
 mod tables;
 
 use std::collections::BTreeSet;
@@ -17,6 +19,7 @@ use crate::condition::{Comparison, Condition};
 use crate::limits::{REQUEST_BYTES_MAX, TABLE_BYTES_MAX};
 use crate::members::{Members, violation};
 use crate::packed::{self, PackedItem};
+use crate::recorded::Setting;
 use crate::update::Updates;
 use crate::{Definition, Index, Item, Malformed, Operation, Refusal};
 
@@ -42,6 +45,8 @@ pub(crate) enum Question {
     List { after: Option<String>, limit: usize },
     Describe { table: String },
     ContinuousBackups { table: String },
+    TimeToLive { table: String },
+    Tags { table: String },
     Save { table: String },
     Policy { table: String },
     Policies,
@@ -65,13 +70,46 @@ pub(crate) struct Page {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Command {
-    Create { table: String, definition: Definition },
-    Alter { table: String, index: Option<Index>, protected: Option<bool> },
-    Drop { table: String },
-    Load { table: String, definition: Definition, items: Vec<PackedItem>, policy: Option<String>, replace: bool },
-    Policy { table: String, policy: Option<String> },
+    Create {
+        table: String,
+        definition: Definition,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        settings: Vec<Setting>,
+    },
+    Alter {
+        table: String,
+        index: Option<Index>,
+        protected: Option<bool>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        dropped_index: Option<String>,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        settings: Vec<Setting>,
+    },
+    Record {
+        table: String,
+        settings: Vec<Setting>,
+    },
+    Drop {
+        table: String,
+    },
+    Load {
+        table: String,
+        definition: Definition,
+        items: Vec<PackedItem>,
+        policy: Option<String>,
+        replace: bool,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        settings: Vec<Setting>,
+    },
+    Policy {
+        table: String,
+        policy: Option<String>,
+    },
     Item(ItemWrite, Returned),
-    Transaction { writes: Vec<ItemWrite>, token: Option<String> },
+    Transaction {
+        writes: Vec<ItemWrite>,
+        token: Option<String>,
+    },
 }
 
 /// A write of one item, alone or in a transaction.
@@ -135,7 +173,13 @@ impl Request {
             Operation::DescribeTable => read(Question::Describe { table: table_name(from)? }),
             Operation::SaveTable => read(Question::Save { table: table_name(from)? }),
             Operation::ListTables => read(tables::list(from)?),
-            Operation::UpdateContinuousBackups => read(tables::continuous_backups(from)?),
+            Operation::UpdateContinuousBackups => write(settings::update_recovery(from)?),
+            Operation::DescribeContinuousBackups => read(Question::ContinuousBackups { table: table_name(from)? }),
+            Operation::UpdateTimeToLive => write(settings::update_time_to_live(from)?),
+            Operation::DescribeTimeToLive => read(Question::TimeToLive { table: table_name(from)? }),
+            Operation::TagResource => write(settings::tag(from)?),
+            Operation::UntagResource => write(settings::untag(from)?),
+            Operation::ListTagsOfResource => read(Question::Tags { table: resource_name(from)? }),
             Operation::GetItem => read(pages::get(from)?),
             Operation::Scan => read(pages::scan(from)?),
             Operation::Query => read(pages::query(from)?),
@@ -166,6 +210,8 @@ impl Request {
                 Question::List { .. } | Question::Policies => None,
                 Question::Describe { table }
                 | Question::ContinuousBackups { table }
+                | Question::TimeToLive { table }
+                | Question::Tags { table }
                 | Question::Save { table }
                 | Question::Policy { table }
                 | Question::Get { table, .. } => Some(table),
@@ -174,6 +220,7 @@ impl Request {
             Request::Write(Write(command)) => match command {
                 Command::Create { table, .. }
                 | Command::Alter { table, .. }
+                | Command::Record { table, .. }
                 | Command::Drop { table }
                 | Command::Policy { table, .. }
                 | Command::Load { table, .. } => Some(table),

@@ -12,11 +12,14 @@ mod policies;
 mod read;
 mod table;
 
+use std::sync::Arc;
+
 use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
 use thalweg_types::UnixMillis;
 
-use crate::limits::{TABLE_BYTES_MAX, TABLES_MAX, TOTAL_BYTES_MAX};
+use crate::limits::{RECORDED_BYTES_MAX, TABLE_BYTES_MAX, TABLES_MAX, TOTAL_BYTES_MAX};
+use crate::recorded::Setting;
 use crate::request::Command;
 use crate::{Index, Refusal, RefusalKind, Write};
 pub use codec::Malformed;
@@ -59,16 +62,23 @@ impl Tables {
     /// Applies a write that a leader has accepted at `now`.
     pub fn apply(&mut self, write: &Write, now: UnixMillis) -> Answer {
         match &write.0 {
-            Command::Create { table, definition } => {
-                self.load(table, Table::with_items(definition.clone(), now, &[])?, false)
+            Command::Create { table, definition, settings } => {
+                self.load(table, Table::with_items(definition.clone(), now, &[])?, settings, false)
             }
-            Command::Load { table, definition, items, policy, replace } => {
+            Command::Load { table, definition, items, policy, replace, settings } => {
                 let mut loaded = Table::with_items(definition.clone(), now, items)?;
                 loaded.policy = policy.as_deref().map(Into::into);
-                self.load(table, loaded, *replace)
+                self.load(table, loaded, settings, *replace)
             }
             Command::Policy { table, policy } => self.set_policy(table, policy.as_deref()),
-            Command::Alter { table, index, protected } => self.alter(table, index.as_ref(), *protected),
+            Command::Alter { table, index, protected, dropped_index, settings } => {
+                let altered = self.altered(table, index.as_ref(), dropped_index.as_deref(), *protected)?;
+                Ok(describe::changed(table, self.put(table, altered, settings)?, "ACTIVE"))
+            }
+            Command::Record { table, settings } => {
+                let unchanged = self.table(table)?.clone();
+                Ok(describe::recorded(&self.put(table, unchanged, settings)?.recorded, settings).to_string())
+            }
             Command::Drop { table } => self.delete(table),
             Command::Item(write, returned) => self.write_item(write, *returned),
             Command::Transaction { writes, token } => self.transact(writes, token.as_deref(), now),
@@ -95,7 +105,7 @@ impl Tables {
         self.tables.get(name).ok_or_else(|| Refusal::new(RefusalKind::ResourceNotFound, text()))
     }
 
-    fn load(&mut self, name: &str, mut table: Table, replace: bool) -> Answer {
+    fn load(&mut self, name: &str, mut table: Table, settings: &[Setting], replace: bool) -> Answer {
         let old = self.tables.get(name);
         match old {
             Some(_) if !replace => {
@@ -110,17 +120,44 @@ impl Tables {
         }
         self.check_policy_room(name, table.policy.as_deref())?;
         table.policy = table.policy.or_else(|| old?.policy.clone());
+        // Items from a scan come without a description.
+        if let Some(old) = old.filter(|_| settings.is_empty()) {
+            table.recorded = old.recorded.clone();
+        }
         let bytes = self.bytes - old.map_or(0, Table::bytes) + table.bytes();
         check_room(name, table.bytes(), bytes, |limit| limit)?;
-        let answer = describe::changed(name, &table, "ACTIVE");
-        self.tables.insert(name.to_owned(), table);
+        let answer = describe::changed(name, self.put(name, table, settings)?, "ACTIVE");
         self.bytes = bytes;
         Ok(answer)
     }
 
-    fn alter(&mut self, name: &str, index: Option<&Index>, protected: Option<bool>) -> Answer {
+    /// Stores a table with these changes of its recorded settings.
+    fn put(&mut self, name: &str, mut table: Table, settings: &[Setting]) -> Result<&Table, Refusal> {
+        table.recorded = Arc::new(table.recorded.as_ref().clone().with(settings, table.definition())?);
+        let others = self.tables.iter().filter(|(other, _)| *other != name).map(|(_, other)| other);
+        if others.chain([&table]).map(|table| table.recorded.text_bytes()).sum::<usize>() > RECORDED_BYTES_MAX {
+            let text = format!(
+                "The tags and settings of all tables would have more than {RECORDED_BYTES_MAX} bytes; remove tags"
+            );
+            return Err(Refusal::new(RefusalKind::LimitExceeded, text));
+        }
+        self.tables.insert(name.to_owned(), table);
+        self.table(name)
+    }
+
+    fn altered(
+        &self,
+        name: &str,
+        index: Option<&Index>,
+        dropped_index: Option<&str>,
+        protected: Option<bool>,
+    ) -> Result<Table, Refusal> {
         let old = self.table(name)?;
         let mut definition = old.definition().clone();
+        if let Some(dropped) = dropped_index {
+            definition.must_have_index(dropped)?;
+            definition.index = None;
+        }
         if let Some(index) = index {
             match definition.index.replace(index.clone()) {
                 // Workers of the KCL that start together all create the index, and expect this refusal.
@@ -133,10 +170,7 @@ impl Tables {
             }
         }
         definition.protected = protected.unwrap_or(definition.protected);
-        let table = old.redefined(definition)?;
-        let answer = describe::changed(name, &table, "ACTIVE");
-        self.tables.insert(name.to_owned(), table);
-        Ok(answer)
+        old.redefined(definition)
     }
 
     fn delete(&mut self, name: &str) -> Answer {

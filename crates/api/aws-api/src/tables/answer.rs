@@ -125,7 +125,7 @@ pub(super) fn respond(json: Bytes, room: Option<ReservedMemory>) -> Response<Bod
 /// Adds the ARNs to an answer that describes a table.
 pub(super) fn with_arns(answer: Bytes, arn_of: impl Fn(&str) -> String) -> Bytes {
     let Ok(Json::Object(mut described)) = serde_json::from_slice(&answer) else { return answer };
-    for table in described.values_mut().filter(|table| table.is_object()) {
+    for table in described.values_mut().filter(|table| table.get("TableName").is_some()) {
         let arn = arn_of(table["TableName"].as_str().unwrap_or_default());
         for index in table.get_mut("GlobalSecondaryIndexes").and_then(Json::as_array_mut).into_iter().flatten() {
             index["IndexArn"] = format!("{arn}/index/{}", index["IndexName"].as_str().unwrap_or_default()).into();

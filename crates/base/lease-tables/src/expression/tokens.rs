@@ -51,6 +51,19 @@ impl<'a> Tokens<'a> {
         is_next
     }
 
+    /// Passes an opening parenthesis, unless it only encloses an operand, as in `(a) = :b`.
+    pub(super) fn take_group(&mut self) -> bool {
+        let mut ahead = *self;
+        let opened = ahead.take_all("(");
+        ahead.advance();
+        ahead.take_all(")") < opened && self.take("(")
+    }
+
+    /// Passes a symbol as often as it is next. Returns how often.
+    pub(super) fn take_all(&mut self, token: &str) -> usize {
+        std::iter::from_fn(|| self.take(token).then_some(())).count()
+    }
+
     pub(super) fn expect(&mut self, token: &str) -> Result<(), Refusal> {
         if self.take(token) { Ok(()) } else { Err(self.syntax_error()) }
     }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! the tokens of transactions
-//! for each table: its name, definition, policy, time of creation and number of items
+//! for each table: its name, definition, policy, recorded settings, time of creation and number of items
 //!     for each item: the item
 //! ```
 
@@ -13,6 +13,7 @@ use thalweg_types::UnixMillis;
 
 use super::Tables;
 use super::table::Table;
+use crate::recorded::Recorded;
 use crate::value::to_json;
 use crate::{Definition, Refusal};
 
@@ -26,6 +27,8 @@ struct Heading {
     name: String,
     definition: Definition,
     policy: Option<String>,
+    #[serde(default, skip_serializing_if = "Recorded::is_default")]
+    recorded: Recorded,
     created_ms: u64,
     items: usize,
 }
@@ -45,6 +48,7 @@ impl Tables {
                 name,
                 definition,
                 policy,
+                recorded: table.recorded.as_ref().clone(),
                 created_ms: table.created_at.0,
                 items: table.items().len(),
             }));
@@ -58,9 +62,10 @@ impl Tables {
         let mut lines = bytes.split_inclusive(|byte| *byte == b'\n');
         let mut tables = Tables { tokens: parse(lines.next())?, ..Tables::default() };
         while let Some(line) = lines.next() {
-            let Heading { name, definition, policy, created_ms, items } = parse(Some(line))?;
+            let Heading { name, definition, policy, recorded, created_ms, items } = parse(Some(line))?;
             let mut table = Table::with_items(definition, UnixMillis(created_ms), &[]).map_err(refused)?;
             table.policy = policy.map(Into::into);
+            table.recorded = recorded.into();
             for _ in 0..items {
                 table.add(&parse(lines.next())?).map_err(refused)?;
             }

@@ -22,13 +22,17 @@ impl Tables {
             Question::Describe { table } => {
                 Ok(json!({ "Table": describe::table(table, self.table(table)?) }).to_string())
             }
-            Question::ContinuousBackups { table } => self.table(table).map(|_| describe::continuous_backups()),
+            Question::ContinuousBackups { table } => {
+                Ok(describe::continuous_backups(&self.table(table)?.recorded).to_string())
+            }
+            Question::TimeToLive { table } => Ok(describe::time_to_live(&self.table(table)?.recorded).to_string()),
+            Question::Tags { table } => Ok(json!({ "Tags": describe::tags(&self.table(table)?.recorded) }).to_string()),
             Question::Policy { table } => self.policy(table),
             Question::Policies => Ok(self.all_policies()),
             Question::Save { table: name } => {
                 let table = self.table(name)?;
                 let items: Vec<&str> = table.items().values().map(|stored| &*stored.json).collect();
-                let (described, policy) = (describe::table(name, table), to_json(&table.policy.as_deref()));
+                let (described, policy) = (describe::saved(name, table), to_json(&table.policy.as_deref()));
                 Ok(format!("{{\"Table\":{described},\"Policy\":{policy},\"Items\":[{}]}}", items.join(",")))
             }
             Question::Get { table, key, projection } => {

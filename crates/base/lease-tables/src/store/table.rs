@@ -12,6 +12,7 @@ use thalweg_types::UnixMillis;
 
 use crate::limits::{ITEM_BYTES_MAX, ITEM_OVERHEAD_BYTES};
 use crate::packed::PackedItem;
+use crate::recorded::Recorded;
 use crate::refusal::excerpt;
 use crate::update::too_large;
 use crate::value::to_json;
@@ -22,6 +23,7 @@ pub(super) struct Table {
     definition: Arc<Definition>,
     pub(super) created_at: UnixMillis,
     pub(super) policy: Option<Arc<str>>,
+    pub(super) recorded: Arc<Recorded>,
     items: OrdMap<Arc<str>, Stored>,
     /// The indexed strings, each with the key of an item.
     index: OrdSet<(Arc<str>, Arc<str>)>,
@@ -52,8 +54,15 @@ impl Table {
         items: &[PackedItem],
     ) -> Result<Table, Refusal> {
         let definition = Arc::new(definition);
-        let mut table =
-            Table { definition, created_at, policy: None, items: OrdMap::new(), index: OrdSet::new(), bytes: 0 };
+        let mut table = Table {
+            definition,
+            created_at,
+            policy: None,
+            recorded: Arc::default(),
+            items: OrdMap::new(),
+            index: OrdSet::new(),
+            bytes: 0,
+        };
         items.iter().try_for_each(|item| table.add(&item.item())).map(|()| table)
     }
 
@@ -69,7 +78,11 @@ impl Table {
 
     /// The same items under another definition.
     pub(super) fn redefined(&self, definition: Definition) -> Result<Table, Refusal> {
-        let mut table = Table { policy: self.policy.clone(), ..Table::with_items(definition, self.created_at, &[])? };
+        let mut table = Table {
+            policy: self.policy.clone(),
+            recorded: self.recorded.clone(),
+            ..Table::with_items(definition, self.created_at, &[])?
+        };
         self.items.values().try_for_each(|stored| table.add(&stored.item())).map(|()| table)
     }
 

@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value as Json, json};
 use thalweg_lease_tables::limits::{EXPRESSION_DEPTH_MAX, VALUE_DEPTH_MAX};
+use thalweg_lease_tables::{Operation, Request};
 
 use crate::support::{Node, about, n, s};
 
@@ -54,6 +55,29 @@ fn all_parts_of_an_update_read_the_item_as_it_was() {
     let changed = json!({ "nine": n(10), "ten": n(9), "sum": n(11), "rest": n(-9), "fresh": n(1) });
     assert_eq!(node.ok("UpdateItem", &request("UpdateExpression", update))["Attributes"], changed);
     assert_eq!(node.get("0").get("text"), None);
+}
+
+#[test]
+fn parentheses_around_operands_and_sums_change_nothing() {
+    let parse =
+        |member, text: &str| Request::parse(Operation::UpdateItem, request(member, text).to_string().as_bytes());
+    for (member, enclosed, plain) in [
+        ("UpdateExpression", "SET n = (n + :one)", "SET n = n + :one"),
+        ("UpdateExpression", "SET n = ((n) - (:one)), m = (:ab) REMOVE a", "SET n = n - :one, m = :ab REMOVE a"),
+        ("UpdateExpression", "SET n=(n)+(m)", "SET n = n + m"),
+        ("ConditionExpression", "NOT (a) = (:one) OR ((b) < c)", "NOT a = :one OR b < c"),
+        ("ConditionExpression", "(attribute_exists((a)))", "attribute_exists(a)"),
+        ("ConditionExpression", "begins_with((a), (:ab))", "begins_with(a, :ab)"),
+    ] {
+        assert_eq!(parse(member, enclosed).unwrap(), parse(member, plain).unwrap());
+    }
+    for wrong in ["SET n = (n + m", "SET n = (n))", "SET n = ()", "SET (n) = m", "SET n = (n + m) + m"] {
+        assert!(parse("UpdateExpression", wrong).unwrap_err().message.contains("Syntax error"), "{wrong}");
+    }
+    for inner in ["n", "n + m"] {
+        let deep = format!("SET n = {}{inner}{}", "(".repeat(2_000), ")".repeat(2_000));
+        assert!(parse("UpdateExpression", &deep).unwrap_err().message.contains("nested more than"));
+    }
 }
 
 #[test]

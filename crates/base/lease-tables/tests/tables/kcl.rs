@@ -93,7 +93,7 @@ fn a_table_has_one_index_that_includes_older_items_and_may_be_protected() {
     assert!(node.refused("UpdateTable", &add_index("app", INDEX)).starts_with("ResourceInUseException"));
     assert!(node.refused("UpdateTable", &add_index("app", "other")).contains("A second index is not supported"));
     let recovery = json!({ "PointInTimeRecoverySpecification": { "PointInTimeRecoveryEnabled": true } });
-    assert!(node.ok("UpdateContinuousBackups", &with(recovery, &app)).to_string().contains("DISABLED"));
+    assert!(node.ok("UpdateContinuousBackups", &with(recovery, &app)).to_string().contains("ENABLED"));
 
     assert!(node.refused("DeleteTable", &app).contains("protected against deletion"));
     node.ok("UpdateTable", &with(json!({ "DeletionProtectionEnabled": false }), &app));
@@ -114,7 +114,7 @@ fn what_is_wrong_or_beyond_lease_tables_is_refused_by_name() {
         ("CreateTable", table(json!({ "KeySchema": ranged })), "A table with a RANGE key is not supported"),
         ("CreateTable", table(json!({ "AttributeDefinitions": numbered })), "AttributeType N is not supported"),
         ("CreateTable", create("a@b", "k"), "Member must have 3 to 128 characters"),
-        ("UpdateTable", json!({ "TableName": "app", "GlobalSecondaryIndexUpdates": [{ "Delete": {} }] }), "Delete is"),
+        ("UpdateTable", json!({ "TableName": "app", "GlobalSecondaryIndexUpdates": [{ "Delete": {} }] }), "IndexName"),
         ("Query", json!({ "TableName": "app" }), "A query without IndexName is not supported"),
         (
             "Scan",

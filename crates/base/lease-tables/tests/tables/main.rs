@@ -6,6 +6,7 @@ mod kcl;
 mod limits;
 mod old_style;
 mod pages;
+mod recorded;
 mod stored;
 mod support;
 mod transactions;

@@ -38,6 +38,27 @@ fn the_forms_of_entries_and_snapshots_are_fixed() {
     assert!(Tables::decode(&SNAPSHOT.as_bytes()[..SNAPSHOT.len() - 5]).is_err());
 }
 
+const RECORDING_ENTRY: &str = r#"[
+{"create":{"table":"app","definition":{"key":"k","index":null,"protected":false},"settings":[{"provisioned":true},
+{"capacity":{"provisioned":{"read":1,"write":2},"on_demand":{"read":0,"write":0},"warm":{"read":3,"write":4}}}]}},
+{"record":{"table":"app","settings":[{"class":"STANDARD"},{"time_to_live":"t"},{"recovery_days":7},
+{"encryption_key":""},{"tag":["a","b"]},{"tag":["c",null]}]}}
+]"#;
+
+const RECORDING_HEADING: &str = r#"
+{"name":"app","definition":{"key":"k","index":null,"protected":false},"policy":null,"recorded":{"is_provisioned":true,
+"capacity":{"provisioned":{"read":1,"write":2},"on_demand":{"read":0,"write":0},"warm":{"read":3,"write":4}},
+"class":"STANDARD","time_to_live":"t","recovery_days":7,"encryption_key":"","tags":{"a":"b"}},"created_ms":7,"items":0}"#;
+
+#[test]
+fn the_forms_of_recorded_settings_are_fixed() {
+    let mut tables = Tables::default();
+    for write in Write::decode_all(RECORDING_ENTRY.as_bytes()).unwrap() {
+        tables.apply(&write, UnixMillis(7)).unwrap();
+    }
+    assert_eq!(Tables::decode(format!("[]\n{}\n", RECORDING_HEADING.replace('\n', "")).as_bytes()), Ok(tables));
+}
+
 #[test]
 fn a_saved_table_is_loaded_with_its_index_and_policy_and_replaces_another_only_if_asked() {
     let (mut old, mut new) = (Node::with_app(), Node::default());
