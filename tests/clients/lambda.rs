@@ -59,6 +59,11 @@ async fn boto3_manages_mappings_and_invokes() {
 }
 
 #[tokio::test]
+async fn a_mapping_keeps_what_it_gives_up_whatever_its_destination_is() {
+    passes("destinations", true).await;
+}
+
+#[tokio::test]
 async fn a_processor_that_answers_differently_each_time_puts_each_record_into_one_object() {
     passes("processor", true).await;
 }

@@ -23,7 +23,6 @@ refused("ResourceNotFoundException", "Function not found", api.invoke, FunctionN
 refused("UnknownOperationException", "thalweg function run", api.create_function, FunctionName=NAME, Role=dead, Code={})
 put_function(NAME)
 refused(INVALID, "Stream not found", api.create_event_source_mapping, **{**pair, "EventSourceArn": source + "x"})
-refused(INVALID, "would drop records", api.create_event_source_mapping, **pair, MaximumRetryAttempts=1)
 refused("ResourceNotReadyException", "has no runtime", boto3.client("lambda", config=once).invoke, FunctionName=NAME)
 
 

@@ -26,7 +26,7 @@ destination = {
 request = {"DeliveryStreamName": NAME, "ExtendedS3DestinationConfiguration": destination}
 put_function(f"{NAME}-other")
 other = {**request, "DeliveryStreamName": f"{NAME}-other"}
-refused("InvalidArgumentException", "thalweg function put", firehose.create_delivery_stream, **other)
+refused("InvalidArgumentException", "thalweg function create", firehose.create_delivery_stream, **other)
 put_function(NAME)
 
 

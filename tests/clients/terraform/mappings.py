@@ -35,4 +35,4 @@ for before, after in work.import_again(
     assert before == after, (before, after)
 
 work.destroy()
-assert NAME not in thalweg("trigger", "ls")
+assert NAME not in thalweg("trigger", "ls") + thalweg("deliver", "ls")

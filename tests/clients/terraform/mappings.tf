@@ -53,4 +53,14 @@ resource "aws_lambda_event_source_mapping" "crm" {
   function_name               = var.step == 1 ? "${var.name}-crm" : "arn:aws:lambda:eu-central-1:000000000000:function:${var.name}-crm:live"
   starting_position           = "AT_TIMESTAMP"
   starting_position_timestamp = "2026-01-02T03:04:05Z"
+  maximum_retry_attempts      = 3
+
+  dynamic "destination_config" {
+    for_each = [[], ["arn:aws:sqs:eu-central-1:000000000000:${var.name}-queue"], ["arn:aws:s3:::${var.name}"]][var.step - 1]
+    content {
+      on_failure {
+        destination_arn = destination_config.value
+      }
+    }
+  }
 }

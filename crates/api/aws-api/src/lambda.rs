@@ -1,12 +1,16 @@
 //! The API of AWS Lambda, as far as it concerns streams: event source mappings, each of which is a trigger, and `Invoke`.
 //!
 //! [`route`] reads the operation from the path, [`mapping`] converts between a mapping and a trigger, and [`manage`] and
-//! [`invoke`] have the handlers.
+//! [`invoke`] have the handlers. [`destination`] says where the records go that a mapping gives up, and [`letters`]
+//! creates what that needs.
 //!
 //! Holds: an operation needs the actions for all that it causes, as the same change needs them over gRPC.
 
+mod constraints;
+mod destination;
 mod error;
 mod invoke;
+mod letters;
 mod manage;
 mod mapping;
 mod route;

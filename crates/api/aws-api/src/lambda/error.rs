@@ -3,6 +3,7 @@
 use ::http::{HeaderValue, Response, StatusCode};
 use axum::body::Body;
 use serde_json::json;
+use thalweg_aws_protocol::error::excerpt;
 use thalweg_aws_protocol::{ApiError, ErrorKind};
 
 use crate::pipeline::ApiFailure;
@@ -52,6 +53,15 @@ impl LambdaError {
 
     pub(super) fn invalid(message: impl Into<String>) -> LambdaError {
         LambdaError::new(ErrorKind::InvalidArgument, message)
+    }
+
+    /// A member breaks a constraint of the API's model.
+    pub(super) fn violation(member: &str, given: impl std::fmt::Display, constraint: &str) -> LambdaError {
+        let message = format!(
+            "1 validation error detected: Value '{}' at '{member}' failed to satisfy constraint: Member must {constraint}",
+            excerpt(given)
+        );
+        LambdaError { kind: ErrorKind::Validation, name: "ValidationException", status: 400, message }
     }
 
     pub(super) fn too_large(bytes: usize, bytes_max: usize) -> LambdaError {

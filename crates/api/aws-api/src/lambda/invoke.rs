@@ -10,6 +10,7 @@ use thalweg_aws_protocol::ErrorKind;
 use thalweg_client::CallError;
 use thalweg_client::functions::Outcome;
 
+use super::constraints;
 use super::error::LambdaError;
 use super::manage::has_function;
 use super::mapping::{function_arn, function_name};
@@ -27,17 +28,23 @@ pub(super) async fn perform(
     headers: &HeaderMap,
     event: Bytes,
 ) -> Result<Response<Body>, LambdaError> {
-    let name = function_name(function).0;
+    let name = function_name(constraints::function(function)?).0;
     permit_named(gateway, call, &NamedUse::new(INVOKE_FUNCTION, name), None)?;
     let event = checked(event)?;
     if !has_function(gateway, name).await? {
-        let text = format!("Function not found: {}. Create it with `thalweg function put`.", function_arn(call, name));
+        let text =
+            format!("Function not found: {}. Create it with `thalweg function create`.", function_arn(call, name));
         return Err(LambdaError::new(ErrorKind::ResourceNotFound, text));
     }
     match headers.get("x-amz-invocation-type").map(HeaderValue::as_bytes) {
         None | Some(b"RequestResponse") => {}
         Some(b"DryRun") => return Ok(StatusCode::NO_CONTENT.into_response()),
-        Some(_) => {
+        Some(other) => {
+            constraints::one_of(
+                "invocationType",
+                &String::from_utf8_lossy(other),
+                &["Event", "RequestResponse", "DryRun"],
+            )?;
             return Err(LambdaError::invalid(
                 "Thalweg supports the invocation types RequestResponse and DryRun. In the place of Event, put a record \
                  into a stream that has an event source mapping.",

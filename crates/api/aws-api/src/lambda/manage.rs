@@ -17,9 +17,10 @@ use thalweg_proto::v1::CreateTriggerRequest;
 use thalweg_types::StreamName;
 
 use super::error::LambdaError;
-use super::json;
-use super::mapping::{Mapping, Request, function_name, source_stream};
+use super::letters::{self, Letters};
+use super::mapping::{Mapping, Request, function_name, source_stream, stream_not_found};
 use super::route::{LambdaOperation, Route};
+use super::{constraints, json};
 use crate::authorization::permit::{grant, is_listed, permit, permit_named};
 use crate::call::Call;
 use crate::resources::freshness::bring_up_to_date;
@@ -27,6 +28,7 @@ use crate::{Gateway, failure};
 
 /// Most mappings in one answer.
 const PAGE_MAX: usize = 100;
+const UUID_CHARS: usize = 36;
 
 /// The mappings of the cluster, for one request.
 pub(super) struct Mappings<'a> {
@@ -74,7 +76,10 @@ impl<'a> Mappings<'a> {
 
     pub(super) async fn perform(&self, route: &Route, body: &[u8]) -> Result<Response<Body>, LambdaError> {
         use LambdaOperation::*;
-        // Tags name their mapping by its ARN.
+        // Tags name their mapping by its ARN, or by its UUID alone.
+        if matches!(route.operation, ListTags | TagResource | UntagResource) && route.subject.len() != UUID_CHARS {
+            constraints::arn("resource", &route.subject)?;
+        }
         let uuid = route.subject.rsplit(":event-source-mapping:").next().unwrap_or_default();
         let accepted = |body: Value| json(StatusCode::ACCEPTED, &body);
         Ok(match route.operation {
@@ -87,7 +92,7 @@ impl<'a> Mappings<'a> {
             }
             DeleteEventSourceMapping => {
                 let found = self.find(uuid, "DeleteTrigger").await?;
-                self.triggers.delete(uuid).await.map_err(|error| self.failed(&error))?;
+                self.change(uuid, &found.mapping, &Mapping::default(), self.triggers.delete(uuid)).await?;
                 accepted(self.describe(&found.trigger, "Deleting", &found.result))
             }
             ListTags => {
@@ -102,7 +107,7 @@ impl<'a> Mappings<'a> {
                 if let Ok(letters) = mapping.settings.dead_letters.parse() {
                     grant(Granted::Stream(&letters));
                 }
-                self.replace(&trigger, mapping.tagged(added)?).await?;
+                self.replace(&trigger, mapping.tagged(added)?).await.map_err(|error| self.failed(&error))?;
                 StatusCode::NO_CONTENT.into_response()
             }
             Invoke => unreachable!("it is about no mapping"),
@@ -113,7 +118,7 @@ impl<'a> Mappings<'a> {
         Ok(permit(self.gateway, self.call, actions, Some(stream))?)
     }
 
-    /// Checks that the caller may do what the nodes will do for it, and that the streams and the function exist.
+    /// Checks that the caller may do what the nodes will do for it, and that the source and the function exist.
     async fn check(&self, stream: &StreamName, mapping: &Mapping) -> Result<(), LambdaError> {
         self.permit(READ_RECORDS, stream)?;
         permit_named(
@@ -122,18 +127,30 @@ impl<'a> Mappings<'a> {
             &NamedUse::new(INVOKE_FUNCTION, &mapping.settings.function),
             Some(stream),
         )?;
-        let letters = mapping.settings.dead_letters.parse::<StreamName>().ok();
-        letters.iter().try_for_each(|letters| self.permit(&[&["PutRecords"]], letters))?;
-        let catalog = self.gateway.catalog();
-        if let Some(missing) = letters.iter().chain([stream]).find(|name| catalog.stream(name).is_none()) {
-            let Call { region, account, .. } = self.call;
-            let arn = format!("arn:aws:kinesis:{region}:{account}:stream/{}", missing.local());
-            return Err(LambdaError::invalid(format!("Stream not found: {arn}")));
+        if let Ok(letters) = mapping.settings.dead_letters.parse() {
+            letters::permit_stream(self.gateway, self.call, &[&["PutRecords"]], &letters)?;
+        }
+        if self.gateway.catalog().stream(stream).is_none() {
+            return Err(stream_not_found(self.call, stream));
         }
         match has_function(self.gateway, &mapping.settings.function).await? {
             true => Ok(()),
-            false => Err(LambdaError::invalid("Function does not exist. Create it with `thalweg function put NAME`.")),
+            false => {
+                Err(LambdaError::invalid("Function does not exist. Create it with `thalweg function create NAME`."))
+            }
         }
+    }
+
+    /// Makes a change of the trigger, together with what its dead letters need.
+    async fn change<T>(
+        &self,
+        uuid: &str,
+        before: &Mapping,
+        after: &Mapping,
+        change: impl Future<Output = Result<T, CallError>>,
+    ) -> Result<T, LambdaError> {
+        let letters = Letters { gateway: self.gateway, call: self.call, uuid };
+        Box::pin(letters.around(before, after, change)).await?.map_err(|error| self.failed(&error))
     }
 
     fn failed(&self, error: &CallError) -> LambdaError {
@@ -179,8 +196,10 @@ impl<'a> Mappings<'a> {
     }
 
     async fn create(&self, request: &Request) -> Result<Value, LambdaError> {
-        let stream = source_stream(self.call, request.event_source_arn.as_deref().unwrap_or_default())?;
-        let (start, mapping) = (request.start()?, Mapping::requested(self.call, request)?);
+        let source =
+            request.event_source_arn.as_deref().ok_or_else(|| LambdaError::invalid("EventSourceArn is required."))?;
+        let stream = source_stream(self.call, source)?;
+        let (start, mapping) = (request.start()?, Mapping::requested(self.call, &stream, request)?);
         self.permit(&[&["CreateTrigger"]], &stream)?;
         bring_up_to_date(self.gateway).await?;
         self.check(&stream, &mapping).await?;
@@ -193,28 +212,29 @@ impl<'a> Mappings<'a> {
             );
             return Err(LambdaError::new(ErrorKind::ResourceInUse, text));
         }
+        let uuid = self.gateway.ids().request_id().as_str().to_owned();
         let created = self.triggers.create_as(CreateTriggerRequest {
-            name: self.gateway.ids().request_id().as_str().to_owned(),
+            name: uuid.clone(),
             stream_name: stream.to_string(),
-            settings: Some(mapping.into_settings()),
+            settings: Some(mapping.clone().into_settings()),
             start: Some(wire::to_group_start(start)),
             paused: request.enabled == Some(false),
             ..CreateTriggerRequest::default()
         });
-        Ok(self.describe(&created.await.map_err(|error| self.failed(&error))?, "Creating", "No records processed"))
+        let created = self.change(&uuid, &Mapping::default(), &mapping, created).await?;
+        Ok(self.describe(&created, "Creating", "No records processed"))
     }
 
-    async fn replace(&self, trigger: &Trigger, mapping: Mapping) -> Result<Trigger, LambdaError> {
-        let replaced = self.triggers.update(&trigger.name, mapping.into_settings(), trigger.version).await;
-        replaced.map_err(|error| self.failed(&error))
+    async fn replace(&self, trigger: &Trigger, mapping: Mapping) -> Result<Trigger, CallError> {
+        self.triggers.update(&trigger.name, mapping.into_settings(), trigger.version).await
     }
 
     async fn update(&self, uuid: &str, request: &Request) -> Result<Value, LambdaError> {
         let Found { stream, mut trigger, mapping, result } = self.find(uuid, "UpdateTrigger").await?;
-        let changed = mapping.clone().changed(self.call, request)?;
+        let changed = mapping.clone().changed(self.call, &stream, request)?;
         if changed != mapping {
             self.check(&stream, &changed).await?;
-            trigger = self.replace(&trigger, changed).await?;
+            trigger = self.change(uuid, &mapping, &changed, self.replace(&trigger, changed.clone())).await?;
         }
         let mut state = "Updating";
         if let Some(enabled) = request.enabled.filter(|enabled| *enabled == trigger.paused) {
@@ -229,6 +249,7 @@ impl<'a> Mappings<'a> {
             ["EventSourceArn", "FunctionName", "Marker", "MaxItems"].map(|name| route.values(name).next());
         let count = count.map_or(Some(PAGE_MAX), |count| count.parse().ok()).filter(|count| *count > 0);
         let count = count.ok_or_else(|| LambdaError::invalid("MaxItems must be a number from 1."))?.min(PAGE_MAX);
+        let function = function.map(constraints::function).transpose()?;
         let stream = source.map(|arn| source_stream(self.call, arn)).transpose()?;
         permit(self.gateway, self.call, &[&["ListTriggers"]], stream.as_ref())?;
         bring_up_to_date(self.gateway).await?;

@@ -4,14 +4,16 @@
 //! the nodes would not do is refused by its name.
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use thalweg_aws_protocol::ErrorKind;
 use thalweg_client::GroupStart;
 use thalweg_client::triggers::{RETRIES_ENDLESS, Trigger, TriggerSettings};
 use thalweg_types::{StreamName, UnixMillis};
 
+use super::constraints::{self, limit, one_of, within};
+use super::destination::{self, Destination};
 use super::error::LambdaError;
 use crate::call::Call;
 use crate::resources::target;
@@ -48,6 +50,16 @@ pub(super) struct Said {
     response_types: Vec<String>,
     metrics: Option<Value>,
     pub(super) tags: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stand_in: Option<StandIn>,
+}
+
+/// A dead-letter stream that takes the role of another destination, or of none.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct StandIn {
+    stream: String,
+    /// The ARN that the client has given; empty for none.
+    destination: String,
 }
 
 /// A request to create or update a mapping. What it leaves out stays.
@@ -92,14 +104,26 @@ pub(super) fn function_arn(call: &Call, name: &str) -> String {
 
 /// The stream of an ARN, which may be that of a consumer.
 pub(super) fn source_stream(call: &Call, arn: &str) -> Result<StreamName, LambdaError> {
-    if arn.split(':').nth(2) != Some("kinesis") {
+    const MEMBER: &str = "eventSourceArn";
+    if constraints::arn(MEMBER, arn)?.service != "kinesis" {
         return Err(unsupported("this EventSourceArn", ONLY_STREAMS));
     }
-    stream_of(call, arn.split_once("/consumer/").map_or(arn, |(stream, _)| stream))
+    stream_of(call, MEMBER, arn.split_once("/consumer/").map_or(arn, |(stream, _)| stream))
 }
 
-fn stream_of(call: &Call, arn: &str) -> Result<StreamName, LambdaError> {
-    target::name_in(call, arn).map_err(|error| LambdaError::invalid(error.message.unwrap_or_default()))
+fn stream_of(call: &Call, member: &str, arn: &str) -> Result<StreamName, LambdaError> {
+    target::name_in(call, arn).map_err(|error| match error.kind {
+        ErrorKind::Validation => LambdaError::violation(member, arn, "be arn:aws:kinesis:REGION:ACCOUNT:stream/NAME"),
+        _ => LambdaError::invalid(error.message.unwrap_or_default()),
+    })
+}
+
+fn stream_arn(call: &Call, stream: &str) -> String {
+    format!("arn:aws:kinesis:{}:{}:stream/{stream}", call.region, call.account)
+}
+
+pub(super) fn stream_not_found(call: &Call, stream: &StreamName) -> LambdaError {
+    LambdaError::invalid(format!("Stream not found: {}", stream_arn(call, stream.local())))
 }
 
 fn unsupported(what: &str, instead: &str) -> LambdaError {
@@ -114,34 +138,46 @@ fn is_empty(value: &Value) -> bool {
     }
 }
 
-fn within(member: &str, given: Option<i64>, bounds: RangeInclusive<u32>) -> Result<Option<u32>, LambdaError> {
-    let check = |given: i64| {
-        let refused =
-            || LambdaError::invalid(format!("{member} is {given}; use {} to {}.", bounds.start(), bounds.end()));
-        u32::try_from(given).ok().filter(|given| bounds.contains(given)).ok_or_else(refused)
-    };
-    given.map(check).transpose()
-}
-
-/// As [`within`], where -1 stands for no limit.
-fn limit(member: &str, given: i64, bounds: RangeInclusive<u32>) -> Result<Option<u32>, LambdaError> {
-    within(member, Some(given).filter(|given| *given != -1), bounds)
-}
-
 impl Request {
     pub(super) fn read(body: &[u8]) -> Result<Request, LambdaError> {
         let unread = |error: serde_json::Error| {
             let error: String = error.to_string().chars().take(NAME_CHARS_MAX).collect();
-            LambdaError::new(
-                thalweg_aws_protocol::ErrorKind::Serialization,
-                format!("The request cannot be read: {error}"),
-            )
+            LambdaError::new(ErrorKind::Serialization, format!("The request cannot be read: {error}"))
         };
         let given: Value = serde_json::from_slice(if body.is_empty() { b"{}" } else { body }).map_err(unread)?;
         if let Some((member, instead)) = UNSUPPORTED.iter().find(|(member, _)| !is_empty(&given[member])) {
             return Err(unsupported(member, instead));
         }
-        serde_json::from_value(given).map_err(unread)
+        let request: Request = serde_json::from_value(given).map_err(unread)?;
+        request.check_forms().map(|()| request)
+    }
+
+    fn check_forms(&self) -> Result<(), LambdaError> {
+        if let Some(position) = &self.starting_position {
+            one_of("startingPosition", position, &["LATEST", "AT_TIMESTAMP", "TRIM_HORIZON"])?;
+        }
+        for kind in self.function_response_types.iter().flatten() {
+            one_of("functionResponseTypes", kind, &["ReportBatchItemFailures"])?;
+        }
+        for metric in self.metrics_config.iter().filter_map(|config| config["Metrics"].as_array()).flatten() {
+            let metric = metric.as_str().unwrap_or_default();
+            one_of("metricsConfig.metrics", metric, &["EventCount", "ErrorCount", "KafkaMetrics"])?;
+        }
+        self.function_name.as_deref().map(constraints::function).transpose().map(drop)
+    }
+
+    /// The ARN in `OnFailure`; empty if the request removes it.
+    fn destination(&self) -> Result<Option<&str>, LambdaError> {
+        let Some(config) = &self.destination_config else { return Ok(None) };
+        if !is_empty(&config["OnSuccess"]) {
+            return Err(LambdaError::invalid(
+                "Unsupported DestinationConfig parameter for given event source mapping type.",
+            ));
+        }
+        match config["OnFailure"]["Destination"].as_str() {
+            None if !is_empty(config) => Err(LambdaError::violation(destination::MEMBER, config, "be an ARN")),
+            arn => Ok(Some(arn.unwrap_or_default())),
+        }
     }
 
     /// Where a new mapping starts.
@@ -150,6 +186,10 @@ impl Request {
             (Some("TRIM_HORIZON"), None) => Ok(GroupStart::TrimHorizon),
             (Some("LATEST"), None) => Ok(GroupStart::Latest),
             (Some("AT_TIMESTAMP"), Some(seconds)) => Ok(GroupStart::At(UnixMillis((seconds * 1e3).round() as u64))),
+            (None, _) => Err(LambdaError::invalid(
+                "1 validation error detected: Value null at 'startingPosition' failed to satisfy constraint: Member must \
+                 not be null.",
+            )),
             _ => Err(LambdaError::invalid(
                 "StartingPosition must be TRIM_HORIZON, LATEST, or AT_TIMESTAMP with a StartingPositionTimestamp.",
             )),
@@ -164,7 +204,7 @@ impl Mapping {
         Some(Mapping { said: serde_json::from_str(&settings.aws).ok()?, settings })
     }
 
-    pub(super) fn requested(call: &Call, request: &Request) -> Result<Mapping, LambdaError> {
+    pub(super) fn requested(call: &Call, source: &StreamName, request: &Request) -> Result<Mapping, LambdaError> {
         if request.function_name.is_none() {
             return Err(LambdaError::invalid("FunctionName is required."));
         }
@@ -174,17 +214,24 @@ impl Mapping {
             starting_timestamp: request.starting_position_timestamp,
             ..Said::default()
         };
-        Mapping { said, ..Mapping::default() }.changed(call, request)?.tagged(request.tags.clone().unwrap_or_default())
+        Mapping { said, ..Mapping::default() }
+            .changed(call, source, request)?
+            .tagged(request.tags.clone().unwrap_or_default())
     }
 
-    pub(super) fn changed(mut self, call: &Call, request: &Request) -> Result<Mapping, LambdaError> {
+    pub(super) fn changed(
+        mut self,
+        call: &Call,
+        source: &StreamName,
+        request: &Request,
+    ) -> Result<Mapping, LambdaError> {
         let Mapping { settings, said } = &mut self;
         if let Some((name, qualifier)) = request.function_name.as_deref().map(function_name) {
             (settings.function, said.qualifier) = (name.to_owned(), qualifier.map(str::to_owned));
         }
-        settings.batch_size = within("BatchSize", request.batch_size, 1..=10_000)?.or(settings.batch_size);
-        settings.lanes = within("ParallelizationFactor", request.parallelization_factor, 1..=10)?.or(settings.lanes);
-        let window = within("MaximumBatchingWindowInSeconds", request.maximum_batching_window_in_seconds, 0..=300)?;
+        settings.batch_size = within("batchSize", request.batch_size, 1..=10_000)?.or(settings.batch_size);
+        settings.lanes = within("parallelizationFactor", request.parallelization_factor, 1..=10)?.or(settings.lanes);
+        let window = within("maximumBatchingWindowInSeconds", request.maximum_batching_window_in_seconds, 0..=300)?;
         settings.window_ms = window.map_or(settings.window_ms, |seconds| u64::from(seconds) * 1_000);
         settings.halve = request.bisect_batch_on_function_error.unwrap_or(settings.halve);
         if let Some(criteria) = &request.filter_criteria {
@@ -193,15 +240,85 @@ impl Mapping {
                 filters.map(|filter| filter["Pattern"].as_str().unwrap_or_default().to_owned()).collect();
         }
         if let Some(types) = &request.function_response_types {
-            if types.len() > 1 || types.iter().any(|kind| kind != "ReportBatchItemFailures") {
-                return Err(LambdaError::invalid("FunctionResponseTypes may only contain ReportBatchItemFailures."));
+            if types.len() > 1 {
+                return Err(LambdaError::violation(
+                    "functionResponseTypes",
+                    types.join(", "),
+                    "have at most one element",
+                ));
             }
             said.response_types.clone_from(types);
         }
         if let Some(metrics) = &request.metrics_config {
             said.metrics = Some(metrics.clone()).filter(|metrics| !is_empty(metrics));
         }
-        change_failures(settings, call, request).map(|()| self)
+        self.change_failures(call, source, request).map(|()| self)
+    }
+
+    /// Applies what a request says about records that fail.
+    fn change_failures(&mut self, call: &Call, source: &StreamName, request: &Request) -> Result<(), LambdaError> {
+        if let Some(given) = request.maximum_record_age_in_seconds {
+            // AWS begins at 60. Tests that were written for an emulator wait less.
+            let seconds = limit("maximumRecordAgeInSeconds", given, 1..=604_800)?;
+            self.settings.max_age_ms = seconds.map(|seconds| u64::from(seconds) * 1_000);
+        }
+        let retries = match request.maximum_retry_attempts {
+            Some(given) => limit("maximumRetryAttempts", given, 0..=10_000)?,
+            None => self.settings.retries.filter(|count| *count != RETRIES_ENDLESS),
+        };
+        let gives_up = retries.is_some() || self.settings.max_age_ms.is_some();
+        // Without a destination, the limits decide whether there is a stream.
+        if let Some(arn) = request.destination()?.or(self.destination(call).is_empty().then_some("")) {
+            let named = Destination::of(arn)?;
+            let stream = match named {
+                Destination::None if !gives_up => String::new(),
+                Destination::None | Destination::Bucket(_) => self.own_stream(call, source)?,
+                Destination::QueueOrTopic(name) => destination::stream_named(call, name)?.to_string(),
+                Destination::Stream => stream_of(call, destination::MEMBER, arn)?.to_string(),
+            };
+            let stands_in = !stream.is_empty() && named != Destination::Stream;
+            self.said.stand_in = stands_in.then(|| StandIn { stream: stream.clone(), destination: arn.to_owned() });
+            self.settings.dead_letters = stream;
+        }
+        self.settings.retries = (!self.settings.dead_letters.is_empty()).then(|| retries.unwrap_or(RETRIES_ENDLESS));
+        Ok(())
+    }
+
+    /// The stream for a bucket or for no destination. It stays when the function changes.
+    fn own_stream(&self, call: &Call, source: &StreamName) -> Result<String, LambdaError> {
+        if self.bucket().is_some() || self.stand_in().is_some_and(|stand_in| stand_in.destination.is_empty()) {
+            return Ok(self.settings.dead_letters.clone());
+        }
+        let name = destination::own_stream(source, &self.settings.function, self.said.qualifier.as_deref());
+        Ok(destination::stream_named(call, &name)?.to_string())
+    }
+
+    /// `None` also after `thalweg trigger change` has chosen another stream.
+    fn stand_in(&self) -> Option<&StandIn> {
+        self.said.stand_in.as_ref().filter(|stand_in| stand_in.stream == self.settings.dead_letters)
+    }
+
+    /// Whether it has a dead-letter stream that the client has not named by its ARN.
+    pub(super) fn has_stand_in(&self) -> bool {
+        self.stand_in().is_some()
+    }
+
+    /// The bucket that is its destination.
+    pub(super) fn bucket(&self) -> Option<&str> {
+        if let Ok(Destination::Bucket(bucket)) = Destination::of(&self.stand_in()?.destination) {
+            Some(bucket)
+        } else {
+            None
+        }
+    }
+
+    /// The ARN of its destination as clients know it; empty for none.
+    pub(super) fn destination(&self, call: &Call) -> String {
+        match (self.stand_in(), self.settings.dead_letters.parse::<StreamName>()) {
+            (Some(stand_in), _) => stand_in.destination.clone(),
+            (None, Ok(stream)) => stream_arn(call, stream.local()),
+            (None, Err(_)) => String::new(),
+        }
     }
 
     pub(super) fn tagged(mut self, tags: BTreeMap<String, String>) -> Result<Mapping, LambdaError> {
@@ -232,17 +349,14 @@ impl Mapping {
     pub(super) fn describe(&self, call: &Call, trigger: &Trigger, state: &str) -> Value {
         let (Mapping { settings, said }, Call { region, account, .. }) = (self, call);
         let qualifier = said.qualifier.as_ref().map(|qualifier| format!(":{qualifier}")).unwrap_or_default();
-        let letters = settings.dead_letters.parse::<StreamName>().ok();
         // Any creator of a trigger may have written what was said.
         let stream = trigger.stream_name.split('@').next().unwrap_or_default();
         let source_arn = match said.source_arn.split('/').nth(1) == Some(stream) {
             true => said.source_arn.clone(),
-            false => format!("arn:aws:kinesis:{region}:{account}:stream/{stream}"),
+            false => stream_arn(call, stream),
         };
-        let on_failure = letters.map_or(
-            json!({}),
-            |stream| json!({"Destination": format!("arn:aws:kinesis:{region}:{account}:stream/{}", stream.local())}),
-        );
+        let destination = self.destination(call);
+        let on_failure = if destination.is_empty() { json!({}) } else { json!({"Destination": destination}) };
         let filters: Vec<Value> = settings.filters.iter().map(|pattern| json!({"Pattern": pattern})).collect();
         let mut described = json!({
             "UUID": trigger.name,
@@ -271,42 +385,6 @@ impl Mapping {
     }
 }
 
-/// Applies what a request says about records that fail.
-fn change_failures(settings: &mut TriggerSettings, call: &Call, request: &Request) -> Result<(), LambdaError> {
-    const DESTINATION: &str =
-        "create a stream for dead letters, and give its ARN as DestinationConfig.OnFailure.Destination";
-    if let Some(config) = &request.destination_config {
-        if !is_empty(&config["OnSuccess"]) {
-            return Err(LambdaError::invalid(
-                "Unsupported DestinationConfig parameter for given event source mapping type.",
-            ));
-        }
-        settings.dead_letters = match config["OnFailure"]["Destination"].as_str().unwrap_or_default() {
-            "" => String::new(),
-            arn if arn.split(':').nth(2) == Some("kinesis") => stream_of(call, arn)?.to_string(),
-            _ => return Err(unsupported("queues, topics and buckets as destinations", DESTINATION)),
-        };
-    }
-    if let Some(given) = request.maximum_record_age_in_seconds {
-        let seconds = limit("MaximumRecordAgeInSeconds", given, 60..=604_800)?;
-        settings.max_age_ms = seconds.map(|seconds| u64::from(seconds) * 1_000);
-    }
-    let retries = match request.maximum_retry_attempts {
-        Some(given) => limit("MaximumRetryAttempts", given, 0..=10_000)?,
-        None => settings.retries.filter(|count| *count != RETRIES_ENDLESS),
-    };
-    settings.retries = match settings.dead_letters.is_empty() {
-        true if retries.is_some() || settings.max_age_ms.is_some() => {
-            let what =
-                "MaximumRetryAttempts or MaximumRecordAgeInSeconds without a destination, which would drop records,";
-            return Err(unsupported(what, DESTINATION));
-        }
-        true => None,
-        false => Some(retries.unwrap_or(RETRIES_ENDLESS)),
-    };
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use thalweg_aws_protocol::Operation;
@@ -319,7 +397,8 @@ mod tests {
     fn changed(mapping: Mapping, request: &Value) -> Result<Mapping, String> {
         let call = testing::call(Operation::GetRecords, "us-east-1");
         let request = Request::read(request.to_string().as_bytes());
-        request.and_then(|request| mapping.changed(&call, &request)).map_err(|error| error.message)
+        let changed = request.and_then(|request| mapping.changed(&call, &"orders".parse().unwrap(), &request));
+        changed.map_err(|error| format!("{}: {}", error.name, error.message))
     }
 
     #[test]
@@ -331,27 +410,71 @@ mod tests {
     }
 
     #[test]
-    fn a_destination_alone_gives_no_record_up_and_cannot_be_removed_from_under_a_limit() {
+    fn a_destination_alone_gives_no_record_up() {
         let destination = json!({"DestinationConfig": {"OnFailure": {"Destination": DEAD}}});
         let endless = changed(Mapping::default(), &destination).unwrap();
         assert_eq!((endless.settings.retries, &*endless.settings.dead_letters), (Some(RETRIES_ENDLESS), "dead"));
         let none = json!({"DestinationConfig": {}});
-        assert_eq!(changed(endless.clone(), &none), Ok(Mapping::default()));
-        let limited = changed(endless, &json!({"MaximumRetryAttempts": 0})).unwrap();
-        assert!(changed(limited, &none).unwrap_err().contains("would drop records"));
+        assert_eq!(changed(endless, &none), Ok(Mapping::default()));
+    }
+
+    fn to(arn: &str) -> Value {
+        json!({"DestinationConfig": {"OnFailure": {"Destination": arn}}})
+    }
+
+    #[test]
+    fn each_destination_has_a_stream_and_is_described_as_it_was_given() {
+        let call = testing::call(Operation::GetRecords, "us-east-1");
+        let limited = changed(Mapping::default(), &json!({"FunctionName": "mail", "MaximumRetryAttempts": 0})).unwrap();
+        let cases = [
+            ("", "orders.mail.dead"),
+            ("arn:aws:s3:::lake", "orders.mail.dead"),
+            ("arn:aws:sqs:eu-west-1:123456789012:failed.fifo", "failed.fifo"),
+            ("arn:aws:sns:us-east-1:000000000000:alerts", "alerts"),
+            (DEAD, "dead"),
+        ];
+        for (before, _) in cases {
+            for (arn, stream) in cases {
+                let requests = [to(before), to(arn), json!({"FunctionName": "other"})];
+                let mut mapping = requests.iter().try_fold(limited.clone(), changed).unwrap();
+                assert_eq!((&*mapping.destination(&call), &*mapping.settings.dead_letters), (arn, stream));
+                mapping.settings.dead_letters = "dead".to_owned();
+                assert_eq!(mapping.destination(&call), DEAD);
+            }
+        }
+        let endless = changed(limited, &json!({"MaximumRetryAttempts": -1})).unwrap();
+        assert_eq!((endless.settings.retries, &*endless.settings.dead_letters), (None, ""));
+    }
+
+    #[test]
+    fn wrong_enums_and_arns_are_validation_exceptions() {
+        for request in [
+            json!({"StartingPosition": "OLDEST"}),
+            json!({"FunctionResponseTypes": ["All"]}),
+            json!({"MetricsConfig": {"Metrics": ["All"]}}),
+            json!({"FunctionName": DEAD}),
+            json!({"FunctionName": "http://mail:8080"}),
+            json!({"DestinationConfig": {"OnFailure": DEAD}}),
+            to("dead"),
+            to("arn:aws:sqs:us-east-1:0:dead"),
+            to("arn:aws:sqs:us-east-1:000000000000:lease-tables@_thalweg"),
+            to("arn:aws:kinesis:us-east-1:000000000000:dead"),
+        ] {
+            let error = changed(Mapping::default(), &request).unwrap_err();
+            assert!(error.starts_with("ValidationException"), "{error}");
+        }
     }
 
     #[test]
     fn what_the_nodes_would_not_do_is_refused_by_name_and_what_is_empty_is_not() {
         let empty = json!({"TumblingWindowInSeconds": 0, "KMSKeyArn": "", "ScalingConfig": {}, "FilterCriteria": {}});
         assert_eq!(changed(Mapping::default(), &empty), Ok(Mapping::default()));
-        let queue = json!({"OnFailure": {"Destination": "arn:aws:sqs:us-east-1:000000000000:dead"}});
         for (request, said) in [
             (json!({"TumblingWindowInSeconds": 60}), "TumblingWindowInSeconds"),
-            (json!({"DestinationConfig": queue}), "create a stream for dead letters"),
-            (json!({"BatchSize": -1}), "use 1 to 10000"),
+            (to("arn:aws:events:us-east-1:000000000000:event-bus/b"), "destination_arn"),
+            (json!({"BatchSize": -1}), "be 1 to 10000"),
             (json!({"BatchSize": "many"}), "cannot be read"),
-            (json!({"MaximumRecordAgeInSeconds": 59}), "use 60 to"),
+            (json!({"MaximumRecordAgeInSeconds": 0}), "be 1 to 604800"),
         ] {
             let error = changed(Mapping::default(), &request).unwrap_err();
             assert!(error.contains(said), "{error}");

@@ -108,7 +108,7 @@ fn refused(method: &str, segments: &[&str]) -> LambdaError {
     };
     let text = format!(
         "Thalweg does not support {name}: it has event source mappings and Invoke, and keeps no code or containers. Name \
-         the function with `thalweg function put NAME`, and run it with `thalweg function run NAME -- COMMAND`."
+         the function with `thalweg function create NAME`, and run it with `thalweg function run NAME -- COMMAND`."
     );
     LambdaError::new(ErrorKind::UnknownOperation, text)
 }
