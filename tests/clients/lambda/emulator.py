@@ -45,3 +45,16 @@ for _ in range(2):
     assert "start its emulator" in thalweg("function", "invoke", NAME, succeeds=False)
     down.clear()
 thalweg("function", "invoke", NAME)
+
+# A trigger that has the address itself gives no record up either while the emulator is down.
+DIRECT = f"{NAME}-direct"
+down.set()
+thalweg("stream", "create", DIRECT, "--shards", "1")
+thalweg("put", DIRECT, "good", "--key", "k")
+options = ["--function", f"http://127.0.0.1:{server.server_port}", "--retries", "0", "--dead-letters", f"{DIRECT}.dead"]
+thalweg("trigger", "create", DIRECT, "--stream", DIRECT, *options)
+eventually("the trigger waits", lambda: "start its emulator" in str(as_json("trigger", "describe", DIRECT)))
+sizes.clear()
+down.clear()
+eventually("the record comes again", lambda: sizes)
+assert as_json("dead-letters", "ls", f"{DIRECT}.dead") == []

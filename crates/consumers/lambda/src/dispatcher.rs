@@ -14,7 +14,7 @@ use sha2::{Digest, Sha256};
 use thalweg_catalog::{Catalog, Function, JOBS_HELD, JobTerms};
 use thalweg_client::Client;
 use thalweg_client::functions::{Finish, FunctionDescription, Functions, Invocation, Outcome, Taken};
-use thalweg_egress::Outgoing;
+use thalweg_egress::{CallLimits, Outgoing};
 use thalweg_memory::{Borrower, Lender, Share};
 use thalweg_node_handles::catalog_with;
 use thalweg_proto::errors::{Reason, WireError};
@@ -119,7 +119,7 @@ impl Dispatcher {
         }
         catalog.function(name).cloned().ok_or_else(|| {
             let text = match Function::is_name(name) {
-                true => format!("there is no function `{name}`: create it with `thalweg function put {name}`"),
+                true => format!("there is no function `{name}`: create it with `thalweg function create {name}`"),
                 false => {
                     format!("`{}` is not the name of a function", visible(&name.chars().take(80).collect::<String>()))
                 }
@@ -301,7 +301,9 @@ impl Dispatcher {
         let catalog = parts.catalog.borrow().clone();
         all.retain(|name, _| catalog.function(name).is_some());
         let open = |url: &str| {
-            let emulator = Emulator::new(url, Duration::from_millis(function.timeout_ms), &parts.outgoing)?;
+            let limits =
+                CallLimits { timeout: Duration::from_millis(function.timeout_ms), reply_bytes: ANSWER_BYTES_MAX };
+            let emulator = Emulator::new(url, limits, &parts.outgoing).map_err(|error| error.to_string())?;
             Ok(Arc::new((emulator, Semaphore::new(function.concurrency as usize))))
         };
         let new = || (Inbox::new(&function.name), Share::new(INBOX_BYTES_MAX), parts.memory.borrower());

@@ -9,19 +9,21 @@ use std::time::Duration;
 use bytes::Bytes;
 use reqwest::Url;
 use thalweg_client::functions::Outcome;
-use thalweg_egress::{Api, CallLimits, CallOutcome, Caller, Meaning, NoReply, Outgoing, Reply, Request, SentSecrets};
+use thalweg_egress::{
+    Api, CallLimits, CallOutcome, Caller, CallerError, Meaning, NoReply, Outgoing, Reply, Request, SentSecrets,
+};
 
-use crate::payload::{self, ANSWER_BYTES_MAX, error_text};
+use crate::payload::{self, error_text};
 
 /// Where the emulator takes calls, whatever the function's name is.
 const INVOKE_PATH: &str = "/2015-03-31/functions/function/invocations";
 /// Most bytes of an event, as in Lambda. The emulator cuts a larger one, and reports nothing.
-pub const EVENT_BYTES_MAX: usize = 6 * 1024 * 1024;
+const EVENT_BYTES_MAX: usize = 6 * 1024 * 1024;
 /// How long an address may take to show that a server is behind it.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The address of the calls. The one that a user gives needs no path.
-pub fn call_url(given: &str) -> String {
+fn call_url(given: &str) -> String {
     match Url::parse(given) {
         Ok(mut url) if url.path() == "/" => {
             url.set_path(INVOKE_PATH);
@@ -32,7 +34,7 @@ pub fn call_url(given: &str) -> String {
 }
 
 /// A call that waits for the answer of the function.
-pub fn request(event: Bytes) -> Request {
+fn request(event: Bytes) -> Request {
     let request = Request::new("application/json", event);
     request.header("X-Amz-Invocation-Type", "RequestResponse").header("X-Amz-Log-Type", "None")
 }
@@ -44,8 +46,21 @@ pub fn has_failed(reply: &Reply) -> bool {
         || payload::Thrown::of(&reply.body).is_some()
 }
 
+/// Why an event was not sent.
+#[derive(Debug, thiserror::Error)]
+pub enum NotSent {
+    /// The event has so many bytes that the emulator would cut it.
+    #[error(
+        "the event has {0} bytes, and an emulator takes {EVENT_BYTES_MAX}: use `thalweg function run` for larger ones"
+    )]
+    TooLarge(usize),
+    /// No server is behind the address.
+    #[error("the function's address answers no request: start its emulator")]
+    Down,
+}
+
 /// One address.
-pub(crate) struct Emulator {
+pub struct Emulator {
     caller: Caller,
     url: String,
     prober: reqwest::Client,
@@ -54,27 +69,35 @@ pub(crate) struct Emulator {
 }
 
 impl Emulator {
-    /// The error is a text for operators.
-    pub(crate) fn new(given: &str, timeout: Duration, outgoing: &Outgoing) -> Result<Emulator, String> {
-        let limits = CallLimits { timeout, reply_bytes: ANSWER_BYTES_MAX };
-        let caller = Caller::new(outgoing, call_url(given), limits, SentSecrets::new(given, None, None));
-        let caller = caller.map_err(|error| error.to_string())?;
-        let prober = outgoing.http_client(given, PROBE_TIMEOUT).map_err(|error| error.to_string())?;
+    /// Checks the address, and makes no connection yet.
+    pub fn new(given: &str, limits: CallLimits, outgoing: &Outgoing) -> Result<Emulator, CallerError> {
+        let caller = Caller::new(outgoing, call_url(given), limits, SentSecrets::new(given, None, None))?;
+        let prober =
+            outgoing.http_client(given, PROBE_TIMEOUT).map_err(|error| CallerError::Client(error.to_string()))?;
         Ok(Emulator { caller, url: call_url(given), prober, has_dropped: AtomicBool::new(false) })
     }
 
-    pub(crate) async fn call(&self, event: Bytes, timeout: Duration) -> Outcome {
+    /// Sends an event once, unless it cannot reach the function as it is.
+    pub async fn send(&self, event: Bytes, timeout: Duration) -> Result<Result<Reply, NoReply>, NotSent> {
         if event.len() > EVENT_BYTES_MAX {
-            let remedy = "use `thalweg function run` for larger ones";
-            let text =
-                format!("the event has {} bytes, and an emulator takes {EVENT_BYTES_MAX}: {remedy}", event.len());
-            return Outcome::Error(payload::error("RequestTooLarge", &text));
+            return Err(NotSent::TooLarge(event.len()));
         }
         if self.has_dropped.load(Ordering::Relaxed) && self.is_down().await {
-            return Outcome::NotStarted("the function's address answers no request: start its emulator".to_owned());
+            return Err(NotSent::Down);
         }
         let replied = self.caller.post(request(event).timeout(timeout)).await;
         self.has_dropped.store(matches!(replied, Err(NoReply::Dropped(_))), Ordering::Relaxed);
+        Ok(replied)
+    }
+
+    pub(crate) async fn call(&self, event: Bytes, timeout: Duration) -> Outcome {
+        let replied = match self.send(event, timeout).await {
+            Ok(replied) => replied,
+            Err(error @ NotSent::TooLarge(_)) => {
+                return Outcome::Error(payload::error("RequestTooLarge", &error.to_string()));
+            }
+            Err(error @ NotSent::Down) => return Outcome::NotStarted(error.to_string()),
+        };
         match replied {
             Ok(reply) => outcome(reply),
             Err(NoReply::TimedOut(_)) => Outcome::Error(payload::timed_out(timeout)),
@@ -109,6 +132,11 @@ fn outcome(reply: Reply) -> Outcome {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_address_needs_no_path() {
+        assert_eq!(call_url("http://mail:8080"), "http://mail:8080/2015-03-31/functions/function/invocations");
+    }
 
     #[test]
     fn only_what_the_function_did_is_its_error() {

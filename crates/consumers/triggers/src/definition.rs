@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 use thalweg_catalog::Function;
 use thalweg_client::triggers::RETRIES_ENDLESS;
 use thalweg_input::duration;
-use thalweg_lambda::emulator;
 use thalweg_lanes::Rules;
 use thalweg_proto::v1::TriggerSettings;
 use thalweg_types::{StreamName, StreamNameError};
@@ -185,14 +184,6 @@ impl Definition {
         serde_json::to_string(self).expect("texts and numbers are JSON")
     }
 
-    /// The address of the calls. That of a function needs no path.
-    pub(crate) fn call_url(&self) -> String {
-        match self.protocol {
-            Protocol::Webhook => self.url.clone(),
-            Protocol::Function => emulator::call_url(&self.url),
-        }
-    }
-
     /// Whether it is an event source mapping, which counts failures as Lambda does.
     pub(crate) fn is_mapping(&self) -> bool {
         !self.aws.is_empty()
@@ -241,7 +232,6 @@ mod tests {
         let function =
             define(TriggerSettings { function: "http://mail:8080".to_owned(), ..Default::default() }).unwrap();
         assert_eq!((function.rules().retries, function.rules().age_max, function.concurrency), (None, None, 1));
-        assert_eq!(function.call_url(), "http://mail:8080/2015-03-31/functions/function/invocations");
     }
 
     #[test]

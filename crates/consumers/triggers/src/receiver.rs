@@ -10,7 +10,7 @@ use bytes::Bytes;
 use thalweg_catalog::Secret;
 use thalweg_client::UserRecord;
 use thalweg_egress::{CallLimits, Caller, CallerError, Outgoing, Request, SentSecrets};
-use thalweg_lambda::emulator::{self, EVENT_BYTES_MAX};
+use thalweg_lambda::emulator::{Emulator, NotSent};
 use thalweg_lambda::{ADMISSION_WAIT, Dispatcher};
 use thalweg_lanes::Answer;
 use thalweg_memory::Loan;
@@ -81,7 +81,7 @@ impl Receiver {
 
     fn body(&self, records: &[&UserRecord]) -> Vec<u8> {
         match self {
-            Receiver::Address(Address { protocol: Protocol::Webhook, origin, .. }) => origin.webhook_body(records),
+            Receiver::Address(Address { target: Target::Webhook(_), origin, .. }) => origin.webhook_body(records),
             Receiver::Address(Address { origin, .. }) | Receiver::Named { origin, .. } => origin.lambda_event(records),
         }
     }
@@ -89,12 +89,19 @@ impl Receiver {
 
 /// A receiver that this node calls by HTTP.
 pub(crate) struct Address {
+    target: Target,
+    origin: Origin,
+}
+
+enum Target {
+    Webhook(Webhook),
+    Function { emulator: Emulator, timeout: Duration },
+}
+
+struct Webhook {
     caller: Caller,
-    protocol: Protocol,
-    /// None for a function.
     signers: Vec<Signer>,
     headers: BTreeMap<String, String>,
-    origin: Origin,
     clock: Arc<dyn Clock>,
 }
 
@@ -106,38 +113,47 @@ impl Address {
         clock: Arc<dyn Clock>,
     ) -> Result<Address, ReceiverError> {
         let limits = CallLimits { timeout: Duration::from_millis(definition.timeout_ms), reply_bytes: BODY_BYTES_MAX };
+        if definition.protocol == Protocol::Function {
+            let emulator = Emulator::new(&definition.url, limits, outgoing)?;
+            return Ok(Address { target: Target::Function { emulator, timeout: limits.timeout }, origin });
+        }
         let credentials = Credentials::of(secret);
         let secrets = SentSecrets::new(&definition.url, None, None).and(credentials.tokens());
-        let caller = Caller::new(outgoing, definition.call_url(), limits, secrets)?;
+        let caller = Caller::new(outgoing, definition.url.clone(), limits, secrets)?;
         let signers: Vec<_> = credentials.secrets.iter().filter_map(|secret| Signer::new(secret).ok()).collect();
-        if definition.protocol == Protocol::Webhook && signers.is_empty() {
+        if signers.is_empty() {
             return Err(ReceiverError::NoSecret);
         }
-        Ok(Address { caller, protocol: definition.protocol, signers, headers: credentials.headers, origin, clock })
+        Ok(Address {
+            target: Target::Webhook(Webhook { caller, signers, headers: credentials.headers, clock }),
+            origin,
+        })
     }
 
     async fn call(&self, records: &[&UserRecord], body: Bytes) -> Answer {
-        if self.protocol == Protocol::Function && body.len() > EVENT_BYTES_MAX {
-            return Answer::TooLarge(format!(
-                "the event has {} bytes, and the emulator would cut it at {EVENT_BYTES_MAX}",
-                body.len()
-            ));
+        match &self.target {
+            Target::Webhook(webhook) => {
+                let request = webhook.request(&self.origin.call_id(records), body);
+                meaning_of_call(Protocol::Webhook, &webhook.caller.post(request).await, records)
+            }
+            Target::Function { emulator, timeout } => match emulator.send(body, *timeout).await {
+                Ok(replied) => meaning_of_call(Protocol::Function, &replied, records),
+                Err(error @ NotSent::TooLarge(_)) => Answer::TooLarge(error.to_string()),
+                Err(error @ NotSent::Down) => Answer::Later { reason: error.to_string(), pause: Duration::ZERO },
+            },
         }
-        meaning_of_call(self.protocol, &self.caller.post(self.request(records, body)).await, records)
     }
+}
 
-    fn request(&self, records: &[&UserRecord], body: Bytes) -> Request {
-        if self.protocol == Protocol::Function {
-            return emulator::request(body);
-        }
-        let id = self.origin.call_id(records);
+impl Webhook {
+    fn request(&self, id: &str, body: Bytes) -> Request {
         let seconds = self.clock.now().secs();
-        let signature = Vec::from_iter(self.signers.iter().map(|signer| signer.sign(&id, seconds, &body))).join(" ");
+        let signature = Vec::from_iter(self.signers.iter().map(|signer| signer.sign(id, seconds, &body))).join(" ");
         self.headers
             .iter()
             .fold(Request::new("application/json", body), |request, (name, value)| request.header(name, value))
             .header("webhook-signature", &signature)
-            .header("webhook-id", &id)
+            .header("webhook-id", id)
             .header("webhook-timestamp", &seconds.to_string())
     }
 }

@@ -118,9 +118,8 @@ impl Work for Trigger {
 
     fn is_allowed(&self, job: &Job, _: &Catalog, settings: &OutgoingSettings) -> bool {
         // The node with the inbox of a named function makes the call.
-        serde_json::from_str::<Definition>(&job.definition).is_ok_and(|definition| {
-            definition.function.is_some() || Outgoing::lists(&settings.hosts, &definition.call_url())
-        })
+        serde_json::from_str::<Definition>(&job.definition)
+            .is_ok_and(|definition| definition.function.is_some() || Outgoing::lists(&settings.hosts, &definition.url))
     }
 
     fn run(&self, member: Arc<NodeMember>) -> BoxFuture<'static, ()> {
