@@ -82,7 +82,7 @@ pub enum Refusal {
     #[error("the cluster may have {limit} open shards and has {open}; this would add {added}")]
     ShardLimit { open: u32, limit: u32, added: u32 },
     #[error(
-        "the catalog has {bytes} bytes and may have {limit}; delete streams, consumers, tags or policies first, or wait for closed shards to expire"
+        "with this change the catalog could grow to {bytes} bytes, and it may have {limit}; delete streams, consumers, tags or policies first, or wait for closed shards to expire"
     )]
     CatalogFull { bytes: u64, limit: u64 },
     #[error("replication {given} is not allowed; choose 1 to {REPLICATION_MAX}")]
@@ -185,13 +185,13 @@ pub enum Refusal {
     JobDefinition { bytes: usize },
     #[error("stream `{stream}` already has the maximum of {limit} deliveries, triggers and queues")]
     JobLimit { stream: StreamName, limit: usize },
-    #[error("`{name}` is not a name for a place: use 1 to {PLACE_NAME_CHARS_MAX} characters of a-z A-Z 0-9 _ . -")]
+    #[error("`{name}` is not a name for a connection: use 1 to {PLACE_NAME_CHARS_MAX} characters of a-z A-Z 0-9 _ . -")]
     PlaceName { name: String },
-    #[error("the place has texts of {bytes} bytes in all; it may have {PLACE_BYTES_MAX}")]
+    #[error("the connection has texts of {bytes} bytes in all; it may have {PLACE_BYTES_MAX}")]
     PlaceBytes { bytes: usize },
-    #[error("there is no place `{name}`")]
+    #[error("there is no connection `{name}`")]
     PlaceUnknown { name: String },
-    #[error("the cluster already has the maximum of {PLACES_MAX} places; delete one that is not needed")]
+    #[error("the cluster already has the maximum of {PLACES_MAX} connections; delete one that is not needed")]
     PlaceLimit,
 
     // Schemas.

@@ -41,8 +41,9 @@ impl CatalogBudget {
         if added > 0 {
             let mut reserved_bytes = self.reserved_bytes.lock();
             let bytes = catalog.bytes();
-            if bytes + *reserved_bytes + added > self.limit && grows(catalog, command, bytes) {
-                return Err(Refusal::CatalogFull { bytes, limit: self.limit });
+            let needed = bytes + *reserved_bytes + added;
+            if needed > self.limit && grows(catalog, command, bytes) {
+                return Err(Refusal::CatalogFull { bytes: needed, limit: self.limit });
             }
             *reserved_bytes += added;
         }
@@ -114,7 +115,8 @@ mod tests {
         };
         let bytes = catalog.bytes();
         assert!(bytes <= LIMIT && bytes > LIMIT - 8_192, "{bytes} bytes, {created} streams");
-        assert_eq!(refused, Refusal::CatalogFull { bytes, limit: LIMIT });
+        let needed = bytes + create(created).bytes_added_max(&catalog);
+        assert_eq!(refused, Refusal::CatalogFull { bytes: needed, limit: LIMIT });
         for stream in 0..8 {
             for command in drop_stream(&catalog, stream) {
                 budget.take(&catalog, &command).unwrap();

@@ -8,10 +8,14 @@ use thalweg_types::limits::SHARDS_PER_STREAM_MAX;
 
 use crate::events::derive::{emptied, flipped, given_up, node_changed, open_shards, scaling_ended};
 use crate::revisions::encoding::SHARD_BYTES_MAX;
-use crate::{Applied, Catalog, Command, EventKind, FeatureLevel, Outcome, ReplicasSeen, ReshardCause, scale};
+use crate::{
+    Applied, Catalog, Command, EventKind, FeatureLevel, Outcome, ReplicasSeen, ReshardCause, StreamDefinition, scale,
+};
 
 /// Most bytes that one command adds to an encoded catalog, apart from shards and from its own content.
 const REST_BYTES_MAX: u64 = 2_048;
+/// Most bytes that a restored shard adds after its loading, when it is closed and gets its other replicas.
+const LOADED_SHARD_BYTES_MAX: u64 = 64;
 
 /// What an encoded catalog may grow by.
 enum CatalogGrowth<'c> {
@@ -21,6 +25,8 @@ enum CatalogGrowth<'c> {
     Content,
     /// By this number of shards, and the content.
     Shards(u32),
+    /// By the restored stream as it is, and by a successor for each open shard.
+    Restore(&'c StreamDefinition),
     /// By the shards that the stream lacks, and the content.
     Scaling { stream: &'c StreamName, target: u32 },
 }
@@ -49,13 +55,12 @@ impl Command {
             }
             Command::ShardsOpened { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::RestoreStream { definition, .. } => {
-                let shards = definition.shards.len() + definition.leaves().count();
                 let is_plain =
                     definition.groups.iter().all(|group| group.shard_starts.is_empty() && group.filter.is_none());
                 let level = if is_plain { NAMED_PEERS } else { FeatureLevel::INCIDENTS };
                 let has_jobs = definition.groups.iter().any(|group| group.job.is_some());
                 let level = if has_jobs { FeatureLevel::MANAGED_JOBS } else { level };
-                (level.max(definition.settings.feature_level()), CatalogGrowth::Shards(shards as u32))
+                (level.max(definition.settings.feature_level()), CatalogGrowth::Restore(definition))
             }
             Command::EndLoading { .. } => (NAMED_PEERS, CatalogGrowth::Nothing),
             Command::DeleteStream { .. } => (FIRST, CatalogGrowth::Nothing),
@@ -124,12 +129,26 @@ impl Command {
             CatalogGrowth::Nothing => return 0,
             CatalogGrowth::Content => 0,
             CatalogGrowth::Shards(shards) => shards as usize,
+            CatalogGrowth::Restore(definition) => return self.restored_bytes_max(definition, catalog),
             CatalogGrowth::Scaling { stream, target } => {
                 let target = target.min(SHARDS_PER_STREAM_MAX);
                 catalog.stream(stream).map_or(0, |stream| scale::shards_to_come(stream, target))
             }
         };
         shards as u64 * SHARD_BYTES_MAX + self.encode().len() as u64 + REST_BYTES_MAX
+    }
+
+    /// Measures the stream. With [`SHARD_BYTES_MAX`] for each closed shard, a stream that fills a third of a catalog
+    /// would not fit into an empty one.
+    fn restored_bytes_max(&self, definition: &StreamDefinition, catalog: &Catalog) -> u64 {
+        let mut restored = catalog.clone();
+        let loading = match restored.apply(self) {
+            Ok(_) => restored.bytes().saturating_sub(catalog.bytes()),
+            // A command in flight may remove the obstacle.
+            Err(_) => definition.shards.len() as u64 * SHARD_BYTES_MAX + self.encode().len() as u64,
+        };
+        let successors = definition.leaves().count() as u64 * SHARD_BYTES_MAX;
+        loading + definition.shards.len() as u64 * LOADED_SHARD_BYTES_MAX + successors + REST_BYTES_MAX
     }
 
     /// The event that the command caused when it was applied, if there is one.

@@ -1,8 +1,8 @@
 //! Restoring a stream from its definition: nothing is shown before all records are there, and shards keep their places.
 
 use thalweg_catalog::{
-    Applied, Catalog, CatalogOperation, ConsumerGroup, FeatureLevel, GroupStart, HandledRecords, JobChange, JobKind,
-    Refusal, ShardDefinition, ShardState, Step, StreamDefinition, StreamStatus, create, desired_replicas,
+    Applied, Catalog, CatalogOperation, Command, ConsumerGroup, FeatureLevel, GroupStart, HandledRecords, JobChange,
+    JobKind, Refusal, ShardDefinition, ShardState, Step, StreamDefinition, StreamStatus, create, desired_replicas,
 };
 use thalweg_types::{NodeId, ShardId, StreamId};
 
@@ -69,6 +69,25 @@ fn a_restored_stream_opens_with_its_shards_closed_and_a_successor_for_each_open_
     let expected = [(2, 1_000_000), (3, 1_000_001), (1, 1_000_002)];
     assert_eq!(successors, expected.map(|(parent, child)| (ShardId(parent), ShardId(child))));
     assert!(restored.open_shards().all(|shard| shard.replicas.len() == 3));
+}
+
+#[test]
+fn a_restore_of_many_closed_shards_reserves_enough_and_little_more() {
+    let mut old = cluster_with_stream(1);
+    for round in 0..40 {
+        let children = reshard_now(&mut old, split(3 * round), at_hour(1));
+        reshard_now(&mut old, merge(children[0].0, children[1].0), at_hour(1));
+    }
+    let definition = Box::new(StreamDefinition::of(stream(&old)));
+    let end = CatalogOperation::EndLoading { stream: name("s"), id: definition.id };
+    let placement = vec![ids(&[1]); definition.shards.len()];
+    let restore = Command::RestoreStream { definition, source: "b1".to_owned(), placement };
+    let mut catalog = cluster(&["a", "b", "c"]);
+    let reserved = catalog.bytes() + restore.bytes_added_max(&catalog);
+    catalog.apply(&restore).unwrap();
+    ask(&mut catalog, end, at_hour(2)).unwrap();
+    assert!(catalog.bytes() <= reserved, "{} of {reserved}", catalog.bytes());
+    assert!(reserved < old.bytes() * 4 / 3, "{reserved} for {}", old.bytes());
 }
 
 #[test]
