@@ -85,7 +85,7 @@ for code, text, members in [
     ("ResourceNotFoundException", "not found", {"source": f"{source}-nowhere"}),
     ("ValidationException", "consecutive slashes", {"storage": {"OutputKeyTemplate": "a//b"}}),
     ("InvalidArgumentException", "GLACIER_IR", {"storage": {"StorageClass": "GLACIER_IR"}}),
-    ("InvalidArgumentException", "S3 Tables", {"S3TablesDestinationConfiguration": tables}),
+    ("ValidationException", "exactly one destination", {"S3TablesDestinationConfiguration": tables}),
 ]:
     refused(code, text, create, **{"name": "x", "source": other, **members})
 soon = {"DataFreshnessInSeconds": 1}

@@ -1,5 +1,5 @@
-//! Channels, by which Kinesis itself delivers a stream to a bucket: what the service checks, keeps and answers, as pure
-//! functions.
+//! Channels, by which Kinesis itself delivers a stream to a bucket or a table: what the service checks, keeps and answers,
+//! as pure functions.
 //!
 //! Holds: a channel is kept as the request that would create it as it is now. Defaults are added when it is described.
 
@@ -19,9 +19,11 @@ pub use template::ObjectKeys;
 const FRESHNESS_SECS: RangeInclusive<i64> = 300..=900;
 const TAGS_MAX: usize = 50;
 const S3: &str = "S3DestinationConfiguration";
+const TABLES: &str = "S3TablesDestinationConfiguration";
+const TABLE_LIST: &str = "S3TablesConfigurationList";
 const FRESHNESS: &str = "DataFreshnessInSeconds";
 
-/// A channel to S3.
+/// A channel to S3, or to a table.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Channel {
     /// The end of its ARN.
@@ -51,35 +53,39 @@ pub fn stream_arn(request: &Struct) -> Option<&str> {
     request.structures("StreamConfigurationList").next()?.text("StreamARN")
 }
 
-fn no_tables(request: &Struct) -> Result<(), ApiError> {
-    match request.get("S3TablesDestinationConfiguration") {
-        Some(_) => Err(unsupported(
-            "S3 Tables",
-            "use S3DestinationConfiguration, or write Parquet with `thalweg deliver create --format parquet`",
-        )),
-        None => Ok(()),
-    }
-}
-
 impl Channel {
     /// The channel that a CreateChannel defines. The constraints of its model hold already.
     pub fn requested(request: Struct, id: String, now: UnixMillis) -> Result<Channel, ApiError> {
-        no_tables(&request)?;
-        if request.structure(S3).is_none() {
-            return Err(invalid("A channel needs a destination: give S3DestinationConfiguration."));
+        if request.structure(S3).is_some() == request.structure(TABLES).is_some() {
+            return Err(invalid(format!("A channel needs exactly one destination: give {S3} or {TABLES}.")));
         }
         if request.list("StreamConfigurationList").len() != 1 {
             return Err(invalid("StreamConfigurationList must have exactly one stream."));
         }
         let channel = Channel { id, created_at: now, request };
         if channel.record_format() == "GSR_JSON" {
-            return Err(unsupported("the RecordFormatType GSR_JSON, which is for S3 Tables", "use JSON"));
+            return Err(unsupported(
+                "the RecordFormatType GSR_JSON",
+                "use JSON, without the header of Glue's serializer",
+            ));
         }
+        channel.check_table()?;
         if let Some(class) = channel.storage("StorageClass").filter(|class| *class != "STANDARD") {
             let instead = "use STANDARD, and a lifecycle rule of the bucket";
             return Err(unsupported(&format!("the StorageClass {class}"), instead));
         }
         channel.checked()
+    }
+
+    fn check_table(&self) -> Result<(), ApiError> {
+        let Some(tables) = self.request.structure(TABLES) else { return Ok(()) };
+        if tables.list(TABLE_LIST).len() != 1 {
+            return Err(invalid(format!("{TABLE_LIST} must have exactly one table.")));
+        }
+        if self.record_format() != "JSON" || self.schema().is_none() {
+            return Err(invalid("A channel to a table needs the RecordFormatType JSON and a GSRSchemaARN."));
+        }
+        Ok(())
     }
 
     fn checked(self) -> Result<Channel, ApiError> {
@@ -96,12 +102,13 @@ impl Channel {
 
     /// This channel after an UpdateChannel.
     pub fn updated(&self, request: &Struct) -> Result<Channel, ApiError> {
-        no_tables(request)?;
         let mut changed = self.clone();
-        if let Some(secs) = request.structure(S3).and_then(|s3| s3.int(FRESHNESS)) {
-            let mut s3 = changed.request.take_structure(S3).unwrap_or_default();
-            s3.set(FRESHNESS, secs);
-            changed.request.set(S3, s3);
+        for member in [S3, TABLES] {
+            let Some(secs) = request.structure(member).and_then(|given| given.int(FRESHNESS)) else { continue };
+            let other = || invalid(format!("The channel has no {member}, and its destination cannot be changed."));
+            let mut destination = changed.request.take_structure(member).ok_or_else(other)?;
+            destination.set(FRESHNESS, secs);
+            changed.request.set(member, destination);
         }
         if let Some(logging) = request.get("LoggingConfiguration") {
             changed.request.set("LoggingConfiguration", logging.clone());
@@ -136,7 +143,22 @@ impl Channel {
         self.records().and_then(|records| records.text("RecordFormatType")).unwrap_or_default()
     }
 
-    /// `NONE`, `GZIP` or `ZSTD`.
+    /// `S3` or `S3_TABLES`.
+    pub fn destination_type(&self) -> &'static str {
+        if self.table().is_some() { "S3_TABLES" } else { "S3" }
+    }
+
+    /// Its `S3TablesConfiguration`; `None` if it delivers to a bucket.
+    pub fn table(&self) -> Option<&Struct> {
+        self.request.structure(TABLES)?.structures(TABLE_LIST).next()
+    }
+
+    /// The schema of its records, as `REGISTRY/SCHEMA`.
+    pub fn schema(&self) -> Option<&str> {
+        Some(self.records()?.text("GSRSchemaARN")?.split_once(":schema/")?.1)
+    }
+
+    /// The compression of its objects: `NONE`, `GZIP` or `ZSTD`.
     pub fn compression(&self) -> &str {
         self.storage("CompressionType").unwrap_or_default()
     }
@@ -148,12 +170,12 @@ impl Channel {
 
     /// How long a record may wait for others of its object.
     pub fn freshness_secs(&self) -> i64 {
-        self.request.structure(S3).and_then(|s3| s3.int(FRESHNESS)).unwrap_or(*FRESHNESS_SECS.start())
+        self.destination().and_then(|given| given.int(FRESHNESS)).unwrap_or(*FRESHNESS_SECS.start())
     }
 
     /// Its `DeadLetterQueueS3Configuration`, with all members.
     pub fn dead_letters(&self) -> Struct {
-        let given = self.request.structure(S3).and_then(|s3| s3.structure("DeadLetterQueueS3Configuration"));
+        let given = self.destination().and_then(|given| given.structure("DeadLetterQueueS3Configuration"));
         let member = |name| given.and_then(|given| given.text(name)).or_else(|| self.storage(name));
         let usual = format!("kinesis-channel/errors/{}/{}/", self.name(), self.id);
         Struct::new()
@@ -166,6 +188,10 @@ impl Channel {
     pub fn object_keys(&self, stream: &str) -> Result<ObjectKeys, ApiError> {
         let names = template::Names { channel: self.name(), id: &self.id, stream };
         template::read(self.template(), &names, self.compression() != "NONE").map_err(invalid)
+    }
+
+    fn destination(&self) -> Option<&Struct> {
+        self.request.structure(S3).or_else(|| self.request.structure(TABLES))
     }
 
     fn template(&self) -> &str {
@@ -191,27 +217,37 @@ impl Channel {
 
     /// Its `ChannelSummary`. `stream` is the `ChannelStreamIdentifier` of its stream.
     pub fn summary(&self, arn: String, stream: Struct) -> Struct {
-        self.head(arn).with("ChannelDestinationType", "S3").with("Streams", Value::from_iter([stream]))
+        self.head(arn)
+            .with("ChannelDestinationType", self.destination_type())
+            .with("Streams", Value::from_iter([stream]))
     }
 
-    /// Its `ChannelDescription`, likewise.
-    pub fn describe(&self, arn: String, stream: Struct) -> Struct {
+    /// The member of a description with its destination, and its value.
+    fn describe_destination(&self) -> (&'static str, Struct) {
+        let common = Struct::new()
+            .with(FRESHNESS, self.freshness_secs())
+            .with("DeadLetterQueueS3Configuration", self.dead_letters());
+        if let Some(table) = self.table() {
+            return (TABLES, common.with(TABLE_LIST, Value::from_iter([table.clone()])));
+        }
         let storage = Struct::new()
             .with("BucketARN", self.bucket_arn())
             .with_some("ExpectedBucketOwner", self.storage("ExpectedBucketOwner"))
             .with("OutputKeyTemplate", self.template())
             .with("StorageClass", "STANDARD")
             .with("CompressionType", self.compression());
-        let s3 = Struct::new()
-            .with(FRESHNESS, self.freshness_secs())
-            .with("DeadLetterQueueS3Configuration", self.dead_letters())
-            .with("StorageConfiguration", storage);
+        (S3, common.with("StorageConfiguration", storage))
+    }
+
+    /// Its `ChannelDescription`. `stream` is the `ChannelStreamIdentifier` of its stream.
+    pub fn describe(&self, arn: String, stream: Struct) -> Struct {
+        let (member, destination) = self.describe_destination();
         let no_logs = || Struct::new().with("CloudWatchLogs", Struct::new().with("Enabled", false));
         let stream = stream.with_some("RecordConfiguration", self.records().cloned());
         self.head(arn)
             .with("ServiceExecutionRoleARN", self.role_arn())
             .with("StreamConfigurationList", Value::from_iter([stream]))
-            .with(S3, s3)
+            .with(member, destination)
             .with_some("EncryptionConfiguration", self.request.get("EncryptionConfiguration").cloned())
             .with(
                 "LoggingConfiguration",

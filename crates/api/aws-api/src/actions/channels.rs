@@ -18,7 +18,7 @@ use crate::authorization::permit::{is_listed, permit, permit_uses};
 use crate::call::Call;
 use crate::conversions::{page_tokens, present};
 use crate::output::HandlerOutput;
-use crate::resources::target;
+use crate::resources::{freshness, target};
 use crate::{Gateway, failure};
 use find::Found;
 use settings::{delivery_name, settings};
@@ -51,6 +51,10 @@ pub(crate) async fn create(gateway: &Gateway, call: &Call, input: Struct) -> Res
     permit(gateway, call, &[&["UsePlace"]], Some(&name))?;
     let channel = Channel::requested(input, format!("{:016x}", gateway.ids().number()), call.now)?;
     check_tags(&channel.tags())?;
+    if channel.table().is_some() {
+        // The place of its catalog may have been stored at another node a moment ago.
+        freshness::bring_up_to_date(gateway).await?;
+    }
     let (catalog, stream) = (gateway.catalog(), target::stream_named(gateway, call, &name)?);
     let (settings, delivery) = (settings(&catalog, &name, &channel)?, delivery_name(channel.name()));
     permit_uses(gateway, call, &name, &NamedUse::of_delivery(&settings), &[])?;
@@ -64,9 +68,12 @@ pub(crate) async fn create(gateway: &Gateway, call: &Call, input: Struct) -> Res
     if catalog.find_job(JobKind::Deliver, &delivery).is_some() {
         return Err(exists());
     }
-    if find::of_stream(&stream).next().is_some() {
-        let text =
-            format!("Stream {} already has a channel to S3; `thalweg deliver create` adds deliveries.", name.local());
+    let kind = channel.destination_type();
+    if find::of_stream(&stream).any(|found| found.channel.destination_type() == kind) {
+        let text = format!(
+            "Stream {} already has a channel to {kind}; `thalweg deliver create` adds deliveries.",
+            name.local()
+        );
         return Err(ApiError::new(ErrorKind::LimitExceeded, text));
     }
     match gateway.client().deliveries().create(&delivery, &name, settings, GroupStart::Latest).await {
@@ -135,9 +142,9 @@ fn check_tags(tags: &BTreeMap<String, String>) -> Result<(), ApiError> {
 }
 
 async fn replace(gateway: &Gateway, call: &Call, found: &Found, changed: &Channel) -> Result<(), ApiError> {
-    // The place stays, because choosing one needs a permission that a change does not.
     let mut settings = settings(&gateway.catalog(), &found.stream.name, changed)?;
-    (settings.place, settings.hold_ms) = (found.place.clone(), found.hold_ms);
+    found.places.keep_in(&mut settings);
+    settings.hold_ms = found.hold_ms;
     let delivery = delivery_name(changed.name());
     permit_uses(gateway, call, &found.stream.name, &NamedUse::of_delivery(&settings), &found.uses)?;
     let replaced = gateway.client().deliveries().update(&delivery, settings, found.revision).await;

@@ -12,16 +12,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use thalweg_access::{NamedUse, USE_PLACE};
-use thalweg_aws_protocol::firehose::{DeliverySource, DeliveryStream, texts};
+use thalweg_aws_protocol::firehose::{DeliverySource, DeliveryStream, DestinationKind, texts};
 use thalweg_aws_protocol::{ApiError, ErrorKind, FirehoseOperation};
 use thalweg_catalog::{Catalog, ConsumerGroup, Job, JobKind, Stream};
 use thalweg_client::deliveries::DeliverySettings;
 use thalweg_client::{CreateStream, GroupStart, Refusal, StreamMode, StreamSettings};
 use thalweg_types::{HashKey, Record, StreamName};
 
+use super::secrets::{self, Login};
 use super::settings::settings;
 use super::store::DeliveryStreams;
-use super::{OWN_PREFIX, arn, endpoint_keys};
+use super::{ChosenPlaces, OWN_PREFIX, arn};
 use crate::actions::put::NO_PARTITION_KEY;
 use crate::actions::{create_stream, put_records, started};
 use crate::authorization::permit::{is_listed, permit, permit_uses, uses_of};
@@ -42,9 +43,7 @@ struct Found {
     delivery: DeliveryStream,
     /// Rises with each change, also of tags.
     revision: u64,
-    /// The places of its destination and of its error output.
-    place: String,
-    errors_place: String,
+    places: ChosenPlaces,
     /// The places and the function that it uses now.
     uses: Vec<NamedUse>,
     /// Not part of this API: operators set it.
@@ -64,15 +63,12 @@ impl<'a> ClusterStore<'a> {
         if group.job_name()? != delivery.name || is_written_to && self.own_stream(&delivery.name).ok()? != stream.name {
             return None;
         }
-        let [place, errors_place] =
-            ["place", "errors_place"].map(|name| definition[name].as_str().unwrap_or("").to_owned());
         Some(Found {
             stream: stream.clone(),
             uses: uses_of(&definition),
             delivery,
             revision: job.version,
-            place,
-            errors_place,
+            places: ChosenPlaces::of(&definition),
             hold_ms: job.hold_ms,
         })
     }
@@ -104,24 +100,22 @@ impl<'a> ClusterStore<'a> {
         permit(self.gateway, self.call, actions(self.operation), stream)
     }
 
-    /// The settings of the delivery, with what the client has said, and the access key of its endpoint if one is given.
-    /// Otherwise the place that the delivery has `before` stays for the same address.
-    fn settings(&self, stream: &DeliveryStream, before: &str) -> Result<(DeliverySettings, Option<String>), ApiError> {
-        let (catalog, mut kept) = (self.gateway.catalog(), stream.clone());
-        let key = kept.destination.take_access_key();
-        key.as_deref().map_or(Ok(()), endpoint_keys::check)?;
-        let mut settings = settings(&kept, arn(self.call, &kept.name), |place| catalog.place(place).is_some())?;
-        let has_key = |place: &String| key.as_ref().map_or(place == before, |key| !key.is_empty());
-        if let Some(place) = endpoint_keys::place(&kept).filter(has_key) {
+    /// The settings of the delivery, with what the client has said, and the login for its destination if one is given.
+    /// `before` is the place that the delivery has.
+    fn settings(&self, stream: &DeliveryStream, before: &str) -> Result<(DeliverySettings, Option<Login>), ApiError> {
+        let mut settings = settings(stream, arn(self.call, &stream.name), &self.gateway.catalog())?;
+        let mut kept = stream.clone();
+        let (place, login) = secrets::take(&mut kept, before)?;
+        if let Some(place) = place {
             settings.place = place;
         }
-        Ok((DeliverySettings { aws: kept.to_json().to_string(), ..settings }, key.filter(|key| !key.is_empty())))
+        Ok((DeliverySettings { aws: kept.to_json().to_string(), ..settings }, login))
     }
 
-    /// Stores the access key of an endpoint, if there is one.
-    async fn put_key(&self, place: &str, url: &str, key: Option<&str>) -> Result<(), ApiError> {
-        let Some(key) = key else { return Ok(()) };
-        endpoint_keys::put(self.gateway, place, url, key).await.map_err(|error| failure::of_call(self.call, &error))
+    /// Stores the login for a destination, if there is one.
+    async fn put_login(&self, place: &str, login: Option<Login>) -> Result<(), ApiError> {
+        let Some(login) = login else { return Ok(()) };
+        secrets::put(self.gateway, place, login).await.map_err(|error| failure::of_call(self.call, &error))
     }
 
     /// Creates the stream that clients write to. Returns whether it is new.
@@ -193,6 +187,10 @@ impl DeliveryStreams for ClusterStore<'_> {
         if must_exist {
             target::stream_named(self.gateway, self.call, &source)?;
         }
+        if stream.destination.kind == DestinationKind::Iceberg {
+            // The place of its catalog may have been stored at another node a moment ago.
+            freshness::bring_up_to_date(self.gateway).await?;
+        }
         let catalog = self.gateway.catalog();
         if catalog.find_job(JobKind::Deliver, &stream.name).is_some() {
             return Err(match self.lookup(&catalog, &stream.name) {
@@ -200,27 +198,27 @@ impl DeliveryStreams for ClusterStore<'_> {
                 None => texts::name_of_other_delivery(&stream.name),
             });
         }
-        let (settings, key) = self.settings(stream, "")?;
-        // The place for a key that the caller gives is a part of the delivery stream.
-        let own = key.as_ref().map(|_| NamedUse::new(USE_PLACE, &settings.place));
+        let (settings, login) = self.settings(stream, "")?;
+        // The place for a login that the caller gives is a part of the delivery stream.
+        let own = login.as_ref().map(|_| NamedUse::new(USE_PLACE, &settings.place));
         permit_uses(self.gateway, self.call, &source, &NamedUse::of_delivery(&settings), own.as_slice())?;
         let place = settings.place.clone();
-        self.put_key(&place, &settings.to, key.as_deref()).await?;
+        self.put_login(&place, login).await?;
         let (start, has_new_stream) = match stream.source {
             DeliverySource::DirectPut { .. } => (GroupStart::TrimHorizon, self.create_own_stream(&source).await?),
             DeliverySource::KinesisStream { .. } => (GroupStart::Latest, false),
         };
         let client = self.gateway.client();
         let Err(error) = client.deliveries().create(&stream.name, &source, settings, start).await else {
-            // A former one of this name leaves its key behind if it was deleted with its stream.
-            endpoint_keys::delete_others(self.gateway, &stream.name, &[&place]).await;
+            // A former one of this name leaves its login behind if it was deleted with its stream.
+            secrets::delete_others(self.gateway, &stream.name, &[&place]).await;
             return Ok(());
         };
         if matches!(error.refusal(), Some(Refusal::JobExists { .. })) {
             return Err(texts::exists(&stream.name, &self.call.account));
         }
         if !error.perhaps_applied() {
-            endpoint_keys::delete_others(self.gateway, &stream.name, &[]).await;
+            secrets::delete_others(self.gateway, &stream.name, &[]).await;
         }
         if has_new_stream && !error.perhaps_applied() {
             // If this fails, the next delivery stream of that name uses it.
@@ -235,36 +233,36 @@ impl DeliveryStreams for ClusterStore<'_> {
             let text = format!("Firehose {} was changed by another request at the same time; try again.", before.name);
             ApiError::new(ErrorKind::ConcurrentModification, text)
         };
-        let Found { stream, revision, place: former, errors_place, hold_ms, uses, .. } = found.ok_or_else(changed)?;
-        let (mut settings, key) = self.settings(after, &former)?;
+        let Found { stream, revision, places, hold_ms, uses, .. } = found.ok_or_else(changed)?;
+        let former = places.destination.clone();
+        let (mut settings, login) = self.settings(after, &former)?;
         settings.hold_ms = hold_ms;
         if after.version == before.version {
             // Tags and encryption do not choose a place, which would need another permission.
-            (settings.place, settings.errors_place) = (former.clone(), errors_place);
+            places.keep_in(&mut settings);
         }
         let mut kept = if after.version == before.version { uses } else { Vec::new() };
-        let is_own =
-            key.is_some() || (settings.place == former && endpoint_keys::place(after).as_ref() == Some(&former));
+        let is_own = login.is_some() || (settings.place == former && secrets::place(after).as_ref() == Some(&former));
         kept.extend(is_own.then(|| NamedUse::new(USE_PLACE, &settings.place)));
         permit_uses(self.gateway, self.call, &stream.name, &NamedUse::of_delivery(&settings), &kept)?;
-        let (place, url) = (settings.place.clone(), settings.to.clone());
-        // A delivery needs its place, and a key that is in use is replaced only by a change that is accepted.
-        let (new_key, replacing_key) = if place == former { (None, key) } else { (key, None) };
-        self.put_key(&place, &url, new_key.as_deref()).await?;
+        let place = settings.place.clone();
+        // A delivery needs its place, and a login that is in use is replaced only by a change that is accepted.
+        let (new_login, replacing_login) = if place == former { (None, login) } else { (login, None) };
+        self.put_login(&place, new_login).await?;
         let replaced = self.gateway.client().deliveries().update(&after.name, settings, revision).await;
         replaced.map_err(|error| match error.refusal() {
             Some(Refusal::JobVersion { .. }) => changed(),
             _ => failure::of_call(self.call, &error),
         })?;
-        self.put_key(&place, &url, replacing_key.as_deref()).await?;
-        endpoint_keys::delete_others(self.gateway, &after.name, &[&place, &former]).await;
+        self.put_login(&place, replacing_login).await?;
+        secrets::delete_others(self.gateway, &after.name, &[&place, &former]).await;
         Ok(())
     }
 
     async fn delete(&self, stream: &DeliveryStream) -> Result<(), ApiError> {
         let refused = |error| failure::of_call(self.call, &error);
         self.gateway.client().deliveries().delete(&stream.name).await.map_err(refused)?;
-        endpoint_keys::delete_others(self.gateway, &stream.name, &[]).await;
+        secrets::delete_others(self.gateway, &stream.name, &[]).await;
         if let DeliverySource::DirectPut { .. } = stream.source {
             let own = self.own_stream(&stream.name)?;
             self.gateway.client().streams().delete_with_consumers(&own).await.map_err(refused)?;

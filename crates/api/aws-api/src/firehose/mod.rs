@@ -12,13 +12,14 @@
 //! way around access keys and policies.
 
 mod cluster_store;
-mod endpoint_keys;
 #[cfg(test)]
 mod handlers_test;
 mod manage;
 #[cfg(test)]
 mod memory_store;
+mod places;
 mod put;
+mod secrets;
 mod settings;
 mod store;
 mod tags;
@@ -30,7 +31,8 @@ use crate::Gateway;
 use crate::call::Call;
 use crate::output::HandlerOutput;
 use cluster_store::ClusterStore;
-pub(crate) use settings::{bucket_address, place_of_role};
+pub(crate) use places::{ChosenPlaces, IcebergCatalog, place_of_role};
+pub(crate) use settings::bucket_address;
 use store::DeliveryStreams;
 
 /// How the names of streams and places begin that belong to a delivery stream.

@@ -4,12 +4,14 @@
 
 mod conversion;
 mod processing;
+mod tables;
 
 use thalweg_aws_protocol::firehose::{DeliveryStream, DestinationKind, rules};
 use thalweg_aws_protocol::{ApiError, ErrorKind, Struct};
+use thalweg_catalog::Catalog;
 use thalweg_client::deliveries::{DeliverySettings, RequestSettings};
 
-use super::OWN_PREFIX;
+use super::place_of_role;
 use processing::Processing;
 
 /// The buffer of the service, if none is given.
@@ -18,15 +20,17 @@ const BUFFER_SECS: i64 = 300;
 /// The buffer of a destination that converts its records.
 const CONVERSION_BUFFER_MIB: i64 = 128;
 
-/// The settings for the delivery stream with this ARN. A place that is called like a role has its credentials, if
-/// `is_place` knows it.
-pub(super) fn settings(
-    stream: &DeliveryStream,
-    arn: String,
-    is_place: impl Fn(&str) -> bool,
-) -> Result<DeliverySettings, ApiError> {
+/// The settings for the delivery stream with this ARN. A place that is called like a role has its credentials.
+pub(super) fn settings(stream: &DeliveryStream, arn: String, catalog: &Catalog) -> Result<DeliverySettings, ApiError> {
     let given = &stream.destination.configuration;
-    let place = |given: &Struct| place_of_role(given.text("RoleARN").unwrap_or_default(), &is_place);
+    if given.text("S3BackupMode") == Some("Enabled") {
+        return Err(unsupported(
+            "S3 backup",
+            "create a second delivery stream with the same Kinesis stream as its source",
+        ));
+    }
+    let is_place = |name: &str| catalog.place(name).is_some();
+    let place = |given: &Struct| place_of_role(given.text("RoleARN").unwrap_or_default(), is_place);
     let hints = given.structure("BufferingHints");
     let hint = |name: &str, default: i64| hints.and_then(|hints| hints.int(name)).unwrap_or(default).unsigned_abs();
     let buffer_mib = if rules::converts(given) { CONVERSION_BUFFER_MIB } else { BUFFER_MIB };
@@ -50,22 +54,12 @@ pub(super) fn settings(
         DestinationKind::HttpEndpoint => to_endpoint(given, arn, settings),
         DestinationKind::OpenSearch => to_search("opensearch", given, settings),
         DestinationKind::Elasticsearch => to_search("elasticsearch", given, settings),
+        DestinationKind::Redshift => tables::to_postgres(given, settings),
+        DestinationKind::Iceberg => tables::to_iceberg(given, catalog, settings),
     }
-}
-
-/// The place that is called like a role; empty if there is none. The keys of endpoints are no credentials of a role.
-pub(crate) fn place_of_role(role_arn: &str, is_place: impl Fn(&str) -> bool) -> String {
-    let role = role_arn.rsplit_once('/').map_or("", |(_, role)| role);
-    if is_place(role) && !role.starts_with(OWN_PREFIX) { role.to_owned() } else { String::new() }
 }
 
 fn to_s3(given: &Struct, settings: DeliverySettings) -> Result<DeliverySettings, ApiError> {
-    if given.text("S3BackupMode") == Some("Enabled") {
-        return Err(unsupported(
-            "S3 backup",
-            "create a second delivery stream with the same Kinesis stream as its source",
-        ));
-    }
     let text = |name: &str| given.text(name).unwrap_or_default();
     processing::check_keys(text("Prefix"), |key| settings.partition_by.contains_key(key))?;
     let compression = match text("CompressionFormat") {
@@ -127,7 +121,7 @@ fn to_search(service: &str, given: &Struct, settings: DeliverySettings) -> Resul
     Ok(DeliverySettings { to, errors: errors_of_service(given)?, ..settings })
 }
 
-/// Where the records go that a service refuses.
+/// Where the records go that a service or a table refuses.
 fn errors_of_service(given: &Struct) -> Result<String, ApiError> {
     if given.text("S3BackupMode").is_some_and(|mode| mode.starts_with("All")) {
         return Err(unsupported("a backup of all records", "create a second delivery stream to S3"));
@@ -176,7 +170,12 @@ mod tests {
         request["DeliveryStreamName"] = json!("clicks");
         let shape = FirehoseOperation::CreateDeliveryStream.input();
         let request = decode(Format::Json, shape, &Bytes::from(request.to_string())).unwrap();
-        settings(&DeliveryStream::requested(request, UnixMillis(0)).unwrap(), String::new(), |place| place == "lake")
+        let mut catalog = serde_json::to_value(Catalog::new()).unwrap();
+        for name in ["lake", "rest", "rest.storage"] {
+            catalog["places"][name] = json!({"name": name, "endpoint": "https://host.test/api/", "changed_at": 1});
+        }
+        let catalog = serde_json::from_value(catalog).unwrap();
+        settings(&DeliveryStream::requested(request, UnixMillis(0)).unwrap(), String::new(), &catalog)
     }
 
     fn processors(processors: Json) -> Json {
@@ -231,6 +230,24 @@ mod tests {
         });
         let found = from(json!({"AmazonopensearchserviceDestinationConfiguration": search})).unwrap();
         assert_eq!(found.to, "opensearch+http://127.0.0.1:9200/clicks-!{timestamp:yyyy-MM-dd}");
+    }
+
+    #[test]
+    fn the_place_of_a_catalog_is_never_that_of_its_bucket() {
+        for (role, bucket_role, storage) in
+            [("rest", "lake", "lake"), ("rest", "rest", "rest.storage"), ("lake", "lake", "")]
+        {
+            let iceberg = json!({
+                "RoleARN": format!("{ROLE}/{role}"),
+                "CatalogConfiguration": {"CatalogARN": "arn:aws:glue:us-east-1:000000000000:catalog/s3tablescatalog/gold"},
+                "DestinationTableConfigurationList": [{"DestinationDatabaseName": "eu.shop", "DestinationTableName": "a.b"}],
+                "S3Configuration": {"RoleARN": format!("{ROLE}/{bucket_role}"), "BucketARN": "arn:aws:s3:::archive"},
+            });
+            let found = from(json!({"IcebergDestinationConfiguration": iceberg})).unwrap();
+            let rows = found.rows.unwrap();
+            assert_eq!([found.to, rows.warehouse], ["iceberg+https://host.test/api/eu.shop.a%2Eb", "gold"]);
+            assert_eq!([found.place, found.errors_place, rows.storage_place], [role, storage, storage]);
+        }
     }
 
     #[test]

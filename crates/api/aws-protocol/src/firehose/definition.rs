@@ -73,6 +73,10 @@ pub enum DestinationKind {
     OpenSearch,
     /// Documents in Elasticsearch, or in OpenSearch by its older name.
     Elasticsearch,
+    /// Rows in PostgreSQL, with the shapes of Redshift.
+    Redshift,
+    /// Rows in a table of Apache Iceberg.
+    Iceberg,
 }
 
 /// The destination of a delivery stream.
@@ -113,6 +117,8 @@ impl DestinationKind {
         DestinationKind::HttpEndpoint,
         DestinationKind::OpenSearch,
         DestinationKind::Elasticsearch,
+        DestinationKind::Redshift,
+        DestinationKind::Iceberg,
     ];
 
     /// The member of CreateDeliveryStream with its configuration.
@@ -122,6 +128,8 @@ impl DestinationKind {
             DestinationKind::HttpEndpoint => "HttpEndpointDestinationConfiguration",
             DestinationKind::OpenSearch => "AmazonopensearchserviceDestinationConfiguration",
             DestinationKind::Elasticsearch => "ElasticsearchDestinationConfiguration",
+            DestinationKind::Redshift => "RedshiftDestinationConfiguration",
+            DestinationKind::Iceberg => "IcebergDestinationConfiguration",
         }
     }
 
@@ -140,6 +148,8 @@ impl DestinationKind {
             DestinationKind::HttpEndpoint => "HttpEndpointDestinationUpdate",
             DestinationKind::OpenSearch => "AmazonopensearchserviceDestinationUpdate",
             DestinationKind::Elasticsearch => "ElasticsearchDestinationUpdate",
+            DestinationKind::Redshift => "RedshiftDestinationUpdate",
+            DestinationKind::Iceberg => "IcebergDestinationUpdate",
         }
     }
 }
@@ -166,8 +176,19 @@ impl Destination {
         }
     }
 
-    /// Takes the access key of an HTTP endpoint out, so that it can be kept where secrets are. `None` if it has none.
-    pub fn take_access_key(&mut self) -> Option<String> {
+    /// What its secret is given for: the address of an endpoint, or a database and its user. `None` for other kinds.
+    pub fn secret_scope(&self) -> Option<String> {
+        match self.configuration.text("ClusterJDBCURL") {
+            Some(url) => Some(format!("{url}\n{}", self.configuration.text("Username").unwrap_or_default())),
+            None => self.endpoint_url().map(str::to_owned),
+        }
+    }
+
+    /// Takes out the access key of an endpoint or the password of a database, so that it can be kept where secrets are.
+    pub fn take_secret(&mut self) -> Option<String> {
+        if let Some(Value::Text(password)) = self.configuration.take("Password") {
+            return Some(password);
+        }
         let mut endpoint = self.configuration.take_structure("EndpointConfiguration")?;
         let key = endpoint.text("AccessKey").map(str::to_owned);
         endpoint.take("AccessKey");

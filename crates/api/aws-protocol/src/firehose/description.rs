@@ -68,6 +68,8 @@ impl Destination {
                 description.with("AmazonopensearchserviceDestinationDescription", search(given))
             }
             DestinationKind::Elasticsearch => description.with("ElasticsearchDestinationDescription", search(given)),
+            DestinationKind::Redshift => description.with("RedshiftDestinationDescription", redshift(given)),
+            DestinationKind::Iceberg => description.with("IcebergDestinationDescription", iceberg(given)),
         }
     }
 }
@@ -135,6 +137,24 @@ fn search(given: &Struct) -> Struct {
     with_default(&mut description, "IndexRotationPeriod", "OneDay");
     with_default(&mut description, "S3BackupMode", "FailedDocumentsOnly");
     with_default(&mut description, "DocumentIdOptions", ids);
+    description
+}
+
+fn redshift(given: &Struct) -> Struct {
+    let mut given = given.clone();
+    given.take("Password");
+    let backup = given.take_structure("S3BackupConfiguration");
+    with_default(&mut given, "RetryOptions", Struct::new().with("DurationInSeconds", 3600i64));
+    with_default(&mut given, "S3BackupMode", "Disabled");
+    let mut description = described_with_backup(&given);
+    description.take("BufferingHints");
+    description.with_some("S3BackupDescription", backup.as_ref().map(s3))
+}
+
+fn iceberg(given: &Struct) -> Struct {
+    let mut description = described_with_backup(given);
+    with_default(&mut description, "S3BackupMode", "FailedDataOnly");
+    with_default(&mut description, "AppendOnly", true);
     description
 }
 

@@ -47,16 +47,16 @@ impl Destination {
             ));
         }
         let current = if kind == self.kind { self.configuration.clone() } else { Struct::new() };
-        let gives_key =
-            change.structure("EndpointConfiguration").is_some_and(|endpoint| endpoint.get("AccessKey").is_some());
+        let gives_secret = change.get("Password").is_some()
+            || change.structure("EndpointConfiguration").is_some_and(|endpoint| endpoint.get("AccessKey").is_some());
         let mut changed = Destination { kind, configuration: merged(current, change) };
         if let Some(masked) = changed.address().filter(|address| is_masked(address)) {
             let address = unmasked_address(masked.to_owned(), self.address().unwrap_or_default());
             changed.set_address(&address.map_err(|error| invalid(error.to_string()))?);
         }
-        if !gives_key && changed.endpoint_url() != self.endpoint_url() {
+        if !gives_secret && changed.secret_scope() != self.secret_scope() {
             // A secret goes only where its owner has sent it.
-            changed.take_access_key();
+            changed.take_secret();
         }
         // A change may leave out what a configuration must have, but only if there is one to keep.
         if let Some(difference) = kind.shape().departure(&changed.configuration) {

@@ -12,6 +12,7 @@
 mod definition;
 mod description;
 mod merge;
+pub mod redshift;
 pub mod rules;
 pub mod texts;
 

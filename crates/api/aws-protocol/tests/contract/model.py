@@ -17,7 +17,7 @@ SERVICES = [
     ("firehose", "2015-08-04", "Amazon Data Firehose", TESTS / "firehose/model.txt"),
 ]
 # Parts of Firehose that are refused by name, so that the tables do not have their members.
-REFUSED = ("Redshift", "Splunk", "Snowflake", "AmazonOpenSearchServerless", "MSKSource", "DatabaseSource", "Vpc", "OrcSerDe")
+REFUSED = ("Splunk", "Snowflake", "AmazonOpenSearchServerless", "MSKSource", "DatabaseSource", "Vpc", "OrcSerDe")
 
 
 def bounds(shape):

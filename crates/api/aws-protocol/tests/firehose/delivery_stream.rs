@@ -68,7 +68,26 @@ fn the_key_of_an_endpoint_is_kept_and_never_shown() {
         let change = json!({"HttpEndpointDestinationUpdate": {"EndpointConfiguration": {"Url": url}}});
         let mut changed = updated(&stream, "1", change).unwrap().destination;
         assert_eq!(changed.endpoint_url(), Some(url));
-        assert_eq!(changed.take_access_key().as_deref(), key, "it goes only where its owner has sent it");
+        assert_eq!(changed.take_secret().as_deref(), key, "it goes only where its owner has sent it");
+    }
+}
+
+#[test]
+fn a_password_is_never_shown_and_stays_with_its_database_and_its_user() {
+    let destination = json!({
+        "RoleARN": ROLE, "ClusterJDBCURL": "jdbc:postgresql://db/shop", "Username": "ada", "Password": "secret",
+        "CopyCommand": {"DataTableName": "clicks"}, "S3Configuration": s3(json!({})), "S3BackupConfiguration": s3(json!({})),
+    });
+    let stream = created(json!({"RedshiftDestinationConfiguration": destination})).unwrap();
+    assert!(!described(&stream).to_string().contains("secret"));
+    for (change, password) in [
+        (json!({"CopyCommand": {"DataTableName": "views"}}), Some("secret")),
+        (json!({"ClusterJDBCURL": "jdbc:postgresql://other/shop"}), None),
+        (json!({"Username": "bob"}), None),
+        (json!({"Username": "bob", "Password": "another"}), Some("another")),
+    ] {
+        let mut changed = updated(&stream, "1", json!({"RedshiftDestinationUpdate": change})).unwrap().destination;
+        assert_eq!(changed.take_secret().as_deref(), password);
     }
 }
 

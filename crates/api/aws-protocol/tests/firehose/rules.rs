@@ -153,7 +153,6 @@ fn conversion_is_checked_in_the_services_order() {
 #[test]
 fn what_thalweg_lacks_is_refused_by_name_with_what_to_use_instead() {
     let all = [
-        ("RedshiftDestinationConfiguration", "Amazon Redshift"),
         ("SplunkDestinationConfiguration", "Splunk"),
         ("SnowflakeDestinationConfiguration", "Snowflake"),
         ("AmazonOpenSearchServerlessDestinationConfiguration", "Amazon OpenSearch Serverless"),

@@ -12,13 +12,13 @@ use thalweg_catalog::{Catalog, ConsumerGroup, JobKind, Stream};
 use super::settings::{DELIVERY_PREFIX, delivery_name};
 use crate::authorization::permit::uses_of;
 use crate::call::{Call, RegionScope};
+use crate::firehose::ChosenPlaces;
 
 /// A delivery that is a channel.
 pub(crate) struct Found {
     pub(crate) stream: Arc<Stream>,
     pub(crate) channel: Channel,
-    /// The place with the credentials for its bucket.
-    pub(super) place: String,
+    pub(super) places: ChosenPlaces,
     /// The places that it uses now.
     pub(super) uses: Vec<NamedUse>,
     /// Not part of this API: operators set it.
@@ -60,7 +60,7 @@ fn found(stream: &Arc<Stream>, group: &ConsumerGroup) -> Option<Found> {
         channel: Channel::from_json(definition.get("aws")?, group.created_at)
             .filter(|channel| delivery_name(channel.name()) == name)?,
         uses: uses_of(&definition),
-        place: definition["place"].as_str().unwrap_or_default().to_owned(),
+        places: ChosenPlaces::of(&definition),
         hold_ms: job.hold_ms,
         revision: job.version,
     })

@@ -4,6 +4,7 @@
 //! What Thalweg does not have is refused by its name, with what to use instead.
 
 mod conversion;
+mod iceberg;
 mod prefix;
 mod processing;
 mod time_pattern;
@@ -15,11 +16,9 @@ use crate::{ApiError, Struct};
 pub use conversion::is_enabled as converts;
 
 /// Sources and destinations that Thalweg does not have: how their members begin, their name, and what to use instead.
-const UNSUPPORTED: [(&str, &str, &str); 7] = [
-    ("Redshift", "Amazon Redshift", "deliver to S3 and load the objects from there"),
+const UNSUPPORTED: [(&str, &str, &str); 5] = [
     ("Splunk", "Splunk", "use an HTTP endpoint destination, or read the stream with `thalweg deliver`"),
     ("Snowflake", "Snowflake", "deliver to S3 and load the objects from there"),
-    ("Iceberg", "Apache Iceberg", "deliver to S3, or read the stream with `thalweg deliver`"),
     ("AmazonOpenSearchServerless", "Amazon OpenSearch Serverless", "use an HTTP endpoint destination"),
     ("MSK", "Amazon MSK as a source", "write to the delivery stream, or name a Kinesis stream as its source"),
     ("Database", "a database as a source", "write to the delivery stream, or name a Kinesis stream as its source"),
@@ -57,7 +56,7 @@ fn supported(name: &str) -> Result<(), ApiError> {
     }
 }
 
-fn unsupported(what: &str, instead: &str) -> ApiError {
+pub(super) fn unsupported(what: &str, instead: &str) -> ApiError {
     invalid(format!("Thalweg does not support {what}: {instead}."))
 }
 
@@ -83,11 +82,16 @@ pub fn destination(destination: &Destination) -> Result<(), ApiError> {
         partitioning(given)?;
         conversion::check(given)?;
     }
+    if destination.kind == DestinationKind::Iceberg {
+        iceberg::no_routing(given)?;
+    }
     hints(given)?;
     processing::check(given, partitions(given))?;
     match destination.kind {
         DestinationKind::S3 => backup(given),
-        DestinationKind::HttpEndpoint => secret(given),
+        DestinationKind::HttpEndpoint => secret(given, "give the AccessKey of the endpoint"),
+        DestinationKind::Redshift => secret(given, "give Username and Password").and_then(|()| backup(given)),
+        DestinationKind::Iceberg => iceberg::one_table(given),
         DestinationKind::OpenSearch | DestinationKind::Elasticsearch => search(given),
     }?;
     let others = ["S3BackupConfiguration", "S3Configuration"].into_iter().filter_map(|name| given.structure(name));
@@ -164,9 +168,9 @@ fn backup(given: &Struct) -> Result<(), ApiError> {
     Ok(())
 }
 
-fn secret(given: &Struct) -> Result<(), ApiError> {
+fn secret(given: &Struct, instead: &str) -> Result<(), ApiError> {
     if given.structure("SecretsManagerConfiguration").is_some_and(|secrets| secrets.flag("Enabled")) {
-        return Err(unsupported("AWS Secrets Manager", "give the AccessKey of the endpoint"));
+        return Err(unsupported("AWS Secrets Manager", instead));
     }
     Ok(())
 }

@@ -4,6 +4,7 @@
 
 mod http_endpoint;
 mod iceberg;
+mod redshift;
 mod refused;
 mod s3;
 mod scalar;

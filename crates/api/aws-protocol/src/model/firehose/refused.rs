@@ -3,20 +3,17 @@
 use crate::model::shape::*;
 
 shapes! {
-    REDSHIFT_DESTINATION_CONFIGURATION = RedshiftDestinationConfiguration {}
     SPLUNK_DESTINATION_CONFIGURATION = SplunkDestinationConfiguration {}
     SERVERLESS_DESTINATION_CONFIGURATION = AmazonOpenSearchServerlessDestinationConfiguration {}
     MSK_SOURCE_CONFIGURATION = MSKSourceConfiguration {}
     SNOWFLAKE_DESTINATION_CONFIGURATION = SnowflakeDestinationConfiguration {}
     DATABASE_SOURCE_CONFIGURATION = DatabaseSourceConfiguration {}
-    REDSHIFT_DESTINATION_UPDATE = RedshiftDestinationUpdate {}
     SPLUNK_DESTINATION_UPDATE = SplunkDestinationUpdate {}
     SERVERLESS_DESTINATION_UPDATE = AmazonOpenSearchServerlessDestinationUpdate {}
     SNOWFLAKE_DESTINATION_UPDATE = SnowflakeDestinationUpdate {}
     VPC_CONFIGURATION = VpcConfiguration {}
     MSK_SOURCE_DESCRIPTION = MSKSourceDescription {}
     DATABASE_SOURCE_DESCRIPTION = DatabaseSourceDescription {}
-    REDSHIFT_DESTINATION_DESCRIPTION = RedshiftDestinationDescription {}
     SPLUNK_DESTINATION_DESCRIPTION = SplunkDestinationDescription {}
     SNOWFLAKE_DESTINATION_DESCRIPTION = SnowflakeDestinationDescription {}
     SERVERLESS_DESTINATION_DESCRIPTION = AmazonOpenSearchServerlessDestinationDescription {}

@@ -28,6 +28,11 @@ mod patterns {
 
     pub(super) static BUCKET_ARN: Pattern = Pattern::new(r"arn:.*:s3:::[\w\.\-]{1,255}");
     pub(super) static CLUSTER_ENDPOINT: Pattern = Pattern::checked_by("https:.*", is_web_address);
+    /// The service wants a host of Redshift. The rules check the address instead, and name the form that works here.
+    pub(super) static CLUSTER_JDBC_URL: Pattern = Pattern::checked_by(
+        r"jdbc:(redshift|postgresql)://((?!-)[A-Za-z0-9-]{1,63}(?<!-)\.)+(redshift(-serverless)?)\.([a-zA-Z0-9\.\-]+):\d{1,5}/[a-zA-Z0-9_$-]+",
+        is_not_blank,
+    );
     pub(super) static CUSTOM_TIME_ZONE: Pattern = Pattern::new("^$|[a-zA-Z/_]+");
     pub(super) static DELIVERY_STREAM_ARN: Pattern =
         Pattern::new(r"arn:.*:firehose:[a-zA-Z0-9\-]+:\d{12}:deliverystream/[a-zA-Z0-9._-]+");
@@ -160,3 +165,7 @@ pub(super) const PROCESSOR_PARAMETER_NAME: Shape = choice(&[
 pub(super) const PROCESSOR_PARAMETER_VALUE: Shape = pattern(1..=5120, &patterns::NOT_BLANK);
 pub(super) const PARQUET_COMPRESSION: Shape = choice(&["UNCOMPRESSED", "GZIP", "SNAPPY"]);
 pub(super) const PARQUET_WRITER_VERSION: Shape = choice(&["V1", "V2"]);
+pub(super) const CLUSTER_JDBC_URL: Shape = pattern(1..=512, &patterns::CLUSTER_JDBC_URL);
+pub(super) const PASSWORD: Shape = pattern(6..=512, &patterns::LINE);
+pub(super) const SQL_NAME: Shape = pattern(1..=512, &patterns::LINE);
+pub(super) const SQL_TEXT: Shape = pattern(0..=10_240, &patterns::LINE);
