@@ -1,7 +1,9 @@
-//! Points in time: `-1h`, `2026-12-20T06:36:38+01:00`, `2026-12-20`, `1797744998`, `1797744998123`.
+//! Points in time, for commands and the console: `oldest`, `now`, `-1h`, `12:00`, `yesterday 3pm`, `2026-12-20`,
+//! `2026-12-20T06:36:38+01:00`, `1797744998`, `1797744998123`.
 //!
-//! Holds: an offset from UTC is never ignored. A time without an offset is taken as UTC, and [`Moment`]
-//! shows this.
+//! Holds: an offset from UTC is never ignored. For a time without an offset, the caller chooses the zone.
+
+mod of_day;
 
 use std::time::Duration;
 
@@ -11,11 +13,18 @@ use jiff::fmt::temporal::Pieces;
 use jiff::tz::Offset;
 use thalweg_types::UnixMillis;
 
+pub use self::of_day::TimeOfDay;
 use crate::duration::{self, DurationError};
 
 /// A point in time, in the form in which it was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Moment {
+    /// Before the oldest record.
+    Oldest,
+    /// Now, and so after the newest record.
+    Newest,
+    /// A time of today or yesterday.
+    OfDay(TimeOfDay),
     /// This long before now.
     Ago(Duration),
     /// An exact instant.
@@ -25,12 +34,26 @@ pub enum Moment {
 }
 
 impl Moment {
-    /// The instant, relative to `now`.
+    /// The instant, relative to `now`. A time without an offset is UTC.
     pub fn seen_from(self, now: UnixMillis) -> UnixMillis {
+        self.seen_in_zone(now, 0)
+    }
+
+    /// The instant, relative to `now`. A time without an offset is in the zone that is `zone_ms` ahead of UTC.
+    pub fn seen_in_zone(self, now: UnixMillis, zone_ms: i64) -> UnixMillis {
         match self {
+            Moment::Oldest => UnixMillis(0),
+            Moment::Newest => now,
+            Moment::OfDay(time) => time.seen_in_zone(now, zone_ms),
             Moment::Ago(ago) => now.minus_ms(u64::try_from(ago.as_millis()).unwrap_or(u64::MAX)),
-            Moment::At(instant) | Moment::AtUtc(instant) => instant,
+            Moment::At(instant) => instant,
+            Moment::AtUtc(local) => UnixMillis(local.0.saturating_add_signed(-zone_ms)),
         }
+    }
+
+    /// Whether the instant depends on the zone.
+    pub fn lacks_offset(self) -> bool {
+        matches!(self, Moment::AtUtc(_) | Moment::OfDay(TimeOfDay { offset_ms: None, .. }))
     }
 }
 
@@ -38,7 +61,10 @@ impl Moment {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TimeError {
     /// It has none of the accepted forms.
-    #[error("`{given}` is not a time; write for example 2026-12-20T06:36:38+01:00, 2026-12-20, 1797744998 or -1h")]
+    #[error(
+        "`{given}` is not a time; write for example 12:00, yesterday 3pm, -1h for an hour ago, 2026-12-20, \
+         2026-12-20T06:36:38+01:00, 1797744998, oldest or latest"
+    )]
     Form {
         /// What was written.
         given: String,
@@ -75,7 +101,16 @@ const MINUS: [char; 3] = ['-', '\u{2013}', '\u{2212}'];
 /// Parses a point in time.
 pub fn parse(given: &str) -> Result<Moment, TimeError> {
     let text = given.trim();
-    if let Some(ago) = text.strip_prefix(MINUS) {
+    // Kinesis writes TRIM_HORIZON.
+    match text.to_ascii_lowercase().replace('_', "-").as_str() {
+        "oldest" | "earliest" | "trim-horizon" | "trim" => return Ok(Moment::Oldest),
+        "latest" | "newest" | "now" => return Ok(Moment::Newest),
+        _ => {}
+    }
+    if let Some(time) = TimeOfDay::parse(text) {
+        return Ok(Moment::OfDay(time));
+    }
+    if let Some(ago) = text.strip_prefix(MINUS).or_else(|| text.strip_suffix(" ago")) {
         return Ok(Moment::Ago(duration::parse(ago)?));
     }
     match text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
@@ -191,7 +226,7 @@ mod tests {
 
     #[test]
     fn so_long_ago_is_a_duration_behind_a_minus_however_it_was_typed() {
-        for given in ["-1h", "-60min", "\u{2013}1H", "\u{2212}1 hour"] {
+        for given in ["-1h", "1 hour ago", "-60min", "\u{2013}1H", "\u{2212}1 hour"] {
             assert_eq!(parse(given), Ok(Moment::Ago(Duration::from_secs(3_600))), "{given}");
         }
     }
