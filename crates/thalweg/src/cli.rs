@@ -3,16 +3,19 @@
 //! The arguments of each command are in its file under [`crate::commands`].
 
 use clap::{Parser, Subcommand};
-pub(crate) use thalweg_cli::args::{ConnectArgs, Format, OutputArgs};
+pub(crate) use thalweg_cli::args::{ConnectArgs, Format, OutputArgs, UnaskedArgs};
 
 use crate::commands::{
-    admin, backup, bench, certs, completions, console, dead_letters, deliver, dev, doctor, function, group, put, queue,
-    server, sql, status, stream, table, tail, trigger, work,
+    admin, apply, backup, bench, certs, completions, connection, console, context, dead_letters, deliver, dev, doctor,
+    export, function, group, put, queue, schema, server, sql, status, stream, table, tail, trigger, work,
 };
 
 const ABOUT: &str = "A durable, replicated stream service: the Kinesis you run yourself";
 /// Exit codes and environment, below the help of every command line.
 const AFTER_HELP: &str = "\
+Commands read `thalweg NOUN VERB NAME --stream STREAM`, with the verbs ls, create, describe, change
+and delete. Where the stream is the first argument, --stream may stand in its place.
+
 Exit codes:
   0  done
   1  something failed; the message says what
@@ -23,6 +26,7 @@ Exit codes:
   130  interrupted
 
 Environment:
+  THALWEG_CONTEXT        the cluster, by its name in `thalweg context ls`
   THALWEG_ENDPOINT       nodes of the cluster: host:port, separated by commas
   THALWEG_CREDENTIALS    file with the access key, for clusters that require one; without it,
                          AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are the key
@@ -30,7 +34,7 @@ Environment:
   NO_COLOR               if set, output has no colour
 
 Start here: `thalweg dev`, then from a second terminal `thalweg stream create orders`,
-`thalweg put orders hello --key k`, `thalweg tail orders --from trim-horizon`.";
+`thalweg put orders hello --key k`, `thalweg tail orders --from oldest`.";
 
 /// A durable, replicated stream service: the Kinesis you run yourself.
 #[derive(Debug, Parser)]
@@ -54,11 +58,13 @@ pub(crate) enum Command {
     /// Open the web console of a cluster in a browser
     Console(console::ConsoleArgs),
     /// Create, describe, change, split, merge, scale and delete streams
-    #[command(subcommand)]
+    #[command(subcommand, visible_alias = "topic")]
     Stream(stream::StreamCommand),
     /// Write records to a stream
+    #[command(visible_alias = "produce")]
     Put(put::PutArgs),
     /// Read the records of a stream
+    #[command(visible_alias = "consume")]
     Tail(tail::TailArgs),
     /// Query streams with SQL: once, on a schedule, or for the clients of Postgres
     Sql(Box<sql::SqlArgs>),
@@ -66,7 +72,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Group(group::GroupCommand),
     /// Let the cluster write the records of streams to buckets and folders
-    #[command(subcommand)]
+    #[command(subcommand, visible_alias = "delivery")]
     Deliver(deliver::DeliverCommand),
     /// Let the cluster call webhooks and Lambda functions with the records of streams
     #[command(subcommand)]
@@ -79,12 +85,25 @@ pub(crate) enum Command {
     Queue(queue::QueueCommand),
     /// Run a program as a worker of a consumer group or a queue
     Work(work::WorkArgs),
-    /// Show, count and put back the records that handlers could not take
+    /// List, count and put back the records that handlers could not take
     #[command(subcommand)]
     DeadLetters(dead_letters::DeadLettersCommand),
-    /// List, show, save, load and delete the lease tables of KCL applications
+    /// List, describe, save, load and delete the lease tables of KCL applications
     #[command(subcommand)]
     Table(table::TableCommand),
+    /// Manage the addresses and credentials of storage and services, for deliveries
+    #[command(subcommand)]
+    Connection(connection::ConnectionCommand),
+    /// Manage the columns of tables, for Parquet and SQL
+    #[command(subcommand)]
+    Schema(schema::SchemaCommand),
+    /// Make the cluster match a file of definitions
+    Apply(apply::Args),
+    /// Print the definitions of the cluster as a file for `apply`, without secrets
+    Export(export::Args),
+    /// Name clusters, and choose the one that commands use
+    #[command(subcommand)]
+    Context(context::ContextCommand),
     /// Back up streams to a folder or to S3-compatible storage, and restore them
     #[command(subcommand)]
     Backup(backup::BackupCommand),
@@ -106,6 +125,9 @@ pub(crate) enum Command {
 #[cfg(test)]
 #[path = "cli_test.rs"]
 mod cli_test;
+#[cfg(test)]
+#[path = "conventions_test.rs"]
+mod conventions_test;
 #[cfg(test)]
 #[path = "released_test.rs"]
 mod released_test;

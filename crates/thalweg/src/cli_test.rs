@@ -5,7 +5,7 @@ use clap::CommandFactory;
 use super::*;
 
 fn parses(line: &str) -> bool {
-    Cli::try_parse_from(line.split_whitespace()).is_ok()
+    thalweg_cli::command_line::parse::<Cli>(line.split_whitespace()).is_ok()
 }
 
 #[test]
@@ -27,7 +27,7 @@ fn every_command_line_of_the_tour_is_understood() {
 }
 
 #[test]
-fn times_sizes_and_places_are_read_as_people_write_them() {
+fn times_sizes_and_positions_are_read_as_people_write_them() {
     for line in [
         "thalweg tail orders --from -1h --no-follow",
         "thalweg tail orders --from trim-horizon -n 5 -o raw",

@@ -1,22 +1,31 @@
-//! One module for each command: its arguments and its implementation.
+//! One module for each command: its arguments and its implementation. [`job`], [`secret`] and [`storing`] have what several
+//! commands share.
 
 pub(crate) mod admin;
+pub(crate) mod apply;
 pub(crate) mod backup;
 pub(crate) mod bench;
 pub(crate) mod certs;
 pub(crate) mod completions;
+pub(crate) mod connection;
 pub(crate) mod console;
+pub(crate) mod context;
 pub(crate) mod dead_letters;
 pub(crate) mod deliver;
 pub(crate) mod dev;
 pub(crate) mod doctor;
+pub(crate) mod export;
 pub(crate) mod function;
 pub(crate) mod group;
+pub(crate) mod job;
 pub(crate) mod put;
 pub(crate) mod queue;
+pub(crate) mod schema;
+pub(crate) mod secret;
 pub(crate) mod server;
 pub(crate) mod sql;
 pub(crate) mod status;
+pub(crate) mod storing;
 pub(crate) mod stream;
 pub(crate) mod table;
 pub(crate) mod tail;
@@ -42,6 +51,11 @@ pub(crate) async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Doctor(args) => doctor::run(args).await,
         Command::Backup(command) => interruptible(backup::run(command)).await,
         Command::Status(args) => interruptible(status::run(args)).await,
+        Command::Apply(args) => interruptible(apply::run(args)).await,
+        Command::Export(args) => interruptible(export::run(args)).await,
+        Command::Connection(command) => interruptible(connection::run(command)).await,
+        Command::Schema(command) => interruptible(schema::run(command)).await,
+        Command::Context(command) => context::run(command).map(|()| ExitCode::SUCCESS),
         Command::Console(args) => interruptible(console::run(args)).await,
         Command::Stream(command) => interruptible(stream::run(command)).await,
         Command::Put(args) => put::run(args).await.map(|()| ExitCode::SUCCESS),

@@ -1,13 +1,18 @@
-//! Where `tail` begins: `latest`, `trim-horizon`, a time, or a record's sequence number.
+//! Where a reader begins: `oldest`, `latest`, a time, or a record's sequence number.
 
 use thalweg_client::{Position, SequenceNumber, ShardId, StartPosition, UnixMillis, UserRecord};
 use thalweg_input::time::{self, Moment};
 use thalweg_types::{Clock, SystemClock};
 
-use crate::human;
-use crate::output::tell;
+/// The help of an option that takes a position; `purpose` begins it.
+pub(crate) fn position_help(purpose: &str) -> String {
+    format!(
+        "{purpose}: oldest (or trim-horizon), latest, -1h (an hour ago), 12:00, \"yesterday 3pm\", or a time such as \
+         2026-12-20T06:36:38+01:00 (without an offset: UTC)"
+    )
+}
 
-/// A place in a stream, as written on the command line.
+/// A position in a stream, as written on the command line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Start {
     /// The oldest record that is still there.
@@ -23,17 +28,17 @@ pub(crate) enum Start {
 /// Every sequence number has at least this number of digits, and no time has as many.
 const SEQUENCE_DIGITS_MIN: usize = 20;
 
-/// A place at which a consumer group can start: one for all shards.
+/// A position at which a consumer group can start: one for all shards.
 pub(crate) fn for_all_shards(given: &str) -> Result<Start, String> {
     match for_one_shard(given)? {
         Start::Sequence(_) => {
-            Err("a sequence number is a place in one shard: give a time, trim-horizon or latest".to_owned())
+            Err("a sequence number is a position in one shard: give a time, oldest or latest".to_owned())
         }
         start => Ok(start),
     }
 }
 
-/// A place to which a consumer group can be moved in one shard.
+/// A position to which a consumer group can be moved in one shard.
 pub(crate) fn for_one_shard(given: &str) -> Result<Start, String> {
     match given.parse()? {
         Start::Time(moment) if moment.seen_from(SystemClock.now()) > SystemClock.now() => {
@@ -49,28 +54,26 @@ impl std::str::FromStr for Start {
 
     fn from_str(given: &str) -> Result<Start, String> {
         let given = given.trim();
-        // Kinesis writes TRIM_HORIZON.
-        match given.to_ascii_lowercase().replace('_', "-").as_str() {
-            "trim-horizon" | "trim" | "earliest" => return Ok(Start::TrimHorizon),
-            "latest" | "now" => return Ok(Start::Latest),
-            _ => {}
-        }
         if given.len() >= SEQUENCE_DIGITS_MIN && given.bytes().all(|byte| byte.is_ascii_digit()) {
             return given
                 .parse()
                 .map(Start::Sequence)
                 .map_err(|error: thalweg_types::SequenceNumberError| error.to_string());
         }
-        let others = "trim-horizon, latest and a record's sequence number are accepted too";
-        time::parse(given).map(Start::Time).map_err(|error| format!("{error}; {others}"))
+        let others = "trim-horizon and a record's sequence number are accepted too";
+        Ok(match time::parse(given).map_err(|error| format!("{error}; {others}"))? {
+            Moment::Oldest => Start::TrimHorizon,
+            Moment::Newest => Start::Latest,
+            moment => Start::Time(moment),
+        })
     }
 }
 
 impl Start {
     /// Says how a time without an offset was understood.
     pub(crate) fn tell_if_utc(self) {
-        if let Start::Time(Moment::AtUtc(instant)) = self {
-            tell(&format!("from {}: a time without an offset is taken as UTC", human::instant(instant)));
+        if let Start::Time(time) = self {
+            thalweg_cli::moment::resolve("from", time, SystemClock.now());
         }
     }
 

@@ -125,7 +125,7 @@ async fn a_backup_has_no_secret_and_a_restore_names_all_jobs_and_what_they_lack(
     new.ok(&["stream", "delete", "orders", "--yes"]);
     let restored = new.ok(&["backup", "restore", place, "--with-jobs"]);
     for step in
-        ["place put minio", "function put resize", "change mail --secret-file", "change logs --to", "resume mail"]
+        ["connection put minio", "function put resize", "change mail --secret-file", "change logs --to", "resume mail"]
     {
         assert!(restored.contains(step), "{step}: {restored}");
     }
@@ -145,7 +145,7 @@ async fn a_backup_has_no_secret_and_a_restore_names_all_jobs_and_what_they_lack(
         ),
     );
     deliveries.pause("late", true).await.unwrap();
-    assert!(deliveries.pause("late", false).await.unwrap_err().to_string().contains("its place `minio`"));
+    assert!(deliveries.pause("late", false).await.unwrap_err().to_string().contains("its connection `minio`"));
 
     let copy = new.run(&["backup", "restore", place, "--stream", "orders", "--as", "copy", "--with-jobs"]);
     assert!(copy.status.code() == Some(4) && text(&copy.stderr).contains("3 jobs are not restored"), "{copy:?}");

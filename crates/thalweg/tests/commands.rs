@@ -1,9 +1,11 @@
 //! The commands as processes, one module a subject.
 
+mod applying;
 mod backups;
 mod backups_with_jobs;
 mod command_line;
 mod dead_letters;
+mod guessing;
 mod health;
 mod json_output;
 #[allow(dead_code, unreachable_pub, reason = "shared with other test programs")]

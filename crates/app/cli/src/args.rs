@@ -5,8 +5,11 @@ use thalweg_input::duration;
 
 /// How to reach the cluster.
 #[expect(missing_docs, reason = "the help of each option describes it")]
-#[derive(Args, Clone, Debug)]
+#[derive(Args, Clone, Debug, Default)]
 pub struct ConnectArgs {
+    /// The cluster, by its name in `thalweg context ls` [env: THALWEG_CONTEXT] [default: the current one]
+    #[arg(long, value_name = "NAME", value_parser = crate::names::plain)]
+    pub context: Option<String>,
     // `connection` reads the variable and the default. If clap did, it would show this option in every usage line.
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', help = ENDPOINT_HELP)]
     pub endpoint: Vec<String>,
@@ -33,6 +36,14 @@ const CREDENTIALS_HELP: &str = "File with the access key, for clusters that requ
      [env: THALWEG_CREDENTIALS] [default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY]";
 const TIMEOUT_HELP: &str = "Time limit of the command; for commands that stream records, of each request to the \
      cluster [default: 10s]";
+
+/// Lets a `delete` that never asks take `--yes` as the others do.
+#[derive(Args, Clone, Copy, Debug)]
+pub struct UnaskedArgs {
+    /// Has no effect: this command does not ask for confirmation
+    #[arg(short, long)]
+    pub yes: bool,
+}
 
 /// How to print results.
 #[derive(Args, Clone, Copy, Debug)]

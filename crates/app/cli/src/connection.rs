@@ -13,12 +13,13 @@ use thalweg_client::{ArnScope, Client, Cluster, ConnectError, Credentials, Optio
 use tokio::time::Instant;
 
 use crate::args::ConnectArgs;
+use crate::context::Context;
 use crate::credentials;
 use crate::exit::{self, Exit, Failure};
 use crate::names::StreamArg;
 use crate::progress;
 
-const ENDPOINT_VARIABLE: &str = "THALWEG_ENDPOINT";
+pub(crate) const ENDPOINT_VARIABLE: &str = "THALWEG_ENDPOINT";
 /// The setting of nodes: commands beside a node reach the others as it does.
 const INNER_DOMAIN_VARIABLE: &str = "THALWEG_INNER_DOMAIN";
 /// Time limit of each call if `--timeout` is not given.
@@ -44,9 +45,18 @@ impl ConnectArgs {
         Ok(connection)
     }
 
+    /// As [`ConnectArgs::open_for`], for a command about one stream or about all.
+    pub async fn open_for_any(&self, stream: Option<&StreamArg>) -> anyhow::Result<Connection> {
+        match stream {
+            Some(stream) => self.open_for(stream).await,
+            None => Ok(self.open()?),
+        }
+    }
+
     /// A client with `--timeout` as the limit of each call.
     pub fn client(&self) -> Result<Client, Failure> {
-        self.client_with(|endpoints| credentials::find(self.credentials.as_deref(), endpoints))
+        let file = self.with_context()?.credentials;
+        self.client_with(|endpoints| credentials::find(file.as_deref(), endpoints))
     }
 
     /// As [`ConnectArgs::client`], with the key that `credentials` returns for the endpoints.
@@ -55,11 +65,12 @@ impl ConnectArgs {
         credentials: impl FnOnce(&[String]) -> Result<Option<Credentials>, Failure>,
     ) -> Result<Client, Failure> {
         let variable = env::var_os(ENDPOINT_VARIABLE).map(|value| value.to_string_lossy().into_owned());
-        let (endpoints, source) = endpoints(&self.endpoint, variable.as_deref());
+        let context = self.with_context()?;
+        let (endpoints, source) = endpoints(&context.endpoint, variable.as_deref());
         let mut options = Options::new(endpoints);
         options.request_timeout = self.timeout.unwrap_or(TIMEOUT_DEFAULT);
         options.credentials = credentials(&options.endpoints)?;
-        options.tls = self.tls_files()?;
+        options.tls = context.tls_files()?;
         options.inner_domain = env::var(INNER_DOMAIN_VARIABLE).unwrap_or_default();
         Client::connect(options).map_err(|error| match error {
             ConnectError::NoEndpoint => Failure::usage(format!("{source} names no node: give host:port")),
@@ -67,7 +78,15 @@ impl ConnectArgs {
         })
     }
 
-    /// The files of the flags, or else of the variables. An empty variable counts as unset.
+    /// How long to wait for work in the cluster: the option for this work (`said`), or else `--timeout`,
+    /// or else the default.
+    pub fn patience(&self, said: Option<Duration>, default: Duration) -> Duration {
+        said.or(self.timeout).unwrap_or(default)
+    }
+}
+
+impl Context {
+    /// These files, or else those of the variables. An empty variable counts as unset.
     fn tls_files(&self) -> Result<TlsFiles, Failure> {
         let file = |flag: &Option<PathBuf>, variable| {
             let variable = || env::var_os(variable).filter(|path| !path.is_empty()).map(PathBuf::from);
@@ -83,12 +102,6 @@ impl ConnectArgs {
             }
         };
         Ok(TlsFiles { identity, authority: file(&self.tls_authority, "THALWEG_TLS_AUTHORITY") })
-    }
-
-    /// How long to wait for work in the cluster: the option for this work (`said`), or else `--timeout`,
-    /// or else the default.
-    pub fn patience(&self, said: Option<Duration>, default: Duration) -> Duration {
-        said.or(self.timeout).unwrap_or(default)
     }
 }
 

@@ -197,7 +197,9 @@ fn of_cause(cause: &(dyn std::error::Error + 'static)) -> Option<Diagnosis> {
 
 const UNREACHABLE: Diagnosis = Diagnosis {
     exit: Exit::Unavailable,
-    next: Some("is a cluster running there? `thalweg dev` starts one; --endpoint or THALWEG_ENDPOINT names another"),
+    next: Some(
+        "is a cluster running there? `thalweg dev` starts one; --context, --endpoint or THALWEG_ENDPOINT names another",
+    ),
 };
 const NO_STREAM: Diagnosis = Diagnosis {
     exit: Exit::NotFound,
@@ -305,12 +307,12 @@ fn of_wire(error: &WireError) -> Diagnosis {
         Reason::ConsumerNotFound => {
             (Exit::NotFound, Some("`thalweg stream consumers NAME` lists the stream's consumers"))
         }
-        Reason::GroupNotFound => (Exit::NotFound, Some("`thalweg group ls STREAM` lists the stream's consumer groups")),
+        Reason::GroupNotFound => (Exit::NotFound, Some("`thalweg group ls` lists the consumer groups")),
         Reason::JobNotFound => (
             Exit::NotFound,
             Some("`thalweg deliver ls`, `thalweg trigger ls` and `thalweg queue ls` list those that exist"),
         ),
-        Reason::PlaceNotFound => (Exit::NotFound, Some("`thalweg admin place ls` lists the places")),
+        Reason::PlaceNotFound => (Exit::NotFound, Some("`thalweg connection ls` lists the connections")),
         Reason::AccessKeyNotFound => (Exit::NotFound, Some("`thalweg admin access-key ls` lists the keys")),
         // Nodes, access keys and the whole cluster can be in the way too, so only the refusal knows what to do.
         Reason::AlreadyExists | Reason::InUse => (Exit::Conflict, None),

@@ -48,7 +48,10 @@ impl<'a> ReaderListing<'a> {
             row.push(if is_paused { ReaderState::Paused } else { ReaderState::Active }.name().to_owned());
             return self.listing.push(row, fields);
         };
-        let health = measured.iter().find(|health| row.first() == Some(&health.name));
+        // Groups of different streams may have the same name.
+        let is_of_stream =
+            |health: &&ReaderHealth| fields.get("stream").is_none_or(|stream| *stream == health.stream_name);
+        let health = measured.iter().filter(|health| row.first() == Some(&health.name)).find(is_of_stream);
         row.extend(health.map_or_else(|| [unmeasured(is_paused), String::new(), String::new()], cells));
         fields["health"] = health.map(member).into();
         self.listing.push(row, fields);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Parser;
 
-use crate::exit;
+use crate::{command_line, exit};
 
 /// How long an abandoned blocking call, such as a read from the terminal, may delay the end of the process.
 const SHUTDOWN_MAX: Duration = Duration::from_millis(100);
@@ -15,7 +15,7 @@ pub fn main<Cli: Parser>(
     run: impl AsyncFnOnce(Cli) -> anyhow::Result<ExitCode>,
     report: fn(&anyhow::Error) -> ExitCode,
 ) -> ExitCode {
-    let cli = match Cli::try_parse() {
+    let cli = match command_line::parse(std::env::args_os()) {
         Ok(cli) => cli,
         Err(error) => return exit::report_usage_error(error),
     };

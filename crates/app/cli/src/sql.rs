@@ -49,7 +49,7 @@ pub struct SqlArgs {
     #[arg(long, value_name = "SIZE", default_value = "10GB", value_parser = size::parse)]
     pub max_read: u64,
     /// Do not ask
-    #[arg(long)]
+    #[arg(short, long)]
     pub yes: bool,
     /// Read all records, whatever the conditions say. It finds by _key what was written with an explicit hash key
     #[arg(long)]
@@ -123,7 +123,7 @@ pub struct TableArgs {
     #[arg(long, value_name = "STREAM=COLUMNS", value_parser = of_stream)]
     pub columns: Vec<(StreamName, String)>,
     /// The schema of a stream: a file order.avsc of Avro, order.proto or order.proto#Message of Protobuf, a file with columns,
-    /// or DATABASE/TABLE of `thalweg admin schema`
+    /// or DATABASE/TABLE of `thalweg schema`
     #[arg(long, value_name = "STREAM=SCHEMA", value_parser = of_stream)]
     pub schema: Vec<(StreamName, String)>,
     /// A stream whose records are lines with commas, semicolons or tabs. Without columns, it has c1, c2 and so on

@@ -23,6 +23,7 @@ use thalweg_cli::sql::{MemoryArgs, SqlArgs, SqlCommand};
 use thalweg_cli::{logging, text_file};
 use thalweg_client::{Client, TlsFiles};
 use thalweg_sql::postgres::Listener;
+use thalweg_sql::schedule::ScheduleError;
 use thalweg_sql::{ArchiveAccess, Engine, Options, SqlError, process};
 use tokio::net::TcpListener;
 
@@ -90,6 +91,7 @@ async fn ask(args: SqlArgs) -> anyhow::Result<ExitCode> {
 }
 
 async fn listen(args: SqlArgs) -> anyhow::Result<ExitCode> {
+    args.connect.pin_context()?;
     let (client, options) = connect(&args).await?;
     let args = args.listen;
     let _log = logging::start("warn");
@@ -107,6 +109,7 @@ async fn listen(args: SqlArgs) -> anyhow::Result<ExitCode> {
 
 /// The error as one whose exit code is known.
 fn with_exit(error: anyhow::Error) -> anyhow::Error {
+    let error = error.downcast::<ScheduleError>().map_or_else(|other| other, |error| SqlError::from(error).into());
     let Some(known) = error.downcast_ref::<SqlError>().cloned() else { return error };
     let exit = match known {
         SqlError::Call(error) => return error.into(),

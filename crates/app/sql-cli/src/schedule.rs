@@ -4,17 +4,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use thalweg_cli::args::Format;
+use thalweg_cli::args::{ConnectArgs, Format};
 use thalweg_cli::connection::Connection;
 use thalweg_cli::health::{self, ReaderListing};
 use thalweg_cli::member::made_up_member;
-use thalweg_cli::output::{print_facts, tell};
+use thalweg_cli::output::{print_facts, print_text, tell};
 use thalweg_cli::signals::Signals;
-use thalweg_cli::sql::schedule::{CreateArgs, LsArgs, NameArgs, ScheduleCommand, WorkerArgs};
+use thalweg_cli::sql::MemoryArgs;
+use thalweg_cli::sql::schedule::{CreateArgs, LsArgs, NameArgs, ScheduleCommand, WorkerArgs, start};
 use thalweg_cli::{confirm, human, logging};
 use thalweg_client::readers::ReaderKind;
+use thalweg_client::{Credentials, Secret};
 use thalweg_input::duration;
-use thalweg_sql::schedule::{Schedule, Schedules, Stored, Timing, WindowProcesses, Worker};
+use thalweg_sql::schedule::{Schedule, Schedules, Stored, Timing, WindowProcesses, Worker, complete};
 use thalweg_sql::{Engine, Options, process};
 use thalweg_types::{Clock, SystemClock, UnixMillis, visible};
 
@@ -51,6 +53,9 @@ pub(super) async fn run(command: ScheduleCommand) -> anyhow::Result<()> {
                 cluster.wait(format!("describing `{name}`"), Schedules::of(&cluster.client()).get(&name)).await?;
             describe(&cluster, &stored, common.output.format()).await
         }
+        ScheduleCommand::Complete { memory, connect } => {
+            process::supervise(memory.memory, async move || complete_for_apply(memory, connect).await).await?
+        }
         ScheduleCommand::Pause(args) => set_paused(args, true).await,
         ScheduleCommand::Resume(args) => set_paused(args, false).await,
         ScheduleCommand::Delete { args: NameArgs { name, common }, yes } => {
@@ -82,8 +87,10 @@ async fn create(args: CreateArgs) -> anyhow::Result<()> {
     let engine = Engine::new(Options { tables, ..options(&args.memory) })?;
     let (name, query, into) = (args.name, args.query, (*args.into).clone());
     let schedule = Schedule { name: name.clone(), query, into, timing, tables: Default::default(), created: now };
-    let schedule = cluster.wait("checking the query", schedule.complete(&engine, &client)).await?;
-    let (schedules, from) = (Schedules::of(&client), args.from.map_or(now, |from| from.seen_from(now)));
+    let schedule = cluster.wait("checking the query", complete(schedule, &engine, &client)).await?;
+    let reach_ms = over_ms.saturating_add(schedule.timing.delay_ms);
+    let from = start(args.from, &client, schedule.tables.keys().cloned().collect(), reach_ms, now).await?;
+    let schedules = Schedules::of(&client);
     let creating = async { schedules.create(schedule, from).await.map_err(|error| super::with_exit(error.into())) };
     let stored = cluster.change(format!("creating `{name}`"), "thalweg sql schedule ls", creating).await?;
     if let reads @ 2.. = stored.schedule.timing.reads_per_record() {
@@ -92,8 +99,17 @@ async fn create(args: CreateArgs) -> anyhow::Result<()> {
     describe(&cluster, &stored, args.common.output.format()).await
 }
 
+async fn complete_for_apply(memory: MemoryArgs, connect: ConnectArgs) -> anyhow::Result<()> {
+    let (schedule, key): (Schedule, Option<(String, String)>) = serde_json::from_reader(std::io::stdin())?;
+    let client = connect.client_with(|_| Ok(key.map(|(id, secret)| Credentials::new(id, Secret::new(secret)))))?;
+    let engine = Engine::new(Options { tables: schedule.tables.clone(), ..options(&memory) })?;
+    let completed = complete(schedule, &engine, &client).await?;
+    Ok(print_text(&serde_json::to_string(&completed)?)?)
+}
+
 /// Computes windows until a signal. A second one does not wait for the windows that are begun.
 pub(super) async fn work(args: WorkerArgs) -> anyhow::Result<()> {
+    args.connect.pin_context()?;
     let _log = logging::start("warn,thalweg_sql=info");
     let processes = WindowProcesses::new(options(&args.memory));
     let client = args.connect.client()?;

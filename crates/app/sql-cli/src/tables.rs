@@ -51,9 +51,7 @@ async fn of_schema(given: &str, client: &Client) -> anyhow::Result<TableDefiniti
             let stored =
                 client.deliveries().schemas().await?.into_iter().find(|schema| schema.name.eq_ignore_ascii_case(given));
             stored
-                .ok_or_else(|| {
-                    refuse("there is no such file, and `thalweg admin schema ls` has no such name".to_owned())
-                })?
+                .ok_or_else(|| refuse("there is no such file, and `thalweg schema ls` has no such name".to_owned()))?
                 .columns
         }
         _ => text_file::read(file)?,

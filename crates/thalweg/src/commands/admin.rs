@@ -6,10 +6,7 @@
 mod access_key;
 mod drain;
 mod events;
-mod place;
 mod recover;
-mod schema;
-mod secret;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
@@ -17,6 +14,7 @@ use thalweg_client::{ClusterDescription, NodeDescription, NodeId, NodeState, Sha
 use thalweg_input::duration;
 use thalweg_server::OPERATOR_FILE;
 
+use super::{connection, schema};
 use crate::cli::{ConnectArgs, Format, OutputArgs};
 use crate::human;
 use crate::names::{self, StreamArg};
@@ -48,10 +46,10 @@ pub(crate) enum AdminCommand {
     /// Create, list and delete access keys, with which Kinesis clients sign their requests
     #[command(subcommand)]
     AccessKey(access_key::AccessKeyCommand),
-    /// Create, list and delete places outside the cluster, with the credentials for them
+    /// The same as `thalweg connection`
     #[command(subcommand)]
-    Place(place::PlaceCommand),
-    /// Store, list and delete the columns of tables, for delivery streams that convert records to Parquet
+    Place(connection::ConnectionCommand),
+    /// The same as `thalweg schema`
     #[command(subcommand)]
     Schema(schema::SchemaCommand),
     /// Replace the cluster's own secret after a leak, and with it the operator's key
@@ -74,7 +72,7 @@ pub(crate) struct RemoveArgs {
     #[arg(value_parser = names::node)]
     node: u64,
     /// Do not ask for confirmation
-    #[arg(long)]
+    #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
     connect: ConnectArgs,
@@ -126,7 +124,7 @@ pub(crate) async fn run(command: AdminCommand) -> anyhow::Result<()> {
         AdminCommand::ConfirmMove(args) => confirm_move(args).await,
         AdminCommand::TransferLeader(args) => transfer(args).await,
         AdminCommand::Events(args) => events::run(args).await,
-        AdminCommand::Place(command) => place::run(command).await,
+        AdminCommand::Place(command) => connection::run(command).await,
         AdminCommand::Schema(command) => schema::run(command).await,
         AdminCommand::AccessKey(command) => access_key::run(command).await,
         AdminCommand::ReplaceSecret(args) => replace_secret(args).await,

@@ -32,9 +32,9 @@ const PLACE_HELP: &str = "A folder, or s3://BUCKET/PREFIX with the key in AWS_AC
 /// What to do with backups.
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupCommand {
-    /// Back up streams and their jobs while they are written; a second backup to the same place copies only new records
+    /// Back up streams and their jobs while they are written; a second backup to the same location copies only new records
     Create(CreateArgs),
-    /// List the backups at a place
+    /// List the backups at a location
     #[command(visible_alias = "list")]
     Ls(LsArgs),
     /// Read a whole backup, and name what is damaged or missing; the next backup writes it again
@@ -42,13 +42,14 @@ pub(crate) enum BackupCommand {
     /// Restore streams with their shard ids and sequence numbers; repeat it after an interruption
     Restore(restore::RestoreArgs),
     /// Delete backups, and free the space that no other backup needs
+    #[command(visible_alias = "rm")]
     Delete(delete::DeleteArgs),
 }
 
 /// Arguments of `thalweg backup create`.
 #[derive(Args, Debug)]
 pub(crate) struct CreateArgs {
-    #[arg(value_name = "PLACE", help = PLACE_HELP)]
+    #[arg(value_name = "LOCATION", help = PLACE_HELP)]
     place: Location,
     /// Streams to back up; a backup of all has the lease tables too [default: all]
     #[arg(value_name = "STREAM")]
@@ -66,7 +67,7 @@ pub(crate) struct CreateArgs {
     output: OutputArgs,
 }
 
-/// How to reach the place, for commands that need no cluster.
+/// How to reach the location, for commands that need no cluster.
 #[derive(Args, Debug)]
 pub(crate) struct StorageArgs {
     /// Time limit of each request to S3-compatible storage, retries included [default: 3m]
@@ -77,7 +78,7 @@ pub(crate) struct StorageArgs {
 /// Arguments of `thalweg backup ls`.
 #[derive(Args, Debug)]
 pub(crate) struct LsArgs {
-    #[arg(value_name = "PLACE", help = PLACE_HELP)]
+    #[arg(value_name = "LOCATION", help = PLACE_HELP)]
     place: Location,
     #[command(flatten)]
     storage: StorageArgs,
@@ -88,7 +89,7 @@ pub(crate) struct LsArgs {
 /// Arguments of `thalweg backup verify`.
 #[derive(Args, Debug)]
 pub(crate) struct VerifyArgs {
-    #[arg(value_name = "PLACE", help = PLACE_HELP)]
+    #[arg(value_name = "LOCATION", help = PLACE_HELP)]
     place: Location,
     /// Id of the backup [default: the newest]
     backup: Option<String>,
@@ -218,7 +219,7 @@ fn warn_of_limits(backup: &Backup) {
     }
     if !backup.has_all_jobs {
         tell(&format!(
-            "backup {id} may lack deliveries, triggers, queues, functions, places and schemas: earlier versions of the \
+            "backup {id} may lack deliveries, triggers, queues, functions, connections and schemas: earlier versions of the \
              nodes and of this program do not save them"
         ));
     }

@@ -1,6 +1,6 @@
 //! `thalweg dead-letters`: showing, counting and putting back the records that handlers could not take.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -28,6 +28,7 @@ pub(crate) enum DeadLettersCommand {
     /// Count the letters that were not put back, by origin and cause
     Count(StreamArgs),
     /// Write their records to a stream again, where every reader gets them, or give them to one trigger
+    #[command(visible_alias = "restore")]
     PutBack(PutBackArgs),
 }
 
@@ -45,11 +46,15 @@ pub(crate) struct StreamArgs {
 /// Arguments of `thalweg dead-letters ls`.
 #[derive(Args, Debug)]
 pub(crate) struct LsArgs {
-    #[command(flatten)]
-    letters: StreamArgs,
+    /// The dead-letter stream [default: those of all triggers, one after the other]
+    stream: Option<StreamArg>,
     /// Most letters to list
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
+    #[command(flatten)]
+    connect: ConnectArgs,
+    #[command(flatten)]
+    output: OutputArgs,
 }
 
 /// Arguments of `thalweg dead-letters put-back`.
@@ -70,7 +75,7 @@ pub(crate) struct PutBackArgs {
     #[arg(long, value_name = "STREAM", value_delimiter = ',')]
     skip: Vec<StreamArg>,
     /// Do not ask for confirmation
-    #[arg(long)]
+    #[arg(short, long)]
     yes: bool,
 }
 
@@ -126,20 +131,50 @@ fn tell_others(others: u64, stream: &StreamName) {
     }
 }
 
-async fn list(LsArgs { letters: args, limit }: LsArgs) -> anyhow::Result<()> {
-    let (cluster, mut waiting) = open(&args).await?;
+async fn list(LsArgs { stream, limit, connect, output }: LsArgs) -> anyhow::Result<()> {
+    let cluster = connect.open_for_any(stream.as_ref()).await?;
+    let streams = match stream.as_deref() {
+        Some(stream) => BTreeSet::from([stream.clone()]),
+        None => streams_of_triggers(&cluster).await?,
+    };
     let mut listing = Listing::new(&["ARRIVED", "STREAM", "GROUP", "KEY", "CAUSE", "ATTEMPTS", "REASON"]);
-    for listed in 0.. {
-        let Some((_, letter)) = cluster.attend(reading(&args.stream), waiting.next()).await.transpose()? else { break };
-        if listed == limit {
+    let mut found = 0;
+    for stream in &streams {
+        let mut waiting = cluster.wait(reading(stream), cluster.watcher().dead_letters(stream).waiting()).await?;
+        while let Some((_, letter)) = cluster.attend(reading(stream), waiting.next()).await.transpose()? {
+            found += 1;
+            if found > limit {
+                break;
+            }
+            let object: Value = serde_json::from_slice(&letter.encode().data)?;
+            listing.push(cells(&letter), object);
+        }
+        tell_others(waiting.others(), stream);
+        if found > limit {
             tell(&format!("there are more than {limit} letters: raise --limit to see them"));
             break;
         }
-        let object: Value = serde_json::from_slice(&letter.encode().data)?;
-        listing.push(cells(&letter), object);
     }
-    tell_others(waiting.others(), &args.stream);
-    Ok(listing.print(args.output.format())?)
+    Ok(listing.print(output.format())?)
+}
+
+/// The dead-letter streams that the cluster knows. Workers choose theirs without telling it.
+async fn streams_of_triggers(cluster: &Connection) -> anyhow::Result<BTreeSet<StreamName>> {
+    let triggers = cluster.wait("listing the triggers", cluster.client().triggers().list(None)).await?;
+    let mut streams: BTreeSet<StreamName> =
+        triggers.into_iter().filter_map(|trigger| trigger.settings?.dead_letters.parse().ok()).collect();
+    for stream in streams.clone() {
+        if !cluster.wait(reading(&stream), cluster.streams().exists(&stream)).await? {
+            streams.remove(&stream);
+        }
+    }
+    let names: Vec<&str> = streams.iter().map(StreamName::as_str).collect();
+    tell(&format!(
+        "dead-letter streams of triggers: {}. For a worker, name its dead-letter stream; for a queue, use `thalweg queue \
+         dead-letters NAME`",
+        if names.is_empty() { "none".to_owned() } else { names.join(", ") }
+    ));
+    Ok(streams)
 }
 
 fn cells(letter: &DeadLetter) -> Vec<String> {

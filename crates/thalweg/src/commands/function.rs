@@ -14,12 +14,13 @@ use thalweg_client::CallError;
 use thalweg_client::functions::{Function, FunctionDescription, Outcome};
 use thalweg_input::duration;
 use thalweg_lambda::error_text;
-use thalweg_types::{UnixMillis, visible};
+use thalweg_types::UnixMillis;
 
 pub(crate) use self::runtimes::run as run_runtimes;
-use crate::cli::{ConnectArgs, Format, OutputArgs};
+use super::storing::{Storing, not_found};
+use crate::cli::{ConnectArgs, Format, OutputArgs, UnaskedArgs};
 use crate::connection::Connection;
-use crate::exit::{Exit, Failure};
+use crate::exit::Failure;
 use crate::output::{Listing, print_facts, print_text, tell};
 use crate::{human, names};
 
@@ -39,18 +40,29 @@ pub(crate) enum FunctionCommand {
 /// The commands that end by themselves.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ManageCommand {
-    /// Give a function a name in the cluster, or replace its settings; its code stays with you
-    Put(PutArgs),
+    /// Give a function a name in the cluster; its code stays with you
+    Create(PutArgs),
     /// List the functions, with the triggers and deliveries that call them
     #[command(visible_alias = "list")]
     Ls(LsArgs),
     /// Show a function with its runtimes
+    #[command(visible_alias = "show")]
     Describe(DescribeArgs),
+    /// Change the settings that are given; the others stay
+    #[command(visible_alias = "set", alias = "update")]
+    Change(PutArgs),
+    /// Create a function, or replace all its settings
+    Put(PutArgs),
     /// Call a function once, and print its answer
     Invoke(InvokeArgs),
     /// Delete a function that no trigger and no delivery calls
     #[command(visible_alias = "rm")]
-    Delete(NameArgs),
+    Delete {
+        #[command(flatten)]
+        function: NameArgs,
+        #[command(flatten)]
+        _unasked: UnaskedArgs,
+    },
 }
 
 /// Names a function.
@@ -63,12 +75,12 @@ pub(crate) struct NameArgs {
     connect: ConnectArgs,
 }
 
-/// Arguments of `thalweg function put`.
+/// Arguments of `thalweg function create`, `change` and `put`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  thalweg function put mail && thalweg function run mail -- python -m awslambdaric app.handler
-  thalweg function put mail --url http://mail:8080")]
+  thalweg function create mail && thalweg function run mail -- python -m awslambdaric app.handler
+  thalweg function create mail --url http://mail:8080")]
 pub(crate) struct PutArgs {
     #[command(flatten)]
     function: NameArgs,
@@ -76,7 +88,7 @@ pub(crate) struct PutArgs {
     #[arg(long, value_parser = names::plain)]
     url: Option<String>,
     /// Calls of that address at a time, up to 256 [default: 1]
-    #[arg(long, value_name = "N", requires = "url")]
+    #[arg(long, value_name = "N")]
     concurrency: Option<u32>,
     /// How long an invocation may take, up to 15min [default: 5min]
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
@@ -124,7 +136,9 @@ fn event(given: &str) -> Result<String, String> {
 /// Runs the command.
 pub(crate) async fn run(command: ManageCommand) -> anyhow::Result<()> {
     match command {
-        ManageCommand::Put(args) => put(args).await,
+        ManageCommand::Create(args) => store(args, Storing::Create).await,
+        ManageCommand::Change(args) => store(args, Storing::Change).await,
+        ManageCommand::Put(args) => store(args, Storing::Put).await,
         ManageCommand::Ls(args) => list(&all(&args.connect.open()?).await?, args.output.format()),
         ManageCommand::Describe(DescribeArgs { function: NameArgs { name, connect }, output }) => {
             let cluster = connect.open()?;
@@ -136,7 +150,7 @@ pub(crate) async fn run(command: ManageCommand) -> anyhow::Result<()> {
             description(&described.map_err(CallError::Refused)?, output.format())
         }
         ManageCommand::Invoke(args) => invoke(args).await,
-        ManageCommand::Delete(NameArgs { name, connect }) => {
+        ManageCommand::Delete { function: NameArgs { name, connect }, .. } => {
             let cluster = connect.open()?;
             must_exist(&cluster, &name).await?;
             cluster.change(format!("deleting `{name}`"), LOOK, cluster.client().functions().delete(&name)).await?;
@@ -154,16 +168,28 @@ async fn must_exist(cluster: &Connection, name: &str) -> anyhow::Result<()> {
     if all(cluster).await?.iter().any(|function| function.name == name) {
         return Ok(());
     }
-    Err(Failure::new(Exit::NotFound, format!("there is no function `{}`; `{LOOK}` lists them", visible(name))).into())
+    Err(not_found("function", name).into())
 }
 
-async fn put(args: PutArgs) -> anyhow::Result<()> {
+async fn store(args: PutArgs, storing: Storing) -> anyhow::Result<()> {
     let PutArgs { function: NameArgs { name, connect }, url, concurrency, call_timeout, new_secret, output } = args;
     let secret = new_secret.then(|| Alphanumeric.sample_string(&mut StdRng::from_os_rng(), SECRET_CHARS));
-    let (url, timeout_ms) = (url.unwrap_or_default(), call_timeout.map(|timeout| timeout.as_millis() as u64));
+    if storing == Storing::Change && url.is_none() && concurrency.is_none() && call_timeout.is_none() && !new_secret {
+        return Err(Failure::usage("say what to change: --url, --concurrency, --call-timeout or --new-secret").into());
+    }
     let (cluster, doing) = (connect.open()?, format!("storing the function `{name}`"));
-    let (functions, given) =
-        (cluster.client().functions(), Function { name, url, concurrency, timeout_ms, ..Default::default() });
+    let functions = cluster.client().functions();
+    let present = storing.base(&cluster, "function", &name, functions.list(), |function| &function.name).await?;
+    let given = Function {
+        name,
+        url: url.unwrap_or(present.url),
+        concurrency: concurrency.or(present.concurrency),
+        timeout_ms: call_timeout.map(|timeout| timeout.as_millis() as u64).or(present.timeout_ms),
+        ..Default::default()
+    };
+    if concurrency.is_some() && given.url.is_empty() {
+        return Err(Failure::usage("--concurrency needs --url: without an address, start more runtimes").into());
+    }
     let function = cluster.change(doing, LOOK, functions.put(given, secret.as_deref().unwrap_or_default())).await?;
     unread::warn("only --new-secret gives a function a secret");
     let (mut facts, mut object) = (facts(&function), object(&function));

@@ -1,20 +1,22 @@
 //! `thalweg group`: creating, describing, moving and deleting consumer groups.
 //!
-//! [`show`] prints results.
+//! [`list`] finds the groups of all streams, and [`show`] prints results.
 
+mod list;
 mod show;
 
 use clap::{Args, Subcommand};
 use thalweg_cli::confirm;
 use thalweg_client::readers::ReaderKind;
-use thalweg_client::{CallError, GroupStart, MoveEffect, Reason, SequenceNumber, ShardId, ShardStart, StartPosition};
+use thalweg_client::{GroupStart, MoveEffect, SequenceNumber, ShardId, ShardStart, StartPosition, StreamName};
 use thalweg_types::{Clock, SystemClock};
 
-use crate::cli::{ConnectArgs, Format, OutputArgs};
+use super::job::LsArgs;
+use crate::cli::{ConnectArgs, OutputArgs};
 use crate::exit::Failure;
 use crate::names::{self, StreamArg};
 use crate::output::tell;
-use crate::start::{Start, for_all_shards, for_one_shard};
+use crate::start::{Start, for_all_shards, for_one_shard, position_help};
 use thalweg_sql_filter::Filter;
 
 /// What to do with consumer groups.
@@ -22,32 +24,48 @@ use thalweg_sql_filter::Filter;
 pub(crate) enum GroupCommand {
     /// Create a consumer group; `thalweg work` does it too
     Create(CreateArgs),
-    /// List the consumer groups of a stream
+    /// List the consumer groups of all streams, or of one
     ///
-    /// The table also shows its KCL applications.
+    /// The table also shows KCL applications.
     #[command(visible_alias = "list")]
     Ls(LsArgs),
     /// Show a group: its members, its position in each shard, and how far it is behind
+    #[command(visible_alias = "show")]
     Describe(NameArgs),
     /// Move a group to another position, in all shards or in one
     Seek(SeekArgs),
     /// Delete a group and its positions; the records stay
+    #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
 }
 
-const FROM_HELP: &str = "Where it starts: trim-horizon (the oldest record), latest, -1h (an hour ago), or a time such as \
-     2026-12-20T06:36:38+01:00 (without an offset: UTC)";
+/// Names a group, as `NAME --stream STREAM` or as `STREAM NAME`.
+#[derive(Args, Debug)]
+struct GroupArgs {
+    /// The group: letters, digits, `_`, `-` and `.`; unique in its stream
+    #[arg(value_name = "NAME", value_parser = names::plain)]
+    first: String,
+    #[arg(value_name = "NAME", value_parser = names::plain, hide = true, conflicts_with = "stream")]
+    second: Option<String>,
+    /// Its stream, which may also stand before the name: STREAM NAME
+    #[arg(long, required_unless_present = "second")]
+    stream: Option<StreamArg>,
+}
+
+impl GroupArgs {
+    fn stream_and_name(&self) -> Result<(StreamArg, String), Failure> {
+        let stream = self.stream.clone().map_or_else(|| self.first.parse(), Ok).map_err(Failure::usage)?;
+        Ok((stream, self.second.as_ref().unwrap_or(&self.first).clone()))
+    }
+}
 
 /// Arguments of `thalweg group create`.
 #[derive(Args, Debug)]
 pub(crate) struct CreateArgs {
-    /// The stream
-    stream: StreamArg,
-    /// Its name: letters, digits, `_`, `-` and `.`
-    #[arg(value_parser = names::plain)]
-    group: String,
-    #[arg(long, value_name = "PLACE", default_value = "trim-horizon", allow_hyphen_values = true,
-        value_parser = for_all_shards, help = FROM_HELP)]
+    #[command(flatten)]
+    group: GroupArgs,
+    #[arg(long, value_name = "POSITION", default_value = "trim-horizon", allow_hyphen_values = true,
+        value_parser = for_all_shards, help = position_help("Where it starts"))]
     from: Start,
     /// Only records that meet this condition of SQL, such as "status = 'failed' AND _key LIKE 'eu-%'"
     #[arg(long = "where", value_name = "CONDITION")]
@@ -58,25 +76,11 @@ pub(crate) struct CreateArgs {
     output: OutputArgs,
 }
 
-/// Arguments of `thalweg group ls`.
-#[derive(Args, Debug)]
-pub(crate) struct LsArgs {
-    /// The stream
-    stream: StreamArg,
-    #[command(flatten)]
-    connect: ConnectArgs,
-    #[command(flatten)]
-    output: OutputArgs,
-}
-
 /// Arguments of `thalweg group describe`.
 #[derive(Args, Debug)]
 pub(crate) struct NameArgs {
-    /// The stream
-    stream: StreamArg,
-    /// The group
-    #[arg(value_parser = names::plain)]
-    group: String,
+    #[command(flatten)]
+    group: GroupArgs,
     #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]
@@ -88,19 +92,15 @@ pub(crate) struct NameArgs {
 #[command(after_help = "\
 A sequence number moves the group in its own shard only.
 Examples:
-  thalweg group seek orders billing --to -1h              the last hour again
-  thalweg group seek orders billing --to latest --shard 3
-  thalweg group seek orders billing --after 4960…         go on after a record that cannot be handled")]
+  thalweg group seek billing --stream orders --to -1h              the last hour again
+  thalweg group seek billing --stream orders --to latest --shard 3
+  thalweg group seek billing --stream orders --after 4960…         go on after this record")]
 pub(crate) struct SeekArgs {
-    /// The stream
-    stream: StreamArg,
-    /// The group
-    #[arg(value_parser = names::plain)]
-    group: String,
-    /// Where it continues: trim-horizon (the oldest record), latest, -1h (an hour ago), a time such as
-    /// 2026-12-20T06:36:38+01:00 (without an offset: UTC), or the sequence number of a record
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = for_one_shard,
-        required_unless_present = "after")]
+    #[command(flatten)]
+    group: GroupArgs,
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = for_one_shard,
+        required_unless_present = "after",
+        help = position_help("Where it continues") + ", or the sequence number of a record")]
     to: Option<Start>,
     /// Continue after the record with this sequence number, as if it were handled
     #[arg(long, value_name = "SEQUENCE_NUMBER", conflicts_with = "to")]
@@ -109,7 +109,7 @@ pub(crate) struct SeekArgs {
     #[arg(long, value_parser = names::shard)]
     shard: Option<ShardId>,
     /// Do not ask for confirmation
-    #[arg(long)]
+    #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
     connect: ConnectArgs,
@@ -120,13 +120,10 @@ pub(crate) struct SeekArgs {
 /// Arguments of `thalweg group delete`.
 #[derive(Args, Debug)]
 pub(crate) struct DeleteArgs {
-    /// The stream
-    stream: StreamArg,
-    /// The group
-    #[arg(value_parser = names::plain)]
-    group: String,
+    #[command(flatten)]
+    group: GroupArgs,
     /// Do not ask for confirmation
-    #[arg(long)]
+    #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
     connect: ConnectArgs,
@@ -146,56 +143,38 @@ pub(super) fn group_start(start: Start) -> GroupStart {
 pub(crate) async fn run(command: GroupCommand) -> anyhow::Result<()> {
     match command {
         GroupCommand::Create(args) => {
-            let CreateArgs { stream, group, from, filter, connect, output } = args;
+            let CreateArgs { group, from, filter, connect, output } = args;
+            let (stream, group) = group.stream_and_name()?;
             let cluster = connect.open_for(&stream).await?;
-            let (groups, look) = (cluster.client().groups(), format!("thalweg group ls {stream}"));
+            let (groups, look) = (cluster.client().groups(), format!("thalweg group ls --stream {stream}"));
             let creating =
                 groups.create_filtered(&stream, &group, group_start(from), filter.as_ref().map_or("", Filter::text));
             let created = cluster.change(format!("creating the consumer group `{group}`"), &look, creating).await?;
-            show::groups(&[created], None, output.format())
+            show::groups(&[(StreamName::clone(&stream), created)], None, output.format())
         }
-        GroupCommand::Ls(args) => {
-            let cluster = args.connect.open_for(&args.stream).await?;
-            let doing = format!("listing the consumer groups of `{}`", args.stream);
-            let stream = &*args.stream;
-            let groups = cluster.wait(doing, cluster.client().groups().list(stream)).await?;
-            let health = |kind| cluster.health(move |all| all.of_kind(kind).of_stream(Some(stream)));
-            show::groups(&groups, Some(&health(ReaderKind::Group).await), args.output.format())?;
-            // Scripts read a group from each line of JSON.
-            if args.output.format() == Format::Json {
-                return Ok(());
-            }
-            match cluster.client().kcl_applications(&args.stream).await {
-                Ok(applications) if applications.is_empty() => {}
-                Ok(applications) => show::kcl_applications(&applications, &health(ReaderKind::Kcl).await)?,
-                // A node of an earlier version does not know the call.
-                Err(CallError::Refused(error))
-                    if matches!(error.reason, Reason::InvalidArgument | Reason::PermissionDenied) => {}
-                Err(error) => tell(&format!("applications of the KCL are not shown: {error}")),
-            }
-            Ok(())
-        }
+        GroupCommand::Ls(args) => list::run(args).await,
         GroupCommand::Describe(args) => {
-            let cluster = args.connect.open_for(&args.stream).await?;
-            let doing = format!("describing the consumer group `{}`", args.group);
-            let described = cluster.wait(doing, cluster.client().groups().describe(&args.stream, &args.group)).await?;
-            let health = cluster
-                .health(|all| all.of_kind(ReaderKind::Group).of_stream(Some(&args.stream)).named(&args.group))
-                .await;
+            let (stream, group) = args.group.stream_and_name()?;
+            let cluster = args.connect.open_for(&stream).await?;
+            let doing = format!("describing the consumer group `{group}`");
+            let described = cluster.wait(doing, cluster.client().groups().describe(&stream, &group)).await?;
+            let health =
+                cluster.health(|all| all.of_kind(ReaderKind::Group).of_stream(Some(&stream)).named(&group)).await;
             show::group(&described, health.first(), args.output.format())
         }
         GroupCommand::Seek(args) => seek(args).await,
         GroupCommand::Delete(args) => {
+            let (stream, group) = args.group.stream_and_name()?;
             tell(
                 "warning: a worker that starts creates the group anew, and handles all records again that the stream still \
                  has. To pass over those that wait, use `thalweg group seek --to latest`",
             );
-            confirm::by_typing("delete the consumer group", &args.group, "its positions are lost", args.yes)?;
-            let cluster = args.connect.open_for(&args.stream).await?;
-            let (groups, look) = (cluster.client().groups(), format!("thalweg group ls {}", args.stream));
-            let deleting = groups.delete(&args.stream, &args.group);
-            cluster.change(format!("deleting the consumer group `{}`", args.group), &look, deleting).await?;
-            tell(&format!("the consumer group `{}` is deleted", args.group));
+            confirm::by_typing("delete the consumer group", &group, "its positions are lost", args.yes)?;
+            let cluster = args.connect.open_for(&stream).await?;
+            let (groups, look) = (cluster.client().groups(), format!("thalweg group ls --stream {stream}"));
+            let deleting = groups.delete(&stream, &group);
+            cluster.change(format!("deleting the consumer group `{group}`"), &look, deleting).await?;
+            tell(&format!("the consumer group `{group}` is deleted"));
             Ok(())
         }
     }
@@ -231,7 +210,8 @@ impl Move {
 /// Shows what the move would deliver again or pass over, asks, and moves the group.
 async fn seek(args: SeekArgs) -> anyhow::Result<()> {
     let to = Move::of(&args)?;
-    let SeekArgs { stream, group, yes, connect, output, .. } = args;
+    let SeekArgs { group, yes, connect, output, .. } = args;
+    let (stream, group) = group.stream_and_name()?;
     let cluster = connect.open_for(&stream).await?;
     let groups = cluster.client().groups();
     if !yes {
@@ -248,14 +228,14 @@ async fn seek(args: SeekArgs) -> anyhow::Result<()> {
         let effect = format!("{}; from {} on, {effect}", show::summary(&present), shown(to));
         confirm::by_typing("move the consumer group", &group, &effect, yes)?;
     }
-    let (doing, look) = (format!("moving `{group}`"), format!("thalweg group describe {stream} {group}"));
+    let (doing, look) = (format!("moving `{group}`"), format!("thalweg group describe {group} --stream {stream}"));
     let moved = match to {
         Move::InAll(start) => cluster.change(doing, &look, groups.seek(&stream, &group, start)).await?,
         Move::In(shard, start) => {
             cluster.change(doing, &look, groups.seek_shard(&stream, &group, shard, start)).await?
         }
     };
-    show::groups(&[moved], None, output.format())
+    show::groups(&[(StreamName::clone(&stream), moved)], None, output.format())
 }
 
 fn shown(to: Move) -> String {

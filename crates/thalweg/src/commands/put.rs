@@ -65,7 +65,7 @@ Examples:
   thalweg put orders --file events.jsonl     each line of a file is a record
   seq 1000 | thalweg put orders --key n      each line of standard input is a record
   printf 'k1:a\\nk2:b\\n' | thalweg put orders --key-from prefix
-  thalweg tail orders --from trim-horizon --no-follow -o json | thalweg put copy --input json")]
+  thalweg tail orders --from oldest --no-follow -o json | thalweg put copy --input json")]
 pub(crate) struct PutArgs {
     /// The stream
     stream: StreamArg,

@@ -9,19 +9,18 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use thalweg_cli::confirm;
-use thalweg_client::queues::{CreateQueueRequest, QueueSettings, QueueTiming, UpdateQueueRequest};
+use thalweg_client::queues::{
+    CreateQueueRequest, QueueDescription, QueueSettings, QueueSummary, QueueTiming, UpdateQueueRequest,
+};
 use thalweg_client::readers::ReaderKind;
 use thalweg_client::sizes::LossSubject;
-use thalweg_client::{GroupStart, wire};
+use thalweg_client::{CallError, Client, GroupStart, StreamName, wire};
 use thalweg_input::duration;
 
 use super::group::group_start;
-use crate::cli::{ConnectArgs, OutputArgs};
+use super::job::{self, ConfirmedArgs, Job, LsArgs, NameArgs, SeekArgs, SourceArgs};
 use crate::exit::Failure;
-use crate::loss::Deletion;
-use crate::names::{self, StreamArg};
 use crate::output::tell;
-use crate::start::{Start, for_all_shards};
 
 /// The command that lists the queues, for error messages.
 const LOOK: &str = "thalweg queue ls";
@@ -35,8 +34,10 @@ pub(crate) enum QueueCommand {
     #[command(visible_alias = "list")]
     Ls(LsArgs),
     /// Show a queue: how many records are visible, in flight and dead
+    #[command(visible_alias = "show")]
     Describe(NameArgs),
     /// Change the settings of a queue; they count for later receives
+    #[command(visible_alias = "set", alias = "update")]
     Change(ChangeArgs),
     /// Hand out no more records; workers wait, and may finish those that they have
     Pause(NameArgs),
@@ -45,6 +46,7 @@ pub(crate) enum QueueCommand {
     /// List the dead letters of a queue, with their reasons
     DeadLetters(dead_letters::ListArgs),
     /// Make dead letters visible in the queue again: all, or those that are named
+    #[command(visible_alias = "put-back")]
     Restore(dead_letters::ChosenArgs),
     /// Delete dead letters from the queue: all, or those that are named; the stream keeps their records
     DropDeadLetters(dead_letters::DropArgs),
@@ -53,7 +55,8 @@ pub(crate) enum QueueCommand {
     /// Empty a queue, as `seek --to latest` does; the stream keeps the records
     Purge(ConfirmedArgs),
     /// Delete a queue with its dead letters; the stream keeps the records
-    Delete(DeleteArgs),
+    #[command(visible_alias = "rm")]
+    Delete(ConfirmedArgs),
 }
 
 /// The settings of a queue.
@@ -90,18 +93,6 @@ impl SettingsArgs {
     }
 }
 
-/// Names a queue.
-#[derive(Args, Debug)]
-pub(crate) struct NameArgs {
-    /// The queue: letters, digits, `_`, `-` and `.`; unique in the cluster
-    #[arg(value_parser = names::plain)]
-    name: String,
-    #[command(flatten)]
-    connect: ConnectArgs,
-    #[command(flatten)]
-    output: OutputArgs,
-}
-
 /// Arguments of `thalweg queue create`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -110,17 +101,11 @@ Examples:
   thalweg work signups --queue crm -- ./handler")]
 pub(crate) struct CreateArgs {
     #[command(flatten)]
-    queue: NameArgs,
-    /// The stream
-    #[arg(long)]
-    stream: StreamArg,
-    /// Where it starts: trim-horizon (the oldest record), latest, -1h (an hour ago), or a time such as
-    /// 2026-12-20T06:36:38+01:00 (without an offset: UTC)
-    #[arg(long, value_name = "PLACE", default_value = "trim-horizon", allow_hyphen_values = true,
-        value_parser = for_all_shards)]
-    from: Start,
+    source: SourceArgs,
     #[command(flatten)]
     settings: SettingsArgs,
+    #[command(flatten)]
+    job: NameArgs,
 }
 
 /// Arguments of `thalweg queue change`.
@@ -132,105 +117,71 @@ pub(crate) struct ChangeArgs {
     settings: SettingsArgs,
 }
 
-/// Arguments of `thalweg queue ls`.
-#[derive(Args, Debug)]
-pub(crate) struct LsArgs {
-    /// Only those of this stream
-    stream: Option<StreamArg>,
-    #[command(flatten)]
-    connect: ConnectArgs,
-    #[command(flatten)]
-    output: OutputArgs,
-}
+impl Job for QueueSummary {
+    type Description = QueueDescription;
 
-/// Names a queue for a change that cannot be undone.
-#[derive(Args, Debug)]
-pub(crate) struct ConfirmedArgs {
-    #[command(flatten)]
-    queue: NameArgs,
-    /// Do not ask for confirmation
-    #[arg(long)]
-    yes: bool,
-}
+    const KIND: ReaderKind = ReaderKind::Queue;
+    const NOUN: &str = "queue";
+    const LOOK: &str = LOOK;
+    const SEEK_EFFECT: &str =
+        "workers get all records after the new position again, and none of those before it; dead letters are forgotten";
+    const DELETE_EFFECT: &str = "it is forgotten which records are done or dead";
+    const LOSS: fn(String) -> LossSubject = LossSubject::Queue;
+    const PRINT_LIST: job::PrintList<Self> = show::queues;
+    const PRINT_DESCRIPTION: job::PrintDescription<QueueDescription> = show::description;
 
-/// Arguments of `thalweg queue seek`.
-#[derive(Args, Debug)]
-pub(crate) struct SeekArgs {
-    #[command(flatten)]
-    confirmed: ConfirmedArgs,
-    /// Where it continues: trim-horizon (the oldest record), latest, -1h (an hour ago), or a time such as
-    /// 2026-12-20T06:36:38+01:00 (without an offset: UTC)
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = for_all_shards)]
-    to: Start,
-}
+    async fn list(client: Client, stream: Option<&StreamName>) -> Result<Vec<Self>, CallError> {
+        client.queues().list(stream).await
+    }
 
-/// Arguments of `thalweg queue delete`.
-#[derive(Args, Debug)]
-pub(crate) struct DeleteArgs {
-    /// The queue
-    #[arg(value_parser = names::plain)]
-    name: String,
-    /// Do not ask for confirmation
-    #[arg(long)]
-    yes: bool,
-    #[command(flatten)]
-    connect: ConnectArgs,
+    async fn describe(client: Client, name: &str) -> Result<QueueDescription, CallError> {
+        client.queues().describe(name).await
+    }
+
+    async fn pause(client: Client, name: &str, paused: bool) -> Result<Self, CallError> {
+        client.queues().pause(name, paused).await
+    }
+
+    async fn seek(client: Client, name: &str, to: GroupStart) -> Result<Self, CallError> {
+        client.queues().seek(name, to).await
+    }
+
+    async fn delete(client: Client, name: &str) -> Result<(), CallError> {
+        client.queues().delete(name).await
+    }
 }
 
 /// Runs the command.
 pub(crate) async fn run(command: QueueCommand) -> anyhow::Result<()> {
     match command {
         QueueCommand::Create(args) => create(args).await,
-        QueueCommand::Ls(LsArgs { stream, connect, output }) => {
-            let cluster = match &stream {
-                Some(stream) => connect.open_for(stream).await?,
-                None => connect.open()?,
-            };
-            let found = cluster.wait("listing the queues", cluster.client().queues().list(stream.as_deref())).await?;
-            let health = cluster.health(|all| all.of_kind(ReaderKind::Queue).of_stream(stream.as_deref())).await;
-            show::queues(&found, Some(&health), output.format())
-        }
-        QueueCommand::Describe(NameArgs { name, connect, output }) => {
-            let (cluster, doing) = (connect.open()?, format!("counting the records of `{name}`"));
-            let described = cluster.wait(doing, cluster.client().queues().describe(&name)).await?;
-            show::description(&described, cluster.health_of(ReaderKind::Queue, &name).await.as_ref(), output.format())
-        }
         QueueCommand::Change(args) => change(args).await,
-        QueueCommand::Pause(args) => pause(args, true).await,
-        QueueCommand::Resume(args) => pause(args, false).await,
+        QueueCommand::Ls(args) => job::list::<QueueSummary>(args).await,
+        QueueCommand::Describe(args) => job::describe::<QueueSummary>(args).await,
+        QueueCommand::Pause(args) => job::pause::<QueueSummary>(args, true).await,
+        QueueCommand::Resume(args) => job::pause::<QueueSummary>(args, false).await,
+        QueueCommand::Seek(args) => job::seek::<QueueSummary>(args).await,
         QueueCommand::DeadLetters(args) => dead_letters::list(args).await,
         QueueCommand::Restore(args) => dead_letters::restore(args).await,
         QueueCommand::DropDeadLetters(args) => dead_letters::discard(args).await,
-        QueueCommand::Seek(SeekArgs { confirmed: ConfirmedArgs { queue: args, yes }, to }) => {
-            let effect = "workers get all records after the new position again, and none of those before it; dead \
-                          letters are forgotten";
-            confirm::by_typing("move the queue", &args.name, effect, yes)?;
-            seek(args, group_start(to)).await
-        }
-        QueueCommand::Purge(ConfirmedArgs { queue: args, yes }) => {
+        QueueCommand::Purge(ConfirmedArgs { job: args, yes }) => {
             let effect = "workers get none of the records that wait now, and dead letters are forgotten";
             confirm::by_typing("empty the queue", &args.name, effect, yes)?;
-            seek(args, GroupStart::Latest).await
+            job::move_to::<QueueSummary>(args, GroupStart::Latest).await
         }
-        QueueCommand::Delete(DeleteArgs { name, yes, connect }) => {
-            let deletion = Deletion::of_job(LossSubject::Queue(name.clone()), &connect);
-            deletion.warn_unless(yes).await;
+        QueueCommand::Delete(args) => {
+            let name = &args.job.name;
             tell(&format!(
                 "warning: a worker that starts creates `{name}` anew, and runs all finished jobs again that the stream \
                  still has. To empty a queue, use `thalweg queue purge {name}`, which is `queue seek --to latest`"
             ));
-            confirm::by_typing("delete the queue", &name, "it is forgotten which records are done or dead", yes)?;
-            let cluster = connect.open()?;
-            let loss = deletion.count(&cluster).await;
-            cluster.change(format!("deleting `{name}`"), LOOK, cluster.client().queues().delete(&name)).await?;
-            tell(&format!("the queue `{name}` is deleted"));
-            loss.tell();
-            Ok(())
+            job::delete::<QueueSummary>(&args, async |_| Ok(())).await
         }
     }
 }
 
-async fn create(CreateArgs { queue: args, stream, from, settings }: CreateArgs) -> anyhow::Result<()> {
+async fn create(CreateArgs { source, settings, job: args }: CreateArgs) -> anyhow::Result<()> {
+    let SourceArgs { stream, from } = source;
     let (cluster, doing) = (args.connect.open_for(&stream).await?, format!("creating the queue `{}`", args.name));
     let request = CreateQueueRequest {
         queue: args.name,
@@ -242,19 +193,6 @@ async fn create(CreateArgs { queue: args, stream, from, settings }: CreateArgs) 
     };
     let (created, _) = cluster.change(doing, LOOK, cluster.client().queues().create_with(request)).await?;
     show::queues(&[created], None, args.output.format())
-}
-
-async fn seek(NameArgs { name, connect, output }: NameArgs, to: GroupStart) -> anyhow::Result<()> {
-    let cluster = connect.open()?;
-    let moved = cluster.change(format!("moving `{name}`"), LOOK, cluster.client().queues().seek(&name, to)).await?;
-    show::queues(&[moved], None, output.format())
-}
-
-async fn pause(NameArgs { name, connect, output }: NameArgs, paused: bool) -> anyhow::Result<()> {
-    let cluster = connect.open()?;
-    let doing = format!("{} `{name}`", if paused { "pausing" } else { "resuming" });
-    let changed = cluster.change(doing, LOOK, cluster.client().queues().pause(&name, paused)).await?;
-    show::queues(&[changed], None, output.format())
 }
 
 async fn change(ChangeArgs { queue: args, settings }: ChangeArgs) -> anyhow::Result<()> {

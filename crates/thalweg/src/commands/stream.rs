@@ -34,11 +34,13 @@ pub(crate) enum StreamCommand {
     /// Create a stream, and wait until it accepts records
     Create(CreateArgs),
     /// Delete a stream and its data
+    #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
     /// List streams
     #[command(visible_alias = "list")]
     Ls(LsArgs),
     /// Show a stream and its settings
+    #[command(visible_alias = "show")]
     Describe(NameArgs),
     /// List a stream's shards: ranges, parents, leaders
     Shards(ShardsArgs),
@@ -50,12 +52,13 @@ pub(crate) enum StreamCommand {
     Merge(MergeArgs),
     /// Split and merge shards until the stream has a given number of them, with ranges of about equal size
     Scale(ScaleArgs),
-    /// Change how long records stay readable
+    /// The same as `change --retention`
     Retention(RetentionArgs),
     /// Delete the records that arrived before a time, also on a full disk
     Trim(trim::TrimArgs),
-    /// Change mode, limits, tags and other settings
-    Set(set::SetArgs),
+    /// Change retention, mode, limits, tags and other settings
+    #[command(visible_alias = "set", alias = "update")]
+    Change(set::SetArgs),
     /// List the enhanced fan-out consumers that are registered with a stream
     Consumers(NameArgs),
     /// Fail while nodes or replicas are missing, so that no other node should stop
@@ -97,7 +100,7 @@ pub(crate) struct CreateArgs {
     #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(SHARDS_PER_STREAM_MAX)))]
     shards: u32,
     /// Replicas of each shard; with fewer nodes, the others follow when there are more [default: 3]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=7))]
+    #[arg(long, visible_alias = "replicas", value_name = "N", value_parser = clap::value_parser!(u32).range(1..=7))]
     replication: Option<u32>,
     /// How long records stay readable: 24h to 365d
     #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = parse_hours)]
@@ -144,7 +147,7 @@ pub(crate) struct DeleteArgs {
     #[arg(long)]
     now: bool,
     /// Do not ask for confirmation
-    #[arg(long)]
+    #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
     connect: ConnectArgs,
@@ -210,7 +213,7 @@ pub(crate) struct ScaleArgs {
     common: Common,
 }
 
-/// Arguments of `thalweg stream retention`.
+/// Arguments of `thalweg stream change --retention`.
 #[derive(Args, Debug)]
 pub(crate) struct RetentionArgs {
     /// The stream
@@ -244,7 +247,7 @@ pub(crate) async fn run(command: StreamCommand) -> anyhow::Result<()> {
         StreamCommand::Scale(args) => scale::run(args).await,
         StreamCommand::Retention(args) => retention(args).await,
         StreamCommand::Trim(args) => trim::run(args).await,
-        StreamCommand::Set(args) => set::run(args).await,
+        StreamCommand::Change(args) => set::run(args).await,
         StreamCommand::Check(args) => check::run(args).await,
         StreamCommand::Consumers(args) => {
             let cluster = args.common.connect.open_for(&args.stream).await?;

@@ -25,7 +25,8 @@ pub(crate) enum TableCommand {
     #[command(visible_alias = "list")]
     Ls(LsArgs),
     /// Show the leases of a table, with their owners and checkpoints
-    Show(ShowArgs),
+    #[command(visible_alias = "show")]
+    Describe(DescribeArgs),
     /// Print a table as it is at one moment, in the JSON of `aws dynamodb scan`
     Save(SaveArgs),
     /// Create a table from the output of `aws dynamodb scan` or of `thalweg table save`
@@ -44,9 +45,9 @@ pub(crate) struct LsArgs {
     output: OutputArgs,
 }
 
-/// Arguments of `thalweg table show`.
+/// Arguments of `thalweg table describe`.
 #[derive(Args, Debug)]
-pub(crate) struct ShowArgs {
+pub(crate) struct DescribeArgs {
     /// The table; the KCL names it after its application
     #[arg(value_parser = name)]
     table: String,
@@ -111,7 +112,7 @@ pub(crate) async fn run(command: TableCommand) -> anyhow::Result<()> {
             let described = cluster.wait("listing the tables", describe_all(&cluster.client().tables())).await;
             list(&described.map_err(failure)?, args.output.format())
         }
-        TableCommand::Show(args) => show(&serde_json::from_str(&saved(&args.connect, &args.table).await?)?, &args),
+        TableCommand::Describe(args) => show(&serde_json::from_str(&saved(&args.connect, &args.table).await?)?, &args),
         TableCommand::Save(args) => Ok(print_text(&format!("{}\n", saved(&args.connect, &args.table).await?))?),
         TableCommand::Load(args) => load(args).await,
         TableCommand::Delete(args) => delete(args).await,
@@ -179,7 +180,7 @@ fn is_protected(described: &Json) -> bool {
 }
 
 /// Other items than leases, such as the lock of the KCL's leader, have only some of the columns.
-fn show(saved: &Json, args: &ShowArgs) -> anyhow::Result<()> {
+fn show(saved: &Json, args: &DescribeArgs) -> anyhow::Result<()> {
     let key = saved["Table"]["KeySchema"][0]["AttributeName"].as_str().unwrap_or_default();
     let mut listing = Listing::new(&["KEY", "OWNER", "COUNTER", "CHECKPOINT"]);
     for item in saved["Items"].as_array().into_iter().flatten() {

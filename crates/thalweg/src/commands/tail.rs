@@ -2,20 +2,21 @@
 //!
 //! Following uses the client's consumer, and so do `--last` and `--until`: it reads all shards, parents before their
 //! children, and continues through splits and merges. `--no-follow` alone reads the records that exist at the start, shard
-//! by shard in the same order ([`page_through`]). With `--where`, a node reads for the command ([`filtered`]).
+//! by shard in the same order ([`page_through`]). With `--where` or `--key`, a node reads for the command
+//! ([`filtered`]).
 
 mod filtered;
 mod page_through;
 mod print;
+mod template;
 
 use std::io::IsTerminal;
-use std::time::Duration;
 
 use clap::Args;
 use thalweg_client::{
     ConsumedRecord, EndPosition, HashRange, ShardId, StartPosition, TailOptions, UserRecord, UserRecords,
 };
-use thalweg_input::time::{self, Moment, TimeError};
+use thalweg_input::time::{self, Moment};
 use thalweg_sql_filter::Filter;
 use thalweg_types::{Clock, SystemClock, UnixMillis};
 
@@ -24,10 +25,11 @@ use crate::connection::Connection;
 use crate::exit::Failure;
 use crate::names::{self, StreamArg};
 use crate::output::tell;
-use crate::start::Start;
+use crate::start::{Start, position_help};
 use page_through::find_shard;
 pub(super) use print::object;
 use print::{Form, Printer};
+use template::Template;
 
 /// Arguments of `thalweg tail`.
 #[derive(Args, Debug)]
@@ -36,32 +38,35 @@ Examples:
   thalweg tail orders                           new records
   thalweg tail orders --last 100                the newest 100 records, then new ones
   thalweg tail orders --last 5 --no-follow      the newest five records, then end
-  thalweg tail orders --from trim-horizon -n 5  the oldest five records
+  thalweg tail orders --from oldest -n 5        the oldest five records
   thalweg tail orders --from -1h --no-follow    the last hour, then end
   thalweg tail orders --from 2026-12-20T14:00+01:00 --until 2026-12-20T15:00+01:00
   thalweg tail orders --where \"status = 'failed'\"
+  thalweg tail orders --key customer-42 --from oldest --format '{time} {data.total}'
   thalweg tail orders -o json | jq .data")]
 pub(crate) struct TailArgs {
     /// The stream
     stream: StreamArg,
-    /// Where to begin: latest, trim-horizon, -1h (an hour ago), a time such as 2026-12-20T06:36:38+01:00,
-    /// a date (in UTC), seconds or milliseconds since 1970, or a record's sequence number
-    #[arg(long, value_name = "PLACE", default_value = "latest", allow_hyphen_values = true)]
+    #[arg(long, value_name = "POSITION", default_value = "latest", allow_hyphen_values = true,
+        help = position_help("Where to begin") + ", seconds or milliseconds since 1970, or a record's sequence number")]
     from: Start,
     /// Begin with this number of the newest records
     #[arg(long, value_name = "N", conflicts_with = "from", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     last: Option<u32>,
     /// End before the records that arrived at this time or later: `now`, or a time as for --from
-    #[arg(long, value_name = "TIME", allow_hyphen_values = true, conflicts_with = "follow", value_parser = moment)]
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, conflicts_with = "follow", value_parser = time::parse)]
     until: Option<Moment>,
     /// Only records that meet this condition of SQL, such as "status = 'failed' AND _key LIKE 'eu-%'"
     #[arg(long = "where", value_name = "CONDITION", conflicts_with = "last")]
     filter: Option<Filter>,
+    /// Only records with this partition key
+    #[arg(short, long, conflicts_with = "last", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    key: Option<String>,
     /// End after this number of records
     #[arg(short = 'n', long, value_name = "N")]
     limit: Option<u64>,
     /// Keep printing new records (the default)
-    #[arg(long, overrides_with = "no_follow")]
+    #[arg(short, long, overrides_with = "no_follow")]
     follow: bool,
     /// End after the records that exist at the start
     #[arg(long)]
@@ -75,6 +80,10 @@ pub(crate) struct TailArgs {
     /// Output format [default: text on a terminal, JSON lines otherwise]
     #[arg(short, long, value_enum)]
     output: Option<Form>,
+    /// A line for each record, with {time}, {key}, {shard}, {seq}, {data}, or a member of JSON such as {data.items.0.price}.
+    /// \t is a tab, \n a line end, and {{ and }} are braces
+    #[arg(long, value_name = "TEMPLATE", conflicts_with = "output")]
+    format: Option<Template>,
     #[command(flatten)]
     connect: ConnectArgs,
 }
@@ -82,6 +91,7 @@ pub(crate) struct TailArgs {
 /// Selects the records to print, and counts how many more may be printed.
 struct RecordFilter {
     start: Start,
+    key: Option<String>,
     left: u64,
     /// Whether aggregated records are unpacked.
     unpacks: bool,
@@ -107,7 +117,9 @@ impl RecordFilter {
 
     fn wanted(&mut self, records: Vec<UserRecord>) -> Vec<UserRecord> {
         let left = usize::try_from(self.left).unwrap_or(usize::MAX);
-        let wanted: Vec<_> = records.into_iter().filter(|record| self.start.includes(record)).take(left).collect();
+        let has_key = |record: &UserRecord| self.key.as_deref().is_none_or(|key| key == &*record.partition_key);
+        let wanted: Vec<_> =
+            records.into_iter().filter(has_key).filter(|record| self.start.includes(record)).take(left).collect();
         self.left -= wanted.len() as u64;
         wanted
     }
@@ -132,8 +144,9 @@ pub(crate) async fn run(args: TailArgs) -> anyhow::Result<()> {
     args.from.tell_if_utc();
     let end = end(&args, now)?;
     let left = args.limit.unwrap_or(u64::MAX);
-    let sieve = RecordFilter { start: args.from, left, unpacks: !args.aggregated, misplaced: false };
-    let printer = Printer::new(args.output);
+    let sieve =
+        RecordFilter { start: args.from, key: args.key.clone(), left, unpacks: !args.aggregated, misplaced: false };
+    let printer = Printer::new(args.output, args.format.clone());
     if sieve.is_done() {
         return Ok(());
     }
@@ -144,7 +157,10 @@ pub(crate) async fn run(args: TailArgs) -> anyhow::Result<()> {
     {
         tell(&format!("waiting for new records, {limit} at most; --last {limit} prints the newest ones"));
     }
-    if let Some(filter) = &args.filter {
+    // All shards are read: with an explicit hash key, a record is not in the shard of its partition key.
+    let of_key =
+        args.key.as_ref().map(|key| format!("_key = '{}'", key.replace('\'', "''")).parse::<Filter>()).transpose()?;
+    if let Some(filter) = args.filter.as_ref().or(of_key.as_ref()) {
         return filtered::run(&connection, (&args, filter), end, sieve, printer, now).await;
     }
     if args.last.is_some() || args.until.is_some() {
@@ -163,7 +179,7 @@ pub(crate) async fn run(args: TailArgs) -> anyhow::Result<()> {
 /// Where the command ends; `None` if it follows new records.
 fn end(args: &TailArgs, now: UnixMillis) -> anyhow::Result<Option<EndPosition>> {
     let Some(until) = args.until else { return Ok(args.no_follow.then_some(EndPosition::Now)) };
-    let end = until.seen_from(now);
+    let end = thalweg_cli::moment::resolve("until", until, now);
     if end > now {
         return Err(Failure::usage("--until is in the future: leave it out to follow new records").into());
     }
@@ -173,10 +189,6 @@ fn end(args: &TailArgs, now: UnixMillis) -> anyhow::Result<Option<EndPosition>> 
         return Err(Failure::usage("--until is before --from").into());
     }
     Ok(Some(if end == now { EndPosition::Now } else { EndPosition::Before(end) }))
-}
-
-pub(super) fn moment(given: &str) -> Result<Moment, TimeError> {
-    if given.trim().eq_ignore_ascii_case("now") { Ok(Moment::Ago(Duration::ZERO)) } else { time::parse(given) }
 }
 
 async fn read(

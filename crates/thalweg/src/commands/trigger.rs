@@ -6,23 +6,22 @@ mod settings;
 mod show;
 
 use clap::{Args, Subcommand};
-use thalweg_cli::confirm;
 use thalweg_cli::unread;
 use thalweg_client::readers::ReaderKind;
 use thalweg_client::sizes::LossSubject;
-use thalweg_client::triggers::{CreateTriggerRequest, Trigger, TriggerSettings, UpdateTriggerRequest};
-use thalweg_client::{CallError, Reason, StreamName, wire};
+use thalweg_client::triggers::{
+    CreateTriggerRequest, Trigger, TriggerDescription, TriggerSettings, UpdateTriggerRequest,
+};
+use thalweg_client::{CallError, Client, GroupStart, Reason, StreamName, wire};
 
 use self::settings::{SettingsArgs, new_secret};
 use super::dead_letters;
 use super::group::group_start;
-use crate::cli::{ConnectArgs, OutputArgs};
+use super::job::{self, ConfirmedArgs, Job, LsArgs, NameArgs, SeekArgs, SourceArgs};
 use crate::connection::Connection;
 use crate::exit::Failure;
-use crate::loss::Deletion;
-use crate::names::{self, StreamArg};
+use crate::names;
 use crate::output::tell;
-use crate::start::{Start, for_all_shards};
 
 /// The command that lists the triggers, for error messages.
 const LOOK: &str = "thalweg trigger ls";
@@ -39,8 +38,10 @@ pub(crate) enum TriggerCommand {
     #[command(visible_alias = "list")]
     Ls(LsArgs),
     /// Show a trigger: what it waits for, and how far it is behind
+    #[command(visible_alias = "show")]
     Describe(NameArgs),
     /// Change the settings or the secret of a trigger; it keeps its position
+    #[command(visible_alias = "set", alias = "update")]
     Change(Box<ChangeArgs>),
     /// Stop a trigger until it is resumed; it keeps its position
     Pause(NameArgs),
@@ -49,7 +50,8 @@ pub(crate) enum TriggerCommand {
     /// Move a trigger to another position; the receiver gets the records after it again
     Seek(SeekArgs),
     /// Delete a trigger and its position; its dead letters stay
-    Delete(DeleteArgs),
+    #[command(visible_alias = "rm")]
+    Delete(ConfirmedArgs),
 }
 
 /// Arguments of `thalweg trigger create`.
@@ -62,23 +64,12 @@ Examples:
   thalweg trigger create chat --stream orders --url https://chat.example.com/hook --dead-letters chat.dead
   thalweg trigger create mail --stream orders --function mail --filter '{\"data\":{\"type\":[\"paid\"]}}'")]
 pub(crate) struct CreateArgs {
-    /// Its name: letters, digits, `_`, `-` and `.`; unique in the cluster
-    #[arg(value_parser = names::plain)]
-    name: String,
-    /// The stream
-    #[arg(long)]
-    stream: StreamArg,
-    /// Where it starts: trim-horizon (the oldest record), latest, -1h (an hour ago), or a time such as
-    /// 2026-12-20T06:36:38+01:00 (without an offset: UTC)
-    #[arg(long, value_name = "PLACE", default_value = "trim-horizon", allow_hyphen_values = true,
-        value_parser = for_all_shards)]
-    from: Start,
+    #[command(flatten)]
+    source: SourceArgs,
     #[command(flatten)]
     settings: SettingsArgs,
     #[command(flatten)]
-    connect: ConnectArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    job: NameArgs,
 }
 
 /// Arguments of `thalweg trigger change`.
@@ -105,110 +96,56 @@ pub(crate) struct ChangeArgs {
     reset: bool,
 }
 
-/// Arguments of `thalweg trigger ls`.
-#[derive(Args, Debug)]
-pub(crate) struct LsArgs {
-    /// Only those of this stream
-    stream: Option<StreamArg>,
-    #[command(flatten)]
-    connect: ConnectArgs,
-    #[command(flatten)]
-    output: OutputArgs,
-}
+impl Job for Trigger {
+    type Description = TriggerDescription;
 
-/// Names a trigger.
-#[derive(Args, Debug)]
-pub(crate) struct NameArgs {
-    /// The trigger
-    #[arg(value_parser = names::plain)]
-    name: String,
-    #[command(flatten)]
-    connect: ConnectArgs,
-    #[command(flatten)]
-    output: OutputArgs,
-}
+    const KIND: ReaderKind = ReaderKind::Trigger;
+    const NOUN: &str = "trigger";
+    const LOOK: &str = LOOK;
+    const SEEK_EFFECT: &str = "the receiver gets the records after the new position again, and none of those before it";
+    const DELETE_EFFECT: &str = "its position and its secret are lost";
+    const LOSS: fn(String) -> LossSubject = LossSubject::Trigger;
+    const PRINT_LIST: job::PrintList<Self> = show::triggers;
+    const PRINT_DESCRIPTION: job::PrintDescription<TriggerDescription> = show::description;
 
-/// Arguments of `thalweg trigger seek`.
-#[derive(Args, Debug)]
-pub(crate) struct SeekArgs {
-    #[command(flatten)]
-    trigger: NameArgs,
-    /// Where it continues: trim-horizon (the oldest record), latest, -1h (an hour ago), or a time such as
-    /// 2026-12-20T06:36:38+01:00 (without an offset: UTC)
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = for_all_shards)]
-    to: Start,
-    /// Do not ask for confirmation
-    #[arg(long)]
-    yes: bool,
-}
+    async fn list(client: Client, stream: Option<&StreamName>) -> Result<Vec<Self>, CallError> {
+        client.triggers().list(stream).await
+    }
 
-/// Arguments of `thalweg trigger delete`.
-#[derive(Args, Debug)]
-pub(crate) struct DeleteArgs {
-    /// The trigger
-    #[arg(value_parser = names::plain)]
-    name: String,
-    /// Do not ask for confirmation
-    #[arg(long)]
-    yes: bool,
-    #[command(flatten)]
-    connect: ConnectArgs,
+    async fn describe(client: Client, name: &str) -> Result<TriggerDescription, CallError> {
+        client.triggers().describe(name).await
+    }
+
+    async fn pause(client: Client, name: &str, paused: bool) -> Result<Self, CallError> {
+        client.triggers().pause(name, paused).await
+    }
+
+    async fn seek(client: Client, name: &str, to: GroupStart) -> Result<Self, CallError> {
+        client.triggers().seek(name, to).await
+    }
+
+    async fn delete(client: Client, name: &str) -> Result<(), CallError> {
+        client.triggers().delete(name).await
+    }
 }
 
 /// Runs the command.
 pub(crate) async fn run(command: TriggerCommand) -> anyhow::Result<()> {
     match command {
         TriggerCommand::Create(args) => create(*args).await.inspect(|()| unread::warn(SECRET_FROM_INPUT)),
-        TriggerCommand::Ls(args) => {
-            let cluster = match &args.stream {
-                Some(stream) => args.connect.open_for(stream).await?,
-                None => args.connect.open()?,
-            };
-            let triggers = cluster.client().triggers();
-            let found = cluster.wait("listing the triggers", triggers.list(args.stream.as_deref())).await?;
-            let health = cluster.health(|all| all.of_kind(ReaderKind::Trigger).of_stream(args.stream.as_deref())).await;
-            show::triggers(&found, Some(&health), args.output.format())
-        }
-        TriggerCommand::Describe(args) => {
-            let cluster = args.connect.open()?;
-            let described =
-                cluster.wait(describing(&args.name), cluster.client().triggers().describe(&args.name)).await?;
-            let health = cluster.health_of(ReaderKind::Trigger, &args.name).await;
-            show::description(&described, health.as_ref(), args.output.format())
-        }
         TriggerCommand::Change(args) => change(*args).await.inspect(|()| unread::warn(SECRET_FROM_INPUT)),
-        TriggerCommand::Pause(args) => pause(args, true).await,
-        TriggerCommand::Resume(args) => pause(args, false).await,
-        TriggerCommand::Seek(SeekArgs { trigger: args, to, yes }) => {
-            let effect = "the receiver gets the records after the new position again, and none of those before it";
-            confirm::by_typing("move the trigger", &args.name, effect, yes)?;
-            let cluster = args.connect.open()?;
-            let triggers = cluster.client().triggers();
-            let seeking = triggers.seek(&args.name, group_start(to));
-            let moved = cluster.change(format!("moving `{}`", args.name), LOOK, seeking).await?;
-            show::triggers(&[moved], None, args.output.format())
-        }
-        TriggerCommand::Delete(args) => {
-            let deletion = Deletion::of_job(LossSubject::Trigger(args.name.clone()), &args.connect);
-            deletion.warn_unless(args.yes).await;
-            confirm::by_typing("delete the trigger", &args.name, "its position and its secret are lost", args.yes)?;
-            let cluster = args.connect.open()?;
-            let loss = deletion.count(&cluster).await;
-            let triggers = cluster.client().triggers();
-            cluster.change(format!("deleting `{}`", args.name), LOOK, triggers.delete(&args.name)).await?;
-            tell(&format!("the trigger `{}` is deleted", args.name));
-            loss.tell();
-            Ok(())
-        }
+        TriggerCommand::Ls(args) => job::list::<Trigger>(args).await,
+        TriggerCommand::Describe(args) => job::describe::<Trigger>(args).await,
+        TriggerCommand::Pause(args) => job::pause::<Trigger>(args, true).await,
+        TriggerCommand::Resume(args) => job::pause::<Trigger>(args, false).await,
+        TriggerCommand::Seek(args) => job::seek::<Trigger>(args).await,
+        TriggerCommand::Delete(args) => job::delete::<Trigger>(&args, async |_| Ok(())).await,
     }
 }
 
-fn describing(name: &str) -> String {
-    format!("describing the trigger `{name}`")
-}
-
 async fn create(args: CreateArgs) -> anyhow::Result<()> {
-    let CreateArgs { name, stream, from, settings: given, connect, output } = args;
+    let CreateArgs { source: SourceArgs { stream, from }, settings: given, job } = args;
+    let NameArgs { name, connect, output } = job;
     let (settings, secret) = (given.applied_to(TriggerSettings::default()), given.secret()?);
     let made = (secret.is_none() && !settings.url.is_empty()).then(new_secret);
     let request = CreateTriggerRequest {
@@ -261,7 +198,7 @@ async fn change(args: ChangeArgs) -> anyhow::Result<()> {
     }
     let (cluster, doing) = (connect.open()?, format!("changing `{name}`"));
     let triggers = cluster.client().triggers();
-    let trigger = cluster.wait(describing(&name), triggers.describe(&name)).await?.trigger.unwrap_or_default();
+    let trigger = job::description::<Trigger>(&cluster, &name).await?.trigger.unwrap_or_default();
     if let Some(unknown) =
         args.remove_header.iter().find(|name| !trigger.header_names.contains(&name.to_ascii_lowercase()))
     {
@@ -281,12 +218,4 @@ async fn change(args: ChangeArgs) -> anyhow::Result<()> {
     let updating = async || triggers.update_as(request.clone()).await;
     let trigger = with_dead_letters(&cluster, doing, (&stream, &settings), updating).await?;
     show::changed(&trigger, made.as_deref(), output.format())
-}
-
-async fn pause(args: NameArgs, paused: bool) -> anyhow::Result<()> {
-    let cluster = args.connect.open()?;
-    let triggers = cluster.client().triggers();
-    let doing = format!("{} `{}`", if paused { "pausing" } else { "resuming" }, args.name);
-    let changed = cluster.change(doing, LOOK, triggers.pause(&args.name, paused)).await?;
-    show::triggers(&[changed], None, args.output.format())
 }

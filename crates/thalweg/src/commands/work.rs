@@ -47,7 +47,7 @@ use crate::connection::Connection;
 use crate::exit::{Exit, Failure};
 use crate::names::{self, StreamArg};
 use crate::output::tell;
-use crate::start::{Start, for_all_shards};
+use crate::start::{Start, for_all_shards, position_help};
 
 /// How long the handler may take to end when it has answered all records and its input has ended.
 const END_TIMEOUT: Duration = Duration::from_secs(10);
@@ -102,9 +102,8 @@ pub(crate) struct WorkArgs {
     /// random ending [default: the host's name and the number of the process]
     #[arg(long, value_name = "NAME", value_parser = names::plain)]
     member: Option<String>,
-    /// Where a new group or queue starts: trim-horizon, latest, -1h or a time
-    #[arg(long, value_name = "PLACE", default_value = "trim-horizon", allow_hyphen_values = true,
-        value_parser = for_all_shards)]
+    #[arg(long, value_name = "POSITION", default_value = "trim-horizon", allow_hyphen_values = true,
+        value_parser = for_all_shards, help = position_help("Where a new group or queue starts"))]
     from: Start,
     /// Maximum number of records that the handler has not answered. It gets more when it has read all earlier ones. With
     /// --queue or --each, the number of handlers that run at a time, by default 1
@@ -225,7 +224,7 @@ pub(crate) async fn run(args: WorkArgs) -> anyhow::Result<ExitCode> {
                 let (stream, group) = (&args.stream, args.group());
                 text.push_str(&format!(
                     ". The first of them is record {number} of {}: if no handler can take it, `thalweg group seek \
-                     {stream} {group} --after {number}` continues after it",
+                     {group} --stream {stream} --after {number}` continues after it",
                     number.shard()
                 ));
             }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use thalweg_client::{CallError, Client, StreamName, UnixMillis};
 use thalweg_input::duration;
 use thalweg_input::time::{self, Moment};
 
@@ -19,17 +20,27 @@ pub enum ScheduleCommand {
     #[command(visible_alias = "list")]
     Ls(LsArgs),
     /// Show a schedule: how far it is, and what it waits for
+    #[command(visible_alias = "show")]
     Describe(NameArgs),
     /// Compute no further window of a schedule; its records go on expiring
     Pause(NameArgs),
     /// Let a paused schedule go on with its next window
     Resume(NameArgs),
+    /// For `thalweg apply`: checks the schedule on standard input, and prints it with its tables
+    #[command(hide = true)]
+    Complete {
+        #[command(flatten)]
+        memory: MemoryArgs,
+        #[command(flatten)]
+        connect: ConnectArgs,
+    },
     /// Delete a schedule; its rows stay
+    #[command(visible_alias = "rm")]
     Delete {
         #[command(flatten)]
         args: NameArgs,
         /// Do not ask for confirmation
-        #[arg(long)]
+        #[arg(short, long)]
         yes: bool,
     },
 }
@@ -61,7 +72,7 @@ pub struct CreateArgs {
     /// How long a window waits for records that arrive later than the time in --by says
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     pub delay: Option<Duration>,
-    /// Begin with the window that has this time, such as -1h [default: now]
+    /// Begin with the window that has this time, such as -1h, 12:00 or oldest [default: now]
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = time::parse)]
     pub from: Option<Moment>,
     #[command(flatten)]
@@ -70,6 +81,29 @@ pub struct CreateArgs {
     pub memory: MemoryArgs,
     #[command(flatten)]
     pub common: LsArgs,
+}
+
+/// The time in the first window of a new schedule. `reach_ms` is how long before its end a window reads `streams`.
+pub async fn start(
+    from: Option<Moment>,
+    client: &Client,
+    streams: Vec<StreamName>,
+    reach_ms: u64,
+    now: UnixMillis,
+) -> Result<UnixMillis, CallError> {
+    if from != Some(Moment::Oldest) {
+        return Ok(from.map_or(now, |from| crate::moment::resolve("from", from, now)));
+    }
+    // Earlier windows are empty, or would be reported as lost to retention.
+    let mut created = now;
+    let mut retained = UnixMillis(0);
+    for stream in &streams {
+        let stream = client.streams().describe(stream).await?;
+        let retention_ms = u64::from(stream.retention_hours) * 3_600_000;
+        created = created.min(stream.created);
+        retained = retained.max(now.minus_ms(retention_ms.saturating_sub(reach_ms)));
+    }
+    Ok(created.max(retained))
 }
 
 /// Arguments of `thalweg sql schedule ls`, which the other commands have too.

@@ -12,7 +12,8 @@ use thalweg_client::{AccessKey, NewAccessKey};
 use thalweg_server::ADMINISTER;
 use thalweg_types::trim_invisible;
 
-use crate::cli::{ConnectArgs, OutputArgs};
+use crate::cli::{ConnectArgs, OutputArgs, UnaskedArgs};
+use crate::commands::secret;
 use crate::output::{Listing, print_facts, tell};
 use crate::{human, names};
 
@@ -28,7 +29,8 @@ pub(crate) enum AccessKeyCommand {
     #[command(visible_alias = "list")]
     Ls(LsArgs),
     /// Delete an access key; its calls are refused from then on, and the jobs that it has created are listed
-    Rm(RmArgs),
+    #[command(visible_alias = "rm")]
+    Delete(DeleteArgs),
 }
 
 /// Arguments of `thalweg admin access-key create`.
@@ -182,12 +184,14 @@ pub(crate) struct LsArgs {
     output: OutputArgs,
 }
 
-/// Arguments of `thalweg admin access-key rm`.
+/// Arguments of `thalweg admin access-key delete`.
 #[derive(Args, Debug)]
-pub(crate) struct RmArgs {
+pub(crate) struct DeleteArgs {
     /// The key's id
     #[arg(value_parser = names::plain)]
     id: String,
+    #[command(flatten)]
+    _unasked: UnaskedArgs,
     #[command(flatten)]
     connect: ConnectArgs,
 }
@@ -197,7 +201,7 @@ pub(super) async fn run(command: AccessKeyCommand) -> anyhow::Result<()> {
     match command {
         AccessKeyCommand::Create(args) => create(args).await,
         AccessKeyCommand::Ls(args) => ls(args).await,
-        AccessKeyCommand::Rm(args) => {
+        AccessKeyCommand::Delete(args) => {
             let connection = args.connect.open()?;
             let doing = format!("deleting access key {}", args.id);
             let jobs = connection.change(doing, KEYS_COMMAND, connection.cluster().revoke_access_key(&args.id)).await?;
@@ -216,7 +220,7 @@ pub(super) async fn run(command: AccessKeyCommand) -> anyhow::Result<()> {
 async fn create(args: CreateArgs) -> anyhow::Result<()> {
     let (allowed, streams) = (args.allowed(), args.streams());
     let import = match args.id {
-        Some(id) => Some((id, super::secret::read()?)),
+        Some(id) => Some((id, secret::read()?)),
         None => None,
     };
     let makes_secret = import.is_none();

@@ -35,7 +35,7 @@ pub(crate) struct RecoverArgs {
     #[arg(long, value_name = "NODE,...", value_delimiter = ',', value_parser = names::node)]
     leave_out: Vec<u64>,
     /// Do not ask for confirmation
-    #[arg(long)]
+    #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
     connect: ConnectArgs,

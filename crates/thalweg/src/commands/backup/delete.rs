@@ -15,7 +15,7 @@ use crate::output::{print_facts, tell};
 /// Arguments of `thalweg backup delete`.
 #[derive(Args, Debug)]
 pub(crate) struct DeleteArgs {
-    #[arg(value_name = "PLACE", help = PLACE_HELP)]
+    #[arg(value_name = "LOCATION", help = PLACE_HELP)]
     place: Location,
     /// Ids of the backups
     #[arg(value_name = "ID", required_unless_present_any = ["keep_last", "free_now"])]
@@ -23,11 +23,11 @@ pub(crate) struct DeleteArgs {
     /// Delete all but the newest N backups, for each cluster and selection of streams
     #[arg(long, value_name = "N", value_parser = keep_last(), conflicts_with = "backups")]
     keep_last: Option<u32>,
-    /// Free the space at once, not half a day later. Damages backups that are being made to this place
+    /// Free the space at once, not half a day later. Damages backups that are being made to this location
     #[arg(long)]
     free_now: bool,
     /// Do not ask for confirmation
-    #[arg(long)]
+    #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
     storage: StorageArgs,

@@ -20,7 +20,7 @@ use crate::output::{Listing, tell};
 /// Arguments of `thalweg backup restore`.
 #[derive(Args, Debug)]
 pub(crate) struct RestoreArgs {
-    #[arg(value_name = "PLACE", help = PLACE_HELP)]
+    #[arg(value_name = "LOCATION", help = PLACE_HELP)]
     place: Location,
     /// Id of the backup [default: the newest of all streams; with --stream, the newest that has it]
     backup: Option<String>,
@@ -40,7 +40,7 @@ pub(crate) struct RestoreArgs {
     /// Leave out records that are damaged or missing, and list them
     #[arg(long)]
     skip_damaged: bool,
-    /// Restore deliveries, triggers and queues too, paused and without secrets, with their functions, places and schemas
+    /// Restore deliveries, triggers and queues too, paused and without secrets, with their functions, connections and schemas
     #[arg(long)]
     with_jobs: bool,
     #[command(flatten)]

@@ -157,7 +157,7 @@ fn put_command(resource: &JobResource, with_secret: bool) -> Option<String> {
                 if place.no_checksums { " --no-checksums" } else { "" }.to_owned(),
             ];
             let input = if with_secret { " < SECRET_FILE" } else { "" };
-            Some(format!("thalweg admin place put {}{}{input}", place.name, flags.concat()))
+            Some(format!("thalweg connection put {}{}{input}", place.name, flags.concat()))
         }
         JobResource::Function { function, .. } => {
             let rest = match function.url {

@@ -5,7 +5,7 @@ use thalweg_cli::health::{self, ReaderListing};
 use thalweg_client::readers::ReaderHealth;
 use thalweg_client::{
     ConsumerGroup, GroupDescription, GroupMember, GroupShard, GroupShardState, GroupStart, KclApplication, Lag,
-    MemberState,
+    MemberState, StreamName,
 };
 use thalweg_types::visible;
 
@@ -33,24 +33,44 @@ fn object(group: &ConsumerGroup) -> Value {
     })
 }
 
-pub(super) fn groups(groups: &[ConsumerGroup], health: Option<&[ReaderHealth]>, format: Format) -> anyhow::Result<()> {
-    let mut listing = ReaderListing::new(&["GROUP", "START", "CREATED"], health);
-    for group in groups {
-        let cells = vec![group.name.clone(), start(group.start), human::instant(group.created_at)];
-        listing.push(cells, object(group), false);
+pub(super) fn groups(
+    groups: &[(StreamName, ConsumerGroup)],
+    health: Option<&[ReaderHealth]>,
+    format: Format,
+) -> anyhow::Result<()> {
+    let mut listing = ReaderListing::new(&["GROUP", "STREAM", "START", "CREATED"], health);
+    for (stream, group) in groups {
+        let cells = vec![group.name.clone(), stream.to_string(), start(group.start), human::instant(group.created_at)];
+        let mut object = object(group);
+        object["stream"] = stream.as_str().into();
+        listing.push(cells, object, false);
     }
     Ok(listing.print(format)?)
 }
 
 /// A second table below that of the groups.
-pub(super) fn kcl_applications(applications: &[KclApplication], health: &[ReaderHealth]) -> std::io::Result<()> {
-    let mut listing =
-        Listing::new(&["KCL APPLICATION", "BEHIND", "SHARDS", "RECORDS", "FAILURES", "REPORTED", "STATE", "REASON"]);
-    for application in applications {
-        let health = health.iter().find(|health| health.name == application.name);
+pub(super) fn kcl_applications(
+    applications: &[(StreamName, KclApplication)],
+    health: &[ReaderHealth],
+) -> std::io::Result<()> {
+    let mut listing = Listing::new(&[
+        "KCL APPLICATION",
+        "STREAM",
+        "BEHIND",
+        "SHARDS",
+        "RECORDS",
+        "FAILURES",
+        "REPORTED",
+        "STATE",
+        "REASON",
+    ]);
+    for (stream, application) in applications {
+        let health =
+            health.iter().find(|health| health.name == application.name && health.stream_name == stream.as_str());
         let [state, _, reason] = health.map(health::cells).unwrap_or_default();
         let cells = vec![
             visible(&application.name).to_string(),
+            stream.to_string(),
             application.millis_behind.map_or_else(|| "unknown".to_owned(), duration),
             application.shards.to_string(),
             application.records.to_string(),

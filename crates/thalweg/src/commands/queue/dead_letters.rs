@@ -50,7 +50,7 @@ pub(crate) struct DropArgs {
     #[command(flatten)]
     chosen: ChosenArgs,
     /// Do not ask for confirmation
-    #[arg(long)]
+    #[arg(short, long)]
     yes: bool,
 }
 

@@ -9,10 +9,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use anyhow::{Context, bail};
+use clap::CommandFactory;
 use rustix::fs::{Access, access};
+use thalweg_cli::command_line::subcommands_first;
 use thalweg_types::visible;
 
 use super::SqlArgs;
+use crate::cli::Cli;
 use crate::exit::Failure;
 
 const PROGRAM: &str = "thalweg-sql";
@@ -23,8 +26,9 @@ const REMEDY: &str = "the packages have both programs, and in a checkout `make d
 pub(crate) async fn run(_: SqlArgs) -> anyhow::Result<ExitCode> {
     let program = find()?;
     check_version(&program)?;
-    // `thalweg` has no options of its own, so `sql` is its first argument.
-    let error = Command::new(&program).args(env::args_os().skip(2)).exec();
+    let words = subcommands_first(&Cli::command(), env::args_os().collect());
+    // The first two are this program and `sql`.
+    let error = Command::new(&program).args(&words[2..]).exec();
     Err(error).with_context(|| cannot_start(&program))
 }
 

@@ -1,4 +1,4 @@
-//! `thalweg stream set`: settings and tags of a stream, and the arguments for them.
+//! `thalweg stream change`: settings and tags of a stream, and the arguments for them.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use thalweg_client::{Distribution, Edit, LimitsProfile, ShardLimits, StreamMode,
 
 use super::{Common, describe_command, described, show_with_size};
 use crate::exit::Failure;
-use crate::human::{Size, parse_size_u32};
+use crate::human::{Size, parse_hours, parse_size_u32};
 use crate::names::StreamArg;
 
 /// Settings that may be given when a stream is created and changed later.
@@ -108,14 +108,17 @@ impl SettingArgs {
     }
 }
 
-/// Arguments of `thalweg stream set`.
+/// Arguments of `thalweg stream change`.
 #[derive(Args, Debug)]
 #[command(group = clap::ArgGroup::new("change").required(true).multiple(true)
     .args(["mode", "limits", "tag", "untag", "max_record_size", "distribution", "warm_throughput", "replication"])
-    .args(["max_size", "when_full"]))]
+    .args(["max_size", "when_full", "retention"]))]
 pub(crate) struct SetArgs {
     /// The stream
     stream: StreamArg,
+    /// How long records stay readable: 24h to 365d
+    #[arg(long, value_name = "DURATION", value_parser = parse_hours)]
+    retention: Option<u32>,
     #[command(flatten)]
     settings: SettingArgs,
     /// A tag to remove; may be given several times
@@ -155,7 +158,7 @@ impl SetArgs {
     }
 }
 
-/// Changes the settings, then the tags.
+/// Changes the settings, then the tags. Retention comes last, so that a refused command has hidden no records.
 pub(super) async fn run(args: SetArgs) -> anyhow::Result<()> {
     let cluster = args.common.connect.open_for(&args.stream).await?;
     let (doing, look) = (format!("changing the settings of `{}`", args.stream), describe_command(&args.stream));
@@ -171,6 +174,9 @@ pub(super) async fn run(args: SetArgs) -> anyhow::Result<()> {
     if !set.is_empty() || !args.untag.is_empty() {
         let unset = args.untag.into_iter().collect();
         cluster.change(&doing, &look, cluster.streams().tag(&args.stream, set, unset)).await?;
+    }
+    if let Some(hours) = args.retention {
+        cluster.change(&doing, &look, cluster.streams().set_retention(&args.stream, hours)).await?;
     }
     show_with_size(&cluster, &described(&cluster, &args.stream).await?, args.common.output.format()).await
 }

@@ -2,18 +2,17 @@
 
 use clap::Args;
 use serde_json::json;
-use thalweg_cli::confirm;
+use thalweg_cli::{confirm, moment};
 use thalweg_client::sizes::{Trimmed, UnhandledRecords};
 use thalweg_client::{CallError, Reason, WireError};
-use thalweg_input::time::Moment;
+use thalweg_input::time::{self, Moment};
 use thalweg_types::{Clock, SystemClock};
 
 use super::{Common, describe_command, show};
-use crate::commands::tail::moment;
 use crate::human;
 use crate::loss::{Deletion, tell_lost};
 use crate::names::StreamArg;
-use crate::output::{print_facts, tell};
+use crate::output::print_facts;
 
 /// Arguments of `thalweg stream trim`.
 #[derive(Args, Debug)]
@@ -21,13 +20,13 @@ pub(crate) struct TrimArgs {
     /// The stream
     stream: StreamArg,
     /// Delete the records that arrived before this time, such as 2026-12-20T06:00:00Z, -6h or now
-    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = moment)]
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = time::parse)]
     before: Moment,
     /// Do not let deliveries and triggers catch up first
     #[arg(long)]
     now: bool,
     /// Do not ask for confirmation
-    #[arg(long)]
+    #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
     common: Common,
@@ -35,11 +34,8 @@ pub(crate) struct TrimArgs {
 
 pub(super) async fn run(args: TrimArgs) -> anyhow::Result<()> {
     let stream = &args.stream;
-    let before = args.before.seen_from(SystemClock.now());
+    let before = moment::resolve("before", args.before, SystemClock.now());
     let instant = human::instant(before);
-    if matches!(args.before, Moment::AtUtc(_)) {
-        tell(&format!("before {instant}: a time without an offset is taken as UTC"));
-    }
     let deletion = Deletion::of_records(stream, Some(before), &args.common.connect);
     deletion.warn_unless(args.yes).await;
     let effect = format!("its records from before {instant} are deleted permanently");

@@ -1,4 +1,4 @@
-//! `tail --where`: a node reads the stream, and sends only the records that pass the filter.
+//! `tail --where` and `--key`: a node reads the stream, and sends only the records that pass the filter.
 
 use thalweg_client::plain::FollowOptions;
 use thalweg_client::{EndPosition, GroupStart, StartPosition};

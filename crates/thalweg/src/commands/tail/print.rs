@@ -1,4 +1,4 @@
-//! Records on stdout: a line of text each, a JSON object each, or their bare bytes.
+//! Records on stdout: a line of text each, a JSON object each, their bare bytes, or a template.
 
 use std::io::{IsTerminal, Write};
 
@@ -7,6 +7,7 @@ use clap::ValueEnum;
 use serde_json::{Value, json};
 use thalweg_client::UserRecord;
 
+use super::template::Template;
 use crate::human;
 
 /// How to print records.
@@ -23,21 +24,27 @@ pub(super) enum Form {
 /// Prints records in one form.
 pub(super) struct Printer {
     form: Form,
+    template: Option<Template>,
+    is_terminal: bool,
     buffer: Vec<u8>,
 }
 
 impl Printer {
-    /// Uses the given form, or else text on a terminal and JSON otherwise.
-    pub(super) fn new(form: Option<Form>) -> Printer {
-        let suited = if std::io::stdout().is_terminal() { Form::Text } else { Form::Json };
-        Printer { form: form.unwrap_or(suited), buffer: Vec::new() }
+    /// Uses the given template or form, or else text on a terminal and JSON otherwise.
+    pub(super) fn new(form: Option<Form>, template: Option<Template>) -> Printer {
+        let is_terminal = std::io::stdout().is_terminal();
+        let suited = if is_terminal { Form::Text } else { Form::Json };
+        Printer { form: form.unwrap_or(suited), template, is_terminal, buffer: Vec::new() }
     }
 
     /// Prints some records at once.
     pub(super) fn print(&mut self, records: &[UserRecord]) -> std::io::Result<()> {
         self.buffer.clear();
         for record in records {
-            render(self.form, record, &mut self.buffer);
+            match &self.template {
+                Some(template) => template.render(record, self.is_terminal, &mut self.buffer),
+                None => render(self.form, record, &mut self.buffer),
+            }
         }
         let mut stdout = std::io::stdout().lock();
         stdout.write_all(&self.buffer)?;
@@ -60,7 +67,7 @@ fn render(form: Form, record: &UserRecord, out: &mut Vec<u8>) {
 }
 
 /// Data as text, with control characters escaped so that they have no effect on the terminal.
-fn shown(data: &[u8]) -> String {
+pub(super) fn shown(data: &[u8]) -> String {
     match std::str::from_utf8(data) {
         Ok(text) => text
             .chars()

@@ -1,4 +1,4 @@
-//! `thalweg admin schema`: the columns of tables, in the place of those of AWS Glue.
+//! `thalweg schema`: the columns of tables, in the place of those of AWS Glue.
 
 use std::path::PathBuf;
 
@@ -7,37 +7,44 @@ use serde_json::json;
 use thalweg_client::deliveries::Schema;
 use thalweg_types::{UnixMillis, trim_invisible, visible};
 
-use crate::cli::{ConnectArgs, Format, OutputArgs};
-use crate::exit::{Exit, Failure};
+use super::storing::{Storing, not_found};
+use crate::cli::{ConnectArgs, Format, OutputArgs, UnaskedArgs};
+use crate::exit::Failure;
 use crate::human;
 use crate::output::{Listing, tell};
 use crate::text_file;
 
 /// The command that lists the schemas, for error messages.
-const LOOK: &str = "thalweg admin schema ls";
+const LOOK: &str = "thalweg schema ls";
 
 /// What to do with schemas.
 #[derive(Debug, Subcommand)]
 pub(crate) enum SchemaCommand {
-    /// Store a schema, or replace it; deliveries that use it get the new columns for their next objects
-    Put(PutArgs),
+    /// Create a schema
+    Create(PutArgs),
     /// List the schemas, with the deliveries that use them
     #[command(visible_alias = "list")]
     Ls(LsArgs),
     /// Show the columns of a schema
-    Show(ShowArgs),
+    #[command(visible_alias = "show")]
+    Describe(DescribeArgs),
+    /// Replace the columns of a schema; deliveries that use it get them for their next objects
+    #[command(visible_alias = "set", alias = "update")]
+    Change(PutArgs),
+    /// Create a schema, or replace it
+    Put(PutArgs),
     /// Delete a schema that no delivery uses
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
 }
 
-/// Arguments of `thalweg admin schema put`.
+/// Arguments of `thalweg schema create`, `change` and `put`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  echo 'customer string, total decimal(10,2)' | thalweg admin schema put shop/orders -
+  echo 'customer string, total decimal(10,2)' | thalweg schema create shop/orders -
   aws glue get-table --database-name shop --name orders > orders.json
-  thalweg admin schema put shop/orders orders.json")]
+  thalweg schema create shop/orders orders.json")]
 pub(crate) struct PutArgs {
     /// Its name
     #[arg(value_name = "DB/TABLE", value_parser = name)]
@@ -50,7 +57,7 @@ pub(crate) struct PutArgs {
     output: OutputArgs,
 }
 
-/// Arguments of `thalweg admin schema ls`.
+/// Arguments of `thalweg schema ls`.
 #[derive(Args, Debug)]
 pub(crate) struct LsArgs {
     #[command(flatten)]
@@ -59,9 +66,9 @@ pub(crate) struct LsArgs {
     output: OutputArgs,
 }
 
-/// Arguments of `thalweg admin schema show`.
+/// Arguments of `thalweg schema describe`.
 #[derive(Args, Debug)]
-pub(crate) struct ShowArgs {
+pub(crate) struct DescribeArgs {
     /// The schema
     #[arg(value_name = "DB/TABLE", value_parser = name)]
     name: String,
@@ -71,12 +78,14 @@ pub(crate) struct ShowArgs {
     output: OutputArgs,
 }
 
-/// Arguments of `thalweg admin schema delete`.
+/// Arguments of `thalweg schema delete`.
 #[derive(Args, Debug)]
 pub(crate) struct DeleteArgs {
     /// The schema
     #[arg(value_name = "DB/TABLE", value_parser = name)]
     name: String,
+    #[command(flatten)]
+    _unasked: UnaskedArgs,
     #[command(flatten)]
     connect: ConnectArgs,
 }
@@ -84,20 +93,9 @@ pub(crate) struct DeleteArgs {
 /// Runs the command.
 pub(super) async fn run(command: SchemaCommand) -> anyhow::Result<()> {
     match command {
-        SchemaCommand::Put(args) => {
-            let text = text_file::read(&args.file)?;
-            let cluster = args.connect.open()?;
-            let (deliveries, doing) = (cluster.client().deliveries(), format!("storing the schema `{}`", args.name));
-            let schema = cluster.change(doing, LOOK, deliveries.put_schema(&args.name, &text)).await?;
-            show(&schema, args.output.format())?;
-            if !schema.deliveries.is_empty() {
-                tell(&format!(
-                    "the next objects of these deliveries have the columns: {}",
-                    schema.deliveries.join(", ")
-                ));
-            }
-            Ok(())
-        }
+        SchemaCommand::Create(args) => store(args, Storing::Create).await,
+        SchemaCommand::Change(args) => store(args, Storing::Change).await,
+        SchemaCommand::Put(args) => store(args, Storing::Put).await,
         SchemaCommand::Ls(args) => {
             let cluster = args.connect.open()?;
             list(
@@ -105,7 +103,7 @@ pub(super) async fn run(command: SchemaCommand) -> anyhow::Result<()> {
                 args.output.format(),
             )
         }
-        SchemaCommand::Show(args) => {
+        SchemaCommand::Describe(args) => {
             let cluster = args.connect.open()?;
             let schemas = cluster.wait("listing the schemas", cluster.client().deliveries().schemas()).await?;
             show(find(&schemas, &args.name)?, args.output.format())
@@ -121,6 +119,19 @@ pub(super) async fn run(command: SchemaCommand) -> anyhow::Result<()> {
     }
 }
 
+async fn store(args: PutArgs, storing: Storing) -> anyhow::Result<()> {
+    let text = text_file::read(&args.file)?;
+    let cluster = args.connect.open()?;
+    let (deliveries, doing) = (cluster.client().deliveries(), format!("storing the schema `{}`", args.name));
+    storing.base(&cluster, "schema", &args.name, deliveries.schemas(), |schema| &schema.name).await?;
+    let schema = cluster.change(doing, LOOK, deliveries.put_schema(&args.name, &text)).await?;
+    show(&schema, args.output.format())?;
+    if !schema.deliveries.is_empty() {
+        tell(&format!("the next objects of these deliveries have the columns: {}", schema.deliveries.join(", ")));
+    }
+    Ok(())
+}
+
 /// The name as the cluster keeps it. The cluster checks its characters.
 fn name(given: &str) -> Result<String, &'static str> {
     let name = trim_invisible(given).to_ascii_lowercase();
@@ -128,8 +139,7 @@ fn name(given: &str) -> Result<String, &'static str> {
 }
 
 fn find<'s>(schemas: &'s [Schema], name: &str) -> Result<&'s Schema, Failure> {
-    let unknown = || format!("there is no schema `{}`; `{LOOK}` lists the schemas", visible(name));
-    schemas.iter().find(|schema| schema.name == name).ok_or_else(|| Failure::new(Exit::NotFound, unknown()))
+    schemas.iter().find(|schema| schema.name == name).ok_or_else(|| not_found("schema", name))
 }
 
 fn list(schemas: &[Schema], format: Format) -> anyhow::Result<()> {

@@ -1,0 +1,188 @@
+//! `thalweg context`: names for clusters. [`thalweg_cli::context`] keeps them, and applies them to commands.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+use thalweg_cli::context::{Context, Contexts, DEFAULT, overriding_variable};
+use thalweg_client::{Client, Options};
+
+use super::storing::Storing;
+use crate::cli::{Format, OutputArgs, UnaskedArgs};
+use crate::exit::Failure;
+use crate::names;
+use crate::output::{Listing, print_facts, tell};
+
+const NAME_CHARS_MAX: usize = 64;
+
+/// What to do with contexts.
+#[derive(Debug, Subcommand)]
+pub(crate) enum ContextCommand {
+    /// Give a cluster a name, for --context and `thalweg context use`
+    #[command(mut_arg("endpoint", |endpoint| endpoint.required(true)))]
+    Create(SettingsArgs),
+    /// List the contexts
+    #[command(visible_alias = "list")]
+    Ls(OutputArgs),
+    /// Show a context
+    #[command(visible_alias = "show")]
+    Describe {
+        /// The context [default: the current one]
+        #[arg(value_parser = name)]
+        name: Option<String>,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// Change the settings that are given; the others stay
+    #[command(visible_alias = "set", alias = "update")]
+    Change(SettingsArgs),
+    /// Make a context the current one, which commands use if nothing else names a cluster
+    Use {
+        /// The context; `default` is the cluster on this machine
+        #[arg(value_parser = name)]
+        name: String,
+    },
+    /// Delete a context; its cluster and its files stay
+    #[command(visible_alias = "rm")]
+    Delete {
+        /// The context
+        #[arg(value_parser = own_name)]
+        name: String,
+        #[command(flatten)]
+        _unasked: UnaskedArgs,
+    },
+}
+
+/// Arguments of `thalweg context create` and `change`.
+#[derive(Args, Debug)]
+pub(crate) struct SettingsArgs {
+    /// The context: letters, digits, `_`, `-` and `.`
+    #[arg(value_parser = own_name)]
+    name: String,
+    /// Addresses of one or more nodes, for TLS as `https://HOST:PORT`
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', value_parser = names::plain)]
+    endpoint: Vec<String>,
+    /// File with the access key; the context keeps only its path
+    #[arg(long, value_name = "FILE", value_parser = file)]
+    credentials: Option<PathBuf>,
+    /// PEM file with the authorities whose certificates are trusted
+    #[arg(long, value_name = "FILE", value_parser = file)]
+    tls_authority: Option<PathBuf>,
+    /// PEM file with the certificate to show to nodes that demand one
+    #[arg(long, value_name = "FILE", value_parser = file, requires = "tls_key")]
+    tls_certificate: Option<PathBuf>,
+    /// PEM file with the private key of that certificate
+    #[arg(long, value_name = "FILE", value_parser = file, requires = "tls_certificate")]
+    tls_key: Option<PathBuf>,
+}
+
+fn name(given: &str) -> Result<String, String> {
+    let name = names::plain(given)?;
+    match name.len() <= NAME_CHARS_MAX && name.chars().all(|c| c.is_ascii_alphanumeric() || "_-.".contains(c)) {
+        true => Ok(name),
+        false => Err(format!("use up to {NAME_CHARS_MAX} characters of a-z A-Z 0-9 _ . -")),
+    }
+}
+
+fn own_name(given: &str) -> Result<String, String> {
+    let reserved = || format!("`{DEFAULT}` is always the cluster on this machine: give another name");
+    Some(name(given)?).filter(|name| name != DEFAULT).ok_or_else(reserved)
+}
+
+/// The path is absolute, because later commands run in other folders.
+fn file(given: &str) -> std::io::Result<PathBuf> {
+    match std::fs::metadata(given)?.is_file() {
+        true => std::path::absolute(given),
+        false => Err(std::io::Error::other("give a regular file, which later commands can read")),
+    }
+}
+
+/// Runs the command.
+pub(crate) fn run(command: ContextCommand) -> anyhow::Result<()> {
+    match command {
+        ContextCommand::Create(args) => store(args, Storing::Create),
+        ContextCommand::Change(args) => store(args, Storing::Change),
+        ContextCommand::Ls(output) => list(output.format()),
+        ContextCommand::Describe { name, output } => describe(name.as_deref(), output.format()),
+        ContextCommand::Use { name } => {
+            Contexts::change(|all| all.get(&name).map(|_| all.current = Some(name.clone())))?;
+            tell(&format!("the current context is `{name}`"));
+            warn_if_overridden();
+            Ok(())
+        }
+        ContextCommand::Delete { name, .. } => {
+            let mut was_current = false;
+            Contexts::change(|all| {
+                all.get(&name)?;
+                all.contexts.remove(&name);
+                was_current = all.current.take_if(|current| *current == name).is_some();
+                Ok(())
+            })?;
+            let current = if was_current { "; the current one is `default`" } else { "" };
+            tell(&format!("the context `{name}` is deleted{current}"));
+            Ok(())
+        }
+    }
+}
+
+fn store(args: SettingsArgs, storing: Storing) -> anyhow::Result<()> {
+    let SettingsArgs { name, endpoint, credentials, tls_authority, tls_certificate, tls_key } = args;
+    let given = Context { endpoint, credentials, tls_authority, tls_certificate, tls_key };
+    if given == Context::default() {
+        return Err(Failure::usage("say what to change, such as --endpoint or --credentials").into());
+    }
+    if !given.endpoint.is_empty() {
+        // This checks the addresses. A client connects only at its first call.
+        Client::connect(Options::new(given.endpoint.clone()))?;
+    }
+    Contexts::change(|all| {
+        let present = all.contexts.remove(&name);
+        storing.check("context", &name, present.is_some())?;
+        all.contexts.insert(name.clone(), given.or(present.unwrap_or_default()));
+        Ok(())
+    })?;
+    tell(&format!("the context `{name}` is saved; choose it with --context {name} or `thalweg context use {name}`"));
+    Ok(())
+}
+
+fn list(format: Format) -> anyhow::Result<()> {
+    let all = Contexts::of_user()?;
+    let mut listing = Listing::new(&["CONTEXT", "CURRENT", "ENDPOINT"]);
+    for name in [DEFAULT].into_iter().chain(all.contexts.keys().map(String::as_str)) {
+        let context = all.get(name)?;
+        let mark = if name == all.current() { "*" } else { "" };
+        listing.push(vec![name.to_owned(), mark.to_owned(), context.endpoint.join(",")], object(all, name, &context));
+    }
+    warn_if_overridden();
+    Ok(listing.print(format)?)
+}
+
+fn describe(name: Option<&str>, format: Format) -> anyhow::Result<()> {
+    let all = Contexts::of_user()?;
+    let name = name.unwrap_or(all.current());
+    let context = all.get(name)?;
+    let mut facts = vec![("context", name.to_owned()), ("endpoint", context.endpoint.join(","))];
+    for (what, file) in [
+        ("credentials", &context.credentials),
+        ("TLS authority", &context.tls_authority),
+        ("TLS certificate", &context.tls_certificate),
+        ("TLS key", &context.tls_key),
+    ] {
+        facts.extend(file.as_ref().map(|file| (what, file.display().to_string())));
+    }
+    warn_if_overridden();
+    Ok(print_facts(format, &facts, &object(all, name, &context))?)
+}
+
+fn object(all: &Contexts, name: &str, context: &Context) -> Value {
+    let mut object = json!(context);
+    object["context"] = name.into();
+    object["current"] = (name == all.current()).into();
+    object
+}
+
+fn warn_if_overridden() {
+    if let Some(variable) = overriding_variable() {
+        tell(&format!("warning: {variable} is set, so commands use that and not the current context"));
+    }
+}

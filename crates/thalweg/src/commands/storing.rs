@@ -1,0 +1,56 @@
+//! `create`, `change` and `put` for definitions that are stored as a whole: connections, schemas, functions and contexts.
+//!
+//! A cluster has only `put` for them, so the command looks first. Of two commands at the same moment, the later one wins.
+
+use thalweg_client::CallError;
+use thalweg_types::visible;
+
+use crate::connection::Connection;
+use crate::exit::{Exit, Failure};
+
+/// What a command expects of the name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Storing {
+    /// It is free.
+    Create,
+    /// It is taken.
+    Change,
+    /// Nothing: the command creates or replaces.
+    Put,
+}
+
+impl Storing {
+    /// Checks the expectation. `noun` is that of the command.
+    pub(super) fn check(self, noun: &str, name: &str, exists: bool) -> Result<(), Failure> {
+        match (self, exists) {
+            (Storing::Create, true) => {
+                let text = format!("the {noun} `{name}` exists already; `thalweg {noun} change {name}` changes it");
+                Err(Failure::new(Exit::Conflict, text))
+            }
+            (Storing::Change, false) => Err(not_found(noun, name)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks the expectation against a `list` of the cluster, and returns the settings that the options are applied to.
+    pub(super) async fn base<T: Default>(
+        self,
+        cluster: &Connection,
+        noun: &str,
+        name: &str,
+        list: impl Future<Output = Result<Vec<T>, CallError>>,
+        name_of: fn(&T) -> &str,
+    ) -> anyhow::Result<T> {
+        if self == Storing::Put {
+            return Ok(T::default());
+        }
+        let all = cluster.wait(format!("looking for the {noun} `{name}`"), list).await?;
+        let present = all.into_iter().find(|one| name_of(one) == name);
+        self.check(noun, name, present.is_some())?;
+        Ok(present.unwrap_or_default())
+    }
+}
+
+pub(super) fn not_found(noun: &str, name: &str) -> Failure {
+    Failure::new(Exit::NotFound, format!("there is no {noun} `{}`; `thalweg {noun} ls` lists them", visible(name)))
+}
