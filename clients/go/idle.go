@@ -32,7 +32,7 @@ func (m *membership) noteIdleness(ctx context.Context, session *session) {
 func (m *membership) explainIdleness(ctx context.Context, session *session) {
 	stream, group := m.join.GetStreamName(), m.join.GetGroup()
 	// The access key of a worker need not allow it to describe the group.
-	reasons := fmt.Sprintf("`thalweg group describe %s %s` shows who has them", stream, group)
+	reasons := fmt.Sprintf("`thalweg group describe %s --stream %s` shows who has them", group, stream)
 	if found, err := (Groups{Cluster: m.cluster}).Describe(ctx, stream, group); err == nil {
 		reasons = reasonsOfIdleness(found)
 	}

@@ -131,7 +131,7 @@ export class Membership {
       .describe(stream, group, { signal: this.#leaving.signal })
       .then(reasonsOfIdleness)
       // The access key of a worker need not allow it.
-      .catch(() => `\`thalweg group describe ${stream} ${group}\` shows who has them`);
+      .catch(() => `\`thalweg group describe ${group} --stream ${stream}\` shows who has them`);
     if (isIdle()) cluster.log(`the worker \`${member}\` waits for a shard of \`${stream}\`: ${reasons}`);
   }
 

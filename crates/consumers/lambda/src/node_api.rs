@@ -120,7 +120,7 @@ impl NodeApi {
             }
             _ => {
                 "the function or its secret is wrong: set AWS_LAMBDA_RUNTIME_API to HOST:PORT/functions/NAME/SECRET with \
-                 the secret of `thalweg function put NAME --new-secret`, or use `thalweg function run`"
+                 the secret of `thalweg function change NAME --new-secret`, or use `thalweg function run`"
             }
         };
         let peer = head.extensions.get::<Peer>().copied();

@@ -64,7 +64,7 @@ impl GivenKey {
             if known.secret != self.secret {
                 tracing::warn!(
                     "the cluster has access key {} with another secret than `access_key_file`, and keeps it: delete it \
-                     with `thalweg admin access-key rm {}` and start the node again to use that of the file",
+                     with `thalweg admin access-key delete {}` and start the node again to use that of the file",
                     self.id,
                     self.id,
                 );

@@ -182,15 +182,15 @@ settings! {
     outgoing_proxy: Option<String> as "URL" = None;
     /// Hosts that are called without the proxy, written as in `outgoing_hosts`.
     outgoing_no_proxy: Vec<String> as "HOST,..." = Vec::new();
-    /// File with the token for which STS gives the keys of places with a role, such as that of a service account of Kubernetes.
+    /// File with the token for which STS gives the keys of connections with a role, such as that of a service account of Kubernetes.
     outgoing_token_file: Option<PathBuf> as "FILE" = None;
-    /// The address of STS, if it is not that of AWS for the region of the place. `outgoing_hosts` must allow either.
+    /// The address of STS, if it is not that of AWS for the region of the connection. `outgoing_hosts` must allow either.
     outgoing_sts_url: Option<String> as "URL" = None;
-    /// File of credentials, as AWS tools save it, with the keys of places with a profile. It is read for each request.
+    /// File of credentials, as AWS tools save it, with the keys of connections with a profile. It is read for each request.
     outgoing_credentials_file: Option<PathBuf> as "FILE" = None;
     /// A folder to which the nodes deliver records. All of them need the same one, such as a shared file system.
     outgoing_dir: Option<PathBuf> as "FOLDER" = None;
-    /// For tests: as long as the cluster has no default place, a bucket is a folder in `outgoing_dir`.
+    /// For tests: as long as the cluster has no default connection, a bucket is a folder in `outgoing_dir`.
     buckets_as_folders: bool = false;
     /// Whether deliveries and triggers go on when the whole cluster starts at other addresses. Without it they are held until
     /// `thalweg admin confirm-move`, because the cluster may be a copy.

@@ -122,6 +122,6 @@ fn problem(full_streams: usize) -> Option<String> {
         count => format!("{count} streams are full and refuse writes"),
     };
     Some(format!(
-        "{what}: `thalweg stream ls` shows which; make room with `thalweg stream trim` or `thalweg stream set --max-size`"
+        "{what}: `thalweg stream ls` shows which; make room with `thalweg stream trim` or `thalweg stream change --max-size`"
     ))
 }
