@@ -12,6 +12,7 @@
 mod proxy;
 
 use std::fmt;
+use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::str::FromStr;
 use std::sync::Arc;
@@ -22,6 +23,7 @@ use reqwest::Url;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use thalweg_types::secrets::masked_address;
 use thalweg_types::visible;
+use tokio::net::TcpStream;
 
 pub use proxy::Proxy;
 
@@ -181,6 +183,23 @@ impl Outgoing {
         if allowed.is_empty() { Err(Refused::Never(format!("{host}:{port}")).into()) } else { Ok(allowed) }
     }
 
+    /// A TCP connection to the host and port of `url`, if they may be called. The proxy is only for HTTP.
+    pub async fn connect(&self, url: &str) -> io::Result<TcpStream> {
+        self.check(url).map_err(io::Error::other)?;
+        let (host, port) = host_and_port(url).map_err(io::Error::other)?;
+        let addresses = self.resolve(host.trim_matches(['[', ']']), port).await.map_err(io::Error::other)?;
+        let patience = CONNECT_TIMEOUT / addresses.len() as u32;
+        let mut failure = io::ErrorKind::TimedOut.into();
+        for address in addresses {
+            match tokio::time::timeout(patience, TcpStream::connect(address)).await {
+                Ok(Ok(stream)) => return stream.set_nodelay(true).map(|()| stream),
+                Ok(Err(error)) => failure = error,
+                Err(_) => {}
+            }
+        }
+        Err(failure)
+    }
+
     /// An HTTP client that follows no redirects, and connects only to addresses that may be called. It is for the service
     /// at `url`, which was [checked](Outgoing::check).
     pub fn http_client(&self, url: &str, timeout: Duration) -> reqwest::Result<reqwest::Client> {
@@ -296,6 +315,18 @@ mod tests {
         let outgoing = outgoing(&["localhost"]);
         assert!(outgoing.resolve("localhost", 4567).await.is_err());
         assert!(!outgoing.resolve("localhost", 9000).await.unwrap().is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_tcp_connection_follows_the_same_rules() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let url = format!("http://{address}");
+        assert!(outgoing(&["127.0.0.1"]).connect(&url).await.is_ok());
+        assert!(outgoing(&[]).connect(&url).await.unwrap_err().to_string().contains("outgoing_hosts"));
+        let node = Outgoing::new(vec!["localhost".parse().unwrap()], vec![address.port()]);
+        let refused = node.connect(&format!("http://localhost:{}", address.port())).await.unwrap_err();
+        assert!(refused.to_string().contains("never call"));
     }
 
     #[test]

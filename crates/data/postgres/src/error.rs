@@ -1,0 +1,77 @@
+//! What an error of the server means for a batch.
+//!
+//! Holds: an error that is not known to follow from a row's content holds the delivery, and refuses no record.
+
+use thalweg_sink::SinkError;
+use thalweg_types::visible;
+use tokio_postgres::error::DbError;
+
+/// A message may quote a whole value.
+const MESSAGE_BYTES_MAX: usize = 400;
+
+#[derive(Debug)]
+pub(crate) enum Error {
+    /// One of the rows of a statement is at fault.
+    Row(String),
+    /// Another transaction was in the way, and a repetition may succeed.
+    Conflict(String),
+    /// A lock was not granted in time.
+    Locked(String),
+    Other(SinkError),
+}
+
+impl Error {
+    pub(crate) fn failed(reason: impl Into<String>) -> Error {
+        Error::Other(SinkError::Failed(reason.into()))
+    }
+}
+
+impl From<SinkError> for Error {
+    fn from(error: SinkError) -> Error {
+        Error::Other(error)
+    }
+}
+
+impl From<Error> for SinkError {
+    fn from(error: Error) -> SinkError {
+        match error {
+            Error::Row(reason) | Error::Conflict(reason) | Error::Locked(reason) => SinkError::Failed(reason),
+            Error::Other(error) => error,
+        }
+    }
+}
+
+impl From<tokio_postgres::Error> for Error {
+    fn from(error: tokio_postgres::Error) -> Error {
+        let Some(answer) = error.as_db_error() else {
+            let cause = std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string);
+            return Error::failed(format!("the connection to PostgreSQL has failed: {cause}"));
+        };
+        let cut = |text: &str| visible(&text[..text.floor_char_boundary(MESSAGE_BYTES_MAX)]).to_string();
+        let code = answer.code().code();
+        let reason = format!("PostgreSQL answers {}: {}", cut(code), cut(answer.message()));
+        match code {
+            "40001" | "40P01" => Error::Conflict(reason),
+            "55P03" => Error::Locked(format!("{reason}: `pg_locks` shows the transaction that is in the way")),
+            _ if is_of_row(answer) => Error::Row(reason),
+            _ => Error::failed(reason),
+        }
+    }
+}
+
+fn is_of_row(answer: &DbError) -> bool {
+    let code = answer.code().code();
+    match code.get(..2).unwrap_or_default() {
+        // Values and constraints, but not a sequence that is used up.
+        "21" | "22" | "23" | "27" | "P0" => code != "2200H",
+        // A value is too large for an index, or too deep. Transaction ids that are used up have this class too.
+        "54" => !answer.routine().is_some_and(|routine| routine.starts_with("GetNew")),
+        // The state of the server.
+        "08" | "25" | "40" | "53" | "55" | "57" | "58" => false,
+        // A trigger may raise any code, and types such as `tsvector` call a bad value a syntax error.
+        _ => {
+            answer.routine() == Some("exec_stmt_raise")
+                || answer.where_().is_some_and(|context| context.starts_with("unnamed portal parameter"))
+        }
+    }
+}

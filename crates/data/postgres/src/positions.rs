@@ -1,0 +1,183 @@
+//! The table with the positions of deliveries, and with the receipts of their retries.
+//!
+//! Each table has its own, so teams that share a schema need no rights on each other's. A row names its table as a
+//! `regclass`, which survives a dump and an upgrade, but does not match a new table of the same name.
+//!
+//! Holds: a writer locks the rows before it reads them, so a second writer waits and sees what the first has committed.
+
+use std::collections::BTreeMap;
+
+use thalweg_sink::positions::{Offset, Position};
+use thalweg_sink::{Batch, Pending};
+use thalweg_types::{HashKey, ShardId};
+use tokio_postgres::Row;
+use tokio_postgres::types::Type;
+
+use crate::address::{Address, NAME_BYTES_MAX};
+use crate::error::Error;
+use crate::session::{Parameter, SILENCE_SECS, Session};
+
+/// A receipt is needed until its error object is rewritten, which is the next step of a retry.
+const RECEIPTS_MAX: usize = 1_000;
+/// The table cannot know that a delivery was deleted. Beyond so many, it forgets those that have long been silent.
+const WRITERS_MAX: usize = 100;
+const WRITER_SILENCE_DAYS: usize = 30;
+
+pub(crate) fn table_name(table: &str) -> String {
+    let name = format!("thalweg_positions_{table}");
+    if name.len() <= NAME_BYTES_MAX {
+        return name;
+    }
+    let hash = format!("_{:016x}", HashKey::of_partition_key(table).0 as u64);
+    format!("{}{hash}", &name[..name.floor_char_boundary(NAME_BYTES_MAX - hash.len())])
+}
+
+pub(crate) fn qualified(address: &Address) -> String {
+    address.in_schema(&table_name(&address.name))
+}
+
+/// A `part` is a shard, with `epoch` and `last`, or a retry, with `refused`.
+pub(crate) fn create_statement(address: &Address) -> String {
+    format!(
+        "CREATE TABLE IF NOT EXISTS {} (writer text, part text, relation regclass, epoch bigint, last bigint, \
+         refused bigint[], written timestamptz, PRIMARY KEY (writer, part));",
+        qualified(address)
+    )
+}
+
+/// Ends the sessions of nodes that fell silent in the middle of a statement, where no time limit of the server applies.
+pub(crate) async fn end_stalled_writers(session: &Session, address: &Address) -> Result<(), Error> {
+    let statement = format!(
+        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+         WHERE datname = current_database() AND usename = current_user AND application_name = 'thalweg'
+           AND state = 'active' AND wait_event = 'ClientRead' AND query_start < now() - interval '{SILENCE_SECS}s'
+           AND ARRAY[pid] <@ ARRAY(SELECT pid FROM pg_locks WHERE relation = to_regclass($1))"
+    );
+    session.query(&statement, &[(&qualified(address), Type::TEXT)]).await.map(drop)
+}
+
+/// The rows of one writer.
+pub(crate) struct Positions<'p> {
+    session: &'p Session,
+    table: String,
+    relation: Option<u32>,
+    writer: &'p str,
+}
+
+/// The positions of a writer, and the shards that have a row, be it for a former table.
+#[derive(Default)]
+pub(crate) struct Stored {
+    pub(crate) positions: BTreeMap<ShardId, Position>,
+    shards: Vec<ShardId>,
+}
+
+impl<'p> Positions<'p> {
+    pub(crate) fn new(session: &'p Session, address: &Address, relation: Option<u32>, writer: &'p str) -> Self {
+        Positions { session, table: qualified(address), relation, writer }
+    }
+
+    /// In the statement, `$1` is the writer and `$2` the table of the rows.
+    async fn query(&self, statement: &str, more: &[Parameter<'_>]) -> Result<Vec<Row>, Error> {
+        let own: [Parameter<'_>; 2] = [(&self.writer, Type::TEXT), (&self.relation, Type::OID)];
+        self.session.query(statement, &[&own[..], more].concat()).await
+    }
+
+    /// Locks the rows of these parts in their order, also those that do not exist yet.
+    pub(crate) async fn lock(&self, parts: Vec<String>) -> Result<(), Error> {
+        let statement = format!(
+            "INSERT INTO {} (writer, part) SELECT $1, unnest($3)
+             ON CONFLICT (writer, part) DO UPDATE SET written = NULL WHERE false",
+            self.table
+        );
+        self.query(&statement, &[(&parts, Type::TEXT_ARRAY)]).await.map(drop)
+    }
+
+    pub(crate) async fn read(&self) -> Result<Stored, Error> {
+        let statement =
+            format!("SELECT part, relation = $2, epoch, last FROM {} WHERE writer = $1 AND last >= 0", self.table);
+        let mut stored = Stored::default();
+        for row in self.query(&statement, &[]).await? {
+            let shard = row.try_get::<_, &str>(0)?.parse::<ShardId>();
+            let shard = shard.map_err(|error| Error::failed(format!("{} is damaged: {error}", self.table)))?;
+            stored.shards.push(shard);
+            if row.try_get(1)? {
+                let number = |column: usize| row.try_get(column).map(i64::cast_unsigned);
+                stored.positions.insert(shard, Position { epoch: number(2)?, last: Offset(number(3)?) });
+            }
+        }
+        Ok(stored)
+    }
+
+    /// Moves locked positions, and forgets those that are no longer needed.
+    pub(crate) async fn advance(&self, batch: &Batch, pending: &Pending, stored: &Stored) -> Result<(), Error> {
+        let table = &self.table;
+        let parts: Vec<String> = pending.positions.keys().map(ToString::to_string).collect();
+        let lasts: Vec<i64> = pending.positions.values().map(|position| position.last.0.cast_signed()).collect();
+        let statement = format!(
+            "UPDATE {table} t SET relation = $2, epoch = $3, last = v.last, written = now()
+             FROM unnest($4, $5) v (part, last) WHERE writer = $1 AND t.part = v.part"
+        );
+        self.query(
+            &statement,
+            &[(&batch.epoch.cast_signed(), Type::INT8), (&parts, Type::TEXT_ARRAY), (&lasts, Type::INT8_ARRAY)],
+        )
+        .await?;
+        let has_expired = |shard: &&ShardId| batch.has_expired(**shard) && !batch.spans.contains_key(shard);
+        let expired: Vec<String> = stored.shards.iter().filter(has_expired).map(ToString::to_string).collect();
+        if !expired.is_empty() {
+            self.forget("writer = $1 AND part = ANY ($3)", &[(&expired, Type::TEXT_ARRAY)]).await?;
+        }
+        if stored.shards.is_empty() {
+            let silent = format!(
+                "writer IN (SELECT writer
+                 FROM (SELECT writer, max(written) FROM {table} GROUP BY 1 ORDER BY 2 DESC OFFSET {WRITERS_MAX}) w
+                 WHERE max < now() - interval '{WRITER_SILENCE_DAYS} days')"
+            );
+            self.forget(&silent, &[]).await?;
+        }
+        Ok(())
+    }
+
+    /// The indexes of the records that a retry has refused, if it has committed.
+    pub(crate) async fn receipt(&self, part: &str) -> Result<Option<Vec<i64>>, Error> {
+        let statement = format!("SELECT refused FROM {} WHERE writer = $1 AND relation = $2 AND part = $3", self.table);
+        let rows = self.query(&statement, &[(&part, Type::TEXT)]).await?;
+        Ok(rows.first().map(|row| row.try_get(0)).transpose()?)
+    }
+
+    pub(crate) async fn keep_receipt(&self, part: &str, refused: Vec<i64>) -> Result<(), Error> {
+        let table = &self.table;
+        let statement =
+            format!("UPDATE {table} SET relation = $2, refused = $4, written = now() WHERE writer = $1 AND part = $3");
+        self.query(&statement, &[(&part, Type::TEXT), (&refused, Type::INT8_ARRAY)]).await?;
+        let oldest = format!(
+            "writer = $1 AND part IN (SELECT part FROM {table} WHERE writer = $1 AND refused IS NOT NULL
+             ORDER BY written DESC OFFSET {RECEIPTS_MAX})"
+        );
+        self.forget(&oldest, &[]).await
+    }
+
+    async fn forget(&self, condition: &str, more: &[Parameter<'_>]) -> Result<(), Error> {
+        let table = &self.table;
+        let statement = format!(
+            "DELETE FROM {table} WHERE (writer, part) IN
+             (SELECT writer, part FROM {table} WHERE {condition} FOR UPDATE SKIP LOCKED)"
+        );
+        self.query(&statement, more).await.map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn tables_whose_names_begin_alike_have_their_own_positions(start in "[aä]{20,31}") {
+            let [one, other] = ["1", "2"].map(|end| table_name(&format!("{start}{end}")));
+            prop_assert!(one != other && one.len() <= NAME_BYTES_MAX);
+        }
+    }
+}
