@@ -8,6 +8,7 @@
 //! [`ParquetWriter`] is to Parquet what [`ObjectWriter`] is to lines. Its [`Schema`] has columns with types of Hive, which
 //! are given or [inferred](Inference). It uses the `parquet` crate without Arrow, which would bring about twenty more
 //! crates. Filters and queries read records by the same rules, with [`Json`], [`Picker`] and [`Scalar`].
+//! [`TableWriter`] writes the data files of Iceberg, whose columns are [`Field`]s.
 //!
 //! Holds: the same records and settings give the same bytes and the same name. A node that takes over after a crash
 //! writes an object again, and must replace it rather than add a second one. So compressed data has no time stamp,
@@ -22,6 +23,7 @@ mod parquet_writer;
 mod partition;
 mod rows;
 mod schema;
+mod table_writer;
 mod value;
 
 pub use choice::ChoiceError;
@@ -35,7 +37,8 @@ pub use parquet_writer::{ParquetCompression, ParquetOptions, ParquetWriter};
 pub use partition::{FolderRules, SelectError, Selector, SelectorError, partition_value};
 pub use rows::{Matching, Picked, Picker, Scalar, Unfit, data_text, member};
 pub use schema::{
-    Column, ColumnType, Inference, KeptColumns, Numbers, REST, RecordColumn, Schema, SchemaError, column_name,
-    format_columns, infer, parse_columns, widen_columns,
+    Column, ColumnType, Field, FieldType, Inference, KeptColumns, Numbers, REST, RecordColumn, Schema, SchemaError,
+    column_name, format_columns, infer, parse_columns, widen_columns,
 };
+pub use table_writer::{ColumnFacts, TableFile, TableWriter};
 pub use value::{Json, Number};

@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parquet::basic::{Compression, ZstdLevel};
+use parquet::file::metadata::RowGroupMetaData;
 use parquet::file::properties::{WriterProperties, WriterVersion};
 use parquet::file::writer::SerializedFileWriter;
+use parquet::schema::types::TypePtr;
 use serde::{Deserialize, Serialize};
 
 use crate::ObjectRecord;
@@ -57,7 +59,7 @@ impl From<ParquetCompression> for ParquetOptions {
 
 /// Writes records into one Parquet file. The caller decides when the object is large enough.
 pub struct ParquetWriter {
-    columns: Columns,
+    pub(crate) columns: Columns,
     record_columns: Vec<(RecordColumn, Leaf)>,
     file: SerializedFileWriter<Vec<u8>>,
     raw_bytes: usize,
@@ -75,6 +77,19 @@ impl ParquetWriter {
     /// A file without records.
     pub fn new(schema: &Schema, options: impl Into<ParquetOptions>) -> Self {
         let options = options.into();
+        let message = message(schema).expect("the schema has been checked");
+        let columns = Columns::new(schema.columns(), (!schema.is_inferred).then_some(&options.matching));
+        let leaf = |column: &RecordColumn| (*column, Leaf::new(&column.kind()));
+        ParquetWriter::of_columns(message, columns, schema.record_columns().iter().map(leaf).collect(), &options)
+    }
+
+    /// `message` has the `columns`, and then the `record_columns`.
+    pub(crate) fn of_columns(
+        message: TypePtr,
+        columns: Columns,
+        record_columns: Vec<(RecordColumn, Leaf)>,
+        options: &ParquetOptions,
+    ) -> Self {
         let compression = match options.compression {
             ParquetCompression::None => Compression::UNCOMPRESSED,
             ParquetCompression::Snappy => Compression::SNAPPY,
@@ -86,11 +101,9 @@ impl ParquetWriter {
             .set_dictionary_enabled(!options.no_dictionary)
             .set_data_page_size_limit(options.page_bytes.unwrap_or(PAGE_BYTES))
             .build();
-        let message = message(schema).expect("the schema has been checked");
-        let leaf = |column: &RecordColumn| (*column, Leaf::new(&column.kind()));
         ParquetWriter {
-            columns: Columns::new(schema.columns(), (!schema.is_inferred).then_some(&options.matching)),
-            record_columns: schema.record_columns().iter().map(leaf).collect(),
+            columns,
+            record_columns,
             file: SerializedFileWriter::new(Vec::new(), message, Arc::new(properties)).expect(IN_MEMORY),
             raw_bytes: 0,
             records: 0,
@@ -133,10 +146,16 @@ impl ParquetWriter {
 
     /// The bytes of the file.
     pub fn finish(mut self) -> Vec<Bytes> {
+        self.flush();
+        vec![self.file.into_inner().expect(IN_MEMORY).into()]
+    }
+
+    /// Ends the current row group, and describes all of them.
+    pub(crate) fn flush(&mut self) -> &[RowGroupMetaData] {
         if self.group_bytes > 0 {
             self.write_group();
         }
-        vec![self.file.into_inner().expect(IN_MEMORY).into()]
+        self.file.flushed_row_groups()
     }
 
     fn write_group(&mut self) {

@@ -7,6 +7,7 @@ mod node;
 mod picker;
 mod places;
 mod scalar;
+mod strict;
 mod unfit;
 
 pub use matching::{Matching, member};

@@ -2,6 +2,7 @@
 
 mod column;
 mod error;
+mod field;
 mod hive;
 mod infer;
 mod naming;
@@ -13,10 +14,12 @@ use std::collections::BTreeSet;
 
 pub use column::{Column, ColumnType, RecordColumn};
 pub use error::SchemaError;
+pub use field::{Field, FieldType};
 pub use infer::{Inference, KeptColumns, infer, widen_columns};
 pub use text::{format_columns, parse_columns};
 pub use widen::Numbers;
 
+pub(crate) use field::{INT_DECIMAL_DIGITS, decimal_bytes, table_message};
 pub use naming::{REST, column_name};
 pub(crate) use naming::{folded, member_names};
 pub(crate) use parquet_type::{SHORT_DECIMAL_DIGITS, message};

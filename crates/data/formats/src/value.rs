@@ -1,5 +1,6 @@
 //! The values in records, read from their text.
 
+mod exact_time;
 mod json;
 mod number;
 mod time;

@@ -8,8 +8,9 @@ use parquet::errors::Result;
 use parquet::file::writer::SerializedColumnWriter;
 
 use super::places::{Levels, Place, Places};
+use super::strict::{Strict, narrowed};
 use super::{Cell, Unfit};
-use crate::schema::ColumnType;
+use crate::schema::{ColumnType, Field, INT_DECIMAL_DIGITS};
 use crate::value::Json;
 
 /// A column with values of its own.
@@ -20,6 +21,8 @@ pub(crate) struct Leaf {
     pub(super) places: Places,
     /// The number of values before the current record.
     kept: usize,
+    /// Only in a table.
+    pub(super) strict: Option<Strict>,
 }
 
 #[derive(Debug)]
@@ -64,22 +67,42 @@ impl Leaf {
             ColumnType::Double => Values::Double(Vec::new()),
             _ => Values::Bytes(Vec::new()),
         };
-        Leaf { kind: kind.clone(), values, places: Places::default(), kept: 0 }
+        Leaf { kind: kind.clone(), values, places: Places::default(), kept: 0, strict: None }
+    }
+
+    /// A column of a table.
+    pub(crate) fn of_field(field: &Field) -> Leaf {
+        let mut leaf = Leaf { strict: Some(Strict::of(field)), ..Leaf::new(&field.column().kind) };
+        if let ColumnType::Decimal { precision: ..=INT_DECIMAL_DIGITS, .. } = leaf.kind {
+            leaf.values = Values::Int32(Vec::new());
+        }
+        leaf
+    }
+
+    fn is_required(&self) -> bool {
+        self.strict.is_some_and(|strict| strict.is_required)
     }
 
     /// Adds a value of JSON.
     pub(super) fn add(&mut self, value: Json<'_>, levels: Levels) -> std::result::Result<(), Unfit> {
         if value.is_null() {
+            if self.is_required() {
+                return Err(Unfit::of_required());
+            }
             self.places.push(Place::End(levels));
             return Ok(());
         }
         let cell = Cell::convert(value, &self.kind).ok_or_else(|| Unfit::of_value(value, &self.kind))?;
+        if let Some(strict) = self.strict {
+            strict.check(value, &self.kind)?;
+        }
         self.push(cell, levels);
         Ok(())
     }
 
     /// Adds a cell of the type of the column.
     pub(crate) fn push(&mut self, cell: Cell, levels: Levels) {
+        let cell = if self.strict.is_some() { narrowed(cell, &self.kind) } else { cell };
         match (&mut self.values, cell) {
             (Values::Boolean(values), Cell::Boolean(value)) => values.push(value),
             (Values::Int32(values), Cell::Int32(value)) => values.push(value),
@@ -90,7 +113,8 @@ impl Leaf {
             (Values::Fixed(values), Cell::Fixed(value)) => values.push(value),
             (values, cell) => unreachable!("a column of {values:?} got {cell:?}"),
         }
-        self.places.push(Place::End(Levels { definition: levels.definition + 1, ..levels }));
+        let definition = levels.definition + i16::from(!self.is_required());
+        self.places.push(Place::End(Levels { definition, ..levels }));
     }
 
     /// Keeps what the current record has added, or removes it.
@@ -119,7 +143,8 @@ impl Leaf {
             Values::Bytes(values) => write::<ByteArrayType>(&mut column, values, levels)?,
             Values::Fixed(values) => write::<FixedLenByteArrayType>(&mut column, values, levels)?,
         }
-        *self = Leaf::new(&self.kind);
+        with_values!(&mut self.values, values => *values = Vec::new());
+        self.kept = 0;
         column.close()
     }
 }

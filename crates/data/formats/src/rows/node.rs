@@ -5,7 +5,7 @@ use serde_json::de::StrRead;
 
 use super::places::{Levels, Place, Places};
 use super::{Cell, Leaf, Matching, Picked, Picker, Scalar, Unfit};
-use crate::schema::{Column, ColumnType};
+use crate::schema::{Column, ColumnType, Field, FieldType};
 use crate::value::Json;
 
 /// The columns of a file, or of a struct.
@@ -15,15 +15,30 @@ pub(crate) struct Columns {
     picker: Picker,
     /// The values of the current object.
     values: Picked,
-    is_inferred: bool,
+    origin: Origin,
+}
+
+/// Where columns come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Origin {
+    Inferred,
+    Given,
+    Table,
+}
+
+/// What is known of a nested column as a whole.
+#[derive(Debug)]
+struct Whole {
+    /// For errors.
+    kind: ColumnType,
+    is_required: bool,
 }
 
 /// A column with all columns within it.
 #[derive(Debug)]
 enum Node {
     Leaf(Leaf),
-    /// With the type of the whole, for errors.
-    Nested(Places, Inner, ColumnType),
+    Nested(Places, Inner, Whole),
 }
 
 /// The columns within a column.
@@ -53,7 +68,22 @@ impl Columns {
             Some(matching) => Picker::of_given(columns, matching),
             None => Picker::of_columns(columns, columns),
         };
-        Columns { nodes, picker, values: Picked::default(), is_inferred: matching.is_none() }
+        let origin = if matching.is_some() { Origin::Given } else { Origin::Inferred };
+        Columns { nodes, picker, values: Picked::default(), origin }
+    }
+
+    /// The columns of a table.
+    pub(crate) fn of_fields(fields: &[Field], matching: &Matching) -> Columns {
+        let nodes = fields.iter().map(|field| (field.name.clone(), Node::of_field(field, matching))).collect();
+        let picker = Picker::of_flat_table(fields.iter().map(|field| field.name.as_str()), matching);
+        Columns { nodes, picker, values: Picked::default(), origin: Origin::Table }
+    }
+
+    /// Whether a record would fit.
+    pub(crate) fn check_record(&mut self, record: &[u8]) -> Result<(), Unfit> {
+        let added = self.add_rows(record);
+        self.nodes.iter_mut().for_each(|(_, node)| node.end_record(false));
+        added.map(drop)
     }
 
     /// Adds a row for each object of a record, and returns their number. A record that does not fit leaves no trace.
@@ -75,6 +105,9 @@ impl Columns {
             if !self.pick(&mut reader) {
                 return Err(Unfit::of_record(record));
             }
+            if self.origin == Origin::Table && (0..self.nodes.len()).all(|place| self.values.get(place).is_null()) {
+                return Err(Unfit::NoValue);
+            }
             self.add_picked(Levels::default(), 0)?;
             rows += 1;
         }
@@ -83,10 +116,12 @@ impl Columns {
 
     /// Reads the next object. False if there is none, or if inferred columns would lose one of its members.
     fn pick(&mut self, reader: &mut Deserializer<StrRead<'_>>) -> bool {
-        // Without `_rest`, the columns were given, or have been widened for all values.
-        let holds = |place: usize, value: Json<'_>| !self.picker.has_rest() || self.nodes[place].1.holds(value);
+        let is_inferred = self.origin == Origin::Inferred;
+        // Inferred columns without `_rest` have been widened for all values.
+        let takes_all = !is_inferred || !self.picker.has_rest();
+        let holds = |place: usize, value: Json<'_>| takes_all || self.nodes[place].1.holds(value);
         self.values.clear();
-        self.picker.pick_row(reader, &mut self.values, &holds).is_ok_and(|is_complete| is_complete || !self.is_inferred)
+        self.picker.pick_row(reader, &mut self.values, &holds).is_ok_and(|is_complete| is_complete || !is_inferred)
     }
 
     fn add_picked(&mut self, levels: Levels, lists: i16) -> Result<(), Unfit> {
@@ -111,7 +146,21 @@ impl Node {
             ColumnType::Struct(columns) => Inner::Struct(Columns::new(columns, matching)),
             _ => return Node::Leaf(Leaf::new(kind)),
         };
-        Node::Nested(Places::default(), inner, kind.clone())
+        Node::Nested(Places::default(), inner, Whole { kind: kind.clone(), is_required: false })
+    }
+
+    fn of_field(field: &Field, matching: &Matching) -> Node {
+        let inner = match &field.kind {
+            FieldType::List(element) => Inner::Array(Node::of_field(element, matching).into()),
+            FieldType::Map(pair) => {
+                // `add` leaves out the level of a key itself.
+                let keys = Leaf::of_field(&Field { is_required: false, ..pair[0].clone() });
+                Inner::Map([Node::Leaf(keys), Node::of_field(&pair[1], matching)].into())
+            }
+            FieldType::Struct(fields) => Inner::Struct(Columns::of_fields(fields, matching)),
+            FieldType::Plain(_) | FieldType::LocalTimestamp => return Node::Leaf(Leaf::of_field(field)),
+        };
+        Node::Nested(Places::default(), inner, Whole { kind: field.column().kind, is_required: field.is_required })
     }
 
     /// Whether an inferred column holds a value as it is.
@@ -152,18 +201,19 @@ impl Node {
 
     /// Adds a value, which is within `lists` lists.
     fn add(&mut self, value: Json<'_>, levels: Levels, lists: i16) -> Result<(), Unfit> {
-        let (places, inner, kind) = match self {
+        let (places, inner, whole) = match self {
             Node::Leaf(leaf) => return leaf.add(value, levels),
-            Node::Nested(places, inner, kind) => (places, inner, kind),
+            Node::Nested(places, inner, whole) => (places, inner, &*whole),
         };
-        let present = Levels { definition: levels.definition + 1, ..levels };
+        let present = Levels { definition: levels.definition + i16::from(!whole.is_required), ..levels };
         let mut next_element = |index: usize| {
             places.push(if index == 0 { Place::First } else { Place::Further });
             let repetition = if index == 0 { levels.repetition } else { lists + 1 };
             Levels { definition: present.definition + 1, repetition }
         };
-        let unfit = || Unfit::of_value(value, kind);
+        let unfit = || Unfit::of_value(value, &whole.kind);
         match inner {
+            _ if value.is_null() && whole.is_required => return Err(Unfit::of_required()),
             _ if value.is_null() => places.push(Place::End(levels)),
             Inner::Struct(columns) => {
                 if !columns.pick(&mut Deserializer::from_str(value.as_written())) {
@@ -184,6 +234,11 @@ impl Node {
             Inner::Map(pair) => {
                 let [Node::Leaf(keys), values] = &mut **pair else { unreachable!("a key is not nested") };
                 let entries = Scalar::entries(value, &keys.kind).ok_or_else(unfit)?;
+                if let Some(strict) = keys.strict.filter(|_| keys.kind != ColumnType::String) {
+                    for name in value.members().unwrap_or_default().into_keys() {
+                        strict.check(Json(&serde_json::Value::from(name).to_string()), &keys.kind)?;
+                    }
+                }
                 let is_empty = entries.is_empty();
                 for (index, (key, value)) in entries.into_iter().enumerate() {
                     let element = next_element(index);

@@ -3,6 +3,8 @@
 //! Holds: deliveries, queries and filters all find their members here. A member of exactly the wanted name comes before
 //! a similar one. The value of a column does not depend on which others are wanted.
 
+mod flat;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;

@@ -36,6 +36,9 @@ pub enum Unfit {
     /// The columns were inferred from other records.
     #[error("the record has a member for which no column was inferred")]
     NoColumn,
+    /// Its row in a table would have only nulls.
+    #[error("the record has a value for no column of the table")]
+    NoValue,
 }
 
 impl Unfit {
@@ -43,6 +46,19 @@ impl Unfit {
     pub fn of_value(value: Json<'_>, kind: &ColumnType) -> Unfit {
         let shown = |text: &str| text.chars().take(SHOWN_CHARS).collect();
         Unfit::Value { column: String::new(), expected: shown(&kind.to_string()), found: shown(value.as_written()) }
+    }
+
+    /// The error for a required column without a value.
+    pub(super) fn of_required() -> Unfit {
+        Unfit::Value { column: String::new(), expected: "required".to_owned(), found: "no value".to_owned() }
+    }
+
+    /// The same error, with words after the type.
+    pub(super) fn with_type_note(mut self, note: &str) -> Unfit {
+        if let Unfit::Value { expected, .. } = &mut self {
+            *expected = format!("{expected} {note}");
+        }
+        self
     }
 
     /// The error for a record whose members could not be picked.
@@ -71,7 +87,9 @@ impl Unfit {
     pub fn code(&self) -> &'static str {
         match self {
             Unfit::NotJson { .. } => "DataFormatConversion.ParseError",
-            Unfit::NoObject { .. } | Unfit::Value { .. } | Unfit::NoColumn => "DataFormatConversion.MalformedData",
+            Unfit::NoObject { .. } | Unfit::Value { .. } | Unfit::NoColumn | Unfit::NoValue => {
+                "DataFormatConversion.MalformedData"
+            }
         }
     }
 

@@ -102,7 +102,13 @@ impl RecordColumn {
         }
     }
 
-    pub(crate) fn kind(self) -> ColumnType {
+    /// The one of this name, in any case.
+    pub fn named(name: &str) -> Option<RecordColumn> {
+        RecordColumn::ALL.into_iter().find(|column| column.name().eq_ignore_ascii_case(name))
+    }
+
+    /// The type of the column.
+    pub fn kind(self) -> ColumnType {
         if self == RecordColumn::Time { ColumnType::Timestamp } else { ColumnType::String }
     }
 }

@@ -92,6 +92,12 @@ impl Inference {
         choose::widened(kept, &self.records, Purpose::Files(record_columns))
     }
 
+    /// The columns of a table, with those for further members at the end of each level.
+    pub fn extend(&self, columns: Vec<Column>) -> Vec<Column> {
+        let known = KeptColumns { columns, ..KeptColumns::default() };
+        choose::widened(known, &self.records, Purpose::Files(&RecordColumn::ALL)).columns
+    }
+
     /// An inferred schema without the columns that these records leave empty.
     pub fn filled(&self, schema: &Schema) -> Schema {
         let columns = choose::filled(&schema.columns, &self.records);

@@ -24,7 +24,7 @@ pub(crate) fn message(schema: &Schema) -> Result<TypePtr, ParquetError> {
     Type::group_type_builder("records").with_fields(fields).build().map(Arc::new)
 }
 
-fn field(name: &str, kind: &ColumnType) -> Result<TypePtr, ParquetError> {
+pub(super) fn field(name: &str, kind: &ColumnType) -> Result<TypePtr, ParquetError> {
     field_with(name, kind, Repetition::OPTIONAL)
 }
 

@@ -1,5 +1,7 @@
 //! A number as its decimal digits, however many they are.
 
+mod kept;
+
 use std::cmp::Ordering;
 
 /// A double keeps any number with so many significant digits.

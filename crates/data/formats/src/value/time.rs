@@ -31,6 +31,10 @@ pub(crate) struct Time {
     pub(crate) micros: i64,
     /// Days since 1970; `None` for a small number, which programs use for days as well as for seconds.
     pub(crate) days: Option<i64>,
+    /// Whether its spelling has a fraction of a microsecond.
+    pub(crate) is_rounded: bool,
+    /// How far the zone of its spelling is ahead of UTC.
+    pub(crate) offset_micros: i64,
 }
 
 impl Time {
@@ -55,6 +59,11 @@ impl Time {
         }
     }
 
+    /// Whether its spelling names the beginning of a day.
+    pub(crate) fn is_midnight(self) -> bool {
+        !self.is_rounded && (self.micros + self.offset_micros) % DAY_MICROS == 0
+    }
+
     /// Whole seconds since 1970.
     pub(crate) fn seconds(self) -> i64 {
         self.micros.div_euclid(SECOND_MICROS)
@@ -71,7 +80,8 @@ impl Time {
         };
         let micros = i64::try_from(micros).ok()?;
         let is_clear = micros == 0 || number.whole_digits() >= SECONDS_DIGITS_MIN;
-        Some(Time { micros, days: is_clear.then_some(micros.div_euclid(DAY_MICROS)) })
+        let is_rounded = !number.is_time_in_whole_micros();
+        Some(Time { micros, days: is_clear.then_some(micros.div_euclid(DAY_MICROS)), is_rounded, offset_micros: 0 })
     }
 
     fn compact(digits: &str) -> Option<Time> {
@@ -119,7 +129,8 @@ impl Time {
     fn local(time: DateTime, offset: Offset) -> Option<Time> {
         let local = i64::try_from(time.duration_since(EPOCH).as_nanos().div_euclid(1_000)).ok()?;
         let micros = local - i64::from(offset.seconds()) * SECOND_MICROS;
-        Some(Time { micros, days: Some(local.div_euclid(DAY_MICROS)) })
+        let is_rounded = time.subsec_nanosecond() % 1_000 != 0;
+        Some(Time { micros, days: Some(local.div_euclid(DAY_MICROS)), is_rounded, offset_micros: local - micros })
     }
 }
 
