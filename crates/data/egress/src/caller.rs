@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use reqwest::Url;
 use reqwest::header::{ACCEPT_ENCODING, HeaderMap, HeaderValue, RETRY_AFTER};
+use reqwest::{Method, Url};
 use thalweg_types::visible;
 
 use crate::echoes::SentSecrets;
@@ -103,8 +103,24 @@ impl Caller {
 
     /// Sends a request once. Its body is dropped as soon as the connection has it.
     pub async fn post(&self, request: Request) -> Result<Reply, NoReply> {
+        self.post_to("", request).await
+    }
+
+    /// The same for a path below its address.
+    pub async fn post_to(&self, path: &str, request: Request) -> Result<Reply, NoReply> {
+        self.send(Method::POST, path, request).await
+    }
+
+    /// Asks once for a path below its address.
+    pub async fn get(&self, path: &str, request: Request) -> Result<Reply, NoReply> {
+        self.send(Method::GET, path, request).await
+    }
+
+    async fn send(&self, method: Method, path: &str, request: Request) -> Result<Reply, NoReply> {
+        // After a slash, no path can change the host.
+        let url = if path.is_empty() { self.url.clone() } else { format!("{}/{path}", self.url) };
         let timeout = request.timeout.unwrap_or(self.limits.timeout);
-        let mut builder = self.client.post(&self.url).timeout(timeout).header(ACCEPT_ENCODING, "identity");
+        let mut builder = self.client.request(method, url).timeout(timeout).header(ACCEPT_ENCODING, "identity");
         for (name, value) in request.headers {
             let unfit = || format!("the value for `{name}` has a control character: give it again without");
             builder = builder.header(&name, value.ok_or_else(|| NoReply::Unreachable(unfit()))?);
