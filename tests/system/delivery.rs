@@ -221,5 +221,5 @@ async fn a_bucket_without_a_place_is_refused_and_does_not_become_a_folder_of_the
     cluster.create_stream(&stream, 1).await.unwrap();
     let settings = DeliverySettings { to: "s3://lake/".to_owned(), ..DeliverySettings::default() };
     let refused = cluster.client().deliveries().create("archive", &stream, settings, GroupStart::TrimHorizon).await;
-    assert!(refused.unwrap_err().to_string().contains("thalweg admin place put default"));
+    assert!(refused.unwrap_err().to_string().contains("thalweg connection create default"));
 }

@@ -50,7 +50,7 @@ def deliver(*records):
     return [str(FOLDER / name) for name in objects("orders/") if name not in before]
 
 
-refused("InvalidArgumentException", f"thalweg admin schema put {SCHEMA}", create, serializer={"ParquetSerDe": {}})
+refused("InvalidArgumentException", f"thalweg schema create {SCHEMA}", create, serializer={"ParquetSerDe": {}})
 columns = [{"Name": name, "Type": kind} for name, kind in COLUMNS.items()]
 table = {"Name": NAME, "StorageDescriptor": {"Columns": columns}, "PartitionKeys": [{"Name": "day", "Type": "string"}]}
 thalweg("admin", "schema", "put", SCHEMA, "-", text=json.dumps({"Table": table}))

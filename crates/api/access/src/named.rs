@@ -8,7 +8,7 @@
 //! ```
 //! Holds: no pattern of actions lets a key run a function that a job calls with the records of a stream beyond the key's.
 
-use thalweg_catalog::{AccessKey, Catalog, Function, JobKind, Place};
+use thalweg_catalog::{AccessKey, Catalog, DestinationKind, Function, JobKind, Place};
 use thalweg_proto::grant::Granted;
 use thalweg_proto::v1::DeliverySettings;
 use thalweg_types::trim_invisible;
@@ -42,13 +42,16 @@ impl NamedUse {
 
     /// The places and the function of a delivery. The folder of the nodes counts as the default place.
     pub fn of_delivery(settings: &DeliverySettings) -> Vec<NamedUse> {
-        let is_service =
-            settings.to.split_once("://").is_some_and(|(scheme, _)| scheme.to_ascii_lowercase().contains("http"));
-        let places =
-            [(&settings.place, !is_service), (&settings.errors_place, is_service && !settings.errors.is_empty())];
+        let kind = DestinationKind::of(&settings.to);
+        let is_service = kind != DestinationKind::Storage;
+        let places = [
+            (settings.place.as_str(), !is_service),
+            (settings.errors_place.as_str(), is_service && !settings.errors.is_empty()),
+            (settings.rows.as_ref().map_or("", |rows| &rows.storage_place), kind == DestinationKind::Iceberg),
+        ];
         let places = places.into_iter().filter_map(|(place, is_storage)| match place.is_empty() {
             true => is_storage.then_some(Place::DEFAULT),
-            false => Some(place.as_str()),
+            false => Some(place),
         });
         let is_folder = |to: &&String| {
             trim_invisible(to).split_once("://").is_some_and(|(scheme, _)| scheme.eq_ignore_ascii_case("file"))

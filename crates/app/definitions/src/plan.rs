@@ -225,6 +225,8 @@ fn unknown_names(step: &Step, entry: &Entry, file: &Definitions, present: &Prese
         let why = match present.entries.contains_key(&key) {
             _ if file.entries.contains_key(&key) || present.hidden.contains(&kind) => return None,
             true if prunes => "--prune would delete",
+            // `thalweg dev` has folders in place of buckets, so the cluster judges this one.
+            false if kind == Kind::Connection && setting == "to" => return None,
             false if step.action != Action::Keep => "does not exist",
             _ => return None,
         };

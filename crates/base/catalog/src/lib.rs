@@ -37,6 +37,7 @@ mod admission;
 mod apply;
 mod catalog;
 mod command;
+mod destination;
 pub mod events;
 mod groups;
 mod invariants;
@@ -54,6 +55,7 @@ mod streams;
 pub use apply::{Applied, Losses, Outcome, Survivors};
 pub use catalog::{Catalog, Cluster, FormerCluster};
 pub use command::{Command, NewStream, ReplicasSeen, ReshardCause, ReshardKind, RetentionChange};
+pub use destination::DestinationKind;
 pub use events::{
     Event, EventKind, EventLog, EventPage, Incident, IncidentKind, LossCause, Proposed, StreamNote, UnhandledRecords,
 };

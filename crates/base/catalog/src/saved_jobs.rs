@@ -10,7 +10,9 @@ use serde_json::Value as Json;
 use thalweg_types::secrets::{is_masked, masked_address};
 
 use crate::revisions::encoding::{DecodeError, from_bytes, to_bytes};
-use crate::{Catalog, CatalogOperation, ConsumerGroup, Function, Job, JobKind, Place, Stream, TableSchema};
+use crate::{
+    Catalog, CatalogOperation, ConsumerGroup, DestinationKind, Function, Job, JobKind, Place, Stream, TableSchema,
+};
 
 /// The members with addresses in the definitions of jobs, and in what they keep of a request to Firehose.
 const ADDRESS_MEMBERS: [&str; 4] = ["to", "url", "Url", "ClusterEndpoint"];
@@ -186,11 +188,15 @@ impl JobResource {
         let text = |member: &str| settings[member].as_str().unwrap_or_default();
         let is_bucket =
             |member| ["s3://", "az://"].iter().any(|scheme| text(member).to_ascii_lowercase().contains(scheme));
-        let is_default_for_errors = text("to").split("://").next().is_some_and(|scheme| scheme.contains("http"))
-            && is_bucket("errors")
-            && text("errors_place").is_empty();
-        let uses_default =
-            is_default_for_errors || text("place").is_empty() && (is_bucket("to") || is_bucket("errors"));
+        let kind = DestinationKind::of(text("to"));
+        let of_table = settings["rows"]["storage_place"].as_str().filter(|place| !place.is_empty());
+        if kind == DestinationKind::Iceberg && of_table.unwrap_or(Place::DEFAULT) == name {
+            return true;
+        }
+        let is_default_for_errors =
+            kind != DestinationKind::Storage && is_bucket("errors") && text("errors_place").is_empty();
+        let uses_default = is_default_for_errors
+            || kind == DestinationKind::Storage && text("place").is_empty() && (is_bucket("to") || is_bucket("errors"));
         [text("place"), text("errors_place")].contains(&name) || uses_default && name == Place::DEFAULT
     }
 }
@@ -231,7 +237,7 @@ impl Catalog {
         let Some(masked) = own.or_else(|| job.uses(&resources).find_map(of_resource)) else {
             let place = job.uses(&resources).find(|used| used.lacks_secret())?.name();
             return Some(format!(
-                "its place `{place}` is from a backup, which has no secrets: put it again, and then resume"
+                "its connection `{place}` is from a backup, which has no secrets: put it again, and then resume"
             ));
         };
         Some(format!("{masked} is from a backup, which has no secrets: set the whole address again, and then resume"))

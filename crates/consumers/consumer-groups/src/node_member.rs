@@ -123,6 +123,31 @@ impl NodeMember {
         (state.image.stream.clone(), state.image.group.job.clone())
     }
 
+    /// The group of the job, in the generation that this member works in.
+    pub fn group(&self) -> thalweg_catalog::ConsumerGroup {
+        self.state.lock().image.group.clone()
+    }
+
+    /// The last records that are done in the nearest ancestors of these shards that have any.
+    pub async fn done_before(&self, mut shards: Vec<ShardId>) -> Result<Vec<SequenceNumber>, MemberError> {
+        let image = self.state.lock().image.clone();
+        let mut asked = BTreeSet::new();
+        let mut found = Vec::new();
+        while let Some(shard) = shards.pop() {
+            for parent in image.stream.visible_shard(shard).map(|shard| shard.parents.clone()).unwrap_or_default() {
+                if image.stream.visible_shard(parent).is_none() || !asked.insert(parent) {
+                    continue;
+                }
+                let described = self.context.cursors(&image.stream.name).describe(image.cursor_request(parent)).await;
+                match described.map_err(MemberError::Shard)?.cursor.and_then(|cursor| cursor.done.parse().ok()) {
+                    Some(done) => found.push(done),
+                    None => shards.push(parent),
+                }
+            }
+        }
+        Ok(found)
+    }
+
     /// The name of the job.
     pub fn job_name(&self) -> String {
         self.state.lock().image.group.job_name().unwrap_or_default().to_owned()

@@ -13,9 +13,8 @@ use thalweg_catalog::{Catalog, CatalogOperation, FeatureLevel, JobChange, JobKin
 use thalweg_formats::{Inference, KeptColumns, RecordColumn, Schema};
 use thalweg_node_handles::{ChangeCatalog, catalog_with};
 use thalweg_proto::errors::WireError;
+use thalweg_sink::compute;
 use tokio::sync::watch;
-
-use crate::compute::compute;
 
 /// How often other plans may come first before this one waits for the next round.
 const ATTEMPTS_MAX: usize = 8;

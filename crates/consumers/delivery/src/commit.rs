@@ -28,9 +28,9 @@ use thalweg_client::{Client, ReadError};
 use thalweg_consumer_groups::{HeldShard, MemberError, NodeMember, Progress};
 use thalweg_lambda::Dispatcher;
 use thalweg_memory::{Borrower, Recalled};
+use thalweg_sink::compute;
 use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
 
-use crate::compute::compute;
 use crate::contents::Contents;
 use crate::counts::{DeliveryCounts, Written};
 use crate::definition::{Definition, DefinitionError, Parsed};
@@ -40,6 +40,7 @@ use crate::naming::Naming;
 use crate::note::{Note, ObjectPlan, Part};
 use crate::read::{Reader, Until};
 use crate::storage::Existing;
+use crate::table::Extent;
 use crate::target::{Target, TargetError};
 use completion::{Completion, Noted, PartFacts};
 
@@ -118,7 +119,7 @@ impl Committer<'_> {
             return Err(error.into());
         }
         self.save_each(held, std::slice::from_ref(home), noted(Note::Object(Box::new(plan.clone())).encode())).await?;
-        let written = self.put(&plan, parsed, contents, target).await?;
+        let written = self.put(held, &plan, parsed, contents, target).await?;
         self.move_past(held, &plan, written).await?;
         delete_verdicts(&plan, target).await;
         Ok(())
@@ -142,13 +143,15 @@ impl Committer<'_> {
         if self.gives_up && version > plan.version {
             // The place may be gone for good, and the settings were changed because of that.
             (plan.version, plan.definition) = (version, definition.clone());
+        } else if version > plan.version && definition.has_table_of(&plan.definition) {
+            plan.definition = definition.clone();
         }
         let parsed = plan.definition.parse(&plan.delivery)?;
         let held = self.member.held();
         let written = match completion {
             Completion::Write => {
                 let target = open(&parsed)?;
-                self.put(&plan, &parsed, self.make_again(&held, &plan, &parsed, &target).await?, &target).await?
+                self.put(&held, &plan, &parsed, self.make_again(&held, &plan, &parsed, &target).await?, &target).await?
             }
             // Only the attempt that wrote the object knew what was refused, so it is not counted.
             Completion::Move => Written::default(),
@@ -254,6 +257,7 @@ impl Committer<'_> {
 
     async fn put(
         &self,
+        held: &Held,
         plan: &ObjectPlan,
         parsed: &Parsed,
         contents: Contents,
@@ -270,7 +274,14 @@ impl Committer<'_> {
         // If records have expired since the plan was made, the storage may have their last copy. Storage that cannot keep
         // an object refuses the request, and must not stop the delivery for ever.
         let existing = if records < plan.records && !self.gives_up { Existing::Keep } else { Existing::Replace };
-        let written = target.put(naming, contents, existing).await?;
+        let written = match target.table() {
+            Some(table) => {
+                let lasts = plan.parts.iter().map(|part| (part.shard(), part.last(self.stream))).collect();
+                let extent = Extent::of(self.member, self.stream, plan.definition.history, held, lasts).await?;
+                table.write(extent, &naming, contents).await?
+            }
+            None => target.put(naming, contents, existing).await?,
+        };
         self.counts.count(&plan.delivery, |delivered| {
             delivered.records += records;
             delivered.bytes += bytes;

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use thalweg_catalog::DestinationKind;
 use thalweg_client::{ConsumedRecord, HashRange, SequenceNumber, UserRecord};
 use thalweg_formats::{FolderRules, Format, ObjectRecord, ObjectWriter, ParquetWriter, Selector};
 use thalweg_memory::Loan;
@@ -42,7 +43,8 @@ pub(crate) struct Contents {
     /// `None` if the records go to a service.
     folders: Option<Folders>,
     columns: TableColumns,
-    /// The records for a service.
+    makes_rows: bool,
+    /// The records for a service or a table.
     unsorted: Vec<UserRecord>,
     failed: Vec<Failed>,
     /// What the function has made of the records, if there is one.
@@ -86,13 +88,15 @@ impl Contents {
             count: 0,
         });
         let columns = TableColumns::given(parsed.columns.clone(), &parsed.definition.table);
-        Contents { folders, columns, ..Contents::without_objects(parsed.definition.clone()) }
+        let makes_rows = DestinationKind::of(&parsed.definition.to).is_table();
+        Contents { folders, columns, makes_rows, ..Contents::without_objects(parsed.definition.clone()) }
     }
 
     fn without_objects(definition: Arc<Definition>) -> Contents {
         Contents {
             definition,
             folders: None,
+            makes_rows: false,
             columns: TableColumns::Own,
             unsorted: Vec::new(),
             failed: Vec::new(),
@@ -260,7 +264,8 @@ impl Contents {
     fn sort_in(&mut self, record: UserRecord, keys: &Values) {
         let kept_bytes = kept_bytes(&record);
         let Some(folders) = &mut self.folders else {
-            self.memory_bytes += kept_bytes;
+            let of_row = if self.makes_rows { ParquetWriter::overhead_bytes(&record.data) } else { 0 };
+            self.memory_bytes += kept_bytes + of_row as u64;
             return self.unsorted.push(record);
         };
         if let Err(message) = self.definition.accepts.check(&record.data) {

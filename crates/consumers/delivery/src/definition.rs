@@ -2,18 +2,22 @@
 
 mod destination;
 mod parsed;
+mod rows;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use thalweg_catalog::FeatureLevel;
+use thalweg_catalog::{DestinationKind, FeatureLevel};
 use thalweg_egress::StorageApi;
 use thalweg_formats::{Compression, FolderRules, PrefixError, SchemaError, SelectorError, Unpack};
+use thalweg_sink::RowOptions;
 use thalweg_types::visible;
 
 use crate::http_endpoint::RequestOptions;
 use crate::layout::{Accepts, Layout, TableOptions};
+use crate::table::epoch::TableHistory;
 pub use destination::Destination;
+pub(crate) use destination::is_bucket_name;
 pub(crate) use parsed::{Names, Parsed};
 
 /// How long a record waits for others by default, in milliseconds.
@@ -51,6 +55,12 @@ pub struct Definition {
     /// How tables are made.
     #[serde(skip_serializing_if = "is_default")]
     pub table: TableOptions,
+    /// How records become the rows of PostgreSQL or Iceberg.
+    #[serde(skip_serializing_if = "is_default")]
+    pub rows: RowOptions,
+    /// What such a table has got. No user sets it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub history: TableHistory,
     /// What requests to an HTTP endpoint have beside their records.
     #[serde(skip_serializing_if = "is_default")]
     pub request: RequestOptions,
@@ -109,6 +119,8 @@ impl Default for Definition {
             columns: String::new(),
             schema: String::new(),
             table: TableOptions::default(),
+            rows: RowOptions::default(),
+            history: TableHistory::default(),
             request: RequestOptions::default(),
             accepts: Accepts::default(),
             short_names: false,
@@ -136,10 +148,14 @@ pub enum DefinitionError {
     /// The destination is missing or of an unknown kind.
     #[error(
         "`{}` is no destination: use s3://BUCKET/PREFIX, az://CONTAINER/PREFIX, file:///PREFIX for the folder of the nodes, \
-         https://HOST/PATH for a service that takes Firehose's requests, or opensearch+https://HOST/INDEX",
+         https://HOST/PATH for a service that takes Firehose's requests, opensearch+https://HOST/INDEX, \
+         postgres://HOST/DATABASE/SCHEMA.TABLE or iceberg+https://CATALOG/NAMESPACE.TABLE",
         visible(.0)
     )]
     Destination(String),
+    /// The address of a table is malformed.
+    #[error("{0}")]
+    Table(String),
     /// A prefix is malformed.
     #[error("{0}")]
     Prefix(#[from] PrefixError),
@@ -216,6 +232,7 @@ impl Definition {
             return Err(DefinitionError::Text(bytes));
         }
         let Parsed { errors, columns, .. } = self.parse_unnamed()?;
+        self.check_rows()?;
         if !self.function.is_empty() && errors.is_none() {
             return Err(DefinitionError::FunctionErrors);
         }
@@ -234,7 +251,11 @@ impl Definition {
     /// The level from which on all nodes deliver as these settings say.
     pub(crate) fn feature_level(&self) -> FeatureLevel {
         let is_azure = |to: &str| matches!(Destination::parse(to), Ok(Destination::Bucket { bucket, .. }) if bucket.api == StorageApi::Azure);
-        match !self.unpack.is_none() || is_azure(&self.to) || is_azure(&self.errors) {
+        match !self.unpack.is_none()
+            || is_azure(&self.to)
+            || is_azure(&self.errors)
+            || DestinationKind::of(&self.to).is_table()
+        {
             true => FeatureLevel::MANAGED_JOBS,
             false => FeatureLevel::JOBS,
         }
@@ -245,8 +266,9 @@ impl Definition {
         let parsed = self.parse_unnamed()?;
         let is_service = parsed.destination.is_service();
         let is_table = self.format == Layout::Parquet;
+        let has_columns = is_table || DestinationKind::of(&self.to).is_table();
         let is_divided = !is_service && parsed.names.records.partition_keys().next().is_some();
-        let for_objects = "on a service: deliver to s3:// or file://";
+        let for_objects = "on a service or a table: deliver to s3:// or file://";
         let ignored = [
             (self.function.is_empty() && self.function_retries.is_some(), "function_retries", "without a function"),
             (
@@ -256,8 +278,8 @@ impl Definition {
             ),
             (is_service && is_table, "format", for_objects),
             (is_service && self.compression != Compression::None, "compression", for_objects),
-            (!is_table && !self.schema.is_empty(), "schema", "without Parquet: set the format `parquet`"),
-            (!is_table && !self.columns.is_empty(), "columns", "without Parquet: set the format `parquet`"),
+            (!has_columns && !self.schema.is_empty(), "schema", "without Parquet: set the format `parquet`"),
+            (!has_columns && !self.columns.is_empty(), "columns", "without Parquet: set the format `parquet`"),
             (
                 !is_divided && !self.partition_by.is_empty(),
                 "partition_by",

@@ -19,10 +19,10 @@ use serde::{Deserialize, Serialize};
 use thalweg_client::functions::Outcome;
 use thalweg_client::{Position, UserRecord};
 use thalweg_lambda::{Dispatcher, error_text};
+use thalweg_sink::compute;
 use thalweg_types::{ShardId, StreamName};
 
 use crate::commit::CommitError;
-use crate::compute::compute;
 use crate::contents::Contents;
 use crate::definition::Definition;
 use crate::failed::Cause;
@@ -71,6 +71,7 @@ type Call = Box<dyn Fn(Bytes) -> BoxFuture<'static, Outcome> + Send + Sync>;
 pub(crate) struct Transformer {
     call: Call,
     source: Source,
+    iceberg_table: Option<String>,
     retries: u32,
 }
 
@@ -87,7 +88,12 @@ impl Transformer {
             let (functions, name) = (functions.clone(), name.clone());
             Box::pin(async move { functions.invoke(&name, event, None).await })
         });
-        Some(Transformer { call, source, retries: definition.function_retries.unwrap_or(RETRIES_DEFAULT) })
+        Some(Transformer {
+            call,
+            source,
+            iceberg_table: definition.iceberg_table(),
+            retries: definition.function_retries.unwrap_or(RETRIES_DEFAULT),
+        })
     }
 
     /// Adds the records of a shard from `position` on as the function has them, until the contents are full.
@@ -132,7 +138,9 @@ impl Transformer {
         let (event, mut attempts) = (self.source.event(records), 1);
         loop {
             match (self.call)(event.clone()).await {
-                Outcome::Answer(answer) => return Ok(exchange::verdicts(&answer, records, attempts)),
+                Outcome::Answer(answer) => {
+                    return Ok(exchange::verdicts(&answer, records, attempts, self.iceberg_table.as_deref()));
+                }
                 Outcome::NotStarted(why) | Outcome::Lost(why) => return Err(TargetError::Service(why)),
                 Outcome::Error(error) if attempts > self.retries => {
                     let failed = Verdict::Failed { cause: Cause::FunctionError, message: error_text(&error), attempts };
@@ -169,7 +177,7 @@ mod tests {
         let source = Source::new("archive", &"orders".parse().unwrap(), &Account::default());
         let records: Vec<UserRecord> = (0..count).map(|index| record(index, 0, "x").into()).collect();
         let mut verdicts = Verdicts::new();
-        let judged = Transformer { call, source, retries: 2 }.judge(&records, &mut verdicts).await;
+        let judged = Transformer { call, source, iceberg_table: None, retries: 2 }.judge(&records, &mut verdicts).await;
         let calls = calls.lock().clone();
         (judged.map(|()| verdicts).map_err(|error| error.to_string()), calls)
     }

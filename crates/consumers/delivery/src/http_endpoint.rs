@@ -9,8 +9,8 @@ use base64_simd::STANDARD;
 use serde::{Deserialize, Serialize};
 use thalweg_client::UserRecord;
 use thalweg_egress::{Api, CallLimits, Caller, CallerError, Outgoing, Request, SentSecrets};
+use thalweg_sink::compute;
 
-use crate::compute::compute;
 use crate::naming::Naming;
 use crate::sending::ledger::{Fate, RequestLimits, Response};
 use crate::sending::{REQUEST_TIMEOUT, not_understood, successful};

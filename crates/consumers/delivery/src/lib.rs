@@ -9,11 +9,11 @@
 //! name, and only then moves the position: see [`commit`].
 //!
 //! Read in this order: [`definition`], [`plan`], [`read`], [`contents`], [`naming`], [`commit`], [`work`], [`service`].
-//! [`function`] lets a Lambda function change the records on their way, and [`sending`] brings them to services.
+//! [`function`] lets a Lambda function change the records on their way, [`sending`] brings them to services, and [`table`] into
+//! tables.
 
 mod columns;
 mod commit;
-mod compute;
 mod contents;
 mod counts;
 mod definition;
@@ -21,6 +21,7 @@ mod failed;
 mod function;
 mod http_endpoint;
 mod layout;
+mod meaning;
 mod naming;
 mod note;
 mod place;
@@ -32,6 +33,7 @@ mod sending;
 mod service;
 mod silence;
 mod storage;
+mod table;
 mod target;
 #[cfg(test)]
 mod testing;
@@ -47,6 +49,7 @@ pub use layout::{Accepts, Layout, TableOptions};
 pub use place::NodeKeys;
 pub use service::{DeliveryApi, delivery_service};
 pub use storage::{Existing, Object, Storage, open_bucket};
+pub use table::epoch::TableHistory;
 pub use target::{Outside, PlacelessBuckets};
 pub use thalweg_egress::PlaceError;
 pub use work::Deliver;

@@ -24,6 +24,7 @@ const TIME_AND_ID: &str = "-yyyy-MM-dd-HH-mm-ss-xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxx
 pub(crate) type Values = BTreeMap<String, String>;
 
 /// From what the names of the objects of one plan are made.
+#[derive(Clone)]
 pub(crate) struct Naming {
     pub(crate) names: Arc<Names>,
     pub(crate) delivery: String,

@@ -22,8 +22,10 @@ impl NodeKeys {
     /// Where the key of a place comes from; `None` if the place has its own.
     pub(crate) fn source(&self, place: &Place) -> Result<Option<KeySource>, PlaceError> {
         let file = |file: &Option<PathBuf>, setting: &str| {
-            let text =
-                format!("the place `{}` takes its key from the nodes: give them the setting `{setting}`", place.name);
+            let text = format!(
+                "the connection `{}` takes its key from the nodes: give them the setting `{setting}`",
+                place.name
+            );
             file.clone().ok_or(PlaceError::Storage(text))
         };
         Ok(match (place.role.clone(), place.profile.clone()) {
@@ -45,7 +47,7 @@ impl NodeKeys {
         let lacking = |options: &str| {
             let name = &place.name;
             PlaceError::Storage(format!(
-                "no credentials for {bucket}: run `thalweg admin place put {name}` with {options}"
+                "no credentials for {bucket}: run `thalweg connection change {name}` with {options}"
             ))
         };
         if bucket.api == StorageApi::Azure {

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use thalweg_catalog::Stream;
 use thalweg_client::{Client, HashRange, Position, ReadError, ReadOptions};
+use thalweg_sink::compute;
 use thalweg_types::{SequenceNumber, ShardId};
 
-use crate::compute::compute;
 use crate::contents::Contents;
 
 /// Bytes of batches in one read.

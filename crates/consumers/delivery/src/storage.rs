@@ -11,8 +11,7 @@ use futures::{StreamExt, TryStreamExt};
 use object_store::local::LocalFileSystem;
 use object_store::{Attribute, Attributes, ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload};
 use thalweg_egress::{BucketName, Outgoing, PlaceError, S3Access, bucket, folder};
-
-use crate::compute::compute;
+use thalweg_sink::compute;
 
 /// How long storage may be silent.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -67,6 +66,11 @@ pub trait Storage: fmt::Debug + Send + Sync {
     /// The content of an object; `None` if there is none of this name.
     async fn get(&self, name: &str) -> Result<Option<Bytes>, PlaceError>;
 
+    /// As [`Storage::get`], for an object that another program has written. Real storage refuses a larger one unread.
+    async fn get_up_to(&self, name: &str, _bytes_max: u64) -> Result<Option<Bytes>, PlaceError> {
+        self.get(name).await
+    }
+
     /// Deletes an object, if it exists.
     async fn delete(&self, name: &str) -> Result<(), PlaceError>;
 }
@@ -117,7 +121,9 @@ impl Storage for Store {
         match bucket::in_time(Some(patience), self.objects.put_opts(&path, payload, options)).await {
             Ok(_) => Ok(()),
             Err(object_store::Error::AlreadyExists { .. }) if existing == Existing::Keep => Ok(()),
-            Err(error) => Err(PlaceError::from(error).with_checksum_remedy("put the place with --no-checksums")),
+            Err(error) => {
+                Err(PlaceError::from(error).with_checksum_remedy("change the connection with --no-checksums"))
+            }
         }
     }
 
@@ -131,10 +137,20 @@ impl Storage for Store {
     }
 
     async fn get(&self, name: &str) -> Result<Option<Bytes>, PlaceError> {
+        self.get_up_to(name, u64::MAX).await
+    }
+
+    async fn get_up_to(&self, name: &str, bytes_max: u64) -> Result<Option<Bytes>, PlaceError> {
         let found = match bucket::in_time(Some(PATIENCE), self.objects.get(&bucket::as_typed(name))).await {
             Err(object_store::Error::NotFound { .. }) => return Ok(None),
             found => found?,
         };
+        if found.meta.size > bytes_max {
+            return Err(PlaceError::Storage(format!(
+                "`{}` has {} bytes, and may have {bytes_max}",
+                found.meta.location, found.meta.size
+            )));
+        }
         let patience = PATIENCE + bucket::transfer_time(found.meta.size as usize);
         Ok(Some(bucket::in_time(Some(patience), found.bytes()).await?))
     }

@@ -1,28 +1,28 @@
-//! The destination of a delivery: storage, or a service.
+//! The destination of a delivery: storage, a service, or a table.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_catalog::{Catalog, OutgoingSettings, Place};
-use thalweg_egress::{BucketName, CallerError, Outgoing, PlaceError, S3Access, origin};
+use thalweg_catalog::{Catalog, OutgoingSettings};
+use thalweg_egress::{CallerError, Outgoing, PlaceError};
 use thalweg_memory::{Loan, Recalled};
+use thalweg_sink::{Sink, compute};
 
 use crate::columns::{ColumnStore, ColumnsError};
-use crate::compute::compute;
 use crate::contents::Contents;
 use crate::counts::Written;
-use crate::definition::{DefinitionError, Destination, Parsed};
+use crate::definition::{DefinitionError, Parsed};
 use crate::failed::Failed;
 use crate::function::record_id;
-use crate::http_endpoint::HttpEndpoint;
+use crate::meaning::Meaning;
 use crate::naming::Naming;
 use crate::place::NodeKeys;
-use crate::search::Search;
 use crate::sending::ledger::GiveUp;
-use crate::sending::{Attempt, Protocol, Service};
+use crate::sending::{Attempt, Service};
 use crate::silence::Silence;
-use crate::storage::{self, Existing, Object, Storage};
+use crate::storage::{Existing, Object, Storage};
+use crate::table::{self, Table};
 use crate::unfinished::Unfinished;
 use crate::uploads::Uploaded;
 
@@ -62,13 +62,15 @@ pub(crate) enum TargetError {
     Recalled(#[from] Recalled),
     #[error(transparent)]
     Columns(#[from] ColumnsError),
-    #[error("the cluster has no place `{0}`: create it with `thalweg admin place put {0}`")]
+    #[error("the cluster has no connection `{0}`: create it with `thalweg connection create {0}`")]
     NoPlace(String),
-    #[error("the role or the profile of the place `{0}` is only for S3: give the service a place with its own key")]
+    #[error(
+        "the role or the profile of the connection `{0}` is only for S3: give the service a connection with its own key"
+    )]
     OnlyForStorage(String),
     #[error(
-        "the place `{place}` is not for {origin}, and its secret goes to no other address: create one with \
-         `thalweg admin place put NAME --url {origin}`"
+        "the connection `{place}` is not for {origin}, and its secret goes to no other address: create one with \
+         `thalweg connection create NAME --url {origin}`"
     )]
     OtherAddress { place: String, origin: String },
     #[error("{0}")]
@@ -90,15 +92,6 @@ pub(crate) enum TargetError {
     UnknownNote(thalweg_types::ShardId),
 }
 
-/// What a destination means in this cluster. If it is the same as before, connections are kept.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Meaning {
-    Bucket { bucket: BucketName, place: Arc<Place> },
-    Placeless { bucket: String },
-    Folder,
-    Service { destination: Destination, place: Option<Arc<Place>> },
-}
-
 /// An open destination. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Target {
@@ -106,109 +99,14 @@ pub(crate) struct Target {
     /// For the records themselves; `None` if they go to a service.
     pub(crate) storage: Option<Arc<dyn Storage>>,
     service: Option<Arc<Service>>,
+    sink: Option<Arc<dyn Sink>>,
+    attempt: table::Attempt,
     /// For records that cannot be delivered.
     pub(crate) errors: Option<Arc<dyn Storage>>,
     uploaded: Arc<Unfinished<Uploaded>>,
     silence: Silence,
     /// Without it, each object has the columns of its own records.
     columns: Option<ColumnStore>,
-}
-
-impl Meaning {
-    fn of(
-        destination: &Destination,
-        place: &str,
-        catalog: &Catalog,
-        outside: &Outside,
-    ) -> Result<Meaning, TargetError> {
-        let named = |name: &str| catalog.place(name).cloned().ok_or_else(|| TargetError::NoPlace(name.to_owned()));
-        match destination {
-            Destination::Folder { .. } => Ok(Meaning::Folder),
-            Destination::Bucket { bucket, .. } => {
-                let is_default = place.is_empty();
-                let needs_place = !is_default || matches!(outside.placeless, PlacelessBuckets::Refused);
-                match named(if is_default { Place::DEFAULT } else { place }) {
-                    Ok(place) => Ok(Meaning::Bucket { bucket: bucket.clone(), place }),
-                    Err(error) if needs_place => Err(error),
-                    Err(_) => Ok(Meaning::Placeless { bucket: bucket.name.clone() }),
-                }
-            }
-            Destination::Endpoint { url } | Destination::Search { url, .. } => {
-                let place = if place.is_empty() { None } else { Some(named(place)?) };
-                if let Some(place) = place.as_ref().filter(|place| place.role.is_some() || place.profile.is_some()) {
-                    return Err(TargetError::OnlyForStorage(place.name.clone()));
-                }
-                // A service gets the secret itself, and the user of a delivery chooses the service.
-                let is_elsewhere = |place: &&Arc<Place>| place.endpoint.as_deref().map(origin) != Some(origin(url));
-                if let Some(place) = place.as_ref().filter(is_elsewhere) {
-                    return Err(TargetError::OtherAddress { place: place.name.clone(), origin: origin(url) });
-                }
-                Ok(Meaning::Service { destination: destination.clone(), place })
-            }
-        }
-    }
-
-    /// The destinations of the records and of the error output.
-    fn of_both(
-        parsed: &Parsed,
-        catalog: &Catalog,
-        outside: &Outside,
-    ) -> Result<(Meaning, Option<Meaning>), TargetError> {
-        let Parsed { definition, destination, errors, .. } = parsed;
-        let records = Meaning::of(destination, &definition.place, catalog, outside)?;
-        // The place of a service has no key for a bucket.
-        let place = if destination.is_service() { &definition.errors_place } else { &definition.place };
-        let errors = errors.as_ref().map(|errors| Meaning::of(errors, place, catalog, outside));
-        Ok((records, errors.transpose()?))
-    }
-
-    fn is_allowed(&self, settings: &OutgoingSettings) -> bool {
-        match self {
-            Meaning::Bucket { place, .. } => {
-                let access =
-                    S3Access { region: place.region.clone(), endpoint: place.endpoint.clone(), ..S3Access::default() };
-                Outgoing::lists(&settings.hosts, &access.url())
-            }
-            Meaning::Placeless { .. } => settings.has_dir && settings.buckets_as_folders,
-            Meaning::Folder => settings.has_dir,
-            Meaning::Service {
-                destination: Destination::Endpoint { url } | Destination::Search { url, .. }, ..
-            } => Outgoing::lists(&settings.hosts, url),
-            Meaning::Service { .. } => false,
-        }
-    }
-
-    fn storage(&self, outside: &Outside) -> Result<Option<Arc<dyn Storage>>, TargetError> {
-        let folder = || outside.folder.as_ref().ok_or(TargetError::NoFolder);
-        Ok(Some(match (self, &outside.placeless) {
-            (Meaning::Service { .. }, _) => return Ok(None),
-            (Meaning::Bucket { bucket, place }, _) => {
-                let access = outside.keys.access(place, bucket)?;
-                storage::open_bucket(bucket, access, &outside.outgoing)?
-            }
-            (Meaning::Placeless { .. }, PlacelessBuckets::Given(storage)) => storage.clone(),
-            (Meaning::Placeless { bucket }, _) => storage::open_folder(&folder()?.join(bucket))?,
-            (Meaning::Folder, _) => storage::open_folder(folder()?)?,
-        }))
-    }
-
-    fn service(&self, outside: &Outside) -> Result<Option<Arc<Service>>, TargetError> {
-        let Meaning::Service { destination, place } = self else { return Ok(None) };
-        let user = place.as_ref().and_then(|place| place.key_id.as_deref());
-        let secret = place.as_deref().and_then(secret);
-        let protocol = match destination {
-            Destination::Endpoint { url } => Protocol::Endpoint(HttpEndpoint::new(&outside.outgoing, url, secret)?),
-            Destination::Search { url, .. } => {
-                Protocol::Search(Search::new(&outside.outgoing, url, user, secret.as_deref())?)
-            }
-            Destination::Bucket { .. } | Destination::Folder { .. } => return Ok(None),
-        };
-        Ok(Some(Arc::new(Service::new(protocol))))
-    }
-}
-
-fn secret(place: &Place) -> Option<String> {
-    place.secret.as_ref().map(|secret| secret.reveal().to_owned())
 }
 
 impl Target {
@@ -238,6 +136,8 @@ impl Target {
             None => None,
         };
         Ok(Target {
+            sink: meanings.0.sink(outside)?,
+            attempt: table::Attempt::default(),
             meanings,
             storage,
             service,
@@ -256,6 +156,21 @@ impl Target {
     /// Lets its tables have the columns that their delivery keeps.
     pub(crate) fn with_columns_of(self, store: ColumnStore) -> Target {
         Target { columns: Some(store), ..self }
+    }
+
+    /// Says which delivery writes to its table.
+    pub(crate) fn for_attempt(self, attempt: table::Attempt) -> Target {
+        Target { attempt, ..self }
+    }
+
+    /// `None` unless records become rows.
+    pub(crate) fn table(&self) -> Option<Table<'_>> {
+        Some(Table {
+            sink: self.sink.as_deref()?,
+            errors: self.errors.as_deref(),
+            attempt: &self.attempt,
+            silence: &self.silence,
+        })
     }
 
     /// Awaits a write to the storage. A write to a folder goes on after a recall, because its thread keeps the memory anyway.
@@ -293,6 +208,9 @@ impl Target {
 
     /// Delivers records of the error output, and returns those that are refused again.
     pub(crate) async fn send_again(&self, naming: Arc<Naming>, contents: Contents) -> Result<Vec<Failed>, TargetError> {
+        if let Some(table) = self.table() {
+            return table.retry(naming.number, contents).await;
+        }
         let failed = self.send(naming.clone(), contents, Existing::Replace, GiveUp::AtOnce).await;
         self.forget(&naming);
         failed

@@ -10,7 +10,7 @@ use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use thalweg_catalog::{Catalog, Job, JobKind, OutgoingSettings, Stream};
+use thalweg_catalog::{Catalog, DestinationKind, Job, JobKind, OutgoingSettings, Stream};
 use thalweg_client::Client;
 use thalweg_consumer_groups::{HeldShard, NodeMember, Progress, WaitingRecords};
 use thalweg_jobs::Work;
@@ -25,12 +25,13 @@ use crate::columns::ColumnStore;
 use crate::commit::{CommitError, Committer};
 use crate::contents::{COMPRESSOR_BYTES, Contents};
 use crate::counts::DeliveryCounts;
-use crate::definition::{Definition, Parsed};
+use crate::definition::{Definition, Destination, Parsed};
 use crate::function::Transformer;
 use crate::note::{Note, ObjectPlan, Part};
 use crate::plan::{self, Due, Noticed, Rules};
 use crate::read::{Reader, Until};
 use crate::silence::Silence;
+use crate::table::{Attempt, Extent};
 use crate::target::{Outside, Target, TargetError};
 
 /// Objects of one delivery that are made at the same time.
@@ -41,6 +42,8 @@ const SERVICE_BYTES_MAX: u64 = 8 * 1024 * 1024;
 const GIVE_UP_AFTER: Duration = Duration::from_secs(300);
 /// How often a node looks whether it has got another shard.
 const LOOK_INTERVAL: Duration = Duration::from_millis(300);
+/// How often a table is asked for its positions, so that a restore is noticed in shards without new records too.
+const VERIFY_INTERVAL: Duration = Duration::from_secs(15);
 /// The pauses after a failure.
 const PAUSES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 /// The pause after the failure of a shard, for which all other shards wait.
@@ -103,6 +106,11 @@ impl Work for Deliver {
         let parsed =
             serde_json::from_str(&job.definition).ok().and_then(|stored: Definition| stored.parse_unnamed().ok());
         parsed.is_some_and(|parsed| Target::is_allowed(&parsed, catalog, settings))
+    }
+
+    /// The commits of several nodes to one Iceberg table would keep refusing each other.
+    fn prefers_one_node(&self, job: &Job) -> bool {
+        job.settings()["to"].as_str().map(DestinationKind::of) == Some(DestinationKind::Iceberg)
     }
 
     fn run(&self, member: Arc<NodeMember>) -> BoxFuture<'static, ()> {
@@ -174,6 +182,8 @@ struct Memory {
     noticed: Noticed,
     /// The last flush for which it has looked at its shards.
     flush: Option<UnixMillis>,
+    /// When its table last had all positions.
+    verified: Option<Instant>,
 }
 
 impl Delivering {
@@ -250,6 +260,9 @@ impl Delivering {
         let round = Round { parsed: definition.parse(&name)?, stream, job, name };
         self.complete_notes(&round, outcome).await;
         self.member.give_back().await;
+        if !outcome.ends_round() {
+            outcome.note(self.verify_table(&round, &mut memory.verified).await);
+        }
         if outcome.ends_round() {
             return Ok(Duration::ZERO);
         }
@@ -257,7 +270,9 @@ impl Delivering {
         for (shard, _) in waiting.iter().filter(|(_, waiting)| waiting.oldest.is_none()) {
             outcome.note(self.finish_if_read(&round, *shard).await);
         }
-        let size_max = if round.parsed.destination.is_service() { SERVICE_BYTES_MAX } else { u64::MAX };
+        let makes_files =
+            !round.parsed.destination.is_service() || matches!(round.parsed.destination, Destination::Iceberg(_));
+        let size_max = if makes_files { u64::MAX } else { SERVICE_BYTES_MAX };
         let (now, size_bytes) = (self.parts.clock.now(), round.parsed.definition.size_bytes.min(size_max));
         // A new flush takes all that waits, whichever clock has dated it.
         let is_new_flush = std::mem::replace(&mut memory.flush, round.job.flush_until) < round.job.flush_until;
@@ -265,6 +280,22 @@ impl Delivering {
         let rules = Rules { every_ms: round.parsed.definition.every_ms, size_bytes, flush_until };
         self.write_all(&round, plan::due(&waiting, &rules, now), size_bytes, outcome).await;
         Ok(if outcome.has_written { Duration::ZERO } else { plan::pause(&waiting, &rules, now) })
+    }
+
+    async fn verify_table(&self, round: &Round, verified: &mut Option<Instant>) -> Result<(), CommitError> {
+        let definition = &round.parsed.definition;
+        if !DestinationKind::of(&definition.to).is_table() || verified.is_some_and(|at| at.elapsed() < VERIFY_INTERVAL)
+        {
+            return Ok(());
+        }
+        let held = self.member.held();
+        let lasts = held.keys().map(|shard| (*shard, None)).collect();
+        let extent = Extent::of(&self.member, &round.stream, definition.history, &held, lasts).await?;
+        if let Some(table) = self.target_of(&round.parsed)?.table() {
+            table.verify(extent).await?;
+        }
+        *verified = Some(Instant::now());
+        Ok(())
     }
 
     /// What waits in the shards that have no object to complete.
@@ -299,7 +330,8 @@ impl Delivering {
     fn target_of(&self, parsed: &Parsed) -> Result<Target, TargetError> {
         let (catalog, open) = (self.parts.catalog.borrow().clone(), self.target.lock().take());
         let target = Target::of(parsed, &catalog, &self.parts.outside, open)?.watched_by(&self.silence);
-        let target = target.with_columns_of(self.parts.columns.clone());
+        let attempt = Attempt::new(&self.member.group(), self.parts.clock.now(), self.parts.random.lock().random());
+        let target = target.with_columns_of(self.parts.columns.clone()).for_attempt(attempt);
         *self.target.lock() = Some(target.clone());
         Ok(target)
     }

@@ -28,6 +28,11 @@ pub trait Work: Send + Sync + 'static {
     /// Whether a node with these settings may reach all that the job writes to or calls.
     fn is_allowed(&self, job: &Job, catalog: &Catalog, settings: &OutgoingSettings) -> bool;
 
+    /// Whether one node should take all shards, however many there are.
+    fn prefers_one_node(&self, _job: &Job) -> bool {
+        false
+    }
+
     /// Works on the shards that the member holds, until it is dropped. The member's catalog has the definition.
     fn run(&self, member: Arc<NodeMember>) -> BoxFuture<'static, ()>;
 }
@@ -91,6 +96,7 @@ impl Runner {
         for (stream, group, job) in catalog.jobs().filter(|(stream, _, job)| stream.serves() && !job.is_paused) {
             let open = stream.visible_shards().filter(|shard| shard.is_open()).count();
             let Some(work) = self.works.get(&job.kind) else { continue };
+            let open = if work.prefers_one_node(job) { 1 } else { open };
             let able = terms.candidates(&up, |settings| work.is_allowed(job, catalog, settings));
             if able.contains(&self.node) && is_chosen(self.node, able.into_iter(), (stream.id, &group.name), open) {
                 let (name, group, generation) = (stream.name.clone(), group.name.clone(), group.generation);

@@ -1,28 +1,29 @@
 //! `thalweg deliver`: creating, describing, moving and deleting deliveries to storage outside the cluster.
 //!
-//! [`show`] prints results.
+//! [`show`] prints results, and [`table`] has what is only for PostgreSQL and Iceberg.
 
 mod show;
+mod table;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use thalweg_cli::confirm;
-use thalweg_client::deliveries::{DeliverySettings, GroupShardState};
+use thalweg_client::deliveries::{Delivery, DeliveryDescription, DeliverySettings, DestinationKind, GroupShardState};
 use thalweg_client::readers::ReaderKind;
 use thalweg_client::sizes::LossSubject;
+use thalweg_client::{CallError, Client, GroupStart, StreamName};
 use thalweg_input::duration;
 
 use super::group::group_start;
+use super::job::{self, ConfirmedArgs, Job, LsArgs, NameArgs, SeekArgs, SourceArgs};
 use crate::cli::{ConnectArgs, OutputArgs};
 use crate::connection::Connection;
 use crate::exit::{Exit, Failure};
 use crate::human::Size;
-use crate::loss::Deletion;
 use crate::names::{self, StreamArg};
 use crate::output::{print_facts, tell};
-use crate::start::{Start, for_all_shards};
 
 /// The command that lists the deliveries, for error messages.
 const LOOK: &str = "thalweg deliver ls";
@@ -34,61 +35,71 @@ const FLUSH_INTERVAL: Duration = Duration::from_millis(200);
 /// What to do with deliveries.
 #[derive(Debug, Subcommand)]
 pub(crate) enum DeliverCommand {
-    /// Let the cluster write the records of a stream to a bucket, a folder or a service
+    /// Let the cluster write the records of a stream to a bucket, a folder, a table or a service
     Create(Box<CreateArgs>),
     /// List the deliveries of all streams, or of one
     #[command(visible_alias = "list")]
     Ls(LsArgs),
     /// Show a delivery: what it waits for, and how far it is behind
+    #[command(visible_alias = "show")]
     Describe(NameArgs),
-    /// Show the names that objects would get; nothing is written
+    /// Show the names that objects would get, or what a table lacks; nothing is written
     Preview(Box<PreviewArgs>),
     /// Change where a delivery writes to, and how
+    #[command(visible_alias = "set", alias = "update")]
     Change(Box<ChangeArgs>),
     /// Deliver what has arrived so far, without waiting for more
-    Flush(FlushArgs),
+    Flush(NameArgs),
     /// Stop a delivery until it is resumed; it keeps its position
     Pause(NameArgs),
     /// Let a paused delivery go on
     Resume(NameArgs),
-    /// Move a delivery to another position; records after it are written again, to new objects
-    Seek(SeekArgs),
+    /// Move a delivery to another position; records after it are written again
+    Seek {
+        /// For a table: write only the records that it lacks, as after a restore of its database
+        #[arg(long)]
+        only_missing: bool,
+        #[command(flatten)]
+        args: SeekArgs,
+    },
     /// Deliver records again that are in the error output
     Retry(NameArgs),
     /// Deliver what has arrived, and delete the delivery; its objects stay
+    #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
 }
 
 /// How a delivery writes.
 #[derive(Args, Debug)]
 pub(crate) struct SettingsArgs {
-    /// How long a record may wait for others of its object [default: 5min]
+    /// How long a record may wait for others of its object; for PostgreSQL it is 1s unless given [default: 5min]
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     every: Option<Duration>,
     /// Bytes of records in an object, before compression [default: 64MiB]
     #[arg(long)]
     size: Option<Size>,
-    /// What stands between records: lines, json-lines (with key, time and number), raw (nothing), or parquet
+    /// The output format: lines, json-lines (with key, time and number), raw (nothing), or parquet
     /// [default: lines]
     #[arg(long)]
     format: Option<String>,
-    /// The columns of Parquet, such as "customer string, total decimal(10,2)" [default: those of the records]
+    /// The columns of Parquet or of a new table, such as "customer string, total decimal(10,2)" [default: those of the records]
     #[arg(long, value_name = "COLUMNS")]
     columns: Option<String>,
-    /// A schema with the columns of Parquet: see `thalweg admin schema`
+    /// A schema with the columns of Parquet: see `thalweg schema`
     #[arg(long, value_name = "DB/TABLE", conflicts_with = "columns")]
     schema: Option<String>,
     /// none, gzip, zstd, snappy, hadoop-snappy or zip [default: none]
     #[arg(long, value_name = "KIND")]
     compress: Option<String>,
-    /// The place with the address and the key of the storage: see `thalweg admin place` [default: default]
-    #[arg(long, value_parser = names::plain)]
+    /// The connection with the address and the key of the storage: see `thalweg connection` [default: default]
+    #[arg(long = "connection", visible_alias = "place", value_name = "NAME", value_parser = names::plain)]
     place: Option<String>,
-    /// Where records go that cannot be delivered as they should [default: errors/NAME/]
+    /// Where records go that cannot be delivered as they should; a service or a table needs a whole address
+    /// [default: errors/NAME/]
     #[arg(long, value_name = "PREFIX")]
     errors: Option<String>,
-    /// For a service: the place of the bucket in --errors [default: default]
-    #[arg(long, value_name = "PLACE", value_parser = names::plain)]
+    /// For a service or a table: the connection of the bucket in --errors [default: default]
+    #[arg(long = "errors-connection", visible_alias = "errors-place", value_name = "NAME", value_parser = names::plain)]
     errors_place: Option<String>,
     /// The time zone of names, such as Europe/Berlin [default: UTC]
     #[arg(long, value_name = "ZONE")]
@@ -117,6 +128,8 @@ pub(crate) struct SettingsArgs {
     /// The ending of the names of objects, such as .jsonl.gz
     #[arg(long, value_name = "TEXT")]
     extension: Option<String>,
+    #[command(flatten)]
+    rows: table::RowArgs,
 }
 
 fn partition(given: &str) -> Result<(String, String), String> {
@@ -127,20 +140,21 @@ fn partition(given: &str) -> Result<(String, String), String> {
 impl SettingsArgs {
     fn is_empty(&self) -> bool {
         [&self.function, &self.decompress, &self.extract, &self.split].iter().all(|removable| removable.is_none())
+            && self.rows == table::RowArgs::default()
             && self.applied_to(DeliverySettings::default()) == DeliverySettings::default()
     }
 
     /// Warns of the options that the cluster keeps, but that do nothing for this destination.
     fn warn_of_unused(&self, settings: &DeliverySettings) {
         let scheme = |address: &str| address.split_once("://").map(|(scheme, _)| scheme.trim().to_ascii_lowercase());
-        let is_service = scheme(&settings.to).is_some_and(|scheme| scheme.contains("http"));
+        let is_service = DestinationKind::of(&settings.to) != DestinationKind::Storage;
         let is_folder =
             [&settings.to, &settings.errors].iter().all(|to| scheme(to).is_none_or(|scheme| scheme == "file"));
         for (given, is_unused, text) in [
-            (&self.format, is_service, "--format has no effect on a service, which gets each record as it is"),
-            (&self.extension, is_service, "--extension has no effect on a service"),
-            (&self.errors_place, !is_service, "--errors-place has an effect only on a service"),
-            (&self.place, is_folder, "--place has no effect on the folder of the nodes"),
+            (&self.format, is_service, "--format has no effect on a service or a table"),
+            (&self.extension, is_service, "--extension has no effect on a service or a table"),
+            (&self.errors_place, !is_service, "--errors-connection has an effect only on a service or a table"),
+            (&self.place, is_folder, "--connection has no effect on the folder of the nodes"),
         ] {
             if is_unused && given.as_ref().is_some_and(|given| !given.is_empty()) {
                 tell(&format!("warning: {text}"));
@@ -178,6 +192,7 @@ impl SettingsArgs {
             function_retries: self
                 .function_retries
                 .or(settings.function_retries.filter(|_| self.function.as_deref() != Some(""))),
+            rows: self.rows.applied_to(settings.rows),
             hold_ms: self.hold.map_or(settings.hold_ms, |hold| hold.as_millis() as u64),
             ..settings
         }
@@ -190,29 +205,20 @@ impl SettingsArgs {
 Expressions in the prefix: !{timestamp:yyyy/MM/dd}, !{partitionKeyFromQuery:NAME}, !{firehose:random-string}.
 Examples:
   thalweg deliver create archive --stream orders --to s3://lake/orders/ --every 5min --compress zstd
+  thalweg deliver create rows --stream orders --to postgres://db/shop/public.orders --key id --connection db
   thalweg deliver create days --stream orders --to 's3://lake/day=!{timestamp:yyyy-MM-dd}/'")]
 pub(crate) struct CreateArgs {
-    /// Its name: letters, digits, `_`, `-` and `.`; unique in the cluster
-    #[arg(value_parser = names::plain)]
-    name: String,
-    /// The stream
-    #[arg(long)]
-    stream: StreamArg,
+    #[command(flatten)]
+    source: SourceArgs,
     /// Where the records go: s3://BUCKET/PREFIX, file:///PREFIX for the folder of the nodes, https://HOST/PATH for a
-    /// service that takes the requests of Firehose, or opensearch+https://HOST/INDEX
+    /// service that takes the requests of Firehose, opensearch+https://HOST/INDEX, postgres://HOST/DATABASE/SCHEMA.TABLE, or
+    /// iceberg+https://CATALOG/NAMESPACE.TABLE
     #[arg(long, value_name = "URL")]
     to: String,
-    /// Where it starts: trim-horizon (the oldest record), latest, -1h (an hour ago), or a time such as
-    /// 2026-12-20T06:36:38+01:00 (without an offset: UTC)
-    #[arg(long, value_name = "PLACE", default_value = "trim-horizon", allow_hyphen_values = true,
-        value_parser = for_all_shards)]
-    from: Start,
     #[command(flatten)]
     settings: SettingsArgs,
     #[command(flatten)]
-    connect: ConnectArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    job: NameArgs,
 }
 
 /// Arguments of `thalweg deliver preview`.
@@ -238,118 +244,73 @@ pub(crate) struct PreviewArgs {
 /// Arguments of `thalweg deliver change`.
 #[derive(Args, Debug)]
 pub(crate) struct ChangeArgs {
-    /// The delivery
-    #[arg(value_parser = names::plain)]
-    name: String,
     /// Where the objects go from now on
     #[arg(long, value_name = "URL")]
     to: Option<String>,
     #[command(flatten)]
     settings: SettingsArgs,
     #[command(flatten)]
-    connect: ConnectArgs,
-    #[command(flatten)]
-    output: OutputArgs,
-}
-
-/// Arguments of `thalweg deliver ls`.
-#[derive(Args, Debug)]
-pub(crate) struct LsArgs {
-    /// Only those of this stream
-    stream: Option<StreamArg>,
-    #[command(flatten)]
-    connect: ConnectArgs,
-    #[command(flatten)]
-    output: OutputArgs,
-}
-
-/// Names a delivery.
-#[derive(Args, Debug)]
-pub(crate) struct NameArgs {
-    /// The delivery
-    #[arg(value_parser = names::plain)]
-    name: String,
-    #[command(flatten)]
-    connect: ConnectArgs,
-    #[command(flatten)]
-    output: OutputArgs,
-}
-
-/// Arguments of `thalweg deliver flush`.
-#[derive(Args, Debug)]
-pub(crate) struct FlushArgs {
-    /// The delivery
-    #[arg(value_parser = names::plain)]
-    name: String,
-    #[command(flatten)]
-    connect: ConnectArgs,
-}
-
-/// Arguments of `thalweg deliver seek`.
-#[derive(Args, Debug)]
-pub(crate) struct SeekArgs {
-    /// The delivery
-    #[arg(value_parser = names::plain)]
-    name: String,
-    /// Where it continues: trim-horizon (the oldest record), latest, -1h (an hour ago), or a time such as
-    /// 2026-12-20T06:36:38+01:00 (without an offset: UTC)
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = for_all_shards)]
-    to: Start,
-    /// Do not ask for confirmation
-    #[arg(long)]
-    yes: bool,
-    #[command(flatten)]
-    connect: ConnectArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    job: NameArgs,
 }
 
 /// Arguments of `thalweg deliver delete`.
 #[derive(Args, Debug)]
 pub(crate) struct DeleteArgs {
-    /// The delivery
-    #[arg(value_parser = names::plain)]
-    name: String,
     /// Do not deliver what still waits
     #[arg(long)]
     now: bool,
-    /// Do not ask for confirmation
-    #[arg(long)]
-    yes: bool,
     #[command(flatten)]
-    connect: ConnectArgs,
+    confirmed: ConfirmedArgs,
+}
+
+impl Job for Delivery {
+    type Description = DeliveryDescription;
+
+    const KIND: ReaderKind = ReaderKind::Delivery;
+    const NOUN: &str = "delivery";
+    const LOOK: &str = LOOK;
+    const SEEK_EFFECT: &str =
+        "records after the new position are written again, those before it are not written any more";
+    const DELETE_EFFECT: &str = "its position is lost, its objects stay";
+    const LOSS: fn(String) -> LossSubject = LossSubject::Delivery;
+    const PRINT_LIST: job::PrintList<Self> = show::deliveries;
+    const PRINT_DESCRIPTION: job::PrintDescription<DeliveryDescription> = show::delivery;
+
+    async fn list(client: Client, stream: Option<&StreamName>) -> Result<Vec<Self>, CallError> {
+        client.deliveries().list(stream).await
+    }
+
+    async fn describe(client: Client, name: &str) -> Result<DeliveryDescription, CallError> {
+        client.deliveries().describe(name).await
+    }
+
+    async fn pause(client: Client, name: &str, paused: bool) -> Result<Self, CallError> {
+        client.deliveries().pause(name, paused).await
+    }
+
+    async fn seek(client: Client, name: &str, to: GroupStart) -> Result<Self, CallError> {
+        client.deliveries().seek(name, to).await
+    }
+
+    async fn delete(client: Client, name: &str) -> Result<(), CallError> {
+        client.deliveries().delete(name).await
+    }
 }
 
 /// Runs the command.
 pub(crate) async fn run(command: DeliverCommand) -> anyhow::Result<()> {
     match command {
         DeliverCommand::Create(args) => {
-            let CreateArgs { name, stream, to, from, settings: options, connect, output } = *args;
+            let CreateArgs { source: SourceArgs { stream, from }, to, settings: options, job } = *args;
+            let NameArgs { name, connect, output } = job;
             let cluster = connect.open_for(&stream).await?;
             let settings = options.applied_to(DeliverySettings { to, ..DeliverySettings::default() });
             options.warn_of_unused(&settings);
             let deliveries = cluster.client().deliveries();
             let creating = deliveries.create(&name, &stream, settings, group_start(from));
             let created = cluster.change(format!("creating the delivery `{name}`"), LOOK, creating).await?;
+            table::check(&cluster, &created).await?;
             show::deliveries(&[created], None, output.format())
-        }
-        DeliverCommand::Ls(args) => {
-            let cluster = match &args.stream {
-                Some(stream) => args.connect.open_for(stream).await?,
-                None => args.connect.open()?,
-            };
-            let deliveries = cluster.client().deliveries();
-            let found = cluster.wait("listing the deliveries", deliveries.list(args.stream.as_deref())).await?;
-            let health =
-                cluster.health(|all| all.of_kind(ReaderKind::Delivery).of_stream(args.stream.as_deref())).await;
-            show::deliveries(&found, Some(&health), args.output.format())
-        }
-        DeliverCommand::Describe(args) => {
-            let cluster = args.connect.open()?;
-            let deliveries = cluster.client().deliveries();
-            let described = cluster.wait(describing(&args.name), deliveries.describe(&args.name)).await?;
-            let health = cluster.health_of(ReaderKind::Delivery, &args.name).await;
-            show::delivery(&described, health.as_ref(), args.output.format())
         }
         DeliverCommand::Preview(args) => {
             let PreviewArgs { name, stream, to, settings, connect, output } = *args;
@@ -367,46 +328,29 @@ pub(crate) async fn run(command: DeliverCommand) -> anyhow::Result<()> {
             tell(&show::flushed(&args.name, cluster.health_of(ReaderKind::Delivery, &args.name).await.as_ref()));
             Ok(())
         }
-        DeliverCommand::Pause(args) => pause(args, true).await,
-        DeliverCommand::Resume(args) => pause(args, false).await,
-        DeliverCommand::Seek(args) => {
-            let effect = "records after the new position are written again, those before it are not written any more";
-            confirm::by_typing("move the delivery", &args.name, effect, args.yes)?;
-            let cluster = args.connect.open()?;
-            let deliveries = cluster.client().deliveries();
-            let seeking = deliveries.seek(&args.name, group_start(args.to));
-            let moved = cluster.change(format!("moving `{}`", args.name), LOOK, seeking).await?;
-            show::deliveries(&[moved], None, args.output.format())
+        DeliverCommand::Ls(args) => job::list::<Delivery>(args).await,
+        DeliverCommand::Describe(args) => job::describe::<Delivery>(args).await,
+        DeliverCommand::Pause(args) => job::pause::<Delivery>(args, true).await,
+        DeliverCommand::Resume(args) => job::pause::<Delivery>(args, false).await,
+        DeliverCommand::Seek { only_missing: false, args } => job::seek::<Delivery>(args).await,
+        DeliverCommand::Seek { only_missing: true, args } => seek_missing(args).await,
+        DeliverCommand::Delete(DeleteArgs { now: true, confirmed }) => {
+            job::delete::<Delivery>(&confirmed, async |_| Ok(())).await
         }
-        DeliverCommand::Delete(args) => {
-            let deletion = Deletion::of_job(LossSubject::Delivery(args.name.clone()), &args.connect);
-            deletion.warn_unless(args.yes).await;
-            confirm::by_typing("delete the delivery", &args.name, "its position is lost, its objects stay", args.yes)?;
-            let cluster = args.connect.open()?;
-            if !args.now {
-                flush(&cluster, &args.name, args.connect.timeout).await?;
-            }
-            let loss = deletion.count(&cluster).await;
-            let deliveries = cluster.client().deliveries();
-            cluster.change(format!("deleting `{}`", args.name), LOOK, deliveries.delete(&args.name)).await?;
-            tell(&format!("the delivery `{}` is deleted", args.name));
-            loss.tell();
-            Ok(())
+        DeliverCommand::Delete(DeleteArgs { now: false, confirmed }) => {
+            let NameArgs { name, connect, .. } = &confirmed.job;
+            job::delete::<Delivery>(&confirmed, async |cluster| flush(cluster, name, connect.timeout).await).await
         }
     }
-}
-
-fn describing(name: &str) -> String {
-    format!("describing the delivery `{name}`")
 }
 
 async fn change(args: ChangeArgs) -> anyhow::Result<()> {
     if args.to.is_none() && args.settings.is_empty() {
         return Err(Failure::usage("say what to change, such as --every or --to").into());
     }
-    let cluster = args.connect.open()?;
+    let cluster = args.job.connect.open()?;
     let deliveries = cluster.client().deliveries();
-    let present = cluster.wait(describing(&args.name), deliveries.describe(&args.name)).await?.delivery;
+    let present = job::description::<Delivery>(&cluster, &args.job.name).await?.delivery;
     let present = present.unwrap_or_default();
     let settings = args.settings.applied_to(present.settings.unwrap_or_default());
     let loses_keys = args.to.as_ref().is_some_and(|to| !to.contains("!{partitionKey"));
@@ -416,9 +360,25 @@ async fn change(args: ChangeArgs) -> anyhow::Result<()> {
         settings.partition_by.clear();
     }
     args.settings.warn_of_unused(&settings);
-    let changing = deliveries.update(&args.name, settings, present.version);
-    let changed = cluster.change(format!("changing `{}`", args.name), LOOK, changing).await?;
-    show::deliveries(&[changed], None, args.output.format())
+    let changing = deliveries.update(&args.job.name, settings, present.version);
+    let changed = cluster.change(format!("changing `{}`", args.job.name), LOOK, changing).await?;
+    table::check(&cluster, &changed).await?;
+    show::deliveries(&[changed], None, args.job.output.format())
+}
+
+async fn seek_missing(SeekArgs { to, confirmed: ConfirmedArgs { yes, job } }: SeekArgs) -> anyhow::Result<()> {
+    let to = group_start(to);
+    confirm::by_typing(
+        "move the delivery",
+        &job.name,
+        "its table gets the records after the new position that it lacks",
+        yes,
+    )?;
+    let cluster = job.connect.open()?;
+    let deliveries = cluster.client().deliveries();
+    let moved =
+        cluster.change(format!("moving `{}`", job.name), LOOK, deliveries.seek_with(&job.name, to, true)).await?;
+    show::deliveries(&[moved], None, job.output.format())
 }
 
 /// Delivers the whole error output again.
@@ -449,21 +409,13 @@ async fn retry(args: NameArgs) -> anyhow::Result<()> {
     Ok(print_facts(args.output.format(), &facts, &object)?)
 }
 
-async fn pause(args: NameArgs, paused: bool) -> anyhow::Result<()> {
-    let cluster = args.connect.open()?;
-    let deliveries = cluster.client().deliveries();
-    let doing = format!("{} `{}`", if paused { "pausing" } else { "resuming" }, args.name);
-    let changed = cluster.change(doing, LOOK, deliveries.pause(&args.name, paused)).await?;
-    show::deliveries(&[changed], None, args.output.format())
-}
-
 /// Delivers what has arrived, and waits for it.
 async fn flush(cluster: &Connection, name: &str, timeout: Option<Duration>) -> anyhow::Result<()> {
     let deliveries = cluster.client().deliveries();
     let until = cluster.change(format!("flushing `{name}`"), LOOK, deliveries.flush(name)).await?;
     let deadline = tokio::time::Instant::now() + timeout.unwrap_or(FLUSH_TIMEOUT);
     loop {
-        let described = cluster.wait(describing(name), deliveries.describe(name)).await?;
+        let described = job::description::<Delivery>(cluster, name).await?;
         if described.delivery.as_ref().is_some_and(|delivery| delivery.paused) {
             return Err(Failure::usage(format!("`{name}` is paused: resume it first")).into());
         }

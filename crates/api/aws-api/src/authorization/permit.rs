@@ -6,7 +6,7 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, pending};
 use thalweg_access::{NamedUse, NotAuthorized};
 use thalweg_aws_protocol::{ApiError, ErrorKind};
-use thalweg_client::deliveries::DeliverySettings;
+use thalweg_client::deliveries::{DeliverySettings, RowSettings};
 use thalweg_proto::grant::{Grant, Granted};
 use thalweg_types::StreamName;
 
@@ -89,6 +89,9 @@ pub(crate) fn uses_of(definition: &serde_json::Value) -> Vec<NamedUse> {
         errors: text("errors"),
         errors_place: text("errors_place"),
         function: text("function"),
+        rows: definition["rows"]["storage_place"]
+            .as_str()
+            .map(|place| RowSettings { storage_place: place.to_owned(), ..RowSettings::default() }),
         ..DeliverySettings::default()
     };
     NamedUse::of_delivery(&settings)

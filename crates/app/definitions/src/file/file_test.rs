@@ -50,6 +50,7 @@ fn a_mistake_has_its_line_and_its_remedy() {
         ("streams:\n  a:\n    shards: four", 3, "a whole number"),
         ("streams:\n  a: b: c", 2, "no YAML"),
         ("streams:\n\0  a:", 2, "NUL"),
+        ("streams:\n  a:\n    shards:\u{a0}4\n    mode: on-demand", 3, "no-break space"),
         ("groups:\n  billing:", 2, "orders/billing"),
         ("connections:\n  a:\n    secret: hush", 3, "{env: VARIABLE}"),
         ("connections:\n  a:\n    key_id: ${KEY}", 3, "{env: VARIABLE}"),

@@ -43,7 +43,12 @@ pub(super) fn parse(text: &str) -> Result<Vec<Node>, Mistake> {
         return Err(Mistake::at(index + 1, "this line has a NUL character: save the file as text"));
     }
     let mut builder = Builder { parser: Parser::new_from_str(text), anchors: BTreeMap::new(), bytes: 0 };
-    builder.nodes(0)
+    // Text from a web page has these, and the parser stumbles over one up to a line later.
+    builder.nodes(0).map_err(|mistake| {
+        let mut near = (1..).zip(text.lines()).take(mistake.line).skip(mistake.line.saturating_sub(2));
+        let odd = near.find(|(_, line)| line.contains('\u{a0}'));
+        odd.map_or(mistake, |(line, _)| Mistake::at(line, "this line has a no-break space: use a plain one"))
+    })
 }
 
 impl Builder<'_> {

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use thalweg_client::backup::{JobKind, JobResource};
-use thalweg_client::deliveries::{Delivery, DeliverySettings, RequestSettings, TableSettings};
+use thalweg_client::deliveries::{
+    Delivery, DeliverySettings, DestinationKind, RequestSettings, RowSettings, TableSettings,
+};
 use thalweg_client::{Client, Reason, wire};
 use thalweg_formats::Split;
 use thalweg_types::secrets::masked_address;
@@ -12,7 +14,7 @@ use thalweg_types::secrets::masked_address;
 use super::forms::{self, FROM, PAUSED, STREAM};
 use super::{Listed, Needed, Settled, Table, refuse};
 use crate::setting::{Form, Rule, Setting, setting};
-use crate::values::{Typed, Values};
+use crate::values::{Typed, Values, fill};
 use crate::{Action, ApplyError, Cluster, Kind, Step};
 
 const PARQUET: &[Setting] = &[
@@ -49,6 +51,16 @@ const SETTINGS: &[Setting] = &[
     setting("split", Form::Parsed(split)),
     setting("function", Form::Name(Kind::Function)),
     setting("function_retries", Form::Number(0, 300)),
+    setting("key", Form::List(&Form::Text)),
+    setting("delete_where", Form::Parsed(forms::condition)),
+    setting("newer", Form::Text),
+    setting("fill", Form::List(&Form::Text)),
+    setting("evolve", Form::Flag),
+    setting("partitions", Form::List(&Form::Text)),
+    setting("storage_connection", Form::Name(Kind::Connection)),
+    setting("location", Form::Text),
+    setting("must_exist", Form::Flag),
+    setting("warehouse", Form::Text),
     setting("hold", Form::Time),
     setting("accepts", Form::Choice(&["json", "text"])),
     setting("short_names", Form::Flag),
@@ -74,8 +86,9 @@ fn compact_json(given: &str) -> Result<String, String> {
     serde_json::from_str::<Value>(given).map(|json| json.to_string()).map_err(|error| format!("it is no JSON: {error}"))
 }
 
-fn defaults(_: &Values) -> Values {
-    json!({"every": 300_000, "size": 64 << 20, "format": "lines", "compress": "none", "hold": 0})
+fn defaults(values: &Values) -> Values {
+    let every = if DestinationKind::of(&values["to"].text()) == DestinationKind::Postgres { 1_000 } else { 300_000 };
+    json!({"every": every, "size": 64 << 20, "format": "lines", "compress": "none", "hold": 0})
 }
 
 fn settle(_: &Values, after: &mut Values) -> Settled {
@@ -86,7 +99,13 @@ fn settle(_: &Values, after: &mut Values) -> Settled {
 }
 
 fn implied(_: &str, values: &Values) -> Needed {
-    let named = json!({"to": values["to"], "place": values["connection"], "errors": values["errors"], "errors_place": values["errors_connection"]});
+    let named = json!({
+        "to": values["to"],
+        "place": values["connection"],
+        "errors": values["errors"],
+        "errors_place": values["errors_connection"],
+        "rows": {"storage_place": values["storage_connection"]},
+    });
     JobResource::is_place_used("default", &named)
         .then(|| ("to", Kind::Connection, "default".to_owned()))
         .into_iter()
@@ -131,7 +150,7 @@ fn entry(aws: Option<String>, delivery: Delivery) -> Result<(String, Values), Ap
     let RequestSettings { source_arn, attributes, gzip } = settings.request.unwrap_or_default();
     let request =
         json!({"source_arn": Some(source_arn).filter(|arn| !arn.is_empty()), "attributes": attributes, "gzip": gzip});
-    let values = json!({
+    let mut values = json!({
         "stream": delivery.stream_name,
         "to": settings.to,
         "connection": settings.place,
@@ -160,7 +179,23 @@ fn entry(aws: Option<String>, delivery: Delivery) -> Result<(String, Values), Ap
         "paused": delivery.paused,
         "aws": aws,
     });
+    fill(&mut values, &row_values(&settings.rows.unwrap_or_default()));
     Ok((delivery.name, values))
+}
+
+fn row_values(rows: &RowSettings) -> Values {
+    json!({
+        "key": rows.key,
+        "delete_where": rows.delete_where,
+        "newer": rows.newer,
+        "fill": rows.fill,
+        "evolve": rows.evolve,
+        "partitions": rows.partitions,
+        "storage_connection": rows.storage_place,
+        "location": rows.location,
+        "must_exist": rows.must_exist,
+        "warehouse": rows.warehouse,
+    })
 }
 
 fn settings(step @ Step { after: values, .. }: &Step) -> DeliverySettings {
@@ -203,6 +238,18 @@ fn settings(step @ Step { after: values, .. }: &Step) -> DeliverySettings {
             source_arn: request["source_arn"].text(),
             attributes: request["attributes"].pairs(),
             gzip: request["gzip"] == true,
+        }),
+        rows: Some(RowSettings {
+            key: values["key"].texts(),
+            delete_where: values["delete_where"].text(),
+            newer: values["newer"].text(),
+            fill: values["fill"].texts(),
+            evolve: values["evolve"] == true,
+            partitions: values["partitions"].texts(),
+            storage_place: values["storage_connection"].text(),
+            location: values["location"].text(),
+            must_exist: values["must_exist"] == true,
+            warehouse: values["warehouse"].text(),
         }),
         accepts: values["accepts"].text(),
         short_names: values["short_names"] == true,

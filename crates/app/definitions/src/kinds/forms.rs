@@ -51,7 +51,7 @@ fn moment(given: &str) -> Result<String, String> {
     time::parse(given).map(|_| given.to_owned()).map_err(|error| error.to_string())
 }
 
-fn condition(given: &str) -> Result<String, String> {
+pub(super) fn condition(given: &str) -> Result<String, String> {
     given.parse::<Filter>().map(|filter| filter.text().to_owned()).map_err(|error| error.to_string())
 }
 

@@ -14,7 +14,7 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
     let change = parts.consumer_groups.node.change.clone();
     let deliver = Deliver::new(client.clone(), catalog, change, clock, called, memory, *seed);
     Front::default()
-        .service(delivery_service(parts.consumer_groups.clone(), outside.clone(), parts.functions.clone()))
+        .service(delivery_service(parts.consumer_groups.clone(), outside.clone(), parts.functions.clone(), !*seed))
         .metrics(Some("delivery"), DeliveryMetrics { counts: deliver.counts(), image: core.image() })
         .job(deliver)
 }

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use thalweg_formats::Inference;
+use thalweg_sink::compute;
 
 use super::{Contents, Filling};
 use crate::columns::{ColumnStore, ColumnsError};
-use crate::compute::compute;
 use crate::layout::{Layout, TableColumns};
 
 impl Contents {

@@ -1,5 +1,6 @@
 //! Where records go, from the address that a user has written.
 
+use thalweg_catalog::DestinationKind;
 use thalweg_egress::{BucketName, StorageApi};
 use thalweg_types::trim_invisible;
 
@@ -32,12 +33,16 @@ pub enum Destination {
         /// The template for the name of the index.
         index: String,
     },
+    /// A table of PostgreSQL.
+    Postgres(thalweg_postgres::Address),
+    /// A table of Iceberg.
+    Iceberg(thalweg_iceberg::Address),
 }
 
 impl Destination {
-    /// Whether records go to a service, and not into objects.
+    /// Whether records go to a service or a table, and not into objects.
     pub(crate) fn is_service(&self) -> bool {
-        matches!(self, Destination::Endpoint { .. } | Destination::Search { .. })
+        !matches!(self, Destination::Bucket { .. } | Destination::Folder { .. })
     }
 
     /// The template for the names of objects or indexes.
@@ -45,19 +50,29 @@ impl Destination {
         match self {
             Destination::Bucket { prefix, .. } | Destination::Folder { prefix } => prefix,
             Destination::Search { index, .. } => index,
-            Destination::Endpoint { .. } => "",
+            Destination::Endpoint { .. } | Destination::Postgres(_) | Destination::Iceberg(_) => "",
         }
     }
 
     pub(super) fn parse(given: &str) -> Result<Destination, DefinitionError> {
         let text = trim_invisible(given);
+        match DestinationKind::of(text) {
+            DestinationKind::Postgres => {
+                return thalweg_postgres::Address::parse(text)
+                    .map(Destination::Postgres)
+                    .map_err(DefinitionError::Table);
+            }
+            DestinationKind::Iceberg => {
+                return thalweg_iceberg::Address::parse(text).map(Destination::Iceberg).map_err(DefinitionError::Table);
+            }
+            _ => {}
+        }
         let unknown = || DefinitionError::Destination(without_secrets(given));
         let (scheme, rest) = text.split_once("://").ok_or_else(unknown)?;
         let scheme = scheme.to_ascii_lowercase();
         if let Some(api) = StorageApi::of_scheme(&scheme) {
             let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-            let is_name = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_');
-            if bucket.is_empty() || !bucket.bytes().all(is_name) || bucket.bytes().all(|b| b == b'.') {
+            if !is_bucket_name(bucket) {
                 return Err(unknown());
             }
             return Ok(Destination::Bucket { bucket: api.bucket(bucket), prefix: prefix.to_owned() });
@@ -83,4 +98,9 @@ fn without_secrets(address: &str) -> String {
     let address = address.split('?').next().unwrap_or_default();
     let (scheme, rest) = address.split_at(address.find("://").map_or(0, |end| end + "://".len()));
     format!("{scheme}{}", rest.rsplit('@').next().unwrap_or_default())
+}
+
+pub(crate) fn is_bucket_name(name: &str) -> bool {
+    name.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_'))
+        && name.bytes().any(|b| b != b'.')
 }

@@ -66,8 +66,8 @@ impl Definition {
         match records {
             Destination::Bucket { bucket, .. } => Ok(Some(Destination::Bucket { bucket: bucket.clone(), prefix })),
             Destination::Folder { .. } => Ok(Some(Destination::Folder { prefix })),
-            Destination::Endpoint { .. } | Destination::Search { .. } if self.errors.is_empty() => Ok(None),
-            Destination::Endpoint { .. } | Destination::Search { .. } => Err(no_storage()),
+            _ if self.errors.is_empty() => Ok(None),
+            _ => Err(no_storage()),
         }
     }
 

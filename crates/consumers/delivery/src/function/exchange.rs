@@ -76,7 +76,12 @@ impl Source {
 }
 
 /// The verdicts of the records of a call, in their order.
-pub(super) fn verdicts(answer: &[u8], records: &[&UserRecord], attempts: u32) -> Vec<Verdict> {
+pub(super) fn verdicts(
+    answer: &[u8],
+    records: &[&UserRecord],
+    attempts: u32,
+    iceberg_table: Option<&str>,
+) -> Vec<Verdict> {
     let answer: BTreeMap<String, Json<'_>> = serde_json::from_slice(answer).unwrap_or_default();
     let all = answer.get("records").and_then(|records| records.elements()).unwrap_or_default();
     // Only what concerns these records is kept: as values, a long list could take a hundred times its size.
@@ -89,6 +94,9 @@ pub(super) fn verdicts(answer: &[u8], records: &[&UserRecord], attempts: u32) ->
     }
     let verdict = |record: &&UserRecord| {
         let judged = match by_id.get(&*record_id(record)).map(Vec::as_slice) {
+            Some([returned]) if iceberg_table.is_some_and(|table| asks_beyond_insert(returned, table)) => {
+                Err((Cause::InvalidReturnFormat, "`otfMetadata` may only ask for an insert into the delivery's table"))
+            }
             Some([returned]) => verdict(returned),
             Some([_, ..]) => Err((Cause::DuplicatedRecordId, "the answer has the `recordId` more than once")),
             _ => Err((Cause::MissingRecordId, "the answer has no member of `records` with this `recordId`")),
@@ -100,6 +108,17 @@ pub(super) fn verdicts(answer: &[u8], records: &[&UserRecord], attempts: u32) ->
 
 fn text<'a>(returned: &Returned<'a>, member: &str) -> Option<Cow<'a, str>> {
     returned.get(member)?.text()
+}
+
+/// Whether a record is meant for another table than `NAMESPACE.TABLE`, or to update or delete a row, as Firehose allows.
+fn asks_beyond_insert(returned: &Returned<'_>, table: &str) -> bool {
+    let route =
+        returned.get("metadata").and_then(|metadata| metadata.get("otfMetadata")?.members()).unwrap_or_default();
+    let (namespace, name) = table.rsplit_once('.').unwrap_or_default();
+    let differs =
+        |(member, own): &(&str, &str)| text(&route, member).is_some_and(|given| !given.eq_ignore_ascii_case(own));
+    let insert = [("destinationDatabaseName", namespace), ("destinationTableName", name), ("operation", "insert")];
+    text(returned, "result").as_deref() == Some("Ok") && insert.iter().any(differs)
 }
 
 fn verdict(returned: &Returned<'_>) -> Result<Verdict, (Cause, &'static str)> {
@@ -140,7 +159,7 @@ mod tests {
             {"recordId": id(5), "result": "Dropped"},
             {"recordId": "unknown", "result": "Dropped"},
         ]});
-        let verdicts = verdicts(answer.to_string().as_bytes(), &records.iter().collect::<Vec<_>>(), 1);
+        let verdicts = verdicts(answer.to_string().as_bytes(), &records.iter().collect::<Vec<_>>(), 1, None);
         let keys = [("customer".to_owned(), "42".to_owned())].into();
         assert_eq!(verdicts[..2], [Verdict::Ok { data: "hi".into(), keys }, Verdict::Dropped]);
         let causes = [
@@ -155,10 +174,25 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_record_for_another_table_or_operation_is_not_appended() {
+        let record: UserRecord = record(0, 0, "x").into();
+        let is_appended = |route: Value| {
+            let returned =
+                json!({"recordId": record_id(&record), "result": "Ok", "data": "", "metadata": {"otfMetadata": route}});
+            let answer = json!({"records": [returned]}).to_string();
+            matches!(verdicts(answer.as_bytes(), &[&record], 1, Some("shop.orders"))[..], [Verdict::Ok { .. }])
+        };
+        assert!(is_appended(Value::Null));
+        assert!(is_appended(json!({"destinationDatabaseName": "shop", "destinationTableName": "orders"})));
+        assert!(!is_appended(json!({"destinationTableName": "clicks"})));
+        assert!(!is_appended(json!({"operation": "delete"})));
+    }
+
     proptest! {
         #[test]
         fn an_answer_that_does_not_name_a_record_never_loses_it(answer in r#"(\{"records":)?[\[\]{}",:a-z0-9]{0,20}"#) {
-            let verdicts = verdicts(answer.as_bytes(), &[&record(0, 0, "x").into()], 1);
+            let verdicts = verdicts(answer.as_bytes(), &[&record(0, 0, "x").into()], 1, None);
             let is_failed = matches!(verdicts[..], [Verdict::Failed { cause: Cause::MissingRecordId, .. }]);
             prop_assert!(is_failed);
         }

@@ -1,11 +1,12 @@
-//! Keeps the verdicts of a plan in the storage of its objects, until those are written.
+//! Keeps the verdicts of a plan in the storage of its objects, or in the error output of its table, until it is written.
 //!
 //! The note of a shard is too small for them. Query engines pass over a folder that begins with an underscore.
 
 use std::sync::Arc;
 
+use thalweg_sink::compute;
+
 use super::Verdicts;
-use crate::compute::compute;
 use crate::storage::{Existing, Object, Storage};
 use crate::target::{Target, TargetError};
 
@@ -18,7 +19,8 @@ pub(crate) struct KeptVerdicts {
 
 impl KeptVerdicts {
     pub(crate) fn of(target: &Target, delivery: &str, plan: u64) -> KeptVerdicts {
-        KeptVerdicts { storage: target.storage.clone(), name: format!("_thalweg/{delivery}-{plan:016x}.answers") }
+        let storage = if target.table().is_some() { &target.errors } else { &target.storage };
+        KeptVerdicts { storage: storage.clone(), name: format!("_thalweg/{delivery}-{plan:016x}.answers") }
     }
 
     pub(crate) async fn put(&self, verdicts: Verdicts, existing: Existing) -> Result<(), TargetError> {

@@ -3,17 +3,22 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
+use thalweg_catalog::DestinationKind;
 use thalweg_formats::{ChoiceError, Matching, Unpack};
 use thalweg_jobs::FoundJob;
 use thalweg_proto::errors::{Reason, WireError};
-use thalweg_proto::v1::{Delivery, DeliverySettings, RequestSettings, TableSettings};
+use thalweg_proto::v1::{Delivery, DeliverySettings, RequestSettings, RowSettings, TableSettings};
 use thalweg_proto::wire;
+use thalweg_sink::RowOptions;
 use thalweg_types::secrets::masked_address;
 
 use super::{invalid, schemas};
 use crate::definition::Definition;
 use crate::http_endpoint::RequestOptions;
 use crate::layout::{Accepts, TableOptions};
+
+/// How long a row for PostgreSQL waits for others by default.
+const POSTGRES_EVERY_MS: u64 = 1_000;
 
 pub(super) fn to_json(definition: &Definition) -> Result<String, WireError> {
     serde_json::to_string(definition).map_err(|error| WireError::new(Reason::Internal, error.to_string()))
@@ -23,6 +28,11 @@ pub(super) fn from_message(settings: DeliverySettings) -> Result<Definition, Wir
     let default = Definition::default();
     let aws = (!settings.aws.is_empty()).then(|| serde_json::from_str(&settings.aws)).transpose();
     let choice = |error: ChoiceError| invalid(error.to_string());
+    let every_ms = if DestinationKind::of(&settings.to) == DestinationKind::Postgres {
+        POSTGRES_EVERY_MS
+    } else {
+        default.every_ms
+    };
     Ok(Definition {
         to: settings.to,
         place: settings.place,
@@ -30,6 +40,8 @@ pub(super) fn from_message(settings: DeliverySettings) -> Result<Definition, Wir
         schema: if settings.columns.is_empty() { schemas::name(&settings.schema) } else { String::new() },
         columns: settings.columns,
         table: from_table(settings.table.unwrap_or_default()),
+        rows: from_rows(settings.rows.unwrap_or_default()),
+        history: default.history,
         request: from_request(settings.request.unwrap_or_default()),
         accepts: Accepts::parse(&settings.accepts).map_err(choice)?,
         short_names: settings.short_names,
@@ -45,7 +57,7 @@ pub(super) fn from_message(settings: DeliverySettings) -> Result<Definition, Wir
             "" => default.compression,
             given => given.parse().map_err(choice)?,
         },
-        every_ms: settings.every_ms.unwrap_or(default.every_ms),
+        every_ms: settings.every_ms.unwrap_or(every_ms),
         size_bytes: settings.size_bytes.unwrap_or(default.size_bytes),
         errors: settings.errors,
         time_zone: settings.time_zone,
@@ -71,6 +83,7 @@ fn to_settings(definition: Definition) -> DeliverySettings {
         columns: if definition.schema.is_empty() { definition.columns } else { String::new() },
         schema: definition.schema,
         table: (definition.table != TableOptions::default()).then(|| to_table(definition.table)),
+        rows: (definition.rows != RowOptions::default()).then(|| to_rows(definition.rows)),
         request: (definition.request != RequestOptions::default()).then(|| to_request(definition.request)),
         accepts: definition.accepts.name().to_owned(),
         short_names: definition.short_names,
@@ -137,4 +150,34 @@ fn from_request(RequestSettings { source_arn, attributes, gzip }: RequestSetting
 
 fn to_request(RequestOptions { source_arn, attributes, gzip }: RequestOptions) -> RequestSettings {
     RequestSettings { source_arn, attributes: attributes.into_iter().collect(), gzip }
+}
+
+fn from_rows(rows: RowSettings) -> RowOptions {
+    RowOptions {
+        key: rows.key,
+        delete_where: rows.delete_where,
+        newer: rows.newer,
+        fill: rows.fill,
+        evolve: rows.evolve,
+        partitions: rows.partitions,
+        storage_place: rows.storage_place,
+        location: rows.location,
+        must_exist: rows.must_exist,
+        warehouse: rows.warehouse,
+    }
+}
+
+fn to_rows(rows: RowOptions) -> RowSettings {
+    RowSettings {
+        key: rows.key,
+        delete_where: rows.delete_where,
+        newer: rows.newer,
+        fill: rows.fill,
+        evolve: rows.evolve,
+        partitions: rows.partitions,
+        storage_place: rows.storage_place,
+        location: rows.location,
+        must_exist: rows.must_exist,
+        warehouse: rows.warehouse,
+    }
 }

@@ -2,7 +2,7 @@
 //!
 //! Holds: no answer has the secret of a place.
 
-use thalweg_catalog::{CatalogOperation, Place, Secret};
+use thalweg_catalog::{CatalogOperation, DestinationKind, Place, Secret};
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_proto::v1::{self, PutPlaceRequest};
 use thalweg_types::UnixMillis;
@@ -19,6 +19,11 @@ impl DeliveryApi {
         place.endpoint = endpoint.map_err(|error| invalid(error.to_string()))?;
         let given = |text: String| (!text.is_empty()).then_some(text);
         if let Some(endpoint) = given(place.endpoint.clone()) {
+            let endpoint = if DestinationKind::of(&endpoint) == DestinationKind::Postgres {
+                thalweg_postgres::server_url(&endpoint).map_err(invalid)?
+            } else {
+                endpoint
+            };
             self.outside.outgoing.check(&endpoint).map_err(|refused| invalid(refused.to_string()))?;
         }
         let kept = Place {
@@ -35,12 +40,12 @@ impl DeliveryApi {
         };
         let keys = [kept.key_id.is_some() || kept.secret.is_some(), kept.role.is_some(), kept.profile.is_some()];
         if keys.into_iter().filter(|is_given| *is_given).count() > 1 {
-            return Err(invalid("a place has a key, a role or a profile: give only one of them".to_owned()));
+            return Err(invalid("a connection has a key, a role or a profile: give only one of them".to_owned()));
         }
         self.outside.keys.source(&kept).map_err(|error| invalid(error.to_string()))?;
         // An older leader of the controller would store the place without the fields that it does not know.
         if !self.node.has_level(kept.feature_level()).await {
-            return Err(not_upgraded(Reason::InUse, "places with a role, a profile or no checksums"));
+            return Err(not_upgraded(Reason::InUse, "connections with a role, a profile or no checksums"));
         }
         (self.change)(CatalogOperation::PutPlace { place: Box::new(kept) }).await?;
         let catalog = self.catalog.borrow().clone();

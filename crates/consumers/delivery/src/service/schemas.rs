@@ -75,7 +75,7 @@ impl DeliveryApi {
         let columns = catalog.schema(name).map(|schema| schema.columns.clone()).ok_or_else(|| {
             let name = visible(name);
             invalid(format!(
-                "the cluster has no schema `{name}`: store it with `thalweg admin schema put {name} FILE`, where FILE has \
+                "the cluster has no schema `{name}`: store it with `thalweg schema create {name} FILE`, where FILE has \
                  its columns or the output of `aws glue get-table`"
             ))
         })?;

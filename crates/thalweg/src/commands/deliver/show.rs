@@ -2,10 +2,13 @@
 
 use serde_json::{Value, json};
 use thalweg_cli::health::{self, ReaderListing};
-use thalweg_client::deliveries::{Delivery, DeliveryDescription, DeliveryPreview, DeliverySettings, GroupShard};
+use thalweg_client::deliveries::{
+    Delivery, DeliveryDescription, DeliveryPreview, DeliverySettings, DestinationKind, GroupShard,
+};
 use thalweg_client::readers::{ReaderHealth, ReaderState};
 use thalweg_types::UnixMillis;
 
+use super::table;
 use crate::cli::Format;
 use crate::human;
 use crate::output::{Listing, print_facts, print_text, tell};
@@ -24,6 +27,7 @@ fn object(delivery: &Delivery) -> Value {
         "delivery": delivery.name,
         "stream": delivery.stream_name,
         "to": settings.to,
+        "connection": settings.place,
         "place": settings.place,
         "format": settings.format,
         "columns": settings.columns,
@@ -41,6 +45,7 @@ fn object(delivery: &Delivery) -> Value {
         "split": settings.split,
         "function": settings.function,
         "function_retries": settings.function_retries,
+        "rows": settings.rows.as_ref().map(table::object),
         "version": delivery.version,
         "paused": delivery.paused,
         "created_by": Some(&delivery.created_by).filter(|key| !key.is_empty()),
@@ -51,6 +56,9 @@ fn object(delivery: &Delivery) -> Value {
 
 fn writes(settings: &DeliverySettings) -> String {
     let (every, size) = (settings.every_ms.unwrap_or_default(), settings.size_bytes.unwrap_or_default());
+    if DestinationKind::of(&settings.to).is_table() {
+        return format!("rows, every {}", seconds(every));
+    }
     let is_plain = settings.table.as_ref().is_some_and(|table| table.uncompressed);
     let compression = match (settings.format.as_str(), settings.compression.as_str()) {
         ("parquet", "none") if !is_plain => "snappy",
@@ -79,7 +87,10 @@ pub(super) fn preview(preview: &DeliveryPreview, format: Format) -> anyhow::Resu
     for object in &preview.objects {
         listing.push(vec![object.clone()], json!({"object": object}));
     }
-    preview.problems.iter().for_each(|problem| tell(&format!("to the error output: {problem}")));
+    match preview.objects.iter().any(|object| DestinationKind::of(object).is_table()) {
+        true => table::tell_problems(&preview.problems),
+        false => preview.problems.iter().for_each(|problem| tell(&format!("to the error output: {problem}"))),
+    }
     Ok(listing.print(format)?)
 }
 
@@ -114,7 +125,9 @@ pub(super) fn delivery(
         ("split", settings.split.clone()),
         ("function", settings.function.clone()),
     ];
-    facts.extend(table.into_iter().filter(|(_, text)| !text.is_empty()));
+    facts.extend(
+        table.into_iter().chain(settings.rows.iter().flat_map(table::facts)).filter(|(_, text)| !text.is_empty()),
+    );
     facts.extend((!delivery.created_by.is_empty()).then(|| ("created by", delivery.created_by.clone())));
     facts.extend(health::facts(health, delivery.paused));
     facts.push(("waits", waits));

@@ -1,0 +1,239 @@
+//! Brings the records of a plan into a table, behind [`Sink`].
+//!
+//! [`epoch`] says what the table must have already, and [`files`] gives Iceberg its storage.
+//!
+//! Holds: refused records are in the error output before the table commits, because a repeated plan that the table has cannot
+//! tell what was refused. Their object is named by their ids, so an attempt that refuses others replaces none.
+
+pub(crate) mod epoch;
+pub(crate) mod files;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use thalweg_catalog::{ConsumerGroup, Stream};
+use thalweg_client::{ConsumedRecord, UserRecord};
+use thalweg_consumer_groups::{MemberError, NodeMember};
+use thalweg_sink::positions::Span;
+use thalweg_sink::{Batch, ErrorOutput, Pending, Record, Refusal, Retry, Sink, SinkError, compute};
+use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
+
+use crate::commit::Held;
+use crate::contents::Contents;
+use crate::counts::Written;
+use crate::failed::{Cause, Failed};
+use crate::function::record_id;
+use crate::naming::Naming;
+use crate::retry::hash_of_ids;
+use crate::silence::Silence;
+use crate::storage::{Existing, Storage};
+use crate::target::TargetError;
+
+/// Most bytes of the reason for a refusal. It may quote a value.
+const REASON_BYTES_MAX: usize = 400;
+
+/// One attempt of a delivery to write to its table.
+#[derive(Clone, Default)]
+pub(crate) struct Attempt {
+    delivery: String,
+    writer: String,
+    now: UnixMillis,
+    random: u64,
+}
+
+/// A table with what an attempt needs.
+pub(crate) struct Table<'a> {
+    pub(crate) sink: &'a dyn Sink,
+    pub(crate) errors: Option<&'a dyn Storage>,
+    pub(crate) attempt: &'a Attempt,
+    pub(crate) silence: &'a Silence,
+}
+
+/// Where the records of a plan are in the stream. The members are those of [`Batch`].
+pub(crate) struct Extent {
+    epoch: u64,
+    spans: BTreeMap<ShardId, Span>,
+    shards: BTreeSet<ShardId>,
+}
+
+/// The contents of a plan.
+#[derive(Default)]
+struct Rows {
+    records: Arc<[Record]>,
+    /// What the function has changed, by id.
+    originals: BTreeMap<String, Bytes>,
+    /// The records that have failed before they came to the table.
+    failed: Vec<Failed>,
+}
+
+/// The error output of one plan.
+#[derive(Default)]
+struct PlanErrors<'a> {
+    rows: Rows,
+    output: Option<(&'a dyn Storage, &'a Naming)>,
+    /// What the last call has kept.
+    written: Mutex<Written>,
+}
+
+impl Attempt {
+    /// The time of a delivery's creation tells it from others of its name, and stays in a restore.
+    pub(crate) fn new(group: &ConsumerGroup, now: UnixMillis, random: u64) -> Attempt {
+        let delivery = group.job_name().unwrap_or_default().to_owned();
+        Attempt { writer: format!("{delivery}.{}", group.created_at.0), delivery, now, random }
+    }
+}
+
+impl Extent {
+    /// For held shards, each with the last record to write or with none. A shard that has delivered nothing yet stands on its
+    /// parents: if the table has lost their records, the later ones of a key must wait.
+    pub(crate) async fn of(
+        member: &NodeMember,
+        stream: &Stream,
+        history: epoch::TableHistory,
+        held: &Held,
+        lasts: BTreeMap<ShardId, Option<SequenceNumber>>,
+    ) -> Result<Extent, MemberError> {
+        let group = member.group();
+        let mut spans = BTreeMap::new();
+        let mut cursors = Vec::new();
+        let mut unbegun = Vec::new();
+        for (shard, last) in lasts {
+            let Some(held) = held.get(&shard).filter(|_| stream.visible_shard(shard).is_some()) else { continue };
+            spans.extend(last.map(|last| (shard, history.span(&group, held.done, last))));
+            cursors.extend(held.done);
+            unbegun.extend(held.done.is_none().then_some(shard));
+        }
+        cursors.extend(member.done_before(unbegun).await?);
+        for done in cursors {
+            let span = history.span(&group, Some(done), done);
+            if span.after.is_some() {
+                spans.entry(done.shard()).or_insert(span);
+            }
+        }
+        Ok(Extent {
+            epoch: history.settled(group.generation).epoch,
+            spans,
+            shards: stream.shards.iter().map(|shard| shard.id).collect(),
+        })
+    }
+}
+
+impl Table<'_> {
+    /// Writes the records of a plan that the table lacks.
+    pub(crate) async fn write(
+        &self,
+        extent: Extent,
+        naming: &Naming,
+        contents: Contents,
+    ) -> Result<Written, TargetError> {
+        let loan = contents.loan();
+        let records = contents.records();
+        let errors =
+            PlanErrors { rows: Rows::of(contents), output: self.errors.zip(Some(naming)), written: Mutex::default() };
+        loan.during(self.send(extent, &errors)).await??;
+        Ok(Written { records, ..errors.written.into_inner() })
+    }
+
+    /// Fails unless the table has the records before these spans.
+    pub(crate) async fn verify(&self, extent: Extent) -> Result<(), TargetError> {
+        self.send(extent, &PlanErrors::default()).await
+    }
+
+    async fn send(&self, Extent { epoch, spans, shards }: Extent, errors: &PlanErrors<'_>) -> Result<(), TargetError> {
+        let Attempt { writer, now, random, .. } = self.attempt.clone();
+        let batch =
+            Batch { writer, epoch, spans, shards: Arc::new(shards), records: errors.rows.records.clone(), now, random };
+        self.silence.watch(self.sink.write(&batch, errors)).await.map_err(|error| self.with_remedy(error))
+    }
+
+    /// Writes records of the error output, and returns those that are refused again.
+    pub(crate) async fn retry(&self, id: u64, contents: Contents) -> Result<Vec<Failed>, TargetError> {
+        let rows = Rows::of(contents);
+        let Attempt { writer, now, random, .. } = self.attempt.clone();
+        let retry = Retry { writer, id, records: rows.records.clone(), now, random: random ^ id };
+        let mut failed = rows.refused(self.sink.retry(&retry).await.map_err(|error| self.with_remedy(error))?);
+        failed.extend(rows.failed);
+        Ok(failed)
+    }
+
+    /// What the table lacks for such records.
+    pub(crate) async fn check(&self, sample: Contents) -> Vec<String> {
+        self.sink.check(&Rows::of(sample).records).await.unwrap_or_else(|error| vec![error.to_string()])
+    }
+
+    fn with_remedy(&self, error: SinkError) -> TargetError {
+        let seek = format!("thalweg deliver seek {}", self.attempt.delivery);
+        TargetError::Service(match error {
+            SinkError::Failed(reason) => reason,
+            SinkError::Behind(_) => format!("{error}: `{seek} --to oldest --only-missing` delivers them again"),
+            SinkError::Superseded => {
+                format!("{error}, as after a restore of the cluster: say where it goes on with `{seek}`")
+            }
+        })
+    }
+}
+
+impl Rows {
+    fn of(mut contents: Contents) -> Rows {
+        let record = |UserRecord { sequence_number, sub_sequence_number, arrived, partition_key, data, .. }| Record {
+            sequence_number,
+            sub_sequence_number,
+            arrived,
+            partition_key,
+            data,
+        };
+        let records = contents.take_records().unwrap_or_default().into_iter().map(record).collect();
+        Rows { records, originals: contents.take_originals(), failed: contents.into_failed() }
+    }
+
+    /// The refused records in their order and as they came, so that a retry passes them through the function once.
+    fn refused(&self, refusals: Vec<Refusal>) -> Vec<Failed> {
+        let reasons: BTreeMap<usize, String> =
+            refusals.into_iter().map(|refusal| (refusal.index, refusal.reason)).collect();
+        let failed = |(index, mut reason): (usize, String)| {
+            let Record { sequence_number, sub_sequence_number, arrived, partition_key, data } =
+                self.records.get(index)?.clone();
+            let shard = sequence_number.shard();
+            let mut record = UserRecord::from(ConsumedRecord {
+                shard,
+                sequence_number,
+                arrived,
+                partition_key,
+                explicit_hash_key: None,
+                data,
+            });
+            record.sub_sequence_number = sub_sequence_number;
+            if let Some(original) = self.originals.get(&record_id(&record)) {
+                record.data = original.clone();
+            }
+            reason.truncate(reason.floor_char_boundary(REASON_BYTES_MAX));
+            Some(Failed::new(record, Cause::Refused, reason))
+        };
+        reasons.into_iter().filter_map(failed).collect()
+    }
+}
+
+#[tonic::async_trait]
+impl ErrorOutput for PlanErrors<'_> {
+    async fn keep(&self, pending: &Pending, refused: Vec<Refusal>) -> Result<(), SinkError> {
+        let mut failed = self.rows.refused(refused);
+        failed.extend(self.rows.failed.iter().filter(|failed| pending.has(failed.record.sequence_number)).cloned());
+        let reason = failed.first().map(|first| first.message.clone());
+        *self.written.lock() = Written { records: 0, refused: failed.len() as u64, reason: reason.clone() };
+        let Some(reason) = reason else { return Ok(()) };
+        let (storage, plan) =
+            self.output.ok_or_else(|| SinkError::Failed(TargetError::NoErrors(reason).to_string()))?;
+        let mut naming = plan.clone();
+        let objects = compute(move || {
+            naming.number ^= hash_of_ids(failed.iter().map(|failed| &failed.record));
+            naming.errors(failed)
+        });
+        for object in objects.await {
+            let put = storage.put(object, Existing::Replace).await;
+            put.map_err(|error| SinkError::Failed(format!("cannot write to the error output: {error}")))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,75 @@
+//! What a table is known to have of a delivery. Pure.
+//!
+//! A table skips the records up to its positions, so a seek begins a new *epoch*. The generation of the delivery's group
+//! cannot be that epoch: a restore changes it too, and the table must then skip what it has.
+//!
+//! ```text
+//!   settings: "epoch E once the generation is not G" ──► seek: a new generation ──► settings: "epoch E"
+//! ```
+//! Holds: the epoch changes at the same instant as the position, whichever of these steps is the last to succeed.
+
+use serde::{Deserialize, Serialize};
+use thalweg_catalog::ConsumerGroup;
+use thalweg_sink::positions::Span;
+use thalweg_types::{SequenceNumber, UnixMillis};
+
+/// How long after a change a node may still begin a plan for the former destination, with clocks that differ.
+const CHANGE_SECS: u64 = 60;
+
+/// The part of a definition that the cluster maintains for a table.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TableHistory {
+    pub(super) epoch: u64,
+    seeking: Option<Seeking>,
+    /// When the delivery got this table, if it had another destination before.
+    since: Option<UnixMillis>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Seeking {
+    generation: u64,
+    epoch: u64,
+}
+
+impl TableHistory {
+    /// With the epoch that holds in this generation.
+    pub(crate) fn settled(self, generation: u64) -> TableHistory {
+        let epoch =
+            self.seeking.filter(|seeking| seeking.generation != generation).map_or(self.epoch, |seeking| seeking.epoch);
+        TableHistory { epoch, seeking: None, ..self }
+    }
+
+    /// Before a seek. An epoch is a time, so that it also rises in a cluster that was restored from before a seek.
+    pub(crate) fn seeking(self, generation: u64, now: UnixMillis) -> TableHistory {
+        let settled = self.settled(generation);
+        TableHistory { seeking: Some(Seeking { generation, epoch: now.0.max(settled.epoch + 1) }), ..settled }
+    }
+
+    /// After a change to another table, which lacks the earlier records.
+    pub(crate) fn with_new_table(self, now: UnixMillis) -> TableHistory {
+        TableHistory { since: Some(now), ..self }
+    }
+
+    /// The span of the records after a cursor.
+    pub(super) fn span(self, group: &ConsumerGroup, done: Option<SequenceNumber>, last: SequenceNumber) -> Span {
+        let is_in_table = |done: &SequenceNumber| {
+            group.shard_starts.get(&done.shard()).is_none_or(|start| start.after < *done)
+                && self.since.is_none_or(|since| done.record_secs() > since.0 / 1_000 + CHANGE_SECS)
+        };
+        Span { after: done.filter(is_in_table).map(Into::into), last: last.into() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_epoch_rises_with_the_seek_itself_and_not_with_a_restore() {
+        let announced = TableHistory::default().seeking(7, UnixMillis(500));
+        assert_eq!([7, 9].map(|generation| announced.settled(generation).epoch), [0, 500]);
+        assert_eq!(announced.settled(9).settled(7).epoch, 500);
+        assert_eq!(announced.seeking(9, UnixMillis(100)).settled(11).epoch, 501);
+    }
+}

@@ -1,0 +1,117 @@
+//! What deliveries ask of a table, and the rules by which it gets each record once.
+//!
+//! ```text
+//!   Batch ──► read the table's positions ──► pending ──► refused records to the error output ──► commit rows and positions
+//!             └───────────────────────── one transaction, or one conditional commit ─────────────────────────────────────┘
+//! ```
+//! The crates `postgres` and `iceberg` implement [`Sink`]; [`positions`] has the rules that they share.
+//!
+//! Holds: rows and positions change together, and positions only rise within an epoch. So a batch may be written any number
+//! of times, by any node, however late.
+
+mod batch;
+mod compute;
+pub mod positions;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use thalweg_formats::{Column, Matching, ParquetCompression};
+use thalweg_types::ShardId;
+
+pub use batch::{Batch, Pending, Record, Refusal, Retry};
+pub use compute::compute;
+
+/// A table. Calls may run at the same time, and may be cancelled at any point. Each ends within a time limit.
+#[async_trait]
+pub trait Sink: Send + Sync {
+    /// Writes the [pending](Batch::pending) records of a batch, and moves the positions with them. Before that commit it
+    /// calls `errors`, also if it refuses no record. If no position has to move, it does neither.
+    async fn write(&self, batch: &Batch, errors: &dyn ErrorOutput) -> Result<(), SinkError>;
+
+    /// Writes records of the error output, and returns those that it refuses again. If it takes any, it commits a receipt
+    /// with them: a repeated call with this id writes nothing, and refuses the same records.
+    async fn retry(&self, retry: &Retry) -> Result<Vec<Refusal>, SinkError>;
+
+    /// Says what the table lacks for such records, with the statements that mend it. Changes nothing.
+    async fn check(&self, sample: &[Record]) -> Result<Vec<String>, SinkError>;
+}
+
+/// Takes the records that a table refuses.
+#[async_trait]
+pub trait ErrorOutput: Send + Sync {
+    /// They are durable when this returns. After an error, the table must not commit.
+    async fn keep(&self, pending: &Pending, refused: Vec<Refusal>) -> Result<(), SinkError>;
+}
+
+/// Storage for a table that consists of files. A location is a whole address, such as `s3://BUCKET/NAME`.
+#[async_trait]
+pub trait Files: Send + Sync {
+    /// Writes a file, which is durable when this returns.
+    async fn put(&self, location: &str, content: Vec<Bytes>) -> Result<(), SinkError>;
+
+    /// `None` if it does not exist. A larger file is an error.
+    async fn get(&self, location: &str, bytes_max: u64) -> Result<Option<Bytes>, SinkError>;
+
+    /// Deletes a file, if it exists.
+    async fn delete(&self, location: &str) -> Result<(), SinkError>;
+}
+
+/// Why a batch is not in the table, or is not known to be. The delivery keeps its position, and tries again.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SinkError {
+    /// The cause and the remedy, without secrets.
+    #[error("{0}")]
+    Failed(String),
+    /// The table has lost commits.
+    #[error("the table lacks records of {0} that it had, as after a restore")]
+    Behind(ShardId),
+    /// The delivery was moved since, or the cluster is restored from before that.
+    #[error("the table has positions of a later seek")]
+    Superseded,
+}
+
+/// How records become rows. `RowSettings` of the API describes the members.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[expect(missing_docs, reason = "the API describes them")]
+pub struct RowOptions {
+    pub key: Vec<String>,
+    pub delete_where: String,
+    pub newer: String,
+    pub fill: Vec<String>,
+    pub evolve: bool,
+    pub partitions: Vec<String>,
+    pub storage_place: String,
+    pub location: String,
+    pub must_exist: bool,
+    pub warehouse: String,
+}
+
+/// The settings of a delivery that concern its table.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Settings {
+    /// Keys, partitions and the like.
+    pub rows: RowOptions,
+    /// Which member of a record fills a column.
+    pub matching: Matching,
+    /// The columns of a new table; none if the records tell them.
+    pub columns: Vec<Column>,
+    /// Whether a new table lacks `_time`, `_key`, `_shard` and `_seq`.
+    pub only_columns: bool,
+    /// The compression of the files of a new table; `None` for that of its catalog.
+    pub compression: Option<ParquetCompression>,
+}
+
+/// The connection that a delivery names. Its secret must go to no other host and port than those of `url`.
+#[derive(Clone)]
+pub struct Login {
+    /// The name of the connection.
+    pub name: String,
+    /// Its address; may be empty.
+    pub url: String,
+    /// The user, or the id of a client.
+    pub user: Option<String>,
+    /// The password, the token, or the secret of the client.
+    pub secret: Option<String>,
+}
