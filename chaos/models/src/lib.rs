@@ -10,6 +10,7 @@
 //! | [`fence`] | a replica that has lost acknowledged entries or votes cannot make the group lose them |
 //! | [`dedupe`] | no batch is stored twice, in spite of retries, failovers, seals and reshards |
 //! | [`delivery`] | each delivered record is in exactly one object, although nodes crash and complete what others have begun |
+//! | [`table`] | a table gets each record once and in order, and its restore is noticed |
 //! | [`membership`] | replacing replicas never leads to two majorities without a common node |
 //! | [`identity`] | a node that starts from a copy of its data, or from an older state of it, harms nothing |
 //!
@@ -23,3 +24,4 @@ pub mod identity;
 pub mod membership;
 pub mod reshard;
 pub mod suite;
+pub mod table;

@@ -10,6 +10,7 @@ use crate::fence::{self, Fences, Votes};
 use crate::identity::{self, Identities};
 use crate::membership::{self, Memberships};
 use crate::reshard::{self, Reshards};
+use crate::table::{self, Tables};
 
 /// Expected result of a case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +55,7 @@ pub fn cases(long: bool) -> Vec<Case> {
     cases.extend(dedupes(long));
     cases.extend(memberships(long));
     cases.extend(deliveries(long));
+    cases.extend(tables(long));
     cases.extend(identities(long));
     cases
 }
@@ -99,6 +101,16 @@ fn deliveries(long: bool) -> Vec<Case> {
     let planted = |bug| Deliveries { bug: Some(bug), ..Deliveries::short() };
     let with = |bug: delivery::Bug| Case::new("delivery", format!("{bug:?}"), Expected::Broken, planted(bug));
     cases.extend(delivery::Bug::ALL.map(with));
+    cases
+}
+
+fn tables(long: bool) -> Vec<Case> {
+    let mut cases =
+        vec![Case::new("table", "", Expected::Holds, Tables { events: if long { 4 } else { 3 }, bug: None })];
+    let with = |bug: table::Bug| {
+        Case::new("table", format!("{bug:?}"), Expected::Broken, Tables { events: 1, bug: Some(bug) })
+    };
+    cases.extend(table::Bug::ALL.map(with));
     cases
 }
 

@@ -34,6 +34,7 @@ fn every_planted_bug_is_found() {
         ("membership", 6),
         ("merge", 11),
         ("split", 11),
+        ("table", 6),
     ];
     assert_eq!(found, BTreeMap::from(expected));
 }
