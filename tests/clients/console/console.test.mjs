@@ -138,12 +138,26 @@ promise("charts have the past, and read out a step in the viewer's time", async 
   await shows(PAGES.cluster, /Disk of node 1.*Free on its diskpeak [1-9]/);
 });
 
+promise("a narrow window shows the reason beside a long name", async () => {
+  const before = page.viewportSize();
+  await page.setViewportSize({ width: 1000, height: 800 });
+  await shows("readers", /Reason/);
+  const hidden = await page.locator(".table").evaluate((table) => {
+    table.querySelector("tbody th").textContent = "0".repeat(36);
+    return table.scrollWidth - table.clientWidth;
+  });
+  await page.setViewportSize(before);
+  assert.equal(hidden, 0);
+  await shows(PAGES.stream, /Records\/s, last minute/);
+});
+
 promise("a search takes a condition, and says if it is broken", async () => {
   const search = (wanted) => `records?${new URLSearchParams({ stream: "orders", text: wanted })}`;
   await shows(search("total > 80 AND item = 'lamp'"), /[1-9]\d* records found where total > 80/);
   const orders = (await page.locator("summary").allTextContents()).map((line) => JSON.parse(line));
   assert.ok(orders.every(({ total, item }) => total > 80 && item === "lamp"));
   assert.match(await text(".command code"), / --where 'total > 80 /);
+  await shows(search("data.total > 80"), /Members are named without data\./);
   await shows(search("total >"), /searched as plain text, not as a condition/);
   const following = Array.from({ length: 8 }, (_, tab) => page.request.get(`${search(`absent-${tab}`)}&follow=on`));
   const answers = await Promise.all([...following, page.request.get(search("gramophone"))]);

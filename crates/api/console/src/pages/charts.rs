@@ -89,7 +89,7 @@ fn charts(visit: &Visit, page: &'static str, title: &str, history: &History, is_
         @if let Some(first) = all.first() {
             p.caption {
                 @if is_lag { "The longest wait in each " } @else { "Averages over " } (units::duration(first.step_ms)) ". "
-                @if first.values.iter().any(|value| value.is_nan()) { "Grey was not measured: it is before the start, or a node did not answer. " }
+                @if first.values.iter().any(|value| value.is_nan()) { "Grey was not measured: it is before the start, or a node did not answer. A step next to it covers only the time that was measured. " }
                 span.unscripted { "Times are UTC." }
             }
         }

@@ -37,8 +37,8 @@ pub(crate) fn remarks(health: &ReaderHealth) -> Markup {
         health.conditions.iter().any(|condition| matches!(condition.state(), DeadLetters | Failing | Refusing));
     let is_said = health.conditions.iter().any(|condition| condition.reason.contains(&health.last_error));
     html! {
-        @for condition in &health.conditions { div { (text::message(&condition.reason)) } }
-        @if has_failed && !is_said { div.faint { (text::message(&format!("last error: {}", health.last_error))) } }
+        @for condition in &health.conditions { div.brief[condition.state() == Failing] { (text::message(&condition.reason)) } }
+        @if has_failed && !is_said { div.faint.brief { (text::message(&format!("last error: {}", health.last_error))) } }
     }
 }
 

@@ -22,8 +22,8 @@ pub(crate) async fn fetch(visit: &Visit, stream: &StreamName, keys: KeysOf) -> R
 
 pub(crate) fn figures(traffic: Traffic) -> Markup {
     html! {
-        (parts::figure("Records a second", units::records_rate(traffic)))
-        (parts::figure("Written", units::bytes_rate(traffic)))
+        (parts::figure("Records/s, last minute", units::records_rate(traffic)))
+        (parts::figure("Written, last minute", units::bytes_rate(traffic)))
     }
 }
 

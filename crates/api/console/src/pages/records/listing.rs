@@ -192,7 +192,7 @@ impl Listing<'_> {
         let is_read_whole = self.found().all(|found| found.reached.is_none());
         html! {
             @if !is_read_whole { (Tone::Plain.note("The search has not read everything yet. It gives way to writers; go on to read more.")) }
-            @if self.condition.is_some() && is_read_whole { (Tone::Plain.note(html! { "A record that lacks a member meets no comparison with it. A nested member needs its whole path, as in " code { "customer.id" } "." })) }
+            @if self.condition.as_ref().is_some_and(|condition| is_read_whole || condition.contains("data.")) { (Tone::Plain.note(html! { "A record that lacks a member meets no comparison with it. A nested member needs its whole path, as in " code { "customer.id" } ". Members are named without " code { "data." } " before them." })) }
             @if let Some(key) = visit.query.exact("key") {
                 (Tone::Plain.note(html! {
                     p { "No record here has exactly the key “" code { (text::line(key)) } "”. " a href=(here.clone().without(&["key"]).with("text", key)) { "Search for it as a text" } "." }
