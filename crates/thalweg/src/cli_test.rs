@@ -75,7 +75,7 @@ fn wrong_arguments_are_refused() {
         "thalweg admin access-key create --allow s3:GetObject",
         "thalweg put orders a --file b",
         "thalweg put orders --encoding klingon",
-        "thalweg tail orders --from yesterday",
+        "thalweg tail orders --from recently",
         "thalweg tail orders --from 20261220",
         "thalweg tail orders --timeout 5M",
         "thalweg stream retention orders 400days",

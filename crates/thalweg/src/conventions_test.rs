@@ -137,7 +137,11 @@ fn a_wrong_guess_is_told_what_to_write() {
         ("schedule ls", "'thalweg sql schedule'"),
         ("--context prod strem ls", "'stream'"),
         ("sql --stats worker", "unexpected argument '--stats'"),
-        ("group describe billing", "--stream <STREAM>"),
+        ("topic create z --partitions 3", "use '--shards'"),
+        ("stream get z", "use 'describe'"),
+        ("stream change z --shards 3", "'thalweg stream scale'"),
+        ("tail z --since 1h", "'--from -1h'"),
+        ("queue describe q --stream z", "the name is enough"),
         ("group describe orders billing --stream other", "cannot be used with"),
     ] {
         let error = meaning(&format!("thalweg {guess}")).unwrap_err();

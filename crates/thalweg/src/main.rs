@@ -12,8 +12,10 @@
 mod allocator;
 mod cli;
 mod commands;
+mod condition;
 mod exit;
 mod host;
+mod http;
 mod loss;
 mod start;
 

@@ -147,7 +147,7 @@ mod tests {
         let time = |given: &str| given.parse::<Start>().unwrap().of_stream(UnixMillis(0));
         assert_eq!(time("1970-01-01T01:00:05.123+01:00"), StartPosition::At(UnixMillis(5_123)));
         assert_eq!(time("1970-01-01T00:00:05"), StartPosition::At(UnixMillis(5_000)));
-        assert!("yesterday".parse::<Start>().unwrap_err().contains("trim-horizon"));
+        assert!("recently".parse::<Start>().unwrap_err().contains("trim-horizon"));
     }
 
     #[test]

@@ -96,7 +96,7 @@ fn certificates_are_accepted_by_openssl_for_their_purpose_and_no_other() {
 #[test]
 fn wrong_arguments_are_exit_code_2() {
     for arguments in
-        [&["stream"][..], &["put"], &["tail", "orders", "--from", "yesterday"], &["server", "--node-id", "0"]]
+        [&["stream"][..], &["put"], &["tail", "orders", "--from", "recently"], &["server", "--node-id", "0"]]
     {
         assert_eq!(thalweg(arguments).status.code(), Some(2), "{arguments:?}");
     }

@@ -21,6 +21,8 @@ fn groups_of_all_streams_are_listed_each_with_its_own_state() {
     let all = objects(&dev, "group ls");
     let waits = |group: &Value| (group["stream"].clone(), group["health"]["millis_to_loss"].is_number());
     assert_eq!(all.iter().map(waits).collect::<Vec<_>>(), [("a".into(), false), ("b".into(), true)]);
+    dev.ok(&words("group describe a/g"));
+    assert!(text(&dev.run(&words("group describe g")).stderr).contains("--stream STREAM"));
     dev.ok(&words("group delete g --stream a -y"));
     assert_eq!(
         ["group ls --stream a", "group ls b", "dead-letters ls"].map(|line| objects(&dev, line).len()),
@@ -66,6 +68,10 @@ fn a_key_is_found_in_every_shard_whatever_its_characters() {
         assert_eq!(tail(&["--key", key, "--format", "{key}"]), format!("{key}\n{key}\n"));
     }
     assert_eq!(tail(&["--key", "07", "--where", "n > 1", "-n", "1", "--format", "{key}={data.n}"]), "07=2\n");
+    for (condition, is_noted) in [("(data.n>1)", true), ("metadata.n>1", false), ("n='data.csv'", false)] {
+        let output = dev.run(&["tail", "orders", "--from", "oldest", "--no-follow", "--where", condition]);
+        assert_eq!(text(&output.stderr).contains("without `data.`"), is_noted, "{output:?}");
+    }
 }
 
 #[test]
@@ -97,4 +103,22 @@ fn a_context_names_a_cluster_and_an_endpoint_ignores_the_current_one() {
     assert!(text(&run("context describe").stdout).contains(r#""context":"default""#));
     std::fs::write(home.path().join(".thalweg/contexts.json"), "{\n\"curent\": 1}").unwrap();
     assert!(text(&run("context use two").stderr).contains("line 2"));
+}
+
+#[test]
+fn a_reset_goes_where_other_commands_go_and_never_guesses() {
+    let (one, other) = (Dev::start(1, &[]), Dev::start(1, &[]));
+    let port = other.endpoint().rsplit(':').next().unwrap().to_owned();
+    let streams = || [&one, &other].map(|dev| objects(dev, "stream ls").len());
+    let with_port =
+        |line: &str| one.command(&words(line)).env("THALWEG_DEV", "1").env("THALWEG_DEV_PORT", &port).output().unwrap();
+    one.ok(&words("stream create a"));
+    other.ok(&words("stream create a"));
+    assert!(text(&with_port("dev health --if-enabled").stderr).contains(&format!(":{port} is ready")));
+    assert!(text(&with_port("dev reset").stderr).contains("nothing was reset"));
+    assert_eq!(streams(), [1, 1]);
+    one.ok(&words("dev reset"));
+    assert_eq!(streams(), [0, 1]);
+    one.ok(&["dev", "--port", &port, "reset"]);
+    assert_eq!(streams(), [0, 0]);
 }

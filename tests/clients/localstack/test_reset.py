@@ -112,6 +112,7 @@ def test_with_access_keys_only_an_administrator_resets(variables):
             container.client("sts", key=(user[0], "wrong")).get_caller_identity()
         assert container.http("POST", "/reset")[0] == 403
         assert [reset(user), reset(operator), reset(operator)] == [403, 200, 200]
+        container.thalweg("dev reset")
 
 
 def test_a_real_node_refuses_it_whatever_its_variables_say(variables, tmp_path):

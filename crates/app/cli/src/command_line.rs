@@ -80,6 +80,14 @@ fn with_stream_option(command: Command) -> Command {
 
 /// If an unknown subcommand exists at another level, the error names it there: `thalweg nodes`, `thalweg stream tail`.
 fn with_tip(mut error: clap::Error, root: &Command, words: &[OsString]) -> clap::Error {
+    if let Some(tip) = tip_for_guess(&error, root, words) {
+        // These are about a word that only looks similar.
+        for kind in [ContextKind::SuggestedArg, ContextKind::SuggestedSubcommand, ContextKind::Usage] {
+            error.remove(kind);
+        }
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+        return error;
+    }
     let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand) else { return error };
     let mut paths = paths_to(word, root);
     if words.get(1).is_some_and(|first| first == word.as_str()) {
@@ -90,6 +98,33 @@ fn with_tip(mut error: clap::Error, root: &Command, words: &[OsString]) -> clap:
         error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(paths));
     }
     error
+}
+
+/// What to write in place of an unknown word that other tools have.
+fn tip_for_guess(error: &clap::Error, root: &Command, words: &[OsString]) -> Option<&'static str> {
+    let unknown = match error.kind() {
+        ErrorKind::UnknownArgument => error.get(ContextKind::InvalidArg)?,
+        ErrorKind::InvalidSubcommand => error.get(ContextKind::InvalidSubcommand)?,
+        _ => return None,
+    };
+    let (mut command, mut path) = (root, Vec::new());
+    while let Some(inner) = words.get(path.len() + 1).and_then(|word| command.find_subcommand(word)) {
+        path.push(inner.get_name());
+        command = inner;
+    }
+    let has = |long: &str| command.get_arguments().any(|option| option.get_long() == Some(long));
+    Some(match (unknown.to_string().as_str(), path.as_slice()) {
+        ("--shards" | "--partitions" | "--shard-count", ["stream", "change"]) => "use 'thalweg stream scale'",
+        ("--partitions" | "--shard-count", _) if has("shards") => "use '--shards'",
+        ("--partition", _) if has("shard") => "use '--shard'",
+        ("--since", _) if has("from") => "use '--from', as in '--from -1h' for the last hour",
+        ("--from-beginning", _) if has("from") => "use '--from oldest'",
+        ("--stream" | "--topic", ["queue" | "deliver" | "trigger", verb]) if !["create", "ls"].contains(verb) => {
+            "leave out the stream: the name is enough, because it is unique in the cluster"
+        }
+        ("get" | "info" | "inspect", _) if command.find_subcommand("describe").is_some() => "use 'describe'",
+        _ => return None,
+    })
 }
 
 fn paths_to(word: &str, command: &Command) -> Vec<String> {

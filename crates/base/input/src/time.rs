@@ -51,6 +51,13 @@ impl Moment {
         }
     }
 
+    /// As the end of a period: a time without a day is the first such one after `start`, in UTC unless it has an offset.
+    #[must_use]
+    pub fn after(self, start: UnixMillis) -> Moment {
+        let Moment::OfDay(time) = self else { return self };
+        time.first_after(start).map_or(self, if self.lacks_offset() { Moment::AtUtc } else { Moment::At })
+    }
+
     /// Whether the instant depends on the zone.
     pub fn lacks_offset(self) -> bool {
         matches!(self, Moment::AtUtc(_) | Moment::OfDay(TimeOfDay { offset_ms: None, .. }))
@@ -237,7 +244,7 @@ mod tests {
             ("20261220", "2026-12-20"),
             ("17977449", "10 digits"),
             ("01/02/2026", "2026-12-20"),
-            ("yesterday", "-1h"),
+            ("recently", "-1h"),
             ("2026-12-20T06:36[Europe/Berlin]", "offset"),
             ("2026-12-20T06:36:38+99:00", "+01:00"),
             ("2026-13-20", "2026-12-20"),

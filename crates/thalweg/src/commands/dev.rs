@@ -58,7 +58,7 @@ impl EntryPoint {
 #[command(after_help = AFTER_HELP, mut_args(|flag| flag.hide_env_values(true)))]
 pub(crate) struct DevArgs {
     #[command(subcommand)]
-    call: Option<calls::DevCall>,
+    call: Option<Box<calls::DevCall>>,
     /// A stream to create at the start, such as orders:4; repeat the flag, or separate several by commas
     #[arg(long, alias = "streams", value_name = "NAME[:SHARDS]", env = variables::of_streams())]
     stream: Vec<StreamList>,
@@ -77,10 +77,10 @@ pub(crate) struct DevArgs {
     #[arg(env = switch("THALWEG_DEV_RETAIN"), value_parser = BoolishValueParser::new())]
     retain: bool,
     /// Public port of the first node; 0 takes a free one
-    #[arg(long, default_value_t = 4567, global = true, env = usable("THALWEG_DEV_PORT"))]
+    #[arg(long, default_value_t = 4567, env = usable("THALWEG_DEV_PORT"))]
     port: u16,
     /// Address on which the nodes listen for clients; 0.0.0.0 in a container
-    #[arg(long, default_value = "127.0.0.1", value_name = "IP", global = true, env = usable("THALWEG_DEV_LISTEN"))]
+    #[arg(long, default_value = "127.0.0.1", value_name = "IP", env = usable("THALWEG_DEV_LISTEN"))]
     listen: IpAddr,
     /// Host name at which clients reach the nodes, if it is not the address of --listen
     #[arg(long, value_name = "HOST", value_parser = names::plain, env = usable("THALWEG_DEV_ADVERTISE"))]

@@ -39,7 +39,7 @@ pub(crate) enum GroupCommand {
     Delete(DeleteArgs),
 }
 
-/// Names a group, as `NAME --stream STREAM` or as `STREAM NAME`.
+/// Names a group, as `NAME --stream STREAM`, `STREAM NAME` or `STREAM/NAME`.
 #[derive(Args, Debug)]
 struct GroupArgs {
     /// The group: letters, digits, `_`, `-` and `.`; unique in its stream
@@ -47,15 +47,21 @@ struct GroupArgs {
     first: String,
     #[arg(value_name = "NAME", value_parser = names::plain, hide = true, conflicts_with = "stream")]
     second: Option<String>,
-    /// Its stream, which may also stand before the name: STREAM NAME
-    #[arg(long, required_unless_present = "second")]
+    /// Its stream, which may also stand before the name: STREAM NAME, or STREAM/NAME
+    #[arg(long)]
     stream: Option<StreamArg>,
 }
 
 impl GroupArgs {
     fn stream_and_name(&self) -> Result<(StreamArg, String), Failure> {
-        let stream = self.stream.clone().map_or_else(|| self.first.parse(), Ok).map_err(Failure::usage)?;
-        Ok((stream, self.second.as_ref().unwrap_or(&self.first).clone()))
+        let (stream, name) = match (&self.stream, &self.second) {
+            (Some(stream), _) => return Ok((stream.clone(), self.first.clone())),
+            (None, Some(name)) => (self.first.as_str(), name.as_str()),
+            (None, None) => self.first.rsplit_once('/').ok_or_else(|| {
+                Failure::usage("a group is named with its stream: add --stream STREAM; `thalweg group ls` lists all")
+            })?,
+        };
+        Ok((stream.parse::<StreamArg>().map_err(Failure::usage)?, name.to_owned()))
     }
 }
 
@@ -144,6 +150,7 @@ pub(crate) async fn run(command: GroupCommand) -> anyhow::Result<()> {
     match command {
         GroupCommand::Create(args) => {
             let CreateArgs { group, from, filter, connect, output } = args;
+            crate::condition::note_data_prefix(filter.as_ref().map_or("", Filter::text));
             let (stream, group) = group.stream_and_name()?;
             let cluster = connect.open_for(&stream).await?;
             let (groups, look) = (cluster.client().groups(), format!("thalweg group ls --stream {stream}"));

@@ -179,13 +179,13 @@ pub(crate) async fn run(args: TailArgs) -> anyhow::Result<()> {
 /// Where the command ends; `None` if it follows new records.
 fn end(args: &TailArgs, now: UnixMillis) -> anyhow::Result<Option<EndPosition>> {
     let Some(until) = args.until else { return Ok(args.no_follow.then_some(EndPosition::Now)) };
-    let end = thalweg_cli::moment::resolve("until", until, now);
+    let start = if let StartPosition::At(start) = args.from.of_stream(now) { Some(start) } else { None };
+    let end = thalweg_cli::moment::resolve("until", start.map_or(until, |start| until.after(start)), now);
     if end > now {
-        return Err(Failure::usage("--until is in the future: leave it out to follow new records").into());
+        let text = "--until is in the future: leave it out to follow new records, or give `--until now`";
+        return Err(Failure::usage(text).into());
     }
-    if let StartPosition::At(start) = args.from.of_stream(now)
-        && start > end
-    {
+    if start.is_some_and(|start| start > end) {
         return Err(Failure::usage("--until is before --from").into());
     }
     Ok(Some(if end == now { EndPosition::Now } else { EndPosition::Before(end) }))

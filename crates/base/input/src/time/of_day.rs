@@ -18,13 +18,18 @@ pub struct TimeOfDay {
 impl TimeOfDay {
     pub(super) fn parse(text: &str) -> Option<TimeOfDay> {
         let text = text.to_ascii_lowercase();
-        let (days_ago, time) = match text.split_once(char::is_whitespace) {
-            Some(("today", time)) => (Some(0), time),
-            Some(("yesterday", time)) => (Some(1), time),
-            _ => (None, text.as_str()),
-        };
+        let with_day = [("today", 0), ("yesterday", 1)].into_iter().find_map(|(day, days_ago)| {
+            let time = text.strip_prefix(day).or_else(|| text.strip_suffix(day))?.trim();
+            Some((Some(days_ago), if time.is_empty() { "0:00" } else { time }))
+        });
+        let (days_ago, time) = with_day.unwrap_or((None, text.as_str()));
         let (clock, offset_ms) = split_offset(time)?;
         Some(TimeOfDay { days_ago, since_midnight_ms: since_midnight_ms(clock.trim())?, offset_ms })
+    }
+
+    /// The first such time after `start`, in UTC unless it has an offset. `None` if it names its day.
+    pub(super) fn first_after(self, start: UnixMillis) -> Option<UnixMillis> {
+        self.days_ago.is_none().then(|| self.seen_in_zone(UnixMillis(start.0.saturating_add_signed(DAY_MS)), 0))
     }
 
     pub(super) fn seen_in_zone(self, now: UnixMillis, zone_ms: i64) -> UnixMillis {
@@ -83,12 +88,29 @@ mod tests {
             ("today 1:05pm", "2026-12-20T12:05:00Z"),
             ("Yesterday 0:30:15", "2026-12-18T23:30:15Z"),
             ("yesterday 3pm UTC", "2026-12-19T15:00:00Z"),
+            ("3pm yesterday", "2026-12-19T14:00:00Z"),
+            ("yesterday", "2026-12-18T23:00:00Z"),
+            ("today", "2026-12-19T23:00:00Z"),
             ("6:00-05:00", "2026-12-20T11:00:00Z"),
         ] {
             assert_eq!(parse(typed).unwrap().seen_in_zone(now, 3_600_000), instant(meant), "{typed}");
         }
         for wrong in ["24:00", "12:60", "13pm", "12", "12:00+99", "12:00 CET", "tomorrow 3pm", "pm"] {
             assert!(parse(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn an_end_without_a_day_is_the_first_such_time_after_the_start() {
+        let instant = |text| parse(text).unwrap().seen_from(UnixMillis(0));
+        let (start, now) = (instant("2026-12-10T03:00Z"), instant("2026-12-20T03:45Z"));
+        for (typed, meant) in [
+            ("4:00", "2026-12-10T04:00Z"),
+            ("3:00", "2026-12-11T03:00Z"),
+            ("4:00+02:00", "2026-12-11T02:00Z"),
+            ("today 1:00", "2026-12-20T01:00Z"),
+        ] {
+            assert_eq!(parse(typed).unwrap().after(start).seen_from(now), instant(meant), "{typed}");
         }
     }
 

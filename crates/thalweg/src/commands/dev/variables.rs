@@ -42,6 +42,11 @@ pub(super) fn of_streams() -> &'static str {
     OF_STREAMS.into_iter().find(|name| value(name).is_some_and(|value| is_setting(&value))).unwrap_or(OF_STREAMS[0])
 }
 
+/// Whether the environment names the port of the cluster.
+pub(super) fn has_port() -> bool {
+    value("THALWEG_DEV_PORT").is_some_and(|value| is_setting(&value) && value != "0")
+}
+
 /// Whether the environment asks for a development cluster.
 pub(super) fn is_enabled() -> bool {
     value("THALWEG_DEV").is_some_and(|value| is_on(&value))

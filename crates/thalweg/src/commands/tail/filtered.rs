@@ -7,6 +7,7 @@ use thalweg_types::UnixMillis;
 
 use super::print::Printer;
 use super::{RecordFilter, TailArgs, following};
+use crate::condition;
 use crate::connection::Connection;
 
 pub(super) async fn run(
@@ -17,6 +18,7 @@ pub(super) async fn run(
     mut printer: Printer,
     now: UnixMillis,
 ) -> anyhow::Result<()> {
+    condition::note_data_prefix(filter.text());
     let options = FollowOptions {
         start: match args.from.of_stream(now) {
             StartPosition::Latest => GroupStart::Latest,

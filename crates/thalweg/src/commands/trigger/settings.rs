@@ -94,7 +94,10 @@ impl SettingsArgs {
             batch_bytes: self.batch_bytes.or(present.batch_bytes),
             window_ms: millis(self.window).unwrap_or(present.window_ms),
             filters: if self.filter.is_empty() { present.filters } else { self.filter.clone() },
-            sql_filter: self.sql_filter.as_ref().map_or(present.sql_filter, |filter| filter.text().to_owned()),
+            sql_filter: self.sql_filter.as_ref().map_or(present.sql_filter, |filter| {
+                crate::condition::note_data_prefix(filter.text());
+                filter.text().to_owned()
+            }),
             lanes: self.lanes.or(present.lanes),
             concurrency: self.concurrency.or(present.concurrency),
             timeout_ms: millis(self.call_timeout).or(present.timeout_ms),

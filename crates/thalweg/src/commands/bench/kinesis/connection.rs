@@ -7,18 +7,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
-use hyper::client::conn::http1::{self, SendRequest};
+use hyper::client::conn::http1::SendRequest;
 use hyper::header::{CONTENT_TYPE, HOST};
-use hyper::rt::{Read, Write};
 use hyper::{Request, Response, StatusCode};
-use hyper_util::rt::TokioIo;
 use thalweg_aws_protocol::sign::{BodyHash, RequestParts, Signer};
 use thalweg_aws_protocol::{Operation, Struct, decode, encode};
 use thalweg_types::Clock;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::Target;
+use crate::http;
 
 /// Timeout of one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
@@ -94,7 +92,8 @@ impl Connection {
         let address = self.target.addresses[self.turn % self.target.addresses.len()].clone();
         let request = signed(&self.target, &address, prepared).map_err(|error| error.to_string())?;
         if self.open.as_ref().is_none_or(SendRequest::is_closed) {
-            self.open = Some(connect(&self.target, &address).await?);
+            let opened = http::connect(self.target.tls.as_ref(), &address).await;
+            self.open = Some(opened.map_err(|error| format!("{address}: {error}"))?);
         }
         let Some(open) = &mut self.open else { return Err("not connected".to_owned()) };
         let answer: Result<Response<_>, hyper::Error> = async {
@@ -106,23 +105,6 @@ impl Connection {
         let body = body.collect().await.map_err(|error| format!("{address}: {error}"))?;
         Ok((parts.status, body.to_bytes()))
     }
-}
-
-async fn connect(target: &Target, address: &str) -> Result<SendRequest<Full<Bytes>>, String> {
-    let said = |error: &dyn std::fmt::Display| format!("{address}: {error}");
-    if let Some(tls) = &target.tls {
-        return speak(tls.connect(address).await.map_err(|error| said(&error))?).await.map_err(|error| said(&error));
-    }
-    let stream = TcpStream::connect(address).await.map_err(|error| said(&error))?;
-    stream.set_nodelay(true).map_err(|error| said(&error))?;
-    speak(TokioIo::new(stream)).await.map_err(|error| said(&error))
-}
-
-async fn speak(stream: impl Read + Write + Unpin + Send + 'static) -> hyper::Result<SendRequest<Full<Bytes>>> {
-    let (sender, connection) = http1::handshake(stream).await?;
-    // When the connection ends, the sender returns an error.
-    tokio::spawn(async move { drop(connection.await) });
-    Ok(sender)
 }
 
 fn signed(target: &Target, address: &str, prepared: &Prepared) -> Result<Request<Full<Bytes>>, hyper::http::Error> {
