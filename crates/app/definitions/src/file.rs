@@ -56,6 +56,11 @@ pub trait Sources {
 }
 
 impl Definitions {
+    /// Whether it has this definition.
+    pub fn has(&self, kind: Kind, name: &str) -> bool {
+        self.entries.contains_key(&(kind, name.to_owned()))
+    }
+
     /// Whether the file defines nothing.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()

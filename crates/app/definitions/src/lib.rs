@@ -33,3 +33,10 @@ pub struct Present {
     /// The kinds that the access key may not list.
     pub hidden: Vec<Kind>,
 }
+
+impl Present {
+    /// A team's key lists its functions, but only administrators change them. Only they list connections.
+    fn may_change(&self, kind: Kind) -> bool {
+        kind != Kind::Function || !self.hidden.contains(&Kind::Connection)
+    }
+}

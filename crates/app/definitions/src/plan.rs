@@ -93,7 +93,19 @@ impl Plan {
                 continue;
             }
             match step(*kind, name, entry, present.entries.get(key).unwrap_or(&Value::Null)) {
+                Ok(step) if step.action != Action::Keep && !present.may_change(*kind) => {
+                    mistakes.push(Mistake::at(
+                        entry.line,
+                        format!("only a key that may administer the cluster changes {}", kind.section()),
+                    ));
+                }
                 Ok(step) => {
+                    if step.action == Action::Create && Kind::ALL.iter().any(|kind| kind.section() == name) {
+                        plan.remarks.push(format!(
+                            "warning: line {} makes a {kind} `{name}`; a section has no indentation",
+                            entry.line
+                        ));
+                    }
                     mistakes.extend(unknown_names(&step, entry, file, present, prunes));
                     if step.after["paused"] == true && entry.values["paused"].is_null() {
                         plan.remarks.push(format!("{kind} `{name}` stays paused; `paused: false` resumes it"));
@@ -107,6 +119,10 @@ impl Plan {
             }
         }
         for ((kind, name), values) in present.entries.iter().rev().filter(|(key, _)| !file.entries.contains_key(key)) {
+            if prunes && !present.may_change(*kind) {
+                plan.remarks.push(format!("{kind} `{name}` stays: this access key may not delete it"));
+                continue;
+            }
             plan.steps.push(Step {
                 kind: *kind,
                 name: name.clone(),
@@ -224,7 +240,7 @@ fn unknown_names(step: &Step, entry: &Entry, file: &Definitions, present: &Prese
         let key = (kind, name);
         let why = match present.entries.contains_key(&key) {
             _ if file.entries.contains_key(&key) || present.hidden.contains(&kind) => return None,
-            true if prunes => "--prune would delete",
+            true if prunes && present.may_change(kind) => "--prune would delete",
             // `thalweg dev` has folders in place of buckets, so the cluster judges this one.
             false if kind == Kind::Connection && setting == "to" => return None,
             false if step.action != Action::Keep => "does not exist",

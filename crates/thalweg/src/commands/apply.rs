@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 
 use thalweg_cli::{confirm, text_file};
 use thalweg_client::Client;
-use thalweg_definitions::{Action, ApplyError, Cluster, Definitions, Mistake, Plan, Present, Sources, Step, StepError};
+use thalweg_definitions::{
+    Action, ApplyError, Cluster, Definitions, Kind, Mistake, Plan, Present, Sources, Step, StepError,
+};
 use thalweg_types::{Clock, SystemClock, visible};
 
 use crate::cli::{ConnectArgs, OutputArgs};
@@ -96,7 +98,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
         set_up.carry_out(&plan, cluster.client(), |step| done.set(done.get() + usize::from(is_change(step))));
     let outcome = cluster.watch(|| format!("applying: {} of {all} steps are done", done.get()), applying).await;
     if all > 0 {
-        let rest = if outcome.is_ok() { "" } else { "; applying the file again takes the rest" };
+        let rest = if outcome.is_ok() { "" } else { "; mend the cause, and apply the file again" };
         tell(&format!("steps done: {} of {all}{rest}", done.get()));
     }
     outcome
@@ -114,6 +116,10 @@ impl SetUp {
         let text = text_file::read_up_to(path, FILE_MIB_MAX)?;
         let definitions = Definitions::parse(&text, &Beside(path)).map_err(|mistakes| refusal(&name, &mistakes))?;
         Ok(SetUp { name, definitions })
+    }
+
+    pub(crate) fn has_stream(&self, name: &str) -> bool {
+        self.definitions.has(Kind::Stream, name)
     }
 
     /// Creates and changes what the file has, without output. Refuses a plan that needs a confirmation.

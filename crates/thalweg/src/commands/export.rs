@@ -11,6 +11,9 @@ The file has no records and no positions, and the names of variables in place of
 Example:
   thalweg export > thalweg.yaml")]
 pub(crate) struct Args {
+    /// Has no effect; kubectl needs it
+    #[arg(short = 'o', long = "output", value_parser = ["yaml"], hide = true)]
+    _output: Option<String>,
     #[command(flatten)]
     connect: ConnectArgs,
 }

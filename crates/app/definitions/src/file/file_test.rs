@@ -43,7 +43,8 @@ proptest! {
 fn a_mistake_has_its_line_and_its_remedy() {
     for (text, line, said) in [
         ("streams:\n  a:\n    shard: 4", 3, "did you mean `shards`"),
-        ("streams:\n  a:\n  shards: 4", 3, "indented below it"),
+        ("streams:\n  a:\n  shards: 4", 3, "indent it further"),
+        ("streams:\n  a: {shards:4}", 2, "a space after the colon"),
         ("streams:\n  - name: a", 1, "without a dash"),
         ("streams:\n  a:\n  a:", 3, "a second time"),
         ("streams: {a: }\n---\nstreams: {a: }", 3, "in line 1 already"),

@@ -56,6 +56,9 @@ fn find<'k, T>(given: &str, what: &str, known: &'k [T], name: impl Fn(&T) -> &'s
         let similar =
             names.iter().map(|name| (strsim::jaro_winkler(&given, name), name)).max_by(|a, b| a.0.total_cmp(&b.0));
         match similar.filter(|(similarity, _)| *similarity > 0.85) {
+            _ if given.contains(':') => {
+                format!("`{}` needs a space after the colon", visible(given.split(':').next().unwrap_or_default()))
+            }
             Some((_, similar)) => format!("`{}` is no {what}: did you mean `{similar}`?", visible(&given)),
             None => {
                 format!("`{}` is no {what}: check its indentation, or use one of {}", visible(&given), names.join(", "))
@@ -76,6 +79,13 @@ impl Reader<'_> {
         for (name, node) in
             self.members(section, &format!("write each {kind} as `NAME:` without a dash, with its settings below it"))
         {
+            if node.text().is_some() && kind.table().settings.iter().any(|setting| is_same_word(name, setting.name)) {
+                self.mistakes.push(Mistake::at(
+                    node.line,
+                    format!("`{name}` is a setting: indent it further than the name of its {kind}"),
+                ));
+                continue;
+            }
             self.entry = Entry { line: node.line, ..Entry::default() };
             self.entry.values = self.record(node, kind.table().settings, &[]);
             let mistake = match (kind.table().name)(name) {

@@ -63,7 +63,17 @@ impl Contents {
                 return Err(Failure::usage(text).into());
             }
         }
-        Ok(Contents { shards, set_up: file.map(SetUp::read).transpose()? })
+        let set_up = file.map(SetUp::read).transpose()?;
+        // The file would reshard it, and tests would find its first shards closed.
+        if let Some(name) =
+            shards.keys().find(|name| set_up.as_ref().is_some_and(|file| file.has_stream(name.as_str())))
+        {
+            return Err(Failure::usage(format!(
+                "stream `{name}` is in the file of --apply: leave it out of --stream and its variables"
+            ))
+            .into());
+        }
+        Ok(Contents { shards, set_up })
     }
 
     /// Creates the streams first, because the file may refer to them. A stream of an earlier run stays as it is.
@@ -95,6 +105,15 @@ mod tests {
     fn read(given: &str, regions: Regions) -> Result<String, String> {
         let contents = Contents::read(vec![given.parse()?], regions, None).map_err(|error| error.to_string())?;
         Ok(contents.shards.iter().map(|(name, shards)| format!("{name}={shards}")).collect::<Vec<_>>().join(" "))
+    }
+
+    #[test]
+    fn a_stream_is_not_also_in_the_file() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "streams: {a: {shards: 4}}").unwrap();
+        let is_read =
+            |given: &str| Contents::read(vec![given.parse().unwrap()], Regions::Shared, Some(file.path())).is_ok();
+        assert!(!is_read("a:2") && is_read("b:2"));
     }
 
     #[test]
