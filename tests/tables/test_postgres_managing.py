@@ -201,3 +201,24 @@ def test_no_type_is_guessed_without_records(shop):
     assert 'add "v". ' in shop.preview("--key", "id", "--newer", "v")
     shop.put([{"id": 1, "v": 1}])
     assert 'ADD "v" bigint;' in shop.preview("--key", "id", "--newer", "v")
+
+
+def test_a_table_that_is_made_anew_right_after_a_change_is_noticed(shop):
+    delivering(shop, [1])
+    shop.sql("CREATE TABLE other (id int)")
+    shop.deliver("change", "--to", f"{shop.url}/postgres/{shop.name}.other")
+    shop.put_ids([2])
+    shop.flush()
+    shop.sql("DROP TABLE other; CREATE TABLE other (id int)")
+    shop.put_ids([3])
+    shop.problem("--only-missing")
+    assert shop.ids("other") == []
+
+
+def test_a_preview_counts_each_record_once_and_lets_no_version_be_a_text(shop):
+    shop.put([{"id": 1, "v": "9"}, {"id": 1.5, "v": "10"}])
+    assert '"v" numeric' in shop.preview("--key", "id", "--newer", "v")
+    shop.sql("CREATE TABLE orders (id int PRIMARY KEY, v text)")
+    said = shop.preview("--key", "id", "--newer", "v")
+    assert "1 of 2 recent records" in said
+    assert "as text" in said

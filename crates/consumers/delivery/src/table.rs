@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use thalweg_catalog::{ConsumerGroup, Stream};
 use thalweg_client::{ConsumedRecord, UserRecord};
 use thalweg_consumer_groups::{MemberError, NodeMember};
-use thalweg_sink::positions::Span;
+use thalweg_sink::positions::{Offset, Span};
 use thalweg_sink::{Batch, ErrorOutput, Pending, Record, Refusal, Retry, Sink, SinkError, compute};
 use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
 
@@ -43,12 +43,17 @@ pub(crate) struct Attempt {
     random: u64,
 }
 
+/// The last record of each shard that this node has written into a table. Soon after a change of the destination, the
+/// cursors do not tell what the table must have.
+pub(crate) type Committed = Mutex<BTreeMap<ShardId, Offset>>;
+
 /// A table with what an attempt needs.
 pub(crate) struct Table<'a> {
     pub(crate) sink: &'a dyn Sink,
     pub(crate) errors: Option<&'a dyn Storage>,
     pub(crate) attempt: &'a Attempt,
     pub(crate) silence: &'a Silence,
+    pub(crate) committed: &'a Committed,
 }
 
 /// Where the records of a plan are in the stream. The members are those of [`Batch`].
@@ -124,7 +129,7 @@ impl Table<'_> {
     /// Writes the records of a plan that the table lacks.
     pub(crate) async fn write(
         &self,
-        extent: Extent,
+        mut extent: Extent,
         naming: &Naming,
         contents: Contents,
     ) -> Result<Written, TargetError> {
@@ -132,12 +137,22 @@ impl Table<'_> {
         let records = contents.records();
         let errors =
             PlanErrors { rows: Rows::of(contents), output: self.errors.zip(Some(naming)), written: Mutex::default() };
+        for (shard, span) in &mut extent.spans {
+            span.after = span.after.max(self.committed.lock().get(shard).copied().filter(|last| *last < span.last));
+        }
+        let lasts: Vec<_> = extent.spans.iter().map(|(shard, span)| (*shard, span.last)).collect();
         loan.during(self.send(extent, &errors)).await??;
+        self.committed.lock().extend(lasts);
         Ok(Written { records, ..errors.written.into_inner() })
     }
 
     /// Fails unless the table has the records before these spans.
-    pub(crate) async fn verify(&self, extent: Extent) -> Result<(), TargetError> {
+    pub(crate) async fn verify(&self, mut extent: Extent) -> Result<(), TargetError> {
+        self.committed.lock().retain(|shard, _| extent.shards.contains(shard));
+        let committed = self.committed.lock().clone();
+        for (shard, last) in committed {
+            extent.spans.entry(shard).or_insert(Span { after: Some(last), last });
+        }
         self.send(extent, &PlanErrors::default()).await
     }
 

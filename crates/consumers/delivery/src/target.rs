@@ -101,6 +101,7 @@ pub(crate) struct Target {
     service: Option<Arc<Service>>,
     sink: Option<Arc<dyn Sink>>,
     attempt: table::Attempt,
+    committed: Arc<table::Committed>,
     /// For records that cannot be delivered.
     pub(crate) errors: Option<Arc<dyn Storage>>,
     uploaded: Arc<Unfinished<Uploaded>>,
@@ -138,6 +139,7 @@ impl Target {
         Ok(Target {
             sink: meanings.0.sink(outside)?,
             attempt: table::Attempt::default(),
+            committed: Arc::default(),
             meanings,
             storage,
             service,
@@ -169,6 +171,7 @@ impl Target {
             sink: self.sink.as_deref()?,
             errors: self.errors.as_deref(),
             attempt: &self.attempt,
+            committed: &self.committed,
             silence: &self.silence,
         })
     }

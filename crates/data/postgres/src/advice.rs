@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_formats::{ColumnType, Json, Picked, Picker, REST, RecordColumn, infer};
+use thalweg_formats::{ColumnType, Json, Picked, Picker, REST, RecordColumn, Scalar, infer};
 use thalweg_sink::{Record, Settings};
 use tokio_postgres::types::Type;
 
@@ -139,6 +139,15 @@ impl Advice<'_> {
                 ));
             }
         }
+        let newer = layout.newer.map(|at| &layout.columns[at]).filter(|column| record_column(&column.name).is_none());
+        if let Some(column) =
+            newer.filter(|column| column.declared == "text" || column.declared.starts_with("character"))
+        {
+            let name = quoted(&column.name);
+            warnings.push(format!(
+                "--newer compares {name} as text, in which 9 is above 10; give it a type of numbers or times"
+            ));
+        }
         if !layout.key.is_empty() && layout.newer.is_none() && self.scatters_keys(layout, &converted) {
             warnings.push(
                 "records of one --key have different partition keys, so their order is not kept: add --newer COLUMN"
@@ -223,8 +232,14 @@ impl Advice<'_> {
             .into_iter()
             .partition(|column| is_name(&column.name) && !RESERVED.contains(&column.name.as_str()));
         let propose = |column: thalweg_formats::Column| {
+            let is_newer = is_similar(&self.settings.rows.newer, &column.name);
+            let are_all =
+                |kind: &ColumnType| self.values(&column.name).all(|value| Scalar::convert(value, kind).is_some());
             let kind = match column.kind {
                 ColumnType::String if self.has_only_times(&column.name) => "timestamptz".to_owned(),
+                // As texts, versions and times would have the wrong order.
+                ColumnType::String if is_newer && are_all(&ColumnType::Double) => "numeric".to_owned(),
+                ColumnType::String if is_newer && are_all(&ColumnType::Timestamp) => "timestamptz".to_owned(),
                 ColumnType::Double | ColumnType::Decimal { .. } => "numeric".to_owned(),
                 kind => sql_type(&kind),
             };

@@ -15,6 +15,8 @@ const SECOND_DECIMALS_MAX: u32 = 6;
 const DAY_MICROS: i64 = 86_400_000_000;
 /// The modifiers of texts and numbers include the length of a header.
 const HEADER_BYTES: i32 = 4;
+/// In the modifier of an interval that keeps its seconds. The server cuts others, such as `interval day`, in silence.
+const INTERVAL_SECONDS: i32 = 1 << 28;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -43,6 +45,7 @@ pub(crate) enum Kind {
     },
     Interval {
         decimals: u32,
+        has_seconds: bool,
     },
     Array(Box<Kind>),
     /// The server alone judges the text.
@@ -83,7 +86,7 @@ impl Kind {
             Type::TIMESTAMPTZ => Kind::Timestamp { decimals, has_zone: true },
             Type::TIME => Kind::Time { decimals, has_zone: false },
             Type::TIMETZ => Kind::Time { decimals, has_zone: true },
-            Type::INTERVAL => Kind::Interval { decimals },
+            Type::INTERVAL => Kind::Interval { decimals, has_seconds: modifier & INTERVAL_SECONDS != 0 },
             _ => Kind::Other,
         }
     }
@@ -137,7 +140,9 @@ impl Kind {
                 let is_time = text.find(':').is_some_and(|colon| colon <= "hh".len());
                 is_time && (has_zone || zone.is_empty()) && second_decimals(text) <= decimals
             }
-            Kind::Interval { decimals } => second_decimals(text) <= decimals,
+            // A number does not tell its unit.
+            Kind::Interval { .. } if number().is_ok() => return Err(Misfit::Type),
+            Kind::Interval { decimals, has_seconds } => has_seconds && second_decimals(text) <= decimals,
             _ => true,
         })
     }

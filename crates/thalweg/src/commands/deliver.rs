@@ -56,7 +56,7 @@ pub(crate) enum DeliverCommand {
     Resume(NameArgs),
     /// Move a delivery to another position; records after it are written again
     Seek {
-        /// For a table: write only the records that it lacks, as after a restore of its database
+        /// For a table: write only the records after the last ones that it has, as after a restore of its database
         #[arg(long)]
         only_missing: bool,
         #[command(flatten)]
@@ -368,10 +368,14 @@ async fn change(args: ChangeArgs) -> anyhow::Result<()> {
 
 async fn seek_missing(SeekArgs { to, confirmed: ConfirmedArgs { yes, job } }: SeekArgs) -> anyhow::Result<()> {
     let to = group_start(to);
+    tell(
+        "warning: this fills no gap before the table's last records. It also tries refused records again: delete the \
+         objects that the error output got after the table's last commit, or `retry` writes them a second time",
+    );
     confirm::by_typing(
         "move the delivery",
         &job.name,
-        "its table gets the records after the new position that it lacks",
+        "its table gets the records after the last ones that it has",
         yes,
     )?;
     let cluster = job.connect.open()?;

@@ -87,7 +87,8 @@ impl DeliveryApi {
         let mut contents = Contents::new(parsed);
         for age_ms in SAMPLE_AGES_MS {
             let position = Position::AtTime(self.clock.now().minus_ms(age_ms));
-            let bytes_max = contents.bytes() + PREVIEWED_BYTES * PREVIEWED_SHARDS as u64;
+            let bytes_max = PREVIEWED_BYTES * PREVIEWED_SHARDS as u64;
+            contents = Contents::new(parsed);
             for shard in shards.iter().rev().take(SAMPLE_SHARDS) {
                 let read = reader
                     .read(*shard, position, Until::Full(bytes_max.min(contents.bytes() + PREVIEWED_BYTES)), contents)

@@ -25,6 +25,9 @@ impl Strict {
 
     fn change(self, value: Json<'_>, kind: &ColumnType) -> Option<&'static str> {
         match kind {
+            ColumnType::Date | ColumnType::Timestamp if Time::of(value)?.is_doubtful => {
+                Some("from a number of a clear unit")
+            }
             ColumnType::Date => (!Time::of(value)?.is_midnight()).then_some("without a time of day"),
             ColumnType::Timestamp => match Time::of(value)? {
                 time if time.is_rounded => Some("in whole microseconds"),

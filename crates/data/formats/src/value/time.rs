@@ -18,6 +18,8 @@ const DAY_MICROS: i64 = 86_400 * SECOND_MICROS;
 const COMPACT_YEARS: RangeInclusive<&str> = "1900"..="2199";
 /// Seconds since 1970 have had so many digits since 1973. A shorter number may as well be a year or a count of days.
 const SECONDS_DIGITS_MIN: u64 = 9;
+/// The years 1900 to 2199 in seconds since 1970. Milliseconds of 1967 to 1972, read as seconds, are mostly outside.
+const LIKELY_SECONDS: RangeInclusive<i64> = -2_208_988_800..=7_258_118_399;
 /// Spellings beside ISO 8601 that begin with the year. Slashes have been replaced by hyphens.
 const YEAR_FIRST: [&str; 5] =
     ["%Y-%m-%d %H:%M:%S%.f", "%Y-%m-%d %H:%M:%S%.f %z", "%Y-%m-%d %H:%M:%S%.f %:z", "%Y-%m-%d %H:%M", "%Y-%m-%d"];
@@ -33,6 +35,8 @@ pub(crate) struct Time {
     pub(crate) days: Option<i64>,
     /// Whether its spelling has a fraction of a microsecond.
     pub(crate) is_rounded: bool,
+    /// Whether it is a number that more likely has another unit than its size suggests.
+    pub(crate) is_doubtful: bool,
     /// How far the zone of its spelling is ahead of UTC.
     pub(crate) offset_micros: i64,
 }
@@ -81,7 +85,14 @@ impl Time {
         let micros = i64::try_from(micros).ok()?;
         let is_clear = micros == 0 || number.whole_digits() >= SECONDS_DIGITS_MIN;
         let is_rounded = !number.is_time_in_whole_micros();
-        Some(Time { micros, days: is_clear.then_some(micros.div_euclid(DAY_MICROS)), is_rounded, offset_micros: 0 })
+        let is_doubtful = !LIKELY_SECONDS.contains(&(micros / SECOND_MICROS));
+        Some(Time {
+            micros,
+            days: is_clear.then_some(micros.div_euclid(DAY_MICROS)),
+            is_rounded,
+            is_doubtful,
+            offset_micros: 0,
+        })
     }
 
     fn compact(digits: &str) -> Option<Time> {
@@ -130,7 +141,13 @@ impl Time {
         let local = i64::try_from(time.duration_since(EPOCH).as_nanos().div_euclid(1_000)).ok()?;
         let micros = local - i64::from(offset.seconds()) * SECOND_MICROS;
         let is_rounded = time.subsec_nanosecond() % 1_000 != 0;
-        Some(Time { micros, days: Some(local.div_euclid(DAY_MICROS)), is_rounded, offset_micros: local - micros })
+        Some(Time {
+            micros,
+            days: Some(local.div_euclid(DAY_MICROS)),
+            is_rounded,
+            is_doubtful: false,
+            offset_micros: local - micros,
+        })
     }
 }
 
