@@ -60,8 +60,9 @@ async fn failures_dead_letters_and_expired_records_are_shown_and_counted() {
     assert!(mended.last_success_ms > 0 && mended.last_error.contains("503"), "{mended:?}");
 
     status.store(422, Ordering::SeqCst);
-    put(&client, &orders, 7).await;
-    becomes(&client, "mail", ReaderState::DeadLetters, |health| health.records_dead == 7).await;
+    // Each may be a batch of its own, and a trigger gives up only three in a row.
+    put(&client, &orders, 2).await;
+    becomes(&client, "mail", ReaderState::DeadLetters, |health| health.records_dead == 2).await;
     client.dead_letters(&dead).put_back(Some(&again)).await.unwrap();
     becomes(&client, "mail", ReaderState::Active, |health| health.records_behind == 0).await;
     client.triggers().pause("mail", true).await.unwrap();
@@ -72,10 +73,10 @@ async fn failures_dead_letters_and_expired_records_are_shown_and_counted() {
     cluster.kill_all().unwrap();
     cluster.restart_all().await.unwrap();
     for name in ["forgotten", "crm"] {
-        becomes(&client, name, ReaderState::LostRecords, |health| health.records_expired == 27).await;
+        becomes(&client, name, ReaderState::LostRecords, |health| health.records_expired == 22).await;
     }
     let paused = becomes(&client, "mail", ReaderState::Paused, |health| health.conditions.len() == 1).await;
-    assert_eq!((paused.records_done, paused.records_dead, paused.records_expired), (20, 7, 0));
+    assert_eq!((paused.records_done, paused.records_dead, paused.records_expired), (20, 2, 0));
     let line = r#"thalweg_reader_state{kind="queue",stream="orders",reader="crm",state="lost-records"} 1"#;
     let nodes = &*cluster.nodes();
     let is_reported_once = async || {

@@ -98,7 +98,8 @@ mod tests {
         let budget = Budget::new(crate::MEMORY_BYTES_MIN, u64::MAX);
         let share = budget.share(Purpose::Deliveries);
         let _half = share.try_reserve(12 << 20).unwrap();
-        let tables = budget.count(33 << 20);
+        // Half of the 65 MiB that the shares have above their floors.
+        let tables = budget.count(65 << 19);
         assert_eq!(share.limit_bytes(), 15 << 20);
         let mut other_half = Box::pin(share.reserve(12 << 20));
         assert!(other_half.as_mut().now_or_never().is_none());
