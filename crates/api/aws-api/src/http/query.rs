@@ -35,4 +35,3 @@ pub(crate) fn fields(body: &[u8]) -> impl Iterator<Item = (String, String)> {
         Some((text(&field[..sign]), text(&field[sign + 1..])))
     })
 }
-
