@@ -45,8 +45,10 @@ fn are_understood(path: &str, words: &[&str]) -> bool {
 fn one_idea_has_one_verb_and_the_help_shows_the_other_word() {
     for (path, command) in commands() {
         for (verb, other) in VERBS {
-            assert_ne!(command.get_name(), other, "{path}: call it `{verb}`");
-            assert_eq!(command.get_name() == verb, command.get_visible_aliases().any(|alias| alias == other), "{path}");
+            // A released word keeps its own line in the help.
+            let is_shown = |inner: &Command| inner.get_name_and_visible_aliases().contains(&other);
+            let has_verb = command.get_subcommands().any(|inner| inner.get_name() == verb);
+            assert_eq!(has_verb, command.get_subcommands().any(is_shown), "{path} {verb}");
         }
         if path != "thalweg" && command.find_subcommand("put").is_some() {
             assert!(
@@ -118,7 +120,7 @@ fn a_guess_means_the_same_as_the_line_of_the_manual() {
         ("stream merge 1 2 --stream orders", "stream merge orders 1 2"),
         ("backup create --stream a dir --stream b", "backup create dir a b"),
         ("work --stream orders --group g -- run --stream x", "work orders --group g -- run --stream x"),
-        ("delivery update a --place p", "deliver change a --connection p"),
+        ("delivery update a --connection p", "deliver change a --connection p"),
         ("--context stream stream -ojson ls", "stream ls --context stream -o json"),
         ("sql --endpoint a:1 --memory=2GiB worker", "sql worker --endpoint a:1 --memory 2GiB"),
         ("sql -o json schedule --timeout 1s ls", "sql schedule ls -o json --timeout 1s"),
@@ -166,6 +168,7 @@ fn the_manual_and_the_help_use_one_spelling() {
         others.extend(
             command.get_subcommands().flat_map(Command::get_all_aliases).map(|alias| format!("{path} {alias} ")),
         );
+        others.extend(VERBS.iter().filter(|(_, other)| command.get_name() == *other).map(|_| format!("{path} ")));
         texts.extend(command.get_after_help().map(|help| (path, help.to_string())));
     }
     let root = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo runs this")).join("../..");

@@ -38,7 +38,7 @@ fn of_backup(error: &BackupError) -> Diagnosis {
         ) => (Exit::NotFound, None),
         BackupError::Manifest(ManifestError::Ambiguous { .. } | ManifestError::OnlyPartial { .. }) => (
             Exit::Usage,
-            Some("`thalweg backup ls LOCATION` lists the backups; `thalweg backup restore LOCATION ID` takes one"),
+            Some("`thalweg backup ls PLACE` lists the backups; `thalweg backup restore PLACE ID` takes one"),
         ),
         BackupError::Manifest(ManifestError::Newest { .. }) => {
             (Exit::Generic, Some("`thalweg backup ls` lists the backups that can be read"))

@@ -24,18 +24,10 @@ fn command_lines(path: &str, command: &Command) -> Vec<String> {
     let mut lines: Vec<String> = named.filter(|word| !word.is_empty()).map(|word| format!("{path}: {word}")).collect();
     let needed: Vec<String> = command.get_arguments().filter(|argument| argument.is_required_set()).map(name).collect();
     lines.push(format!("{path} needs {}", if needed.is_empty() { "nothing".to_owned() } else { needed.join(", ") }));
-    for argument in command.get_arguments() {
-        let aliases = argument.get_visible_aliases().into_iter().flatten().map(|alias| format!("--{alias}"));
-        lines.extend(
-            aliases.chain([name(argument)]).flat_map(|name| argument_lines(format!("{path} {name}"), argument)),
-        );
-    }
+    lines.extend(command.get_arguments().flat_map(|argument| argument_lines(path, argument)));
     for inner in command.get_subcommands().filter(|inner| inner.get_name() != "help") {
-        // A released spelling may become an alias, if the help shows it.
-        for name in inner.get_name_and_visible_aliases() {
-            lines.push(format!("{path} {name}"));
-            lines.extend(command_lines(&format!("{path} {name}"), inner));
-        }
+        lines.extend(inner.get_all_aliases().map(|alias| format!("{path} {alias}")));
+        lines.extend(command_lines(&format!("{path} {}", inner.get_name()), inner));
     }
     lines
 }
@@ -46,7 +38,8 @@ fn name(argument: &Arg) -> String {
     argument.get_long().map(|flag| format!("--{flag}")).or_else(place).unwrap_or_else(|| argument.to_string())
 }
 
-fn argument_lines(name: String, argument: &Arg) -> Vec<String> {
+fn argument_lines(path: &str, argument: &Arg) -> Vec<String> {
+    let name = format!("{path} {}", name(argument));
     let help = argument.get_help().map(ToString::to_string).unwrap_or_default();
     // Some defaults and variables are read after clap, and only the help names them.
     let noted = |what: &str| Some(help.split_once(&format!("[{what}: "))?.1.split_once(']')?.0.to_owned());

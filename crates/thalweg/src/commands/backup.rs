@@ -49,7 +49,7 @@ pub(crate) enum BackupCommand {
 /// Arguments of `thalweg backup create`.
 #[derive(Args, Debug)]
 pub(crate) struct CreateArgs {
-    #[arg(value_name = "LOCATION", help = PLACE_HELP)]
+    #[arg(value_name = "PLACE", help = PLACE_HELP)]
     place: Location,
     /// Streams to back up; a backup of all has the lease tables too [default: all]
     #[arg(value_name = "STREAM")]
@@ -78,7 +78,7 @@ pub(crate) struct StorageArgs {
 /// Arguments of `thalweg backup ls`.
 #[derive(Args, Debug)]
 pub(crate) struct LsArgs {
-    #[arg(value_name = "LOCATION", help = PLACE_HELP)]
+    #[arg(value_name = "PLACE", help = PLACE_HELP)]
     place: Location,
     #[command(flatten)]
     storage: StorageArgs,
@@ -89,7 +89,7 @@ pub(crate) struct LsArgs {
 /// Arguments of `thalweg backup verify`.
 #[derive(Args, Debug)]
 pub(crate) struct VerifyArgs {
-    #[arg(value_name = "LOCATION", help = PLACE_HELP)]
+    #[arg(value_name = "PLACE", help = PLACE_HELP)]
     place: Location,
     /// Id of the backup [default: the newest]
     backup: Option<String>,

@@ -40,8 +40,9 @@ pub(crate) enum ConnectionCommand {
     /// Create a connection, or replace all its settings
     Put(PutArgs),
     /// Delete a connection; deliveries that use it wait
-    #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
+    /// The same as `delete`
+    Rm(DeleteArgs),
 }
 
 /// Arguments of `thalweg connection create`, `change` and `put`.
@@ -128,7 +129,7 @@ pub(super) async fn run(command: ConnectionCommand) -> anyhow::Result<()> {
             let places = cluster.wait("listing the connections", cluster.client().deliveries().places()).await?;
             show(&places, args.output.format())
         }
-        ConnectionCommand::Delete(args) => {
+        ConnectionCommand::Delete(args) | ConnectionCommand::Rm(args) => {
             let cluster = args.connect.open()?;
             let deliveries = cluster.client().deliveries();
             cluster

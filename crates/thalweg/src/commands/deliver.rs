@@ -92,8 +92,11 @@ pub(crate) struct SettingsArgs {
     #[arg(long, value_name = "KIND")]
     compress: Option<String>,
     /// The connection with the address and the key of the storage: see `thalweg connection` [default: default]
-    #[arg(long = "connection", visible_alias = "place", value_name = "NAME", value_parser = names::plain)]
+    #[arg(long = "connection", value_name = "NAME", value_parser = names::plain)]
     place: Option<String>,
+    /// The same as --connection [default: default]
+    #[arg(long = "place", value_name = "NAME", value_parser = names::plain, conflicts_with = "place")]
+    place_synonym: Option<String>,
     /// Where records go that cannot be delivered as they should; a service or a table needs a whole address
     /// [default: errors/NAME/]
     #[arg(long, value_name = "PREFIX")]
@@ -138,6 +141,10 @@ fn partition(given: &str) -> Result<(String, String), String> {
 }
 
 impl SettingsArgs {
+    fn place(&self) -> Option<String> {
+        self.place.clone().or_else(|| self.place_synonym.clone())
+    }
+
     fn is_empty(&self) -> bool {
         [&self.function, &self.decompress, &self.extract, &self.split].iter().all(|removable| removable.is_none())
             && self.rows == table::RowArgs::default()
@@ -154,7 +161,7 @@ impl SettingsArgs {
             (&self.format, is_service, "--format has no effect on a service or a table"),
             (&self.extension, is_service, "--extension has no effect on a service or a table"),
             (&self.errors_place, !is_service, "--errors-connection has an effect only on a service or a table"),
-            (&self.place, is_folder, "--connection has no effect on the folder of the nodes"),
+            (&self.place(), is_folder, "--connection has no effect on the folder of the nodes"),
         ] {
             if is_unused && given.as_ref().is_some_and(|given| !given.is_empty()) {
                 tell(&format!("warning: {text}"));
@@ -169,7 +176,7 @@ impl SettingsArgs {
             |given: &Option<String>, present: String| given.as_ref().map_or(present, |given| given.replace('-', "_"));
         DeliverySettings {
             to: settings.to,
-            place: or(&self.place, settings.place),
+            place: or(&self.place(), settings.place),
             format: choice(&self.format, settings.format),
             // Columns would take the place of the schema.
             columns: if self.schema.is_some() { String::new() } else { or(&self.columns, settings.columns) },

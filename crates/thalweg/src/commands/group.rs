@@ -23,6 +23,7 @@ use thalweg_sql_filter::Filter;
 #[derive(Debug, Subcommand)]
 pub(crate) enum GroupCommand {
     /// Create a consumer group; `thalweg work` does it too
+    #[command(override_usage = usage("create"))]
     Create(CreateArgs),
     /// List the consumer groups of all streams, or of one
     ///
@@ -31,21 +32,30 @@ pub(crate) enum GroupCommand {
     Ls(LsArgs),
     /// Show a group: its members, its position in each shard, and how far it is behind
     #[command(visible_alias = "show")]
+    #[command(override_usage = usage("describe"))]
     Describe(NameArgs),
     /// Move a group to another position, in all shards or in one
+    #[command(override_usage = usage("seek"))]
     Seek(SeekArgs),
     /// Delete a group and its positions; the records stay
     #[command(visible_alias = "rm")]
+    #[command(override_usage = usage("delete"))]
     Delete(DeleteArgs),
+}
+
+fn usage(verb: &str) -> String {
+    format!(
+        "thalweg group {verb} [OPTIONS] <STREAM> <GROUP>\n       thalweg group {verb} [OPTIONS] <GROUP> --stream <STREAM>"
+    )
 }
 
 /// Names a group, as `NAME --stream STREAM`, `STREAM NAME` or `STREAM/NAME`.
 #[derive(Args, Debug)]
 struct GroupArgs {
     /// The group: letters, digits, `_`, `-` and `.`; unique in its stream
-    #[arg(value_name = "NAME", value_parser = names::plain)]
+    #[arg(value_name = "GROUP", value_parser = names::plain)]
     first: String,
-    #[arg(value_name = "NAME", value_parser = names::plain, hide = true, conflicts_with = "stream")]
+    #[arg(value_name = "GROUP", value_parser = names::plain, hide = true, conflicts_with = "stream")]
     second: Option<String>,
     /// Its stream, which may also stand before the name: STREAM NAME, or STREAM/NAME
     #[arg(long)]

@@ -26,8 +26,9 @@ pub(crate) enum SchemaCommand {
     #[command(visible_alias = "list")]
     Ls(LsArgs),
     /// Show the columns of a schema
-    #[command(visible_alias = "show")]
     Describe(DescribeArgs),
+    /// The same as `describe`
+    Show(DescribeArgs),
     /// Replace the columns of a schema; deliveries that use it get them for their next objects
     #[command(visible_alias = "set", alias = "update")]
     Change(PutArgs),
@@ -103,7 +104,7 @@ pub(super) async fn run(command: SchemaCommand) -> anyhow::Result<()> {
                 args.output.format(),
             )
         }
-        SchemaCommand::Describe(args) => {
+        SchemaCommand::Describe(args) | SchemaCommand::Show(args) => {
             let cluster = args.connect.open()?;
             let schemas = cluster.wait("listing the schemas", cluster.client().deliveries().schemas()).await?;
             show(find(&schemas, &args.name)?, args.output.format())

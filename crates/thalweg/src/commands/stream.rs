@@ -57,8 +57,10 @@ pub(crate) enum StreamCommand {
     /// Delete the records that arrived before a time, also on a full disk
     Trim(trim::TrimArgs),
     /// Change retention, mode, limits, tags and other settings
-    #[command(visible_alias = "set", alias = "update")]
+    #[command(alias = "update")]
     Change(set::SetArgs),
+    /// The same as `change`
+    Set(set::SetArgs),
     /// List the enhanced fan-out consumers that are registered with a stream
     Consumers(NameArgs),
     /// Fail while nodes or replicas are missing, so that no other node should stop
@@ -247,7 +249,7 @@ pub(crate) async fn run(command: StreamCommand) -> anyhow::Result<()> {
         StreamCommand::Scale(args) => scale::run(args).await,
         StreamCommand::Retention(args) => retention(args).await,
         StreamCommand::Trim(args) => trim::run(args).await,
-        StreamCommand::Change(args) => set::run(args).await,
+        StreamCommand::Change(args) | StreamCommand::Set(args) => set::run(args).await,
         StreamCommand::Check(args) => check::run(args).await,
         StreamCommand::Consumers(args) => {
             let cluster = args.common.connect.open_for(&args.stream).await?;

@@ -25,8 +25,9 @@ pub(crate) enum TableCommand {
     #[command(visible_alias = "list")]
     Ls(LsArgs),
     /// Show the leases of a table, with their owners and checkpoints
-    #[command(visible_alias = "show")]
     Describe(DescribeArgs),
+    /// The same as `describe`
+    Show(DescribeArgs),
     /// Print a table as it is at one moment, in the JSON of `aws dynamodb scan`
     Save(SaveArgs),
     /// Create a table from the output of `aws dynamodb scan` or of `thalweg table save`
@@ -112,7 +113,9 @@ pub(crate) async fn run(command: TableCommand) -> anyhow::Result<()> {
             let described = cluster.wait("listing the tables", describe_all(&cluster.client().tables())).await;
             list(&described.map_err(failure)?, args.output.format())
         }
-        TableCommand::Describe(args) => show(&serde_json::from_str(&saved(&args.connect, &args.table).await?)?, &args),
+        TableCommand::Describe(args) | TableCommand::Show(args) => {
+            show(&serde_json::from_str(&saved(&args.connect, &args.table).await?)?, &args)
+        }
         TableCommand::Save(args) => Ok(print_text(&format!("{}\n", saved(&args.connect, &args.table).await?))?),
         TableCommand::Load(args) => load(args).await,
         TableCommand::Delete(args) => delete(args).await,

@@ -29,8 +29,9 @@ pub(crate) enum AccessKeyCommand {
     #[command(visible_alias = "list")]
     Ls(LsArgs),
     /// Delete an access key; its calls are refused from then on, and the jobs that it has created are listed
-    #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
+    /// The same as `delete`
+    Rm(DeleteArgs),
 }
 
 /// Arguments of `thalweg admin access-key create`.
@@ -201,7 +202,7 @@ pub(super) async fn run(command: AccessKeyCommand) -> anyhow::Result<()> {
     match command {
         AccessKeyCommand::Create(args) => create(args).await,
         AccessKeyCommand::Ls(args) => ls(args).await,
-        AccessKeyCommand::Delete(args) => {
+        AccessKeyCommand::Delete(args) | AccessKeyCommand::Rm(args) => {
             let connection = args.connect.open()?;
             let doing = format!("deleting access key {}", args.id);
             let jobs = connection.change(doing, KEYS_COMMAND, connection.cluster().revoke_access_key(&args.id)).await?;

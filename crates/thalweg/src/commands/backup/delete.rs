@@ -15,7 +15,7 @@ use crate::output::{print_facts, tell};
 /// Arguments of `thalweg backup delete`.
 #[derive(Args, Debug)]
 pub(crate) struct DeleteArgs {
-    #[arg(value_name = "LOCATION", help = PLACE_HELP)]
+    #[arg(value_name = "PLACE", help = PLACE_HELP)]
     place: Location,
     /// Ids of the backups
     #[arg(value_name = "ID", required_unless_present_any = ["keep_last", "free_now"])]

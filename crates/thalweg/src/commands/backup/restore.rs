@@ -20,7 +20,7 @@ use crate::output::{Listing, tell};
 /// Arguments of `thalweg backup restore`.
 #[derive(Args, Debug)]
 pub(crate) struct RestoreArgs {
-    #[arg(value_name = "LOCATION", help = PLACE_HELP)]
+    #[arg(value_name = "PLACE", help = PLACE_HELP)]
     place: Location,
     /// Id of the backup [default: the newest of all streams; with --stream, the newest that has it]
     backup: Option<String>,
