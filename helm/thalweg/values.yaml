@@ -213,6 +213,8 @@ merge:
   # The container of a node.
   container: {}
   configMap: {}
+  # The ConfigMap with `apply.definitions`.
+  definitions: {}
   secrets: {}
   service: {}
   nodesService: {}

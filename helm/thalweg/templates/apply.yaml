@@ -17,7 +17,7 @@ spec:
   backoffLimit: 5
   podFailurePolicy:
     rules:
-      - {action: FailJob, onExitCodes: {operator: In, values: [2]}}
+      - {action: FailJob, onExitCodes: {operator: In, values: [2]}, onPodConditions: []}
   template:
     metadata:
       labels: {{- include "thalweg.jobLabels" (dict "root" . "component" "apply") | nindent 8 }}
@@ -39,8 +39,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 {{ $spec | trim }}
 {{- end }}
-{{- /* `helm upgrade --reuse-values` from an earlier chart has no such value. */}}
-{{- if (.Values.apply).definitions }}
+{{- define "thalweg.definitionsMap" }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -49,6 +48,10 @@ metadata:
 # The bytes as they are, because `--set-file` may bring any encoding.
 binaryData:
   definitions.yaml: {{ include "thalweg.definitions" . | b64enc }}
+{{- end }}
+{{- /* `helm upgrade --reuse-values` from an earlier chart has no such value. */}}
+{{- if (.Values.apply).definitions }}
+{{- include "thalweg.merged" (dict "root" . "key" "definitions" "text" (include "thalweg.definitionsMap" .)) }}
 ---
 {{ include "thalweg.merged" (dict "root" . "key" "jobs" "text" (include "thalweg.applyJob" .)) }}
 {{- end }}

@@ -12,7 +12,7 @@ Create a stream, write a record, and read it:
 
   kubectl -n default exec streams-thalweg-0 -- thalweg stream create orders --shards 4
   kubectl -n default exec streams-thalweg-0 -- thalweg put orders hello --key k
-  kubectl -n default exec streams-thalweg-0 -- thalweg tail orders --from trim-horizon --no-follow
+  kubectl -n default exec streams-thalweg-0 -- thalweg tail orders --from oldest --no-follow
 
 Look at records, hot shards and late readers in the console, at https://localhost:4567/console/:
 
@@ -467,6 +467,117 @@ spec:
           for: 1m
           labels:
             severity: critical
+--- # apply.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: streams-thalweg-definitions
+  labels:
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/instance: streams
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: thalweg-0.1.0
+    owner: data
+# The bytes as they are, because `--set-file` may bring any encoding.
+binaryData:
+  definitions.yaml: (made at the installation)
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  # A job cannot change. Helm deletes the last one first; `kubectl apply` needs another name for another job.
+  name: streams-thalweg-apply
+  labels:
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/instance: streams
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: thalweg-0.1.0
+    owner: data
+  annotations:
+    helm.sh/hook: post-install,post-upgrade
+    # After a failure the job stays, with the reason in its log.
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  # Nodes may still be starting. A mistake in the definitions is not tried again.
+  backoffLimit: 5
+  podFailurePolicy:
+    rules:
+      - {action: FailJob, onExitCodes: {operator: In, values: [2]}, onPodConditions: []}
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/component: apply
+        app.kubernetes.io/part-of: streams-thalweg
+        owner: data
+      annotations: {checksum/definitions: "67eedc9f25b280873415110fcfea22896edcde9a8e85e6f3e29b7880795c4224"}
+    spec:
+      restartPolicy: Never
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      imagePullSecrets:
+        - name: registry
+      nodeSelector:
+        disk: ssd
+      tolerations:
+        - effect: NoSchedule
+          key: dedicated
+          operator: Equal
+          value: streams
+      securityContext:
+        runAsNonRoot: true
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: thalweg
+          image: registry.example/streams/thalweg@sha256:(made at the installation)
+          imagePullPolicy: Always
+          command: [thalweg]
+          args:
+            - apply
+            - /etc/thalweg-definitions/definitions.yaml
+            - --output
+            - table
+            - --timeout
+            - 4min
+            - --prune
+            - --yes
+          env:
+            - {name: THALWEG_ENDPOINT, value: "streams-thalweg.default.svc:4567"}
+            - {name: THALWEG_INNER_DOMAIN, value: streams-thalweg-nodes.default.svc}
+            - {name: THALWEG_CREDENTIALS, value: /etc/thalweg-access-key/credentials}
+            - {name: THALWEG_TLS_AUTHORITY, value: /etc/thalweg-tls/ca.crt}
+            - {name: THALWEG_TLS_CERTIFICATE, value: /etc/thalweg-tls/tls.crt}
+            - {name: THALWEG_TLS_KEY, value: /etc/thalweg-tls/tls.key}
+          envFrom:
+            - secretRef:
+                name: set-up
+          # The reason of a failure is shown with the pod.
+          terminationMessagePolicy: FallbackToLogsOnError
+          resources:
+            requests: {cpu: 50m, memory: 64Mi}
+            limits: {memory: 512Mi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: access-key, mountPath: /etc/thalweg-access-key, readOnly: true}
+            - {name: tls, mountPath: /etc/thalweg-tls, readOnly: true}
+            - mountPath: /etc/thalweg-definitions
+              name: definitions
+            - mountPath: /tmp
+              name: tmp
+      volumes:
+        - name: access-key
+          secret: {secretName: streams-key}
+        - name: tls
+          secret: {secretName: streams-tls}
+        - configMap:
+            name: streams-thalweg-definitions
+          name: definitions
+        - emptyDir: {}
+          name: tmp
 --- # backup.yaml
 apiVersion: batch/v1
 kind: CronJob

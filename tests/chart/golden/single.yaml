@@ -12,7 +12,7 @@ Create a stream, write a record, and read it:
 
   kubectl -n default exec streams-thalweg-0 -- thalweg stream create orders --shards 4
   kubectl -n default exec streams-thalweg-0 -- thalweg put orders hello --key k
-  kubectl -n default exec streams-thalweg-0 -- thalweg tail orders --from trim-horizon --no-follow
+  kubectl -n default exec streams-thalweg-0 -- thalweg tail orders --from oldest --no-follow
 
 Look at records, hot shards and late readers in the console, at http://localhost:4567/console/:
 

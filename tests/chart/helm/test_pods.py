@@ -157,7 +157,7 @@ def test_nodes_use_tls_with_each_other(tmp_path: Path) -> None:
         cluster.close()
 
 
-def test_the_job_applies_definitions_given_as_values_or_as_a_file(cluster, tmp_path):
+def test_the_job_applies_definitions_given_as_values_or_as_a_file(cluster: StatefulSet, tmp_path: Path) -> None:
     """The arguments and the file of the job, with the variable of its secret."""
     as_values = {"streams": {"a": {"max_size": 5_000_000_000}}, "functions": {"f": {"secret": {"env": "KEY"}}}}
     as_file = "\ufeffstreams:\r\n  a: {max_size: 5GB}\r\n"
