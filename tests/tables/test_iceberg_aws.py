@@ -170,6 +170,8 @@ def test_a_stream_has_one_valid_channel_of_each_kind(cluster, lake):
     with refusal("already has a channel", "LimitExceededException"):
         kinesis.create_channel(**second)
     del second[TABLES]
+    # The first role names the connection of the catalog, which has no key for a bucket.
+    second["ServiceExecutionRoleARN"] = role("objects")
     objects = {"BucketARN": "arn:aws:s3:::lake", "ExpectedBucketOwner": ACCOUNT, "CompressionType": "NONE"}
     kinesis.create_channel(**second, S3DestinationConfiguration={"StorageConfiguration": objects})
     listed = kinesis.list_channels(StreamFilter=[{"StreamARN": source}])["ChannelSummaries"]

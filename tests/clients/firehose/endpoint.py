@@ -39,7 +39,13 @@ def key_of(record):
 
 
 def problem_with(text):
-    return eventually(text, lambda: text in (said := thalweg("deliver", "describe", STREAM, "-o", "json")) and said)
+    """The health may name a problem a moment before its node does."""
+
+    def said():
+        shown = thalweg("deliver", "describe", STREAM, "-o", "json")
+        return text in json.dumps(json.loads(shown)["nodes"]) and shown
+
+    return eventually(text, said)
 
 
 arn = firehose.create_delivery_stream(
