@@ -244,7 +244,17 @@ async fn the_history_of_a_stream_outlives_its_leader_and_goes_on_after_a_gap() {
         let sign = |rate: &f32| if rate.is_nan() { Some('?') } else { (*rate > 0.0).then_some('+') };
         Some(records.values.iter().filter_map(sign).collect::<String>())
     };
-    eventually("it has a rate", PATIENCE, async || steps().await.filter(|steps| steps.ends_with('+'))).await.unwrap();
+    let endpoints = cluster.endpoints().to_vec();
+    let rates_at = async |node: usize| {
+        let request = GetHistoryRequest { stream_name: orders.to_string(), ..Default::default() };
+        let mut service = HistoryServiceClient::connect(format!("http://{}", endpoints[node])).await.ok()?;
+        Some(service.get_history(request).await.ok()?.into_inner().series.into_iter().next()?.values)
+    };
+    // Only the leader has the rate of its first interval, because the other nodes need two samples.
+    for node in 0..endpoints.len() {
+        let has_rate = async || steps().await.and(rates_at(node).await)?.into_iter().find(|rate| *rate > 0.0);
+        eventually("each node has a rate", PATIENCE, has_rate).await.unwrap();
+    }
 
     let leader = client.streams().list_shards(&orders, Default::default()).await.unwrap()[0].leader.unwrap();
     cluster.node(leader).kill().unwrap();
@@ -252,11 +262,9 @@ async fn the_history_of_a_stream_outlives_its_leader_and_goes_on_after_a_gap() {
     eventually("it goes on after a gap", PATIENCE, goes_on).await.unwrap();
 
     cluster.node(leader).restart().await.unwrap();
-    let node = format!("http://{}", cluster.endpoints()[leader.0 as usize - 1]);
     let has_copied = async || {
-        let request = GetHistoryRequest { stream_name: orders.to_string(), ..Default::default() };
-        let own = HistoryServiceClient::connect(node.clone()).await.ok()?.get_history(request).await.ok()?.into_inner();
-        own.series.first()?.values.windows(2).any(|pair| pair[0] > 0.0 && pair[1].is_nan()).then_some(())
+        let rates = rates_at(leader.0 as usize - 1).await?;
+        rates.windows(2).any(|pair| pair[0] > 0.0 && pair[1].is_nan()).then_some(())
     };
     eventually("the restarted node has the time before its death", PATIENCE, has_copied).await.unwrap();
 }
