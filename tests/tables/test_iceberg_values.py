@@ -161,3 +161,13 @@ def test_a_later_member_with_the_name_of_a_record_column_gets_its_own(lake):
     lake.put([{"id": 2, "_key": "mine"}])
     lake.flush()
     assert [(row["_key"], row["_key__2"]) for row in lake.rows()] == [("1", None), ("2", "mine")]
+
+
+def test_times_lose_digits_only_on_request(lake):
+    lake.put([{"id": 1, "at": "2026-01-02T12:00:00.123456789Z"}])
+    assert "--cut-times" in lake.create("--columns", "id bigint, at timestamp")
+    lake.flush()
+    assert lake.refused_ids() == [1]
+    lake.deliver("change", "--cut-times")
+    lake.deliver("retry")
+    assert str(lake.table().scan().to_arrow()["at"][0].as_py()) == "2026-01-02 12:00:00.123456+00:00"

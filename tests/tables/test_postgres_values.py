@@ -148,3 +148,15 @@ def test_a_wide_table_takes_more_values_than_one_statement_has(shop):
     shop.create()
     shop.flush()
     assert shop.sql("TABLE orders ORDER BY id") == rows
+
+
+def test_times_lose_digits_only_on_request(shop):
+    shop.sql("CREATE TABLE orders (id int, at timestamptz, many timestamp(3)[])")
+    shop.put([{"id": 1, "at": "2026-01-02T12:00:00.123456789Z", "many": ["2026-12-31T23:59:59.9999"]}])
+    assert "--cut-times" in shop.create()
+    shop.flush()
+    assert shop.refused_ids() == [1]
+    shop.deliver("change", "--cut-times")
+    shop.deliver("retry")
+    kept = ("2026-01-02 12:00:00.123456+00", "2026-12-31 23:59:59.999")
+    assert shop.sql("SELECT at::text, many[1]::text FROM orders") == [kept]

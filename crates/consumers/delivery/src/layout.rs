@@ -152,6 +152,7 @@ impl TableOptions {
     fn parquet(&self, compression: Compression) -> ParquetOptions {
         let given = |bytes: u64, min| (bytes > 0).then(|| bytes.clamp(min, SIZE_BYTES_MAX) as usize);
         ParquetOptions {
+            cut_times: true,
             compression: match compression {
                 Compression::Zstd => ParquetCompression::Zstd,
                 _ if self.uncompressed => ParquetCompression::None,

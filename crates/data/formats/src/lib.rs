@@ -41,4 +41,4 @@ pub use schema::{
     column_name, format_columns, infer, parse_columns, widen_columns,
 };
 pub use table_writer::{ColumnFacts, TableFile, TableWriter};
-pub use value::{Json, Number};
+pub use value::{Json, Number, TimeColumn, TimeMisfit};

@@ -41,6 +41,8 @@ pub struct ParquetOptions {
     pub compression: ParquetCompression,
     /// Which members of records fill its columns, unless those are inferred.
     pub matching: Matching,
+    /// The file of a table drops fractions of a microsecond too, as other files always do.
+    pub cut_times: bool,
     /// Repeated values are not kept in a dictionary.
     pub no_dictionary: bool,
     /// Pages of version 2 of the format.

@@ -51,8 +51,8 @@ impl TableWriter {
     pub fn new(fields: &[Field], options: &ParquetOptions) -> TableWriter {
         let (mut filled, own): (Vec<Field>, Vec<Field>) =
             fields.iter().cloned().partition(|field| RecordColumn::named(&field.name).is_none());
-        let columns = Columns::of_fields(&filled, &options.matching);
-        let leaf = |field: &Field| Some((RecordColumn::named(&field.name)?, Leaf::of_field(field)));
+        let columns = Columns::of_fields(&filled, options);
+        let leaf = |field: &Field| Some((RecordColumn::named(&field.name)?, Leaf::of_field(field, options)));
         let record_columns = own.iter().filter_map(leaf).collect();
         filled.extend(own);
         let message = table_message(&filled).expect("each type of a field is one of Parquet");

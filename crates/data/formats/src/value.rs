@@ -5,6 +5,7 @@ mod json;
 mod number;
 mod time;
 
+pub use exact_time::{TimeColumn, TimeMisfit};
 pub use json::Json;
 pub use number::Number;
 

@@ -64,7 +64,12 @@ impl Layout {
         let filled = fields.iter().filter(|field| RecordColumn::named(&field.name).is_none());
         let picker =
             needs_members.then(|| Picker::of_flat_table(filled.map(|field| field.name.as_str()), &settings.matching));
-        let options = ParquetOptions { compression, matching: settings.matching.clone(), ..ParquetOptions::default() };
+        let options = ParquetOptions {
+            compression,
+            matching: settings.matching.clone(),
+            cut_times: settings.rows.cut_times,
+            ..ParquetOptions::default()
+        };
         let partitions_max = (CHUNKS_MAX / names.len().max(1)).clamp(1, PARTITIONS_MAX);
         Ok(Layout { schema, spec, partitioners, fields, options, picker, partitions_max })
     }

@@ -249,7 +249,10 @@ impl Advice<'_> {
     }
 
     fn has_only_times(&self, member: &str) -> bool {
-        let kind = Kind::of(Type::TIMESTAMPTZ.oid(), -1);
+        let mut kind = Kind::of(Type::TIMESTAMPTZ.oid(), -1);
+        if self.settings.rows.cut_times {
+            kind.cut_times();
+        }
         let mut values = self.values(member).peekable();
         values.peek().is_some() && values.all(|value| value.as_written().contains(':') && kind.convert(value).is_ok())
     }

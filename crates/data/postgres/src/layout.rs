@@ -49,11 +49,14 @@ impl Layout {
     /// Leaves out the named columns that the table lacks, which [`advice`](crate::advice) reports.
     pub(crate) fn new(
         table: String,
-        columns: Vec<Column>,
+        mut columns: Vec<Column>,
         settings: &Settings,
         delete_where: Option<Filter>,
     ) -> Layout {
         let rows = &settings.rows;
+        if rows.cut_times {
+            columns.iter_mut().for_each(|column| column.kind.cut_times());
+        }
         let wanted: BTreeSet<usize> = named(settings).filter_map(|name| find(&columns, name)).collect();
         let all = || 0..columns.len();
         let is_filled: Vec<bool> =

@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 
 use jiff::{SignedDuration, civil};
-use thalweg_formats::{ColumnType, Json, Number, Scalar};
+use thalweg_formats::{ColumnType, Json, Number, Scalar, TimeColumn, TimeMisfit};
 use tokio_postgres::types::Type;
 
 use crate::address::NAME_BYTES_MAX;
@@ -35,10 +35,7 @@ pub(crate) enum Kind {
     Bytes,
     Json,
     Date,
-    Timestamp {
-        decimals: u32,
-        has_zone: bool,
-    },
+    Timestamp(TimeColumn),
     Time {
         decimals: u32,
         has_zone: bool,
@@ -59,6 +56,10 @@ pub(crate) enum Misfit {
     Type,
     #[error("would be rounded, cut or shifted")]
     Inexact,
+    #[error("has more digits than the column keeps: --cut-times drops them")]
+    TimeDigits,
+    #[error("is a number of an unclear unit")]
+    TimeUnit,
     #[error("has a NUL character")]
     Nul,
 }
@@ -69,6 +70,8 @@ impl Kind {
     pub(crate) fn of(oid: u32, modifier: i32) -> Kind {
         let decimals = u32::from(modifier as u16).min(SECOND_DECIMALS_MAX);
         let is_limited = modifier >= HEADER_BYTES;
+        let step_micros = 10_i64.pow(SECOND_DECIMALS_MAX - decimals);
+        let timestamp = |has_zone| Kind::Timestamp(TimeColumn { step_micros, has_zone, may_cut: false });
         match Type::from_oid(oid).unwrap_or(Type::UNKNOWN) {
             Type::INT2 | Type::INT4 | Type::INT8 => Kind::Integer,
             Type::FLOAT4 => Kind::Real,
@@ -82,12 +85,21 @@ impl Kind {
             Type::BYTEA => Kind::Bytes,
             Type::JSON | Type::JSONB => Kind::Json,
             Type::DATE => Kind::Date,
-            Type::TIMESTAMP => Kind::Timestamp { decimals, has_zone: false },
-            Type::TIMESTAMPTZ => Kind::Timestamp { decimals, has_zone: true },
+            Type::TIMESTAMP => timestamp(false),
+            Type::TIMESTAMPTZ => timestamp(true),
             Type::TIME => Kind::Time { decimals, has_zone: false },
             Type::TIMETZ => Kind::Time { decimals, has_zone: true },
             Type::INTERVAL => Kind::Interval { decimals, has_seconds: modifier & INTERVAL_SECONDS != 0 },
             _ => Kind::Other,
+        }
+    }
+
+    /// Lets timestamps lose the digits that the column does not keep.
+    pub(crate) fn cut_times(&mut self) {
+        match self {
+            Kind::Timestamp(column) => column.may_cut = true,
+            Kind::Array(element) => element.cut_times(),
+            _ => {}
         }
     }
 
@@ -96,15 +108,13 @@ impl Kind {
         match self {
             Kind::Json => Ok(value.as_written().into()),
             Kind::Integer if value.as_written().parse::<i64>().is_ok() => Ok(value.as_written().into()),
-            Kind::Integer => Ok(integer(value, &ColumnType::BigInt)?.to_string().into()),
+            Kind::Integer => Ok(integer(value)?.to_string().into()),
             Kind::Bytes => {
                 let text = value.text().ok_or(Misfit::Type)?;
                 Ok(format!("\\x{}", base16ct::lower::encode_string(text.as_bytes())).into())
             }
             Kind::Array(element) => shape(value, element, DIMENSIONS_MAX).and_then(|_| element.array(value)),
-            Kind::Date | Kind::Timestamp { .. }
-                if !matches!(value.text().as_deref(), Some("infinity" | "-infinity")) =>
-            {
+            Kind::Date | Kind::Timestamp(_) if !matches!(value.text().as_deref(), Some("infinity" | "-infinity")) => {
                 self.instant(value)
             }
             _ => {
@@ -149,15 +159,16 @@ impl Kind {
 
     fn instant(&self, value: Json<'_>) -> Converted<'static> {
         let micros = match *self {
-            Kind::Timestamp { decimals, has_zone } => {
-                value.exact_micros(has_zone).filter(|micros| micros % 10_i64.pow(SECOND_DECIMALS_MAX - decimals) == 0)
-            }
-            _ => value.exact_days().and_then(|days| days.checked_mul(DAY_MICROS)),
+            Kind::Timestamp(column) => value.exact_micros(column),
+            _ => value.exact_days().map(|days| days.saturating_mul(DAY_MICROS)),
         };
-        match micros {
-            Some(micros) => utc(micros).map(Cow::Owned).ok_or(Misfit::Type),
-            None => integer(value, &ColumnType::Timestamp).and(Err(Misfit::Inexact)),
-        }
+        let micros = micros.map_err(|misfit| match misfit {
+            TimeMisfit::Spelling => Misfit::Type,
+            TimeMisfit::Unit => Misfit::TimeUnit,
+            TimeMisfit::Digits => Misfit::TimeDigits,
+            TimeMisfit::Zone | TimeMisfit::TimeOfDay => Misfit::Inexact,
+        })?;
+        utc(micros).map(Cow::Owned).ok_or(Misfit::Type)
     }
 
     /// An array with elements of this kind.
@@ -200,8 +211,8 @@ pub(crate) fn utc(micros: i64) -> Option<String> {
     (time.year() > 0).then(|| format!("{time}Z"))
 }
 
-fn integer(value: Json<'_>, kind: &ColumnType) -> Result<i64, Misfit> {
-    match Scalar::convert(value, kind) {
+fn integer(value: Json<'_>) -> Result<i64, Misfit> {
+    match Scalar::convert(value, &ColumnType::BigInt) {
         Some(Scalar::Integer(integer)) => Ok(integer),
         _ => Err(Misfit::Type),
     }

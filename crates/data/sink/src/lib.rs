@@ -86,6 +86,7 @@ pub struct RowOptions {
     pub location: String,
     pub must_exist: bool,
     pub warehouse: String,
+    pub cut_times: bool,
 }
 
 /// The settings of a delivery that concern its table.

@@ -60,6 +60,7 @@ const SETTINGS: &[Setting] = &[
     setting("storage_connection", Form::Name(Kind::Connection)),
     setting("location", Form::Text),
     setting("must_exist", Form::Flag),
+    setting("cut_times", Form::Flag),
     setting("warehouse", Form::Text),
     setting("hold", Form::Time),
     setting("accepts", Form::Choice(&["json", "text"])),
@@ -194,6 +195,7 @@ fn row_values(rows: &RowSettings) -> Values {
         "storage_connection": rows.storage_place,
         "location": rows.location,
         "must_exist": rows.must_exist,
+        "cut_times": rows.cut_times,
         "warehouse": rows.warehouse,
     })
 }
@@ -249,6 +251,7 @@ fn settings(step @ Step { after: values, .. }: &Step) -> DeliverySettings {
             storage_place: values["storage_connection"].text(),
             location: values["location"].text(),
             must_exist: values["must_exist"] == true,
+            cut_times: values["cut_times"] == true,
             warehouse: values["warehouse"].text(),
         }),
         accepts: values["accepts"].text(),

@@ -21,6 +21,7 @@ impl Definition {
             (!rows.fill.is_empty(), "fill", postgres),
             (!rows.delete_where.is_empty(), "delete_where", key),
             (!rows.newer.is_empty(), "newer", key),
+            (rows.cut_times, "cut_times", (kind.is_table(), "unless the destination is a table")),
             (rows.evolve, "evolve", iceberg),
             (rows.must_exist, "must_exist", iceberg),
             (!rows.partitions.is_empty(), "partitions", iceberg),

@@ -163,6 +163,7 @@ fn from_rows(rows: RowSettings) -> RowOptions {
         storage_place: rows.storage_place,
         location: rows.location,
         must_exist: rows.must_exist,
+        cut_times: rows.cut_times,
         warehouse: rows.warehouse,
     }
 }
@@ -178,6 +179,7 @@ fn to_rows(rows: RowOptions) -> RowSettings {
         storage_place: rows.storage_place,
         location: rows.location,
         must_exist: rows.must_exist,
+        cut_times: rows.cut_times,
         warehouse: rows.warehouse,
     }
 }

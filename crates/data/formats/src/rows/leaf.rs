@@ -10,6 +10,7 @@ use parquet::file::writer::SerializedColumnWriter;
 use super::places::{Levels, Place, Places};
 use super::strict::{Strict, narrowed};
 use super::{Cell, Unfit};
+use crate::ParquetOptions;
 use crate::schema::{ColumnType, Field, INT_DECIMAL_DIGITS};
 use crate::value::Json;
 
@@ -71,8 +72,8 @@ impl Leaf {
     }
 
     /// A column of a table.
-    pub(crate) fn of_field(field: &Field) -> Leaf {
-        let mut leaf = Leaf { strict: Some(Strict::of(field)), ..Leaf::new(&field.column().kind) };
+    pub(crate) fn of_field(field: &Field, options: &ParquetOptions) -> Leaf {
+        let mut leaf = Leaf { strict: Some(Strict::of(field, options)), ..Leaf::new(&field.column().kind) };
         if let ColumnType::Decimal { precision: ..=INT_DECIMAL_DIGITS, .. } = leaf.kind {
             leaf.values = Values::Int32(Vec::new());
         }

@@ -5,6 +5,7 @@ use serde_json::de::StrRead;
 
 use super::places::{Levels, Place, Places};
 use super::{Cell, Leaf, Matching, Picked, Picker, Scalar, Unfit};
+use crate::ParquetOptions;
 use crate::schema::{Column, ColumnType, Field, FieldType};
 use crate::value::Json;
 
@@ -73,9 +74,9 @@ impl Columns {
     }
 
     /// The columns of a table.
-    pub(crate) fn of_fields(fields: &[Field], matching: &Matching) -> Columns {
-        let nodes = fields.iter().map(|field| (field.name.clone(), Node::of_field(field, matching))).collect();
-        let picker = Picker::of_flat_table(fields.iter().map(|field| field.name.as_str()), matching);
+    pub(crate) fn of_fields(fields: &[Field], options: &ParquetOptions) -> Columns {
+        let nodes = fields.iter().map(|field| (field.name.clone(), Node::of_field(field, options))).collect();
+        let picker = Picker::of_flat_table(fields.iter().map(|field| field.name.as_str()), &options.matching);
         Columns { nodes, picker, values: Picked::default(), origin: Origin::Table }
     }
 
@@ -149,16 +150,16 @@ impl Node {
         Node::Nested(Places::default(), inner, Whole { kind: kind.clone(), is_required: false })
     }
 
-    fn of_field(field: &Field, matching: &Matching) -> Node {
+    fn of_field(field: &Field, options: &ParquetOptions) -> Node {
         let inner = match &field.kind {
-            FieldType::List(element) => Inner::Array(Node::of_field(element, matching).into()),
+            FieldType::List(element) => Inner::Array(Node::of_field(element, options).into()),
             FieldType::Map(pair) => {
                 // `add` leaves out the level of a key itself.
-                let keys = Leaf::of_field(&Field { is_required: false, ..pair[0].clone() });
-                Inner::Map([Node::Leaf(keys), Node::of_field(&pair[1], matching)].into())
+                let keys = Leaf::of_field(&Field { is_required: false, ..pair[0].clone() }, options);
+                Inner::Map([Node::Leaf(keys), Node::of_field(&pair[1], options)].into())
             }
-            FieldType::Struct(fields) => Inner::Struct(Columns::of_fields(fields, matching)),
-            FieldType::Plain(_) | FieldType::LocalTimestamp => return Node::Leaf(Leaf::of_field(field)),
+            FieldType::Struct(fields) => Inner::Struct(Columns::of_fields(fields, options)),
+            FieldType::Plain(_) | FieldType::LocalTimestamp => return Node::Leaf(Leaf::of_field(field, options)),
         };
         Node::Nested(Places::default(), inner, Whole { kind: field.column().kind, is_required: field.is_required })
     }

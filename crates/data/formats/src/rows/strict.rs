@@ -3,19 +3,22 @@
 //! Holds: a value that the type would round, cut or shift does not fit.
 
 use super::{Cell, Unfit};
+use crate::ParquetOptions;
 use crate::schema::{ColumnType, Field, FieldType, INT_DECIMAL_DIGITS, decimal_bytes};
-use crate::value::{Json, Number, Time};
+use crate::value::{Json, Number, TimeColumn, TimeMisfit};
 
 /// The demands of a column that is not nested.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Strict {
     pub(super) is_required: bool,
-    has_no_zone: bool,
+    time: TimeColumn,
 }
 
 impl Strict {
-    pub(super) fn of(field: &Field) -> Strict {
-        Strict { is_required: field.is_required, has_no_zone: field.kind == FieldType::LocalTimestamp }
+    pub(super) fn of(field: &Field, options: &ParquetOptions) -> Strict {
+        let has_zone = field.kind != FieldType::LocalTimestamp;
+        let time = TimeColumn { step_micros: 1, has_zone, may_cut: options.cut_times };
+        Strict { is_required: field.is_required, time }
     }
 
     /// Refuses a value that the conversion would change.
@@ -25,14 +28,8 @@ impl Strict {
 
     fn change(self, value: Json<'_>, kind: &ColumnType) -> Option<&'static str> {
         match kind {
-            ColumnType::Date | ColumnType::Timestamp if Time::of(value)?.is_doubtful => {
-                Some("from a number of a clear unit")
-            }
-            ColumnType::Date => (!Time::of(value)?.is_midnight()).then_some("without a time of day"),
-            ColumnType::Timestamp => match Time::of(value)? {
-                time if time.is_rounded => Some("in whole microseconds"),
-                time => (self.has_no_zone && time.offset_micros != 0).then_some("without a zone"),
-            },
+            ColumnType::Date => value.exact_days().err().map(time_note),
+            ColumnType::Timestamp => value.exact_micros(self.time).err().map(time_note),
             ColumnType::Float | ColumnType::Double | ColumnType::Decimal { .. } => {
                 let text = value.to_text()?;
                 (!kind.holds_number(text.trim()) && Number::parse(text.trim()).is_some())
@@ -40,6 +37,16 @@ impl Strict {
             }
             _ => None,
         }
+    }
+}
+
+fn time_note(misfit: TimeMisfit) -> &'static str {
+    match misfit {
+        TimeMisfit::Spelling => "in a usual spelling",
+        TimeMisfit::Unit => "from a number of a clear unit",
+        TimeMisfit::Digits => "in whole microseconds (--cut-times drops the rest)",
+        TimeMisfit::Zone => "without a zone",
+        TimeMisfit::TimeOfDay => "without a time of day",
     }
 }
 

@@ -1,17 +1,53 @@
-//! Times for columns that must not round, cut or shift them.
+//! Times for the columns of tables, which must not change them unasked.
 
 use super::{Json, Time};
 
+/// What a column keeps of a timestamp.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TimeColumn {
+    /// Its precision.
+    pub step_micros: i64,
+    /// A column without a zone holds only a time in UTC.
+    pub has_zone: bool,
+    /// Whether it may drop the digits beyond its precision.
+    pub may_cut: bool,
+}
+
+/// Why a column does not hold a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TimeMisfit {
+    /// The value is no time.
+    Spelling,
+    /// It is a number whose unit is unclear.
+    Unit,
+    /// It has digits beyond the column's precision.
+    Digits,
+    /// Its zone would be lost.
+    Zone,
+    /// A date would lose its time of day.
+    TimeOfDay,
+}
+
 impl Json<'_> {
-    /// Microseconds since 1970, if they hold this time. A column without a zone holds only a time in UTC.
-    pub fn exact_micros(self, has_zone: bool) -> Option<i64> {
-        Time::of(self)
-            .filter(|time| !time.is_doubtful && !time.is_rounded && (has_zone || time.offset_micros == 0))
-            .map(|time| time.micros)
+    /// Microseconds since 1970, as this column keeps them.
+    pub fn exact_micros(self, column: TimeColumn) -> Result<i64, TimeMisfit> {
+        let time = self.clear_time()?;
+        let excess_micros = time.micros.rem_euclid(column.step_micros);
+        if !column.may_cut && (time.is_rounded || excess_micros != 0) {
+            return Err(TimeMisfit::Digits);
+        }
+        (column.has_zone || time.offset_micros == 0).then_some(time.micros - excess_micros).ok_or(TimeMisfit::Zone)
     }
 
-    /// Days since 1970, if it has no time of day.
-    pub fn exact_days(self) -> Option<i64> {
-        Time::of(self).filter(|time| !time.is_doubtful && time.is_midnight())?.days
+    /// Days since 1970.
+    pub fn exact_days(self) -> Result<i64, TimeMisfit> {
+        let time = self.clear_time()?;
+        let days = time.days.ok_or(TimeMisfit::Unit)?;
+        time.is_midnight().then_some(days).ok_or(TimeMisfit::TimeOfDay)
+    }
+
+    fn clear_time(self) -> Result<Time, TimeMisfit> {
+        let time = Time::of(self).ok_or(TimeMisfit::Spelling)?;
+        if time.is_doubtful { Err(TimeMisfit::Unit) } else { Ok(time) }
     }
 }

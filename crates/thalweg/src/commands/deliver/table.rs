@@ -15,6 +15,9 @@ const ICEBERG: &str = "For Iceberg";
 /// How records become rows.
 #[derive(Args, Debug, Default, PartialEq)]
 pub(super) struct RowArgs {
+    /// For a table: drop the digits of a timestamp that its column does not keep, such as nanoseconds
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    cut_times: Option<bool>,
     /// A record replaces the row with the same values in these columns, such as id or shop,id; "" for none
     #[arg(long, value_name = "COLUMNS", value_delimiter = ',', help_heading = POSTGRES)]
     key: Option<Vec<String>>,
@@ -64,6 +67,7 @@ impl RowArgs {
             storage_place: self.storage_connection.clone().unwrap_or(present.storage_place),
             location: self.location.clone().unwrap_or(present.location),
             must_exist: self.must_exist.unwrap_or(present.must_exist),
+            cut_times: self.cut_times.unwrap_or(present.cut_times),
             warehouse: self.warehouse.clone().unwrap_or(present.warehouse),
         };
         (rows != RowSettings::default()).then_some(rows)
@@ -106,18 +110,20 @@ pub(super) fn object(rows: &RowSettings) -> Value {
         "storage_connection": rows.storage_place,
         "location": rows.location,
         "must_exist": rows.must_exist,
+        "cut_times": rows.cut_times,
         "warehouse": rows.warehouse,
     })
 }
 
 /// Empty texts for what is not set.
-pub(super) fn facts(rows: &RowSettings) -> [(&'static str, String); 6] {
+pub(super) fn facts(rows: &RowSettings) -> [(&'static str, String); 7] {
     [
         ("key", rows.key.join(", ")),
         ("deletes where", rows.delete_where.clone()),
         ("newer", rows.newer.clone()),
         ("fills", rows.fill.join(", ")),
         ("new members", if rows.evolve { "get columns" } else { "" }.to_owned()),
+        ("times", if rows.cut_times { "are cut to their columns" } else { "" }.to_owned()),
         ("partitions", rows.partitions.join(", ")),
     ]
 }
