@@ -71,6 +71,7 @@ impl<'m> Growth<'m> {
                 None => true,
                 Some(new) => {
                     new != NewColumns::Rest
+                        && shows_type(&column.kind)
                         && !self.reserved.contains(&name)
                         && !is_ambiguous(&name, &column.kind, fields)
                 }
@@ -147,6 +148,14 @@ impl<'m> Growth<'m> {
     }
 }
 
+/// An empty list does not, and a type that was guessed would stay.
+fn shows_type(kind: &ColumnType) -> bool {
+    match kind {
+        ColumnType::Array(element) => shows_type(element),
+        kind => *kind != ColumnType::Void,
+    }
+}
+
 /// Whether two columns could get one full name, as `a.b` and the `b` within `a`. A catalog refuses such a schema.
 fn is_ambiguous(name: &str, kind: &ColumnType, siblings: &[SchemaField]) -> bool {
     let is_below = |inner: &str, outer: &str| inner.strip_prefix(outer).is_some_and(|rest| rest.starts_with('.'));
@@ -178,9 +187,15 @@ mod tests {
 
     #[test]
     fn columns_are_added_at_each_level_and_types_stay() {
-        let records = [r#"{"a":1,"b":[{"c":true}]}"#, r#"{"A":"x","b":[{"d":1.5}],"e":[],"f":null}"#];
+        let records = [r#"{"a":1,"b":[{"c":true}]}"#, r#"{"A":"x","b":[{"d":1.5}],"e":[""],"f":null}"#];
         let columns = grown(&records.map(|record| (record, NewColumns::Own)));
         assert_eq!(columns, "struct<a:bigint,b:array<struct<c:boolean,d:double>>,e:array<string>>");
+    }
+
+    #[test]
+    fn a_list_gets_its_column_with_its_first_element() {
+        let columns = grown(&[(r#"{"a":[]}"#, NewColumns::Own), (r#"{"a":[1]}"#, NewColumns::Own)]);
+        assert_eq!(columns, "struct<_rest:string,a:array<bigint>>");
     }
 
     #[test]
