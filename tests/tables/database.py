@@ -14,7 +14,7 @@ from contextlib import contextmanager, suppress
 import psycopg
 
 from cluster import eventually
-from postgresql import USER, Server
+from postgresql import PROGRAMS, USER, Server
 
 PASSWORD = "only for tests: ä@/%"
 # Below the ports of outgoing connections, which could take that of a server while it restarts.
@@ -169,6 +169,12 @@ class Shop(Delivery):
 
     def admin(self, statement):
         return self.sql(statement, "analyst")
+
+    def dump(self):
+        return subprocess.check_output([PROGRAMS / "pg_dump", "--clean", "-n", self.name, self.server.connection])
+
+    def restore(self, dump):
+        subprocess.run([PROGRAMS / "psql", "-X1q", "-vON_ERROR_STOP=1", self.server.connection], input=dump, check=True)
 
     def ids(self, table="orders"):
         return [row[0] for row in self.sql(f"SELECT id FROM {table} ORDER BY id")]

@@ -129,3 +129,21 @@ def test_a_refused_commit_holds_the_position_and_leaves_no_files(lake):
     ended = lake.gateway.at_commit(lambda _: (403, {"error": {"message": "read only"}}))
     lake.commit(1)
     assert (ended.is_set(), lake.ids(), lake.stored()) == (True, [1], lake.named())
+
+
+def test_retried_rows_are_in_the_table_once_after_a_rollback(lake):
+    def refuse(number):
+        lake.put([{"id": number, "at": "2026-01-02T12:00:00.123456789Z"}])
+        lake.flush()
+
+    lake.create("--columns", "id bigint, at timestamp")
+    refuse(1)
+    first = lake.table().current_snapshot().snapshot_id
+    refuse(2)
+    lake.deliver("change", "--cut-times")
+    lake.deliver("retry")
+    lake.java("roll-back", first)
+    lake.deliver("seek", "--to", "oldest", "--only-missing", "--yes")
+    lake.flush()
+    lake.deliver("retry")
+    assert (lake.ids(), lake.refused()) == ([1, 2], {})

@@ -3,7 +3,6 @@
 import base64
 import json
 import re
-import subprocess
 import threading
 from contextlib import closing
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -11,7 +10,6 @@ from urllib.parse import quote
 
 from cluster import Cluster
 from database import PASSWORD, Shop, free_port, succeed
-from postgresql import PROGRAMS
 
 
 def delivering(shop, ids, *options):
@@ -93,12 +91,12 @@ def test_a_seek_writes_rows_again_unless_only_the_missing_are_wanted(shop):
         assert shop.ids() == ids
 
 
-def test_a_restored_database_is_noticed_and_gets_what_it_lacks(shop, server):
+def test_a_restored_database_is_noticed_and_gets_what_it_lacks(shop):
     delivering(shop, range(10))
-    dump = subprocess.check_output([PROGRAMS / "pg_dump", "--clean", "-n", shop.name, server.connection])
+    dump = shop.dump()
     shop.put_ids(range(10, 20))
     shop.flush()
-    subprocess.run([PROGRAMS / "psql", "-X1q", "-vON_ERROR_STOP=1", server.connection], input=dump, check=True)
+    shop.restore(dump)
     shop.put_ids(range(20, 30))
     shop.problem("--only-missing")
     assert shop.ids() == list(range(10))

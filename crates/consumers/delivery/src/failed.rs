@@ -96,8 +96,8 @@ impl Failed {
         Failed { record, cause, message, attempts: 1 }
     }
 
-    /// One line, with the record as it was.
-    pub(crate) fn line(&self) -> String {
+    /// One line, with the record as it was. Only a delivery into a table has a pass.
+    pub(crate) fn line(&self, pass: Option<u64>) -> String {
         let Failed { record, cause, message, attempts } = self;
         let failed = FailedRecord {
             data: record.data.clone(),
@@ -109,6 +109,7 @@ impl Failed {
             partition_key: Some(record.partition_key.clone()),
             sequence_number: Some(record.sequence_number.to_string()),
             sub_sequence_number: record.sub_sequence_number,
+            pass,
         };
         failed.to_line() + "\n"
     }

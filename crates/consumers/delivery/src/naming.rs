@@ -76,10 +76,10 @@ impl Naming {
     }
 
     /// The objects with records that cannot be delivered, one for each cause.
-    pub(crate) fn errors(&self, failed: Vec<Failed>) -> Vec<Object> {
+    pub(crate) fn errors(&self, failed: Vec<Failed>, pass: Option<u64>) -> Vec<Object> {
         let mut by_cause: BTreeMap<Cause, String> = BTreeMap::new();
         for failed in failed {
-            by_cause.entry(failed.cause).or_default().push_str(&failed.line());
+            by_cause.entry(failed.cause).or_default().push_str(&failed.line(pass));
         }
         let none = Values::new();
         let object = |(cause, lines): (Cause, String)| {
@@ -119,7 +119,7 @@ mod tests {
         let definition = Definition { to: "s3://lake/".into(), errors: prefix.into(), ..Definition::default() };
         let failed = |cause| Failed::new(record(0, 0, "").into(), cause, String::new());
         let naming = Naming { delivery: delivery.to_owned(), ..naming(&definition) };
-        naming.errors(Cause::ALL.map(failed).into()).into_iter().map(|object| object.name).collect()
+        naming.errors(Cause::ALL.map(failed).into(), None).into_iter().map(|object| object.name).collect()
     }
 
     /// Otherwise the records that are left would be in two objects.

@@ -10,6 +10,7 @@ mod source;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures::TryStreamExt;
 use thalweg_client::{ConsumedRecord, SequenceNumber, UserRecord};
 use thalweg_formats::FailedRecord;
@@ -23,6 +24,7 @@ use crate::function::kept::KeptVerdicts;
 use crate::function::{Transformer, Verdicts, record_id};
 use crate::naming::{Naming, is_error_of};
 use crate::storage::{Existing, Object, Storage};
+use crate::table::retry::{Fate, Standing};
 use crate::target::{Target, TargetError};
 pub(crate) use source::Source;
 
@@ -38,74 +40,109 @@ pub(crate) struct Retried {
     pub(crate) refused: u64,
     /// Objects that may be those of a former delivery of this name.
     pub(crate) skipped_objects: u64,
+    /// For a table: the records that were removed, and those that were left alone, for their [`Fate`].
+    pub(crate) superseded: u64,
+    pub(crate) waiting: u64,
     /// The object after which the next call goes on; `None` if there are no more.
     pub(crate) next: Option<String>,
 }
 
-/// Delivers some objects of the error output again: those whose names follow `after`. With `only`, objects
-/// that may have the records of another stream are left alone.
-pub(crate) async fn retry(
-    (delivery, version): (&str, u64),
-    (parsed, function): (&Parsed, Option<&Transformer>),
-    target: &Target,
-    after: &str,
-    only: Option<&Source<'_>>,
-) -> Result<Retried, TargetError> {
-    let (Some(errors), Some(output)) = (&target.errors, &parsed.errors) else {
-        return Ok(Retried::default());
-    };
-    let mut names = first_names(&**errors, output.template(), delivery, after).await?;
-    let (mut retried, mut bytes) = (Retried::default(), 0);
-    for _ in 0..OBJECTS_MAX {
-        let Some(name) = names.pop_first() else { break };
-        retried.next = Some(name.clone()).filter(|_| !names.is_empty());
-        if let Some(lines) = errors.get(&name).await? {
+/// One call of a retry.
+pub(crate) struct Retry<'a> {
+    pub(crate) delivery: &'a str,
+    pub(crate) version: u64,
+    pub(crate) parsed: &'a Parsed,
+    pub(crate) function: Option<&'a Transformer>,
+    pub(crate) target: &'a Target,
+    /// If set, objects that may have the records of another stream are left alone.
+    pub(crate) only: Option<&'a Source<'a>>,
+    /// Set for a table.
+    pub(crate) standing: Option<Arc<Standing>>,
+}
+
+impl Retry<'_> {
+    /// Delivers some objects of the error output again: those whose names follow `after`.
+    pub(crate) async fn run(&self, after: &str) -> Result<Retried, TargetError> {
+        let mut retried = Retried::default();
+        let (Some(errors), Some(output)) = (&self.target.errors, &self.parsed.errors) else { return Ok(retried) };
+        let mut names = first_names(&**errors, output.template(), self.delivery, after).await?;
+        let mut bytes = 0;
+        for _ in 0..OBJECTS_MAX {
+            let Some(name) = names.pop_first() else { break };
+            retried.next = Some(name.clone()).filter(|_| !names.is_empty());
+            let Some(lines) = errors.get(&name).await? else { continue };
             bytes += lines.len();
-            let (source, read_lines, mut contents) = (name.clone(), lines.clone(), Contents::new(parsed));
-            let ErrorObject { records, causes, number, time } = compute(move || read(&source, &read_lines)).await?;
-            if let Some(source) = only
-                && !source.has_produced(&records).await?
+            let standing = self.standing.clone();
+            let object = compute(move || read(name, lines, standing.as_deref())).await?;
+            if let Some(source) = self.only
+                && !source.has_produced(&object.records).await?
             {
                 retried.skipped_objects += 1;
                 break;
             }
-            let number = if parsed.definition.unpack.is_none() { number } else { number ^ hash_of_ids(&records) };
-            let (records, mut contents) = compute(move || (contents.unpack_retried(records, causes), contents)).await;
-            let kept = KeptVerdicts::of(target, delivery, number);
-            let contents = match function {
-                Some(function) => {
-                    let verdicts = first_verdicts(function, &records, &kept).await?;
-                    // Another call may have delivered the records and deleted its verdicts meanwhile.
-                    if errors.get(&name).await? != Some(lines) {
-                        return Err(TargetError::Service(format!(
-                            "another retry has delivered `{name}`: run one at a time"
-                        )));
-                    }
-                    compute(move || contents.with_judged(records, &verdicts)).await
-                }
-                None => {
-                    compute(move || {
-                        records.into_iter().for_each(|record| contents.add_one(record));
-                        contents
-                    })
-                    .await
-                }
-            };
-            let naming = Naming { names: parsed.names.clone(), delivery: delivery.to_owned(), version, number, time };
-            retried.records += contents.records();
-            let refused = target.send_again(Arc::new(naming), contents).await?;
-            retried.refused += refused.len() as u64;
-            keep_only(&**errors, name.clone(), &refused).await?;
-            if function.is_some() {
-                kept.delete().await;
+            if object.must_wait {
+                retried.waiting += object.records.len() as u64;
+            } else {
+                self.deliver(&**errors, object, &mut retried).await?;
+            }
+            // A function may take as long as the caller waits.
+            if bytes >= BYTES_MAX || self.function.is_some() {
+                break;
             }
         }
-        // A function may take as long as the caller waits.
-        if bytes >= BYTES_MAX || function.is_some() {
-            break;
-        }
+        Ok(retried)
     }
-    Ok(retried)
+
+    async fn deliver(
+        &self,
+        errors: &dyn Storage,
+        object: ErrorObject,
+        retried: &mut Retried,
+    ) -> Result<(), TargetError> {
+        let ErrorObject { name, lines, records, causes, number, time, pass, superseded, .. } = object;
+        retried.superseded += superseded;
+        if records.is_empty() {
+            return Ok(errors.delete(&name).await?);
+        }
+        let number = if self.parsed.definition.unpack.is_none() { number } else { number ^ hash_of_ids(&records) };
+        let mut contents = Contents::new(self.parsed);
+        let (records, mut contents) = compute(move || (contents.unpack_retried(records, causes), contents)).await;
+        let kept = KeptVerdicts::of(self.target, self.delivery, number);
+        let contents = match self.function {
+            Some(function) => {
+                let verdicts = first_verdicts(function, &records, &kept).await?;
+                // Another call may have delivered the records and deleted its verdicts meanwhile.
+                if errors.get(&name).await? != Some(lines) {
+                    return Err(TargetError::Service(format!(
+                        "another retry has delivered `{name}`: run one at a time"
+                    )));
+                }
+                compute(move || contents.with_judged(records, &verdicts)).await
+            }
+            None => {
+                compute(move || {
+                    records.into_iter().for_each(|record| contents.add_one(record));
+                    contents
+                })
+                .await
+            }
+        };
+        retried.records += contents.records();
+        let refused = match self.target.table() {
+            Some(table) => table.retry(number, pass, contents).await?,
+            None => {
+                let names = self.parsed.names.clone();
+                let naming = Naming { names, delivery: self.delivery.to_owned(), version: self.version, number, time };
+                self.target.send_again(Arc::new(naming), contents).await?
+            }
+        };
+        retried.refused += refused.len() as u64;
+        keep_only(errors, name, &refused, pass).await?;
+        if self.function.is_some() {
+            kept.delete().await;
+        }
+        Ok(())
+    }
 }
 
 /// The verdicts of the first call that has come so far, which may have written objects from them.
@@ -159,26 +196,42 @@ fn folders(prefix: &str) -> BTreeSet<String> {
 
 /// The records of an object, with the number and the time for the names of their new objects.
 struct ErrorObject {
+    name: String,
+    lines: Bytes,
+    /// Without the superseded ones.
     records: Vec<UserRecord>,
     /// Why each of them has failed.
     causes: Vec<Option<Cause>>,
     number: u64,
     time: UnixMillis,
+    /// That of all its records.
+    pass: Option<u64>,
+    superseded: u64,
+    must_wait: bool,
 }
 
-fn read(name: &str, lines: &[u8]) -> Result<ErrorObject, TargetError> {
-    let (mut records, mut oldest) = (Vec::new(), None);
-    let mut causes = Vec::new();
-    for line in lines.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty()) {
-        let failed = FailedRecord::from_line(line);
-        let failed = failed.map_err(|error| TargetError::Damaged(name.to_owned(), error.to_string()))?;
-        oldest = Some(failed.arrived.min(oldest.unwrap_or(failed.arrived)));
-        causes.push(Cause::of_code(&failed.error_code));
-        records.push(record(failed));
-    }
-    // The object keeps its name when some of its records are delivered, and those that are left need other names.
-    let number = HashKey::of_partition_key(&format!("{name}/{}", records.len())).0 as u64;
-    Ok(ErrorObject { records, causes, number, time: oldest.unwrap_or_default() })
+fn read(name: String, lines: Bytes, standing: Option<&Standing>) -> Result<ErrorObject, TargetError> {
+    let mut all = failed_records(&name, &lines)?;
+    let fate = |failed: &FailedRecord| standing.map_or(Fate::Write, |standing| standing.fate(failed));
+    let superseded = all.extract_if(.., |failed| fate(failed) == Fate::Superseded).count() as u64;
+    Ok(ErrorObject {
+        // The object keeps its name when some of its records are delivered, and those that are left need other names.
+        number: HashKey::of_partition_key(&format!("{name}/{}", all.len())).0 as u64,
+        time: all.iter().map(|failed| failed.arrived).min().unwrap_or_default(),
+        pass: all.first().and_then(|first| first.pass),
+        must_wait: all.iter().any(|failed| fate(failed) == Fate::Wait),
+        causes: all.iter().map(|failed| Cause::of_code(&failed.error_code)).collect(),
+        records: all.into_iter().map(record).collect(),
+        superseded,
+        name,
+        lines,
+    })
+}
+
+pub(crate) fn failed_records(name: &str, lines: &[u8]) -> Result<Vec<FailedRecord>, TargetError> {
+    let lines = lines.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty());
+    let records: Result<_, _> = lines.map(FailedRecord::from_line).collect();
+    records.map_err(|error| TargetError::Damaged(name.to_owned(), error.to_string()))
 }
 
 /// A record may leave one of its parts behind, so the count of an object's records does not show each change.
@@ -186,15 +239,20 @@ pub(crate) fn hash_of_ids<'r>(records: impl IntoIterator<Item = &'r UserRecord>)
     records.into_iter().fold(0, |hash, record| hash ^ HashKey::of_partition_key(&record_id(record)).0 as u64)
 }
 
-async fn keep_only(errors: &dyn Storage, name: String, refused: &[Failed]) -> Result<(), TargetError> {
+async fn keep_only(
+    errors: &dyn Storage,
+    name: String,
+    refused: &[Failed],
+    pass: Option<u64>,
+) -> Result<(), TargetError> {
     if refused.is_empty() {
         return Ok(errors.delete(&name).await?);
     }
-    let lines: String = refused.iter().map(Failed::line).collect();
+    let lines: String = refused.iter().map(|failed| failed.line(pass)).collect();
     Ok(errors.put(Object::plain(name, lines), Existing::Replace).await?)
 }
 
-fn record(failed: FailedRecord) -> UserRecord {
+pub(crate) fn record(failed: FailedRecord) -> UserRecord {
     let number = failed.sequence_number.and_then(|number| number.parse::<SequenceNumber>().ok());
     let number = number.unwrap_or_else(|| SequenceNumber::shard_start(UnixMillis(0), ShardId(0)));
     let whole = ConsumedRecord {

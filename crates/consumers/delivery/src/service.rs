@@ -10,8 +10,8 @@ mod tables;
 
 use std::sync::Arc;
 
+use rand::SeedableRng;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
 use thalweg_catalog::{
     Catalog, CatalogOperation, DestinationKind, Distribution, FeatureLevel, JobChange, JobKind, Stream,
 };
@@ -21,24 +21,20 @@ use thalweg_lambda::Dispatcher;
 use thalweg_node_handles::{ChangeCatalog, NodeHandles};
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
-use thalweg_proto::permit::{CallerPermit, Shown};
+use thalweg_proto::permit::CallerPermit;
 use thalweg_proto::v1::delivery_service_server::{DeliveryService, DeliveryServiceServer};
 use thalweg_proto::v1::*;
 use thalweg_proto::wire;
+use thalweg_types::Clock;
 use thalweg_types::secrets::{masked_address, unmasked_address};
-use thalweg_types::{Clock, ReaderCounts, Tally};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
-use crate::columns::ColumnStore;
 use crate::contents::Contents;
 use crate::definition::{Definition, Destination};
-use crate::function::Transformer;
 use crate::naming::Naming;
 use crate::read::{Reader, Until};
-use crate::retry::{self, Retried, Source};
-use crate::table::Attempt;
-use crate::target::{Outside, Target, TargetError};
+use crate::target::{Outside, Target};
 use messages::{from_message, to_json, to_message};
 
 /// Records from which a preview is made: of how long ago, from how many shards, and how many bytes of each.
@@ -167,30 +163,6 @@ impl DeliveryApi {
         self.jobs.must_not_be_held()?;
         let flushed = self.jobs.change(&self.jobs.find(name).await?, JobChange::Flush).await?;
         Ok(flushed.job.flush_until.map_or(0, |until| until.0))
-    }
-
-    async fn retry(&self, name: &str, after: &str, permit: &CallerPermit) -> Result<RetryDeliveryResponse, WireError> {
-        self.jobs.must_not_be_held()?;
-        let _turn = self.retries.lock().await;
-        let found = self.jobs.find(name).await?;
-        let definition: Definition = serde_json::from_str(&found.job.definition)
-            .map_err(|error| WireError::new(Reason::Internal, error.to_string()))?;
-        let definition = definition.for_plan(self.catalog.borrow().feature_level());
-        let failed = |error: TargetError| WireError::new(Reason::Unavailable, error.to_string());
-        let parsed = definition.parse(name).map_err(|error| failed(error.into()))?;
-        let target = Target::of(&parsed, &self.catalog.borrow().clone(), &self.outside, None).map_err(failed)?;
-        let target = target.with_columns_of(ColumnStore { catalog: self.catalog.clone(), change: self.change.clone() });
-        let target = target.for_attempt(Attempt::new(&found.group, self.clock.now(), self.random.lock().random()));
-        let function = Transformer::of(&definition, (name, &found.stream.name), &self.functions);
-        let source = Source { client: &self.client, stream: &found.stream, created_at: found.group.created_at };
-        // The creator of the delivery gets the records, whichever key asks for the retry.
-        let is_of_team = found.may_be_of_limited_key(&self.catalog.borrow());
-        let only = (is_of_team || !permit.covers(Shown::AnyRecords)).then_some(&source);
-        let retried = retry::retry((name, found.job.version), (&parsed, function.as_ref()), &target, after, only).await;
-        let Retried { records, refused, skipped_objects, next } = retried.map_err(failed)?;
-        let retried = Tally::new(records.saturating_sub(refused), self.clock.now());
-        self.jobs.add_counts(&found, &ReaderCounts { retried, ..ReaderCounts::default() }).await;
-        Ok(RetryDeliveryResponse { records, refused, skipped_objects, next: next.unwrap_or_default() })
     }
 
     async fn preview(&self, request: PreviewDeliveryRequest) -> Result<PreviewDeliveryResponse, WireError> {

@@ -1,12 +1,14 @@
 //! Brings the records of a plan into a table, behind [`Sink`].
 //!
-//! [`epoch`] says what the table must have already, and [`files`] gives Iceberg its storage.
+//! [`epoch`] says what the table must have already, [`retry`] brings it the error output, and [`files`] gives Iceberg its
+//! storage.
 //!
 //! Holds: refused records are in the error output before the table commits, because a repeated plan that the table has cannot
 //! tell what was refused. Their object is named by their ids, so an attempt that refuses others replaces none.
 
 pub(crate) mod epoch;
 pub(crate) mod files;
+pub(crate) mod retry;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +19,7 @@ use thalweg_catalog::{ConsumerGroup, Stream};
 use thalweg_client::{ConsumedRecord, UserRecord};
 use thalweg_consumer_groups::{MemberError, NodeMember};
 use thalweg_sink::positions::{Offset, Span};
-use thalweg_sink::{Batch, ErrorOutput, Pending, Record, Refusal, Retry, Sink, SinkError, compute};
+use thalweg_sink::{Batch, ErrorOutput, Pending, Record, Refusal, Sink, SinkError, compute};
 use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
 
 use crate::commit::Held;
@@ -59,6 +61,7 @@ pub(crate) struct Table<'a> {
 /// Where the records of a plan are in the stream. The members are those of [`Batch`].
 pub(crate) struct Extent {
     epoch: u64,
+    pass: u64,
     spans: BTreeMap<ShardId, Span>,
     shards: BTreeSet<ShardId>,
 }
@@ -77,6 +80,7 @@ struct Rows {
 #[derive(Default)]
 struct PlanErrors<'a> {
     rows: Rows,
+    pass: u64,
     output: Option<(&'a dyn Storage, &'a Naming)>,
     /// What the last call has kept.
     written: Mutex<Written>,
@@ -119,6 +123,7 @@ impl Extent {
         }
         Ok(Extent {
             epoch: history.settled(group.generation).epoch,
+            pass: history.pass(&group),
             spans,
             shards: stream.shards.iter().map(|shard| shard.id).collect(),
         })
@@ -135,8 +140,12 @@ impl Table<'_> {
     ) -> Result<Written, TargetError> {
         let loan = contents.loan();
         let records = contents.records();
-        let errors =
-            PlanErrors { rows: Rows::of(contents), output: self.errors.zip(Some(naming)), written: Mutex::default() };
+        let errors = PlanErrors {
+            rows: Rows::of(contents),
+            pass: extent.pass,
+            output: self.errors.zip(Some(naming)),
+            written: Mutex::default(),
+        };
         for (shard, span) in &mut extent.spans {
             span.after = span.after.max(self.committed.lock().get(shard).copied().filter(|last| *last < span.last));
         }
@@ -156,21 +165,24 @@ impl Table<'_> {
         self.send(extent, &PlanErrors::default()).await
     }
 
-    async fn send(&self, Extent { epoch, spans, shards }: Extent, errors: &PlanErrors<'_>) -> Result<(), TargetError> {
+    async fn send(
+        &self,
+        Extent { epoch, pass, spans, shards }: Extent,
+        errors: &PlanErrors<'_>,
+    ) -> Result<(), TargetError> {
         let Attempt { writer, now, random, .. } = self.attempt.clone();
-        let batch =
-            Batch { writer, epoch, spans, shards: Arc::new(shards), records: errors.rows.records.clone(), now, random };
+        let batch = Batch {
+            writer,
+            epoch,
+            pass,
+            firsts: errors.rows.firsts(),
+            spans,
+            shards: Arc::new(shards),
+            records: errors.rows.records.clone(),
+            now,
+            random,
+        };
         self.silence.watch(self.sink.write(&batch, errors)).await.map_err(|error| self.with_remedy(error))
-    }
-
-    /// Writes records of the error output, and returns those that are refused again.
-    pub(crate) async fn retry(&self, id: u64, contents: Contents) -> Result<Vec<Failed>, TargetError> {
-        let rows = Rows::of(contents);
-        let Attempt { writer, now, random, .. } = self.attempt.clone();
-        let retry = Retry { writer, id, records: rows.records.clone(), now, random: random ^ id };
-        let mut failed = rows.refused(self.sink.retry(&retry).await.map_err(|error| self.with_remedy(error))?);
-        failed.extend(rows.failed);
-        Ok(failed)
     }
 
     /// What the table lacks for such records.
@@ -201,6 +213,16 @@ impl Rows {
         };
         let records = contents.take_records().unwrap_or_default().into_iter().map(record).collect();
         Rows { records, originals: contents.take_originals(), failed: contents.into_failed() }
+    }
+
+    fn firsts(&self) -> BTreeMap<ShardId, Offset> {
+        let mut firsts = BTreeMap::new();
+        let failed = self.failed.iter().map(|failed| failed.record.sequence_number);
+        for number in self.records.iter().map(|record| record.sequence_number).chain(failed) {
+            let first = firsts.entry(number.shard()).or_insert(Offset::from(number));
+            *first = Offset::from(number).min(*first);
+        }
+        firsts
     }
 
     /// The refused records in their order and as they came, so that a retry passes them through the function once.
@@ -241,9 +263,10 @@ impl ErrorOutput for PlanErrors<'_> {
         let (storage, plan) =
             self.output.ok_or_else(|| SinkError::Failed(TargetError::NoErrors(reason).to_string()))?;
         let mut naming = plan.clone();
+        let pass = self.pass;
         let objects = compute(move || {
             naming.number ^= hash_of_ids(failed.iter().map(|failed| &failed.record));
-            naming.errors(failed)
+            naming.errors(failed, Some(pass))
         });
         for object in objects.await {
             let put = storage.put(object, Existing::Replace).await;

@@ -202,18 +202,15 @@ impl Target {
         if let Some(reason) = &written.reason {
             let errors = self.errors.as_deref().ok_or_else(|| TargetError::NoErrors(reason.clone()))?;
             let names = naming.clone();
-            let objects = compute(move || names.errors(failed)).await;
+            let objects = compute(move || names.errors(failed, None)).await;
             self.upload(errors, objects, existing, &naming, &loan).await?;
         }
         self.forget(&naming);
         Ok(written)
     }
 
-    /// Delivers records of the error output, and returns those that are refused again.
+    /// Delivers records of the error output to storage or a service, and returns those that are refused again.
     pub(crate) async fn send_again(&self, naming: Arc<Naming>, contents: Contents) -> Result<Vec<Failed>, TargetError> {
-        if let Some(table) = self.table() {
-            return table.retry(naming.number, contents).await;
-        }
         let failed = self.send(naming.clone(), contents, Existing::Replace, GiveUp::AtOnce).await;
         self.forget(&naming);
         failed

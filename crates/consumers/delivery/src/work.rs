@@ -293,6 +293,9 @@ impl Delivering {
         let extent = Extent::of(&self.member, &round.stream, definition.history, &held, lasts).await?;
         if let Some(table) = self.target_of(&round.parsed)?.table() {
             table.verify(extent).await?;
+            if definition.history.receipts > 0 {
+                table.state_with(definition.history.receipts).await?;
+            }
         }
         *verified = Some(Instant::now());
         Ok(())

@@ -31,6 +31,8 @@ pub struct FailedRecord {
     pub sequence_number: Option<String>,
     /// Its place among the records that a producer library packed into one.
     pub sub_sequence_number: Option<u32>,
+    /// For a table: the pass of the delivery over its stream in which the record has failed.
+    pub pass: Option<u64>,
 }
 
 /// The line is not one of an error output.
@@ -66,6 +68,8 @@ struct Line {
     #[serde(alias = "subsequenceNumber", default, deserialize_with = "number_if_any")]
     #[serde(skip_serializing_if = "Option::is_none")]
     sub_sequence_number: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    delivery_pass: Option<u64>,
     /// Sequence number and place, with a dot between them. Only lines about HTTP endpoints have it.
     #[serde(skip_serializing)]
     data_id: Option<String>,
@@ -84,6 +88,7 @@ impl FailedRecord {
             partition_key: self.partition_key.clone(),
             sequence_number: self.sequence_number.clone(),
             sub_sequence_number: self.sub_sequence_number,
+            delivery_pass: self.pass,
             data_id: None,
         };
         serde_json::to_string(&line).expect("texts and numbers can be written")
@@ -104,6 +109,7 @@ impl FailedRecord {
             partition_key: line.partition_key,
             sequence_number: line.sequence_number.or(id),
             sub_sequence_number: line.sub_sequence_number,
+            pass: line.delivery_pass,
         })
     }
 }
@@ -176,7 +182,7 @@ mod tests {
         #[test]
         fn every_record_comes_back_from_its_line(
             data in any::<Vec<u8>>(), texts in any::<(String, String, Option<String>, Option<String>)>(),
-            numbers in any::<(u64, u64, Option<u64>, Option<u32>)>(),
+            numbers in any::<(u64, u64, Option<u64>, Option<u32>, Option<u64>)>(),
         ) {
             let record = FailedRecord {
                 data: data.into(),
@@ -188,6 +194,7 @@ mod tests {
                 partition_key: texts.2,
                 sequence_number: texts.3,
                 sub_sequence_number: numbers.3,
+                pass: numbers.4,
             };
             let line = record.to_line();
             prop_assert!(!line.contains('\n'));

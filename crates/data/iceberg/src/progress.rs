@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use thalweg_sink::positions::{Offset, Position};
-use thalweg_sink::{Batch, Pending};
+use thalweg_sink::{Batch, Coverage, Pending, WriterState};
 use thalweg_types::ShardId;
 
 use crate::metadata::Metadata;
@@ -23,6 +23,8 @@ pub(crate) struct Progress {
     sequence: i64,
     pub(crate) epoch: u64,
     shards: BTreeMap<u32, u64>,
+    coverage: BTreeMap<u32, Coverage>,
+    /// The newest first.
     receipts: Vec<Receipt>,
 }
 
@@ -30,6 +32,7 @@ pub(crate) struct Progress {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Receipt {
     pub(crate) id: u64,
+    pub(crate) number: u64,
     pub(crate) schema: i32,
     pub(crate) spec: i32,
     pub(crate) refused: usize,
@@ -106,6 +109,19 @@ impl Progress {
         self.receipts.iter().copied().find(|receipt| receipt.id == id)
     }
 
+    /// The number of the last receipt, or 0.
+    pub(crate) fn receipts(&self) -> u64 {
+        self.receipts.first().map_or(0, |receipt| receipt.number)
+    }
+
+    pub(crate) fn into_state(self) -> WriterState {
+        let receipts = self.receipts();
+        WriterState {
+            coverage: self.coverage.into_iter().map(|(shard, ranges)| (ShardId(shard), ranges)).collect(),
+            receipts,
+        }
+    }
+
     /// Takes a step if the table still lacks exactly its records, and returns whether it did.
     pub(crate) fn advance(&mut self, step: &Step) -> bool {
         match step {
@@ -115,9 +131,13 @@ impl Progress {
                     self.shards.clear();
                 }
                 self.shards.retain(|shard, _| !batch.has_expired(ShardId(*shard)));
-                self.shards.extend(pending.positions.iter().map(|(shard, position)| (shard.0, position.last.0)));
+                self.coverage.retain(|shard, _| !batch.has_expired(ShardId(*shard)));
+                for (shard, position) in &pending.positions {
+                    self.shards.insert(shard.0, position.last.0);
+                    batch.cover(pending, *shard, self.coverage.entry(shard.0).or_default());
+                }
             }
-            Step::Retry(receipt) if self.receipt(receipt.id).is_none() => {
+            Step::Retry(receipt) if self.receipt(receipt.id).is_none() && receipt.number == self.receipts() + 1 => {
                 self.receipts.insert(0, *receipt);
                 self.receipts.truncate(RECEIPTS_MAX);
             }
@@ -160,6 +180,8 @@ mod tests {
         let batch = Batch {
             writer: "w".to_owned(),
             epoch: 0,
+            pass: 0,
+            firsts: BTreeMap::new(),
             spans: [(ShardId(shard), Span { after: None, last: Offset(last) })].into(),
             shards: Arc::new([ShardId(shard)].into()),
             records: Arc::default(),
@@ -180,7 +202,13 @@ mod tests {
     fn expired_shards_and_old_receipts_are_forgotten() {
         let mut progress = Progress::default();
         for number in 0..100 {
-            let retry = Step::Retry(Receipt { id: u64::from(number), schema: 0, spec: 0, refused: 0 });
+            let retry = Step::Retry(Receipt {
+                id: u64::from(number),
+                number: u64::from(number) + 1,
+                schema: 0,
+                spec: 0,
+                refused: 0,
+            });
             assert_eq!([&step(number, 1), &retry, &retry].map(|step| progress.advance(step)), [true, true, false]);
         }
         assert_eq!((progress.shards.len(), progress.receipts.len()), (1, RECEIPTS_MAX));

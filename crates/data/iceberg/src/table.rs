@@ -8,7 +8,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use thalweg_formats::{Inference, ParquetCompression, ParquetWriter, TableFile};
-use thalweg_sink::{Batch, ErrorOutput, Record, Refusal, Retry, Settings, Sink, SinkError, compute};
+use thalweg_sink::{
+    Batch, ErrorOutput, Record, Refusal, Retried, Retry, Settings, Sink, SinkError, WriterState, compute,
+};
 
 use crate::catalog::{Catalog, CommitError};
 use crate::commit::{Committer, Staged};
@@ -41,8 +43,14 @@ impl Sink for Table {
         in_time(self.write_pending(batch, errors)).await
     }
 
-    async fn retry(&self, retry: &Retry) -> Result<Vec<Refusal>> {
+    async fn retry(&self, retry: &Retry) -> Result<Retried> {
         in_time(self.retry_once(retry)).await
+    }
+
+    async fn state(&self, writer: &str) -> Result<WriterState> {
+        let table = self.committer.catalog.load().await?;
+        let reading = Call::new(writer, None, Default::default(), 0);
+        Ok(self.progress(&reading, table.as_deref()).await?.into_state())
     }
 
     async fn check(&self, sample: &[Record]) -> Result<Vec<String>> {
@@ -88,25 +96,30 @@ impl Table {
         Err(keeps_changing())
     }
 
-    async fn retry_once(&self, retry: &Retry) -> Result<Vec<Refusal>> {
+    async fn retry_once(&self, retry: &Retry) -> Result<Retried> {
         let call = Call::new(&retry.writer, None, retry.now, retry.random);
         let selection = Selection { records: retry.records.clone(), indexes: (0..retry.records.len()).collect() };
         for _ in 0..ROUNDS_MAX {
             let table = self.load().await?;
-            let receipt = self.progress(&call, table.as_deref()).await?.receipt(retry.id);
-            if let (Some(table), Some(receipt)) = (&table, receipt) {
-                return self.refused_before(table, receipt, retry.records.clone()).await;
+            let progress = self.progress(&call, table.as_deref()).await?;
+            if let (Some(table), Some(receipt)) = (&table, progress.receipt(retry.id)) {
+                let refused = self.refused_before(table, receipt, retry.records.clone()).await?;
+                return Ok(Retried { receipt: Some(receipt.number), refused });
             }
             let table = self.with_columns(&call, table, &selection).await?;
             let (layout, Encoded { files, refused }) = self.encode(table.clone(), selection.clone()).await?;
             let receipt = Receipt {
                 id: retry.id,
+                number: progress.receipts() + 1,
                 schema: layout.schema.schema_id,
                 spec: layout.spec.spec_id,
                 refused: refused.len(),
             };
-            if files.is_empty() || self.append(&call, table, layout, files, Step::Retry(receipt)).await? {
-                return Ok(refused);
+            if files.is_empty() {
+                return Ok(Retried { receipt: None, refused });
+            }
+            if self.append(&call, table, layout, files, Step::Retry(receipt)).await? {
+                return Ok(Retried { receipt: Some(receipt.number), refused });
             }
         }
         Err(keeps_changing())

@@ -8,12 +8,12 @@
 use std::collections::BTreeMap;
 
 use thalweg_sink::positions::{Offset, Position};
-use thalweg_sink::{Batch, Pending};
+use thalweg_sink::{Batch, Coverage, Pending};
 use thalweg_types::{HashKey, ShardId};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
-use crate::address::{Address, NAME_BYTES_MAX};
+use crate::address::{Address, NAME_BYTES_MAX, listed};
 use crate::error::Error;
 use crate::session::{Parameter, SILENCE_SECS, Session};
 
@@ -36,11 +36,11 @@ pub(crate) fn qualified(address: &Address) -> String {
     address.in_schema(&table_name(&address.name))
 }
 
-/// A `part` is a shard, with `epoch` and `last`, or a retry, with `refused`.
+/// A `part` is a shard, with `epoch`, `last` and `coverage`, or a retry, with `receipt` and `refused`.
 pub(crate) fn create_statement(address: &Address) -> String {
     format!(
         "CREATE TABLE IF NOT EXISTS {} (writer text, part text, relation regclass, epoch bigint, last bigint, \
-         refused bigint[], written timestamptz, PRIMARY KEY (writer, part));",
+         coverage bigint[], receipt bigint, refused bigint[], written timestamptz, PRIMARY KEY (writer, part));",
         qualified(address)
     )
 }
@@ -68,6 +68,7 @@ pub(crate) struct Positions<'p> {
 #[derive(Default)]
 pub(crate) struct Stored {
     pub(crate) positions: BTreeMap<ShardId, Position>,
+    pub(crate) coverage: BTreeMap<ShardId, Coverage>,
     shards: Vec<ShardId>,
 }
 
@@ -93,8 +94,10 @@ impl<'p> Positions<'p> {
     }
 
     pub(crate) async fn read(&self) -> Result<Stored, Error> {
-        let statement =
-            format!("SELECT part, relation = $2, epoch, last FROM {} WHERE writer = $1 AND last >= 0", self.table);
+        let statement = format!(
+            "SELECT part, relation = $2, epoch, last, coverage FROM {} WHERE writer = $1 AND last >= 0",
+            self.table
+        );
         let mut stored = Stored::default();
         for row in self.query(&statement, &[]).await? {
             let shard = row.try_get::<_, &str>(0)?.parse::<ShardId>();
@@ -103,6 +106,8 @@ impl<'p> Positions<'p> {
             if row.try_get(1)? {
                 let number = |column: usize| row.try_get(column).map(i64::cast_unsigned);
                 stored.positions.insert(shard, Position { epoch: number(2)?, last: Offset(number(3)?) });
+                let numbers: Vec<u64> = row.try_get::<_, Vec<i64>>(4)?.into_iter().map(i64::cast_unsigned).collect();
+                stored.coverage.insert(shard, Coverage(numbers.as_chunks().0.to_vec()));
             }
         }
         Ok(stored)
@@ -113,13 +118,24 @@ impl<'p> Positions<'p> {
         let table = &self.table;
         let parts: Vec<String> = pending.positions.keys().map(ToString::to_string).collect();
         let lasts: Vec<i64> = pending.positions.values().map(|position| position.last.0.cast_signed()).collect();
+        let covered = |shard: &ShardId| {
+            let mut coverage = stored.coverage.get(shard).cloned().unwrap_or_default();
+            batch.cover(pending, *shard, &mut coverage);
+            format!("{{{}}}", listed(coverage.0.as_flattened().iter().map(ToString::to_string)))
+        };
+        let coverage: Vec<String> = pending.positions.keys().map(covered).collect();
         let statement = format!(
-            "UPDATE {table} t SET relation = $2, epoch = $3, last = v.last, written = now()
-             FROM unnest($4, $5) v (part, last) WHERE writer = $1 AND t.part = v.part"
+            "UPDATE {table} t SET relation = $2, epoch = $3, last = v.last, coverage = v.coverage::bigint[], written = now()
+             FROM unnest($4, $5, $6) v (part, last, coverage) WHERE writer = $1 AND t.part = v.part"
         );
         self.query(
             &statement,
-            &[(&batch.epoch.cast_signed(), Type::INT8), (&parts, Type::TEXT_ARRAY), (&lasts, Type::INT8_ARRAY)],
+            &[
+                (&batch.epoch.cast_signed(), Type::INT8),
+                (&parts, Type::TEXT_ARRAY),
+                (&lasts, Type::INT8_ARRAY),
+                (&coverage, Type::TEXT_ARRAY),
+            ],
         )
         .await?;
         let has_expired = |shard: &&ShardId| batch.has_expired(**shard) && !batch.spans.contains_key(shard);
@@ -138,18 +154,32 @@ impl<'p> Positions<'p> {
         Ok(())
     }
 
-    /// The indexes of the records that a retry has refused, if it has committed.
-    pub(crate) async fn receipt(&self, part: &str) -> Result<Option<Vec<i64>>, Error> {
-        let statement = format!("SELECT refused FROM {} WHERE writer = $1 AND relation = $2 AND part = $3", self.table);
-        let rows = self.query(&statement, &[(&part, Type::TEXT)]).await?;
-        Ok(rows.first().map(|row| row.try_get(0)).transpose()?)
+    /// The number of a retry's receipt and the indexes of the records that it has refused, if it has committed.
+    pub(crate) async fn receipt(&self, part: &str) -> Result<Option<(u64, Vec<i64>)>, Error> {
+        let statement =
+            format!("SELECT receipt, refused FROM {} WHERE writer = $1 AND relation = $2 AND part = $3", self.table);
+        let Some(row) = self.query(&statement, &[(&part, Type::TEXT)]).await?.pop() else { return Ok(None) };
+        Ok(Some((row.try_get::<_, i64>(0)?.cast_unsigned(), row.try_get(1)?)))
     }
 
-    pub(crate) async fn keep_receipt(&self, part: &str, refused: Vec<i64>) -> Result<(), Error> {
-        let table = &self.table;
+    /// The number of the last receipt, or 0.
+    pub(crate) async fn receipts(&self) -> Result<u64, Error> {
         let statement =
-            format!("UPDATE {table} SET relation = $2, refused = $4, written = now() WHERE writer = $1 AND part = $3");
-        self.query(&statement, &[(&part, Type::TEXT), (&refused, Type::INT8_ARRAY)]).await?;
+            format!("SELECT coalesce(max(receipt), 0) FROM {} WHERE writer = $1 AND relation = $2", self.table);
+        let last = self.query(&statement, &[]).await?.pop().map(|row| row.try_get(0)).transpose()?;
+        Ok(last.map_or(0, i64::cast_unsigned))
+    }
+
+    pub(crate) async fn keep_receipt(&self, part: &str, number: u64, refused: Vec<i64>) -> Result<(), Error> {
+        let table = &self.table;
+        let statement = format!(
+            "UPDATE {table} SET relation = $2, receipt = $4, refused = $5, written = now() WHERE writer = $1 AND part = $3"
+        );
+        self.query(
+            &statement,
+            &[(&part, Type::TEXT), (&number.cast_signed(), Type::INT8), (&refused, Type::INT8_ARRAY)],
+        )
+        .await?;
         let oldest = format!(
             "writer = $1 AND part IN (SELECT part FROM {table} WHERE writer = $1 AND refused IS NOT NULL
              ORDER BY written DESC OFFSET {RECEIPTS_MAX})"

@@ -8,7 +8,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use thalweg_egress::Outgoing;
-use thalweg_sink::{Batch, ErrorOutput, Login, Pending, Record, Refusal, Retry, Settings, Sink, SinkError, compute};
+use thalweg_sink::{
+    Batch, ErrorOutput, Login, Pending, Record, Refusal, Retried, Retry, Settings, Sink, SinkError, WriterState,
+    compute,
+};
 use thalweg_sql_filter::Filter;
 use thalweg_types::visible;
 
@@ -79,8 +82,20 @@ impl Sink for Postgres {
         Ok(self.repeating(|| self.write_once(batch, errors)).await?)
     }
 
-    async fn retry(&self, retry: &Retry) -> Result<Vec<Refusal>, SinkError> {
+    async fn retry(&self, retry: &Retry) -> Result<Retried, SinkError> {
         Ok(self.repeating(|| self.retry_once(retry)).await?)
+    }
+
+    async fn state(&self, writer: &str) -> Result<WriterState, SinkError> {
+        let session = self.pool.begin().await?;
+        let table = Table::read(&session, &self.address).await?;
+        let mut state = WriterState::default();
+        if table.may_keep_positions.is_some() && table.oid.is_some() {
+            let positions = Positions::new(&session, &self.address, table.oid, writer);
+            state = WriterState { coverage: positions.read().await?.coverage, receipts: positions.receipts().await? };
+        }
+        self.pool.roll_back(session).await?;
+        Ok(state)
     }
 
     async fn check(&self, sample: &[Record]) -> Result<Vec<String>, SinkError> {
@@ -158,27 +173,26 @@ impl Postgres {
         self.pool.commit(transaction.session).await
     }
 
-    async fn retry_once(&self, retry: &Retry) -> Result<Vec<Refusal>, Error> {
+    async fn retry_once(&self, retry: &Retry) -> Result<Retried, Error> {
         let transaction = self.begin(&retry.records).await?;
         let positions = Positions::new(&transaction.session, &self.address, transaction.table.oid, &retry.writer);
         let part = format!("retry-{:016x}", retry.id);
-        positions.lock(vec![part.clone()]).await?;
-        if let Some(refused) = positions.receipt(&part).await? {
+        // The first row lets one retry at a time number its receipt.
+        positions.lock(vec!["retry".to_owned(), part.clone()]).await?;
+        if let Some((number, refused)) = positions.receipt(&part).await? {
             self.pool.roll_back(transaction.session).await?;
-            return Ok(refused
-                .into_iter()
-                .map(|index| Refusal { index: index as usize, reason: REFUSED_BEFORE.to_owned() })
-                .collect());
+            let refusal = |index| Refusal { index: index as usize, reason: REFUSED_BEFORE.to_owned() };
+            return Ok(Retried { receipt: Some(number), refused: refused.into_iter().map(refusal).collect() });
         }
         let refused = transaction.load(retry.records.clone(), None).await?;
         if refused.len() == retry.records.len() {
             self.pool.roll_back(transaction.session).await?;
-        } else {
-            let indexes = refused.iter().map(|refusal| refusal.index as i64).collect();
-            positions.keep_receipt(&part, indexes).await?;
-            self.pool.commit(transaction.session).await?;
+            return Ok(Retried { receipt: None, refused });
         }
-        Ok(refused)
+        let number = positions.receipts().await? + 1;
+        positions.keep_receipt(&part, number, refused.iter().map(|refusal| refusal.index as i64).collect()).await?;
+        self.pool.commit(transaction.session).await?;
+        Ok(Retried { receipt: Some(number), refused })
     }
 
     async fn begin(&self, records: &[Record]) -> Result<Transaction, Error> {

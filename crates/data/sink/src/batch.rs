@@ -7,6 +7,7 @@ use bytes::Bytes;
 use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
 
 use crate::SinkError;
+use crate::coverage::{Coverage, Covered};
 use crate::positions::{Decision, Offset, Position, Span, decide};
 
 /// A record, after unpacking and after the delivery's function.
@@ -31,6 +32,10 @@ pub struct Batch {
     pub writer: String,
     /// See [`Position::epoch`].
     pub epoch: u64,
+    /// See [`Coverage`].
+    pub pass: u64,
+    /// The first record of each span, also if it has failed on its way here.
+    pub firsts: BTreeMap<ShardId, Offset>,
     /// A span may end after its last record here, if a function has dropped some.
     pub spans: BTreeMap<ShardId, Span>,
     /// The shards that the stream has.
@@ -56,6 +61,24 @@ pub struct Retry {
     pub now: UnixMillis,
     /// Differs in each call.
     pub random: u64,
+}
+
+/// The result of a [`Retry`].
+#[derive(Clone, Debug)]
+pub struct Retried {
+    /// The number of its receipt among those of the writer, from 1. `None` if the table has taken no record.
+    pub receipt: Option<u64>,
+    /// The records that the table refuses again.
+    pub refused: Vec<Refusal>,
+}
+
+/// What a table knows of one writer.
+#[derive(Clone, Debug, Default)]
+pub struct WriterState {
+    /// For each shard of which it has got records.
+    pub coverage: BTreeMap<ShardId, Coverage>,
+    /// The number of the last receipt.
+    pub receipts: u64,
 }
 
 /// A record that a table does not take, because of its content.
@@ -94,6 +117,14 @@ impl Batch {
             }
         }
         Ok(pending)
+    }
+
+    /// Adds the pending records of a shard to its coverage.
+    pub fn cover(&self, pending: &Pending, shard: ShardId, coverage: &mut Coverage) {
+        if let Some((Position { last, .. }, after)) = pending.positions.get(&shard).zip(pending.after.get(&shard)) {
+            let first = *self.firsts.get(&shard).unwrap_or(last);
+            coverage.add(Covered { pass: self.pass, after: *after, first, last: *last });
+        }
     }
 
     /// Whether a table may forget its position in a shard. A higher id may be that of a shard that this node does not know yet.

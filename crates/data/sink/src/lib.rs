@@ -11,6 +11,7 @@
 
 mod batch;
 mod compute;
+mod coverage;
 pub mod positions;
 
 use async_trait::async_trait;
@@ -19,8 +20,9 @@ use serde::{Deserialize, Serialize};
 use thalweg_formats::{Column, Matching, ParquetCompression};
 use thalweg_types::ShardId;
 
-pub use batch::{Batch, Pending, Record, Refusal, Retry};
+pub use batch::{Batch, Pending, Record, Refusal, Retried, Retry, WriterState};
 pub use compute::compute;
+pub use coverage::Coverage;
 
 /// A table. Calls may run at the same time, and may be cancelled at any point. Each ends within a time limit.
 #[async_trait]
@@ -29,9 +31,12 @@ pub trait Sink: Send + Sync {
     /// calls `errors`, also if it refuses no record. If no position has to move, it does neither.
     async fn write(&self, batch: &Batch, errors: &dyn ErrorOutput) -> Result<(), SinkError>;
 
-    /// Writes records of the error output, and returns those that it refuses again. If it takes any, it commits a receipt
-    /// with them: a repeated call with this id writes nothing, and refuses the same records.
-    async fn retry(&self, retry: &Retry) -> Result<Vec<Refusal>, SinkError>;
+    /// Writes records of the error output. If it takes any, it commits a receipt with them: a repeated call with this id
+    /// writes nothing, and has the same result.
+    async fn retry(&self, retry: &Retry) -> Result<Retried, SinkError>;
+
+    /// What the table knows of a [writer](Batch::writer). A missing table knows nothing.
+    async fn state(&self, writer: &str) -> Result<WriterState, SinkError>;
 
     /// Says what the table lacks for such records, with the statements that mend it. Changes nothing.
     async fn check(&self, sample: &[Record]) -> Result<Vec<String>, SinkError>;

@@ -375,10 +375,6 @@ async fn change(args: ChangeArgs) -> anyhow::Result<()> {
 
 async fn seek_missing(SeekArgs { to, confirmed: ConfirmedArgs { yes, job } }: SeekArgs) -> anyhow::Result<()> {
     let to = group_start(to);
-    tell(
-        "warning: this fills no gap before the table's last records. It also tries refused records again: delete the \
-         objects that the error output got after the table's last commit, or `retry` writes them a second time",
-    );
     confirm::by_typing(
         "move the delivery",
         &job.name,
@@ -389,6 +385,10 @@ async fn seek_missing(SeekArgs { to, confirmed: ConfirmedArgs { yes, job } }: Se
     let deliveries = cluster.client().deliveries();
     let moved =
         cluster.change(format!("moving `{}`", job.name), LOOK, deliveries.seek_with(&job.name, to, true)).await?;
+    tell(
+        "the table gets the records after its last ones, and no earlier gap is filled. If it has lost rows that \
+         `retry` wrote, their records are in the error output again: run `flush`, then `retry`",
+    );
     show::deliveries(&[moved], None, job.output.format())
 }
 
@@ -398,11 +398,15 @@ async fn retry(args: NameArgs) -> anyhow::Result<()> {
     let deliveries = cluster.client().deliveries();
     let (mut records, mut refused, mut after) = (0, 0, String::new());
     let mut skipped = 0;
+    let mut superseded = 0;
+    let mut waiting = 0;
     loop {
         let retrying = deliveries.retry(&args.name, &after);
         let retried = cluster.change(format!("delivering records of `{}` again", args.name), LOOK, retrying).await?;
         (records, refused) = (records + retried.records, refused + retried.refused);
         skipped += retried.skipped_objects;
+        superseded += retried.superseded;
+        waiting += retried.waiting;
         after = retried.next;
         if after.is_empty() {
             break;
@@ -414,8 +418,22 @@ async fn retry(args: NameArgs) -> anyhow::Result<()> {
              delivered only if a key for all streams has created the delivery, and asks for the retry"
         ));
     }
-    let object =
-        serde_json::json!({"delivery": args.name, "records": records, "refused": refused, "skipped_objects": skipped});
+    if superseded > 0 {
+        tell(&format!("records removed unwritten: {superseded}. The delivery has handled them again after a seek"));
+    }
+    if waiting > 0 {
+        tell(&format!(
+            "warning: records left alone: {waiting}. The table is not past them yet: run `flush`, then `retry`"
+        ));
+    }
+    let object = serde_json::json!({
+        "delivery": args.name,
+        "records": records,
+        "refused": refused,
+        "skipped_objects": skipped,
+        "superseded": superseded,
+        "waiting": waiting,
+    });
     let facts = [("delivered again", (records - refused).to_string()), ("refused again", refused.to_string())];
     Ok(print_facts(args.output.format(), &facts, &object)?)
 }

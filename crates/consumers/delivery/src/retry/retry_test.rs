@@ -37,11 +37,25 @@ impl Lake {
         self.target.put(Arc::new(naming), contents, Existing::Replace).await.unwrap();
     }
 
+    async fn call(&self, definition: &Definition, after: &str) -> Retried {
+        let parsed = &parsed(definition);
+        let retry = Retry {
+            delivery: "archive",
+            version: 1,
+            parsed,
+            function: None,
+            target: &self.target,
+            only: None,
+            standing: None,
+        };
+        retry.run(after).await.unwrap()
+    }
+
     /// Reads the whole error output, as the command does. Returns how many records it had, and how many it still has.
     async fn retry(&self, path: &str) -> (u64, u64) {
         let (mut counts, mut next) = ((0, 0), Some(String::new()));
         while let Some(after) = next {
-            let retried = retry(("archive", 1), (&parsed(&by(path)), None), &self.target, &after, None).await.unwrap();
+            let retried = self.call(&by(path), &after).await;
             (counts, next) = ((counts.0 + retried.records, counts.1 + retried.refused), retried.next);
         }
         counts
@@ -102,7 +116,7 @@ async fn a_record_that_leaves_a_part_behind_loses_none_in_the_next_retry() {
     for path in [".b", ".c"] {
         let mut splitting = by(path);
         splitting.unpack.split = "json".parse().ok();
-        retry(("archive", 1), (&parsed(&splitting), None), &lake.target, "", None).await.unwrap();
+        lake.call(&splitting, "").await;
     }
     assert_eq!(lake.lines("orders").await, [r#"{"b":"x"}"#, r#"{"c":"x"}"#]);
 }

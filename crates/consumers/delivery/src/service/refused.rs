@@ -1,35 +1,98 @@
-//! Shows the error output of a delivery to a caller that may read its stream.
+//! Shows the error output of a delivery to a caller that may read its stream, and delivers it again.
 
+use std::sync::Arc;
+
+use rand::Rng;
+use thalweg_jobs::FoundJob;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::{CallerPermit, Shown};
-use thalweg_proto::v1::ListRefusedRecordsResponse;
+use thalweg_proto::v1::{ListRefusedRecordsResponse, RetryDeliveryResponse};
+use thalweg_types::{ReaderCounts, Tally};
 
 use super::DeliveryApi;
-use crate::definition::Definition;
-use crate::retry::{Source, listing};
+use crate::columns::ColumnStore;
+use crate::definition::{Definition, Parsed};
+use crate::function::Transformer;
+use crate::retry::{Retried, Retry, Source, listing};
+use crate::table::Attempt;
 use crate::target::{Target, TargetError};
 
+impl From<TargetError> for WireError {
+    fn from(error: TargetError) -> WireError {
+        WireError::new(Reason::Unavailable, error.to_string())
+    }
+}
+
 impl DeliveryApi {
+    /// The settings of a delivery, and its destination.
+    pub(super) fn open(&self, found: &FoundJob) -> Result<(Parsed, Target), WireError> {
+        self.jobs.must_not_be_held()?;
+        let definition: Definition = serde_json::from_str(&found.job.definition)
+            .map_err(|error| WireError::new(Reason::Internal, error.to_string()))?;
+        let catalog = self.catalog.borrow().clone();
+        let name = found.group.job_name().unwrap_or_default();
+        let parsed = definition.for_plan(catalog.feature_level()).parse(name).map_err(TargetError::from)?;
+        let target = Target::of(&parsed, &catalog, &self.outside, None)?
+            .with_columns_of(ColumnStore { catalog: self.catalog.clone(), change: self.change.clone() })
+            .for_attempt(Attempt::new(&found.group, self.clock.now(), self.random.lock().random()));
+        Ok((parsed, target))
+    }
+
     pub(super) async fn refused(
         &self,
         name: &str,
         permit: &CallerPermit,
     ) -> Result<ListRefusedRecordsResponse, WireError> {
-        self.jobs.must_not_be_held()?;
-        // A node has one object of an error output in memory at a time.
         let _turn = self.retries.lock().await;
         let found = self.jobs.find(name).await?;
-        let definition: Definition = serde_json::from_str(&found.job.definition)
-            .map_err(|error| WireError::new(Reason::Internal, error.to_string()))?;
-        let failed = |error: TargetError| WireError::new(Reason::Unavailable, error.to_string());
-        let catalog = self.catalog.borrow().clone();
-        let parsed = definition.for_plan(catalog.feature_level()).parse(name).map_err(|error| failed(error.into()))?;
-        let target = Target::of(&parsed, &catalog, &self.outside, None).map_err(failed)?;
+        let (parsed, target) = self.open(&found)?;
         let (Some(errors), Some(output)) = (&target.errors, &parsed.errors) else {
             return Ok(ListRefusedRecordsResponse::default());
         };
         let source = Source { client: &self.client, stream: &found.stream, created_at: found.group.created_at };
         let only = (!permit.covers(Shown::AnyRecords)).then_some(&source);
-        listing::newest(&**errors, output.template(), name, only).await.map_err(failed)
+        Ok(listing::newest(&**errors, output.template(), name, only).await?)
+    }
+
+    pub(super) async fn retry(
+        &self,
+        name: &str,
+        after: &str,
+        permit: &CallerPermit,
+    ) -> Result<RetryDeliveryResponse, WireError> {
+        let _turn = self.retries.lock().await;
+        let found = self.jobs.find(name).await?;
+        let (parsed, target) = self.open(&found)?;
+        let function = Transformer::of(&parsed.definition, (name, &found.stream.name), &self.functions);
+        let source = Source { client: &self.client, stream: &found.stream, created_at: found.group.created_at };
+        // The creator of the delivery gets the records, whichever key asks for the retry.
+        let is_of_team = found.may_be_of_limited_key(&self.catalog.borrow());
+        let retry = Retry {
+            delivery: name,
+            version: found.job.version,
+            parsed: &parsed,
+            function: function.as_ref(),
+            target: &target,
+            only: (is_of_team || !permit.covers(Shown::AnyRecords)).then_some(&source),
+            standing: match target.table() {
+                Some(table) => Some(Arc::new(self.standing(name, &found, &table, permit).await?)),
+                None => None,
+            },
+        };
+        let retried = retry.run(after).await;
+        // A call that fails may have written some objects too.
+        let noted = self.note_receipts(name, &parsed, &target).await;
+        let Retried { records, refused, skipped_objects, superseded, waiting, next } = retried?;
+        let retried = Tally::new(records.saturating_sub(refused) + superseded, self.clock.now());
+        self.jobs.add_counts(&found, &ReaderCounts { retried, ..ReaderCounts::default() }).await;
+        noted?;
+        Ok(RetryDeliveryResponse {
+            records,
+            refused,
+            skipped_objects,
+            superseded,
+            waiting,
+            next: next.unwrap_or_default(),
+        })
     }
 }

@@ -2,11 +2,12 @@
 //!
 //! A table skips the records up to its positions, so a seek begins a new *epoch*. The generation of the delivery's group
 //! cannot be that epoch: a restore changes it too, and the table must then skip what it has.
+//! Each seek, also one that keeps the epoch, begins a [pass](thalweg_sink::Coverage), and so does a change of the table.
 //!
 //! ```text
 //!   settings: "epoch E once the generation is not G" ──► seek: a new generation ──► settings: "epoch E"
 //! ```
-//! Holds: the epoch changes at the same instant as the position, whichever of these steps is the last to succeed.
+//! Holds: epoch and pass change at the same instant as the position, whichever of these steps is the last to succeed.
 
 use serde::{Deserialize, Serialize};
 use thalweg_catalog::ConsumerGroup;
@@ -21,6 +22,9 @@ const CHANGE_SECS: u64 = 60;
 #[serde(default)]
 pub struct TableHistory {
     pub(super) epoch: u64,
+    pass: u64,
+    /// How many receipts of retries the table has had.
+    pub(crate) receipts: u64,
     seeking: Option<Seeking>,
     /// When the delivery got this table, if it had another destination before.
     since: Option<UnixMillis>,
@@ -30,25 +34,34 @@ pub struct TableHistory {
 struct Seeking {
     generation: u64,
     epoch: u64,
+    pass: u64,
 }
 
 impl TableHistory {
-    /// With the epoch that holds in this generation.
+    /// With the epoch and the pass that hold in this generation.
     pub(crate) fn settled(self, generation: u64) -> TableHistory {
-        let epoch =
-            self.seeking.filter(|seeking| seeking.generation != generation).map_or(self.epoch, |seeking| seeking.epoch);
-        TableHistory { epoch, seeking: None, ..self }
+        match self.seeking.filter(|seeking| seeking.generation != generation) {
+            Some(Seeking { epoch, pass, .. }) => TableHistory { epoch, pass, seeking: None, ..self },
+            None => TableHistory { seeking: None, ..self },
+        }
     }
 
-    /// Before a seek. An epoch is a time, so that it also rises in a cluster that was restored from before a seek.
-    pub(crate) fn seeking(self, generation: u64, now: UnixMillis) -> TableHistory {
+    /// Before a seek. Epoch and pass are times, so that they also rise in a cluster that was restored from before a seek.
+    pub(crate) fn seeking(self, generation: u64, now: UnixMillis, only_missing: bool) -> TableHistory {
         let settled = self.settled(generation);
-        TableHistory { seeking: Some(Seeking { generation, epoch: now.0.max(settled.epoch + 1) }), ..settled }
+        let pass = now.0.max(settled.pass + 1);
+        let epoch = if only_missing { settled.epoch } else { pass };
+        TableHistory { seeking: Some(Seeking { generation, epoch, pass }), ..settled }
     }
 
     /// After a change to another table, which lacks the earlier records.
     pub(crate) fn with_new_table(self, now: UnixMillis) -> TableHistory {
-        TableHistory { since: Some(now), ..self }
+        TableHistory { since: Some(now), pass: now.0.max(self.pass + 1), receipts: 0, ..self }
+    }
+
+    /// The present pass. The first one follows those of a former delivery, whose error output may be the same.
+    pub(crate) fn pass(self, group: &ConsumerGroup) -> u64 {
+        self.settled(group.generation).pass.max(group.created_at.0)
     }
 
     /// The span of the records after a cursor.
@@ -67,9 +80,11 @@ mod tests {
 
     #[test]
     fn the_epoch_rises_with_the_seek_itself_and_not_with_a_restore() {
-        let announced = TableHistory::default().seeking(7, UnixMillis(500));
+        let announced = TableHistory::default().seeking(7, UnixMillis(500), false);
         assert_eq!([7, 9].map(|generation| announced.settled(generation).epoch), [0, 500]);
         assert_eq!(announced.settled(9).settled(7).epoch, 500);
-        assert_eq!(announced.seeking(9, UnixMillis(100)).settled(11).epoch, 501);
+        assert_eq!(announced.seeking(9, UnixMillis(100), false).settled(11).epoch, 501);
+        let mended = announced.seeking(9, UnixMillis(700), true).settled(11);
+        assert_eq!((mended.epoch, mended.pass), (500, 700));
     }
 }

@@ -1,0 +1,134 @@
+//! Brings the records of the error output into a table once, also after a seek and after a restore of the table.
+//!
+//! A retry takes records out of the error output, and a restore may then take them out of the table. So a copy is kept under
+//! the number of the table's receipt, and [returns](Table::put_back) to the error output if the table has lost that receipt.
+//!
+//! Holds: the copy is durable before the error output loses the records.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use thalweg_formats::FailedRecord;
+use thalweg_sink::{Refusal, Retried, Retry, WriterState, compute};
+use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
+
+use super::{Attempt, Rows, Table};
+use crate::contents::Contents;
+use crate::failed::{Cause, Failed};
+use crate::naming::Naming;
+use crate::retry::{failed_records, hash_of_ids, record};
+use crate::storage::{Existing, Object};
+use crate::target::TargetError;
+
+/// Copies of one delivery.
+const COPIES_MAX: u64 = 1_000;
+const LOST: &str = "a retry has written the record, and the table has lost it since";
+
+/// How far the delivery and its table are when a retry begins.
+pub(crate) struct Standing {
+    pub(crate) table: WriterState,
+    pub(crate) pass: u64,
+    /// Whether records still wait that arrived before the pass began.
+    pub(crate) is_replaying: bool,
+    /// When the shards of the stream were created. The table knows neither expired ones nor those of a former stream.
+    pub(crate) shards: BTreeMap<ShardId, UnixMillis>,
+}
+
+/// What a retry does with a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fate {
+    Write,
+    /// A later pass has taken the record, or has put it into the error output again.
+    Superseded,
+    /// The delivery may yet bring the record to the table by itself.
+    Wait,
+}
+
+impl Standing {
+    pub(crate) fn fate(&self, failed: &FailedRecord) -> Fate {
+        let number = failed.sequence_number.as_ref().and_then(|number| number.parse::<SequenceNumber>().ok());
+        let number =
+            number.filter(|number| self.shards.get(&number.shard()).map(|at| at.secs()) == Some(number.created_secs()));
+        let Some((number, pass)) = number.zip(failed.pass) else { return Fate::Write };
+        let committed = self.table.coverage.get(&number.shard()).and_then(|ranges| ranges.pass_of(number.into()));
+        if committed > Some(pass) {
+            Fate::Superseded
+        } else if (pass == self.pass && committed < Some(pass)) || (pass < self.pass && self.is_replaying) {
+            Fate::Wait
+        } else {
+            Fate::Write
+        }
+    }
+}
+
+impl Table<'_> {
+    pub(crate) async fn state(&self) -> Result<WriterState, TargetError> {
+        self.silence.watch(self.sink.state(&self.attempt.writer)).await.map_err(|error| self.with_remedy(error))
+    }
+
+    /// The state of the table. Fails if it has lost some of so many receipts.
+    pub(crate) async fn state_with(&self, receipts: u64) -> Result<WriterState, TargetError> {
+        let state = self.state().await?;
+        if state.receipts < receipts {
+            return Err(TargetError::Service(format!(
+                "the table lacks rows that `retry` wrote, as after a restore: `thalweg deliver seek {} --to oldest \
+                 --only-missing` returns their records to the error output",
+                self.attempt.delivery
+            )));
+        }
+        Ok(state)
+    }
+
+    /// Writes the contents of an error object, and returns the records that are refused again.
+    pub(crate) async fn retry(
+        &self,
+        id: u64,
+        pass: Option<u64>,
+        contents: Contents,
+    ) -> Result<Vec<Failed>, TargetError> {
+        let rows = Rows::of(contents);
+        let Attempt { writer, now, random, .. } = self.attempt.clone();
+        let retry = Retry { writer, id, records: rows.records.clone(), now, random: random ^ id };
+        let Retried { receipt, refused } = self.sink.retry(&retry).await.map_err(|error| self.with_remedy(error))?;
+        let (taken, failed) = compute(move || {
+            let indexes: BTreeSet<usize> = refused.iter().map(|refusal| refusal.index).collect();
+            let taken = (0..rows.records.len()).filter(|index| !indexes.contains(index));
+            let taken = rows.refused(taken.map(|index| Refusal { index, reason: LOST.to_owned() }).collect());
+            let mut failed = rows.refused(refused);
+            failed.extend(rows.failed);
+            (taken.iter().map(|taken| taken.line(pass)).collect::<String>(), failed)
+        })
+        .await;
+        if let Some((receipt, errors)) = receipt.zip(self.errors) {
+            errors.put(Object::plain(self.copy_name(receipt), taken), Existing::Replace).await?;
+            if receipt > COPIES_MAX {
+                errors.delete(&self.copy_name(receipt - COPIES_MAX)).await?;
+            }
+        }
+        Ok(failed)
+    }
+
+    /// Returns the records of a lost receipt to the error output, if their copy exists. A repeated call replaces its object.
+    pub(crate) async fn put_back(&self, receipt: u64, naming: &Naming) -> Result<bool, TargetError> {
+        let name = self.copy_name(receipt);
+        let Some(errors) = self.errors else { return Ok(false) };
+        let Some(lines) = errors.get(&name).await? else { return Ok(false) };
+        let mut naming = naming.clone();
+        let objects = compute(move || {
+            let lines = failed_records(&name, &lines)?;
+            let pass = lines.first().and_then(|first| first.pass);
+            let records: Vec<_> = lines.into_iter().map(record).collect();
+            naming.number = hash_of_ids(&records) ^ receipt;
+            naming.time = records.first().map(|first| first.arrived).unwrap_or_default();
+            let failed = records.into_iter().map(|record| Failed::new(record, Cause::Refused, LOST.to_owned()));
+            Ok::<_, TargetError>(naming.errors(failed.collect(), pass))
+        });
+        for object in objects.await? {
+            errors.put(object, Existing::Replace).await?;
+        }
+        Ok(true)
+    }
+
+    fn copy_name(&self, receipt: u64) -> String {
+        format!("_thalweg/retried/{}/{receipt}", self.attempt.writer)
+    }
+}

@@ -1,0 +1,95 @@
+"""Refused records reach the table once, also after seeks and restores."""
+
+import shutil
+
+import pytest
+
+MISSING = ("seek", "--to", "oldest", "--only-missing", "--yes")
+
+
+@pytest.fixture(autouse=True)
+def refusing_odd_ids(shop):
+    shop.sql("CREATE TABLE orders (id int CONSTRAINT even CHECK (id % 2 = 0))")
+    shop.put_ids([1, 2])
+    shop.create()
+    shop.flush()
+
+
+def allow_all(shop):
+    shop.sql("ALTER TABLE orders DROP CONSTRAINT even")
+
+
+def retried_ids(shop):
+    shop.flush()
+    shop.deliver("retry")
+    assert shop.refused() == {}
+    return shop.ids()
+
+
+def test_records_that_were_refused_in_the_lost_time_are_retried_once(shop):
+    dump = shop.dump()
+    shop.put_ids([3, 4])
+    shop.flush()
+    shop.restore(dump)
+    shop.deliver(*MISSING)
+    shop.flush()
+    allow_all(shop)
+    assert retried_ids(shop) == [1, 2, 3, 4]
+
+
+def test_a_retry_right_after_a_restore_leaves_the_lost_time_alone(shop):
+    dump = shop.dump()
+    shop.put_ids([3])
+    shop.flush()
+    shop.restore(dump)
+    allow_all(shop)
+    assert "left alone: 1" in shop.deliver("retry")
+    shop.deliver(*MISSING)
+    assert retried_ids(shop) == [1, 2, 3]
+
+
+def test_a_retry_waits_for_the_records_of_a_seek(shop):
+    shop.deliver("pause")
+    shop.sql("TRUNCATE orders")
+    allow_all(shop)
+    shop.deliver("seek", "--to", "oldest", "--yes")
+    assert "left alone: 1" in shop.deliver("retry")
+    shop.deliver("resume")
+    assert retried_ids(shop) == [1, 2]
+
+
+def test_a_seek_supersedes_no_record_before_its_position(shop):
+    shop.deliver("seek", "--to", "latest", "--yes")
+    shop.put_ids([4])
+    allow_all(shop)
+    assert retried_ids(shop) == [1, 2, 4]
+
+
+def test_a_delivery_that_is_made_anew_supersedes_the_errors_of_the_former(shop):
+    shop.close()
+    shop.sql("TRUNCATE orders")
+    allow_all(shop)
+    shop.create()
+    assert retried_ids(shop) == [1, 2]
+
+
+def test_the_loss_of_retried_rows_is_noticed_and_mended(shop):
+    allow_all(shop)
+    dump = shop.dump()
+    assert retried_ids(shop) == [1, 2]
+    shop.restore(dump)
+    shop.problem("rows that `retry` wrote")
+    shop.deliver(*MISSING)
+    assert shop.refused_ids() == [1]
+    assert retried_ids(shop) == [1, 2]
+
+
+def test_retried_rows_without_a_copy_are_not_given_up_in_silence(shop):
+    allow_all(shop)
+    dump = shop.dump()
+    shop.deliver("retry")
+    shop.restore(dump)
+    shutil.rmtree(shop.cluster.delivered / "_thalweg/retried")
+    assert "no copy is left" in shop.cluster.attempt("deliver", *MISSING, shop.name).stderr
+    shop.deliver(*MISSING)
+    assert retried_ids(shop) == [2]
