@@ -26,6 +26,7 @@ def test_the_printed_statements_make_schema_table_and_rights_for_odd_names(shop)
     said = shop.create("--key", "id", table=".".join(quote(name, "").replace(".", "%2E") for name in (schema, table)))
     assert '"at" timestamptz' in said
     shop.problem("does not exist")
+    assert '"at" timestamptz' in shop.deliver("preview")
     shop.mend(said)
     shop.flush()
     [(row,)] = shop.admin(f'SELECT to_json(r) FROM "My ""Shop"".eu"."{table}" r')

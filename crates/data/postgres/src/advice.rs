@@ -13,7 +13,7 @@ use crate::rows::{Converted, convert, objects};
 use crate::table::Table;
 use crate::value::Kind;
 
-const PREVIEW: &str = "`thalweg deliver preview` proposes a statement from the newest records";
+const PREVIEW: &str = "`thalweg deliver preview NAME` proposes a statement from the newest records";
 /// No member gets a column of these names.
 const RESERVED: [&str; 7] = [REST, "tableoid", "xmin", "cmin", "xmax", "cmax", "ctid"];
 

@@ -29,6 +29,8 @@ use crate::output::{print_facts, tell};
 const LOOK: &str = "thalweg deliver ls";
 /// How long a flush may take if the command has no time limit.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(300);
+/// After so long, a flush says what it waits for. An earlier problem may be one that was just mended.
+const FLUSH_SILENCE: Duration = Duration::from_secs(5);
 /// How often a flush looks whether everything is delivered.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -231,15 +233,15 @@ pub(crate) struct CreateArgs {
 /// Arguments of `thalweg deliver preview`.
 #[derive(Args, Debug)]
 pub(crate) struct PreviewArgs {
-    /// The name of the delivery
+    /// The name of the delivery; without --stream and --to, one that exists
     #[arg(value_parser = names::plain, default_value = "NAME")]
     name: String,
     /// The stream
-    #[arg(long)]
-    stream: StreamArg,
+    #[arg(long, requires = "to", required_unless_present = "name")]
+    stream: Option<StreamArg>,
     /// Where the objects would go
-    #[arg(long, value_name = "URL")]
-    to: String,
+    #[arg(long, value_name = "URL", requires = "stream")]
+    to: Option<String>,
     #[command(flatten)]
     settings: SettingsArgs,
     #[command(flatten)]
@@ -319,14 +321,7 @@ pub(crate) async fn run(command: DeliverCommand) -> anyhow::Result<()> {
             table::check(&cluster, &created).await?;
             show::deliveries(&[created], None, output.format())
         }
-        DeliverCommand::Preview(args) => {
-            let PreviewArgs { name, stream, to, settings, connect, output } = *args;
-            let cluster = connect.open_for(&stream).await?;
-            let settings = settings.applied_to(DeliverySettings { to, ..DeliverySettings::default() });
-            let deliveries = cluster.client().deliveries();
-            let preview = cluster.wait("reading records", deliveries.preview(&name, &stream, settings)).await?;
-            show::preview(&preview, output.format())
-        }
+        DeliverCommand::Preview(args) => preview(*args).await,
         DeliverCommand::Retry(args) => retry(args).await,
         DeliverCommand::Change(args) => change(*args).await,
         DeliverCommand::Flush(args) => {
@@ -349,6 +344,23 @@ pub(crate) async fn run(command: DeliverCommand) -> anyhow::Result<()> {
             job::delete::<Delivery>(&confirmed, async |cluster| flush(cluster, name, connect.timeout).await).await
         }
     }
+}
+
+async fn preview(PreviewArgs { name, stream, to, settings, connect, output }: PreviewArgs) -> anyhow::Result<()> {
+    let cluster = match &stream {
+        Some(stream) => connect.open_for(stream).await?,
+        None => connect.open()?,
+    };
+    let (stream, present) = match stream.zip(to) {
+        Some((stream, to)) => (StreamName::clone(&stream), DeliverySettings { to, ..DeliverySettings::default() }),
+        None => {
+            let delivery = job::description::<Delivery>(&cluster, &name).await?.delivery.unwrap_or_default();
+            (delivery.stream_name.parse()?, delivery.settings.unwrap_or_default())
+        }
+    };
+    let deliveries = cluster.client().deliveries();
+    let previewing = deliveries.preview(&name, &stream, settings.applied_to(present));
+    show::preview(&cluster.wait("reading records", previewing).await?, output.format())
 }
 
 async fn change(args: ChangeArgs) -> anyhow::Result<()> {
@@ -442,7 +454,9 @@ async fn retry(args: NameArgs) -> anyhow::Result<()> {
 async fn flush(cluster: &Connection, name: &str, timeout: Option<Duration>) -> anyhow::Result<()> {
     let deliveries = cluster.client().deliveries();
     let until = cluster.change(format!("flushing `{name}`"), LOOK, deliveries.flush(name)).await?;
-    let deadline = tokio::time::Instant::now() + timeout.unwrap_or(FLUSH_TIMEOUT);
+    let began = tokio::time::Instant::now();
+    let deadline = began + timeout.unwrap_or(FLUSH_TIMEOUT);
+    let mut has_warned = false;
     loop {
         let described = job::description::<Delivery>(cluster, name).await?;
         if described.delivery.as_ref().is_some_and(|delivery| delivery.paused) {
@@ -453,12 +467,16 @@ async fn flush(cluster: &Connection, name: &str, timeout: Option<Duration>) -> a
         if is_known && described.oldest_waiting_ms.is_none_or(|oldest| oldest > until.0) {
             return Ok(());
         }
+        let problem = described.nodes.into_iter().map(|node| node.problem).find(|problem| !problem.is_empty());
         if tokio::time::Instant::now() >= deadline {
-            let problem = described.nodes.into_iter().map(|node| node.problem).find(|problem| !problem.is_empty());
             let problem = problem.unwrap_or_else(|| "it is still working".to_owned());
             return Err(
                 Failure::new(Exit::Unavailable, format!("`{name}` has not delivered everything: {problem}")).into()
             );
+        }
+        if let Some(problem) = problem.filter(|_| !has_warned && began.elapsed() >= FLUSH_SILENCE) {
+            table::tell_problems(&[format!("`{name}` keeps trying: {problem}")]);
+            has_warned = true;
         }
         tokio::time::sleep(FLUSH_INTERVAL).await;
     }
