@@ -113,3 +113,15 @@ def test_bad_settings_are_refused_at_once(lake):
     with pytest.raises(AssertionError, match="not for this catalog"):
         lake.create()
     assert lake.cluster.attempt("deliver", "describe", lake.name).returncode
+
+
+def test_a_skip_is_undone_without_writing_the_rows_before_it_again(lake):
+    lake.create()
+    lake.commit(1)
+    lake.deliver("pause")
+    lake.put_ids([2])
+    lake.deliver("seek", "--to", "latest", "--yes")
+    lake.deliver("seek", "--to", "oldest", "--only-missing", "--yes")
+    lake.deliver("resume")
+    lake.flush()
+    assert lake.ids() == [1, 2]

@@ -221,3 +221,14 @@ def test_a_preview_counts_each_record_once_and_lets_no_version_be_a_text(shop):
     said = shop.preview("--key", "id", "--newer", "v")
     assert "1 of 2 recent records" in said
     assert "as text" in said
+
+
+def test_a_skip_is_undone_without_writing_the_rows_before_it_again(shop):
+    delivering(shop, [1])
+    shop.deliver("pause")
+    shop.put_ids([2])
+    shop.deliver("seek", "--to", "latest", "--yes")
+    shop.deliver("seek", "--to", "oldest", "--only-missing", "--yes")
+    shop.deliver("resume")
+    shop.flush()
+    assert shop.ids() == [1, 2]

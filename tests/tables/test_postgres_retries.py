@@ -93,3 +93,7 @@ def test_retried_rows_without_a_copy_are_not_given_up_in_silence(shop):
     assert "no copy is left" in shop.cluster.attempt("deliver", *MISSING, shop.name).stderr
     shop.deliver(*MISSING)
     assert retried_ids(shop) == [2]
+
+
+def test_a_change_of_the_error_output_names_what_it_leaves_behind(shop):
+    assert f"no longer reads `file:///{shop.name}/`" in shop.deliver("change", "--errors", "file:///elsewhere/")

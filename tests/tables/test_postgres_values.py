@@ -160,3 +160,11 @@ def test_times_lose_digits_only_on_request(shop):
     shop.deliver("retry")
     kept = ("2026-01-02 12:00:00.123456+00", "2026-12-31 23:59:59.999")
     assert shop.sql("SELECT at::text, many[1]::text FROM orders") == [kept]
+
+
+def test_a_leap_second_does_not_become_the_one_before_it(shop):
+    shop.sql("CREATE TABLE orders (id int, at timestamptz)")
+    shop.put([{"id": 1, "at": "2016-12-31T23:59:60Z"}])
+    shop.create()
+    shop.flush()
+    assert shop.refused_ids() == [1]

@@ -61,6 +61,7 @@ pub(crate) struct Table<'a> {
 /// Where the records of a plan are in the stream. The members are those of [`Batch`].
 pub(crate) struct Extent {
     epoch: u64,
+    only_missing: bool,
     pass: u64,
     spans: BTreeMap<ShardId, Span>,
     shards: BTreeSet<ShardId>,
@@ -121,8 +122,10 @@ impl Extent {
                 spans.entry(done.shard()).or_insert(span);
             }
         }
+        let settled = history.settled(group.generation);
         Ok(Extent {
-            epoch: history.settled(group.generation).epoch,
+            epoch: settled.epoch,
+            only_missing: settled.only_missing,
             pass: history.pass(&group),
             spans,
             shards: stream.shards.iter().map(|shard| shard.id).collect(),
@@ -167,13 +170,14 @@ impl Table<'_> {
 
     async fn send(
         &self,
-        Extent { epoch, pass, spans, shards }: Extent,
+        Extent { epoch, only_missing, pass, spans, shards }: Extent,
         errors: &PlanErrors<'_>,
     ) -> Result<(), TargetError> {
         let Attempt { writer, now, random, .. } = self.attempt.clone();
         let batch = Batch {
             writer,
             epoch,
+            only_missing,
             pass,
             firsts: errors.rows.firsts(),
             spans,

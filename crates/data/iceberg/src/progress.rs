@@ -22,7 +22,8 @@ pub(crate) struct Progress {
     first: i64,
     sequence: i64,
     pub(crate) epoch: u64,
-    shards: BTreeMap<u32, u64>,
+    /// The epoch and the last offset of each.
+    shards: BTreeMap<u32, (u64, u64)>,
     coverage: BTreeMap<u32, Coverage>,
     /// The newest first.
     receipts: Vec<Receipt>,
@@ -101,7 +102,7 @@ impl Progress {
         let positions = self
             .shards
             .iter()
-            .map(|(shard, last)| (ShardId(*shard), Position { epoch: self.epoch, last: Offset(*last) }));
+            .map(|(shard, (epoch, last))| (ShardId(*shard), Position { epoch: *epoch, last: Offset(*last) }));
         batch.pending(&positions.collect())
     }
 
@@ -126,14 +127,11 @@ impl Progress {
     pub(crate) fn advance(&mut self, step: &Step) -> bool {
         match step {
             Step::Write(batch, pending) if self.pending(batch).as_ref() == Ok(pending) => {
-                if self.epoch != batch.epoch {
-                    self.epoch = batch.epoch;
-                    self.shards.clear();
-                }
+                self.epoch = batch.epoch;
                 self.shards.retain(|shard, _| !batch.has_expired(ShardId(*shard)));
                 self.coverage.retain(|shard, _| !batch.has_expired(ShardId(*shard)));
                 for (shard, position) in &pending.positions {
-                    self.shards.insert(shard.0, position.last.0);
+                    self.shards.insert(shard.0, (position.epoch, position.last.0));
                     batch.cover(pending, *shard, self.coverage.entry(shard.0).or_default());
                 }
             }
@@ -180,6 +178,7 @@ mod tests {
         let batch = Batch {
             writer: "w".to_owned(),
             epoch: 0,
+            only_missing: false,
             pass: 0,
             firsts: BTreeMap::new(),
             spans: [(ShardId(shard), Span { after: None, last: Offset(last) })].into(),

@@ -22,7 +22,7 @@ const REQUESTS_MAX: usize = 8;
 /// One call of the sink.
 pub(crate) struct Call {
     pub(crate) writer: String,
-    /// `None` in a retry.
+    /// `None` if the call relies on what earlier epochs have written.
     epoch: Option<u64>,
     random: u64,
     began: (UnixMillis, Instant),

@@ -75,7 +75,7 @@ impl Table {
     }
 
     async fn write_pending(&self, batch: &Batch, errors: &dyn ErrorOutput) -> Result<()> {
-        let call = Call::new(&batch.writer, Some(batch.epoch), batch.now, batch.random);
+        let call = Call::new(&batch.writer, (!batch.only_missing).then_some(batch.epoch), batch.now, batch.random);
         for _ in 0..ROUNDS_MAX {
             let table = self.load().await?;
             let pending = self.progress(&call, table.as_deref()).await?.pending(batch)?;

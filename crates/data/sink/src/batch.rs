@@ -32,6 +32,8 @@ pub struct Batch {
     pub writer: String,
     /// See [`Position::epoch`].
     pub epoch: u64,
+    /// Whether the positions of earlier epochs count too, as after a seek for the missing records.
+    pub only_missing: bool,
     /// See [`Coverage`].
     pub pass: u64,
     /// The first record of each span, also if it has failed on its way here.
@@ -106,7 +108,9 @@ impl Batch {
             return Err(SinkError::Superseded);
         }
         for (shard, span) in &self.spans {
-            match decide(stored.get(shard).copied(), self.epoch, *span) {
+            let counted =
+                |stored: &Position| if self.only_missing { Position { epoch: self.epoch, ..*stored } } else { *stored };
+            match decide(stored.get(shard).map(counted), self.epoch, *span) {
                 Decision::TakeAfter(has) => {
                     pending.positions.insert(*shard, Position { epoch: self.epoch, last: span.last });
                     pending.after.insert(*shard, has);

@@ -371,7 +371,8 @@ async fn change(args: ChangeArgs) -> anyhow::Result<()> {
     let deliveries = cluster.client().deliveries();
     let present = job::description::<Delivery>(&cluster, &args.job.name).await?.delivery;
     let present = present.unwrap_or_default();
-    let settings = args.settings.applied_to(present.settings.unwrap_or_default());
+    let before = present.settings.unwrap_or_default();
+    let settings = args.settings.applied_to(before.clone());
     let loses_keys = args.to.as_ref().is_some_and(|to| !to.contains("!{partitionKey"));
     let mut settings = DeliverySettings { to: args.to.unwrap_or(settings.to.clone()), ..settings };
     // No flag removes them, and the cluster refuses them without a use.
@@ -379,8 +380,13 @@ async fn change(args: ChangeArgs) -> anyhow::Result<()> {
         settings.partition_by.clear();
     }
     args.settings.warn_of_unused(&settings);
+    let moves_errors = !before.errors.is_empty() && before.errors != settings.errors;
     let changing = deliveries.update(&args.job.name, settings, present.version);
     let changed = cluster.change(format!("changing `{}`", args.job.name), LOOK, changing).await?;
+    if moves_errors {
+        let old = before.errors;
+        table::tell_problems(&[format!("`retry` no longer reads `{old}`: move its objects to the new error output")]);
+    }
     table::check(&cluster, &changed).await?;
     show::deliveries(&[changed], None, args.job.output.format())
 }
@@ -390,7 +396,7 @@ async fn seek_missing(SeekArgs { to, confirmed: ConfirmedArgs { yes, job } }: Se
     confirm::by_typing(
         "move the delivery",
         &job.name,
-        "its table gets the records after the last ones that it has",
+        "its table gets the records after the last ones that this delivery has written there",
         yes,
     )?;
     let cluster = job.connect.open()?;
@@ -398,7 +404,8 @@ async fn seek_missing(SeekArgs { to, confirmed: ConfirmedArgs { yes, job } }: Se
     let moved =
         cluster.change(format!("moving `{}`", job.name), LOOK, deliveries.seek_with(&job.name, to, true)).await?;
     tell(
-        "the table gets the records after its last ones, and no earlier gap is filled. If it has lost rows that \
+        "the table gets the records after the last ones that this delivery has written there: rows of a deleted \
+         delivery do not count, and no earlier gap is filled. If the table has lost rows that \
          `retry` wrote, their records are in the error output again: run `flush`, then `retry`",
     );
     show::deliveries(&[moved], None, job.output.format())
@@ -431,7 +438,7 @@ async fn retry(args: NameArgs) -> anyhow::Result<()> {
         ));
     }
     if superseded > 0 {
-        tell(&format!("records removed unwritten: {superseded}. The delivery has handled them again after a seek"));
+        tell(&format!("records removed unwritten: {superseded}. The delivery has handled them again since"));
     }
     if waiting > 0 {
         tell(&format!(

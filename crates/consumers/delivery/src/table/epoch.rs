@@ -23,6 +23,8 @@ const CHANGE_SECS: u64 = 60;
 pub struct TableHistory {
     pub(super) epoch: u64,
     pass: u64,
+    /// Whether the last seek was for the missing records.
+    pub(super) only_missing: bool,
     /// How many receipts of retries the table has had.
     pub(crate) receipts: u64,
     seeking: Option<Seeking>,
@@ -41,7 +43,9 @@ impl TableHistory {
     /// With the epoch and the pass that hold in this generation.
     pub(crate) fn settled(self, generation: u64) -> TableHistory {
         match self.seeking.filter(|seeking| seeking.generation != generation) {
-            Some(Seeking { epoch, pass, .. }) => TableHistory { epoch, pass, seeking: None, ..self },
+            Some(Seeking { epoch, pass, .. }) => {
+                TableHistory { epoch, pass, only_missing: epoch == self.epoch, seeking: None, ..self }
+            }
             None => TableHistory { seeking: None, ..self },
         }
     }

@@ -48,6 +48,10 @@ impl Json<'_> {
 
     fn clear_time(self) -> Result<Time, TimeMisfit> {
         let time = Time::of(self).ok_or(TimeMisfit::Spelling)?;
+        // The parser takes a leap second for the one before it.
+        if self.as_written().contains(":59:60") {
+            return Err(TimeMisfit::Spelling);
+        }
         if time.is_doubtful { Err(TimeMisfit::Unit) } else { Ok(time) }
     }
 }
