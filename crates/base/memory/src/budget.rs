@@ -1,10 +1,11 @@
-//! The shares of one node, and the replicated state that shrinks them.
+//! The shares of one node, and what shrinks them: replicated state and video.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
 use crate::division::Division;
+use crate::share::UseObserver;
 use crate::{Purpose, Share, StorageBytes};
 
 /// All memory of a node. Cheap to clone.
@@ -16,6 +17,25 @@ struct Inner {
     division: Division,
     shares: [Share; Purpose::ALL.len()],
     replicated_bytes: Mutex<u64>,
+}
+
+impl Inner {
+    /// The caller holds the lock of the replicated bytes, so that the last change sets the limits last.
+    fn set_limits(&self, replicated_bytes: u64) {
+        let shares = || Purpose::ALL.into_iter().zip(&self.shares);
+        let takers = shares().filter(|(purpose, _)| purpose.takes_from_others());
+        let taken_bytes = takers.map(|(_, share)| share.used_bytes() as u64).sum();
+        for (purpose, share) in shares() {
+            share.set_limit(self.division.share_bytes(purpose, replicated_bytes, taken_bytes));
+        }
+    }
+}
+
+impl UseObserver for Inner {
+    fn on_use_changed(&self) {
+        let replicated_bytes = self.replicated_bytes.lock();
+        self.set_limits(*replicated_bytes);
+    }
 }
 
 /// Memory that a replica cannot refuse, because the other replicas have the same state. It counts until this is dropped.
@@ -37,8 +57,16 @@ impl Budget {
     /// Divides `memory_bytes`, of which recent records get up to `cache_bytes`.
     pub fn new(memory_bytes: u64, cache_bytes: u64) -> Budget {
         let division = Division::new(memory_bytes, cache_bytes);
-        let shares = Purpose::ALL.map(|purpose| Share::new(division.share_bytes(purpose, 0)));
-        Budget(Arc::new(Inner { division, shares, replicated_bytes: Mutex::new(0) }))
+        Budget(Arc::new_cyclic(|inner: &Weak<Inner>| {
+            let shares = Purpose::ALL.map(|purpose| {
+                let observer: Weak<dyn UseObserver> = inner.clone();
+                Share::with_observer(
+                    division.share_bytes(purpose, 0, 0),
+                    purpose.takes_from_others().then_some(observer),
+                )
+            });
+            Inner { division, shares, replicated_bytes: Mutex::new(0) }
+        }))
     }
 
     /// All of it.
@@ -75,9 +103,7 @@ impl Replicated {
         let mut all = self.budget.0.replicated_bytes.lock();
         *all = *all - self.bytes + bytes as u64;
         self.bytes = bytes as u64;
-        for purpose in Purpose::ALL {
-            self.budget.share(purpose).set_limit(self.budget.0.division.share_bytes(purpose, *all));
-        }
+        self.budget.0.set_limits(*all);
     }
 }
 
@@ -105,5 +131,26 @@ mod tests {
         assert!(other_half.as_mut().now_or_never().is_none());
         drop(tables);
         assert!(other_half.now_or_never().is_some());
+    }
+
+    #[test]
+    fn video_shrinks_the_other_shares_only_by_what_it_uses() {
+        let budget = Budget::new(crate::MEMORY_BYTES_MIN, u64::MAX);
+        let deliveries = budget.share(Purpose::Deliveries);
+        let uploads = budget.share(Purpose::VideoUploads);
+        assert_eq!(deliveries.limit_bytes(), 24 << 20);
+        let all = uploads.try_reserve(65 << 19).unwrap();
+        assert_eq!((deliveries.limit_bytes(), uploads.limit_bytes()), (15 << 20, 65 << 19));
+        let mut cancelled = Box::pin(uploads.reserve(65 << 19));
+        assert!(cancelled.as_mut().now_or_never().is_none());
+        drop(all);
+        assert_eq!(deliveries.limit_bytes(), 15 << 20);
+        drop(cancelled);
+        assert_eq!(deliveries.limit_bytes(), 24 << 20);
+    }
+
+    #[test]
+    fn a_node_of_two_gib_has_memory_for_a_hundred_cameras() {
+        assert!(Budget::new(2 << 30, u64::MAX).share(Purpose::VideoUploads).limit_bytes() > 100 * 2_500_000);
     }
 }

@@ -5,7 +5,9 @@
 //!           ├─ recent records: as many as asked for, but at most a quarter
 //!           └─ the rest, in proportion to the sizes on the smallest node: storage, and a share for each purpose
 //! ```
-//! Holds: all parts and the replicated state together fit into the memory, until the shares have shrunk to their floors.
+//! Video has no part of its own, because most nodes have none. What it uses is taken from the other shares.
+//!
+//! Holds: all parts, video and the replicated state together fit into the memory, until the shares have shrunk to their floors.
 
 const MIB: u64 = 1024 * 1024;
 /// With less, a node could not take the largest requests.
@@ -46,6 +48,10 @@ pub enum Purpose {
     Inboxes,
     /// The last day of streams, readers and disks.
     History,
+    /// Fragments of video that are arriving.
+    VideoUploads,
+    /// Fragments of video on their way to readers and players.
+    VideoPlayback,
 }
 
 /// The name and the sizes of a share.
@@ -56,11 +62,13 @@ struct Row {
     smallest_node_mib: u64,
     /// More would be of no use.
     max_mib: u64,
+    /// For a share without a part of its own: how much it may take of what the others have above their floors.
+    taken_percent: u64,
 }
 
 impl Purpose {
     /// All, in the order of their declaration.
-    pub const ALL: [Purpose; 12] = [
+    pub const ALL: [Purpose; 14] = [
         Purpose::Appends,
         Purpose::PlainRecords,
         Purpose::Requests,
@@ -73,6 +81,8 @@ impl Purpose {
         Purpose::TriggerCalls,
         Purpose::Inboxes,
         Purpose::History,
+        Purpose::VideoUploads,
+        Purpose::VideoPlayback,
     ];
 
     /// Its label in metrics.
@@ -80,8 +90,19 @@ impl Purpose {
         self.row().name
     }
 
+    /// Whether its use shrinks the shares that have a part of their own.
+    pub(crate) fn takes_from_others(self) -> bool {
+        self.row().taken_percent > 0
+    }
+
     fn row(self) -> Row {
-        let row = |name, floor_mib, smallest_node_mib, max_mib| Row { name, floor_mib, smallest_node_mib, max_mib };
+        let row = |name, floor_mib, smallest_node_mib, max_mib| Row {
+            name,
+            floor_mib,
+            smallest_node_mib,
+            max_mib,
+            taken_percent: 0,
+        };
         match self {
             Purpose::Appends => row("appends", 12, 16, 256),
             Purpose::PlainRecords => row("plain_records", 4, 14, 256),
@@ -96,6 +117,8 @@ impl Purpose {
             Purpose::TriggerCalls => row("trigger_calls", 3, 12, 768),
             Purpose::Inboxes => row("inboxes", 3, 7, 384),
             Purpose::History => row("history", 1, 2, 64),
+            Purpose::VideoUploads => Row { taken_percent: 50, ..row("video_uploads", 0, 0, 8192) },
+            Purpose::VideoPlayback => Row { taken_percent: 25, ..row("video_playback", 0, 0, 2048) },
         }
     }
 }
@@ -140,13 +163,15 @@ impl Division {
         StorageBytes { cache: self.cache_bytes, queue: bytes, store: bytes }
     }
 
-    /// Each share gives the same part of what it has above its floor to the replicated state.
-    pub(crate) fn share_bytes(self, purpose: Purpose, replicated_bytes: u64) -> usize {
+    /// Each share gives the same part of what it has above its floor to the replicated state, and to the shares that
+    /// [take from others](Purpose::takes_from_others).
+    pub(crate) fn share_bytes(self, purpose: Purpose, replicated_bytes: u64, taken_bytes: u64) -> usize {
         let spare = |row: &Row| self.in_proportion(row.smallest_node_mib) - row.floor_mib * MIB;
         let all_spare: u64 = Purpose::ALL.iter().map(|purpose| spare(&purpose.row())).sum();
         let row = purpose.row();
-        let kept = scaled(spare(&row), all_spare.saturating_sub(replicated_bytes), all_spare);
-        (row.floor_mib * MIB + kept).min(row.max_mib * MIB) as usize
+        let left = all_spare.saturating_sub(replicated_bytes);
+        let kept = scaled(spare(&row), left.saturating_sub(taken_bytes), all_spare);
+        (row.floor_mib * MIB + kept + scaled(left, row.taken_percent, 100)).min(row.max_mib * MIB) as usize
     }
 }
 
@@ -158,16 +183,21 @@ mod tests {
 
     proptest! {
         #[test]
-        fn all_parts_and_the_replicated_state_fit_into_the_memory(
+        fn all_parts_video_and_the_replicated_state_fit_into_the_memory(
             memory_bytes in prop_oneof![Just(MEMORY_BYTES_MIN), MEMORY_BYTES_MIN..4096 * MIB, MEMORY_BYTES_MIN..],
             cache_bytes in 0..1024 * MIB,
             replicated_percent in 0_u64..=25,
+            video_percent in 0_u64..=100,
         ) {
             let division = Division::new(memory_bytes, cache_bytes);
             let replicated = memory_bytes / 100 * replicated_percent;
             let StorageBytes { cache, queue, store } = division.storage();
-            let shares: usize = Purpose::ALL.iter().map(|purpose| division.share_bytes(*purpose, replicated)).sum();
-            prop_assert!(PROCESS_BYTES + cache + queue + store + shares as u64 + replicated <= memory_bytes);
+            let sum = |of_video: bool, taken: u64| -> u64 {
+                let purposes = Purpose::ALL.into_iter().filter(|purpose| purpose.takes_from_others() == of_video);
+                purposes.map(|purpose| division.share_bytes(purpose, replicated, taken) as u64).sum()
+            };
+            let video = sum(true, 0) * video_percent / 100;
+            prop_assert!(PROCESS_BYTES + cache + queue + store + sum(false, video) + video + replicated <= memory_bytes);
         }
     }
 
@@ -176,10 +206,11 @@ mod tests {
         let [small, large] = [MEMORY_BYTES_MIN, u64::MAX].map(|bytes| Division::new(bytes, 128 * MIB));
         assert_eq!([small.storage().cache, large.storage().cache], [8 * MIB, 128 * MIB]);
         for (place, purpose) in Purpose::ALL.into_iter().enumerate() {
-            let mib = |division: Division, replicated| division.share_bytes(purpose, replicated) as u64 / MIB;
+            let mib = |division: Division, replicated| division.share_bytes(purpose, replicated, 0) as u64 / MIB;
             let row = purpose.row();
             assert_eq!(mib(small, u64::MAX), row.floor_mib);
-            assert_eq!(mib(small, 0), row.smallest_node_mib);
+            // The shares of the smallest node have 65 MiB above their floors.
+            assert_eq!(mib(small, 0), row.smallest_node_mib + 65 * row.taken_percent / 100);
             assert_eq!(mib(large, 1024 * MIB), row.max_mib);
             assert_eq!(purpose as usize, place);
         }

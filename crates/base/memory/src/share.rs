@@ -1,12 +1,12 @@
 //! A number of bytes from which tasks reserve, in the order of their arrival. Unlike that of a semaphore, its limit can
-//! fall at any time. While no task waits, reserving and freeing take no lock.
+//! fall at any time. While no task waits, reserving and freeing take no lock but that of an observer.
 //!
 //! Holds: a reservation is admitted only if it fits, or if it is the only one. So no size waits for ever.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::SeqCst;
+use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -23,6 +23,12 @@ struct Inner {
     waiting: AtomicUsize,
     queue: Mutex<Queue>,
     wanted: Notify,
+    observer: Option<Weak<dyn UseObserver>>,
+}
+
+/// Is called after the use of a share has changed. No lock of the share is held then, so it may set limits.
+pub(crate) trait UseObserver: Send + Sync {
+    fn on_use_changed(&self);
 }
 
 #[derive(Debug, Default)]
@@ -53,13 +59,19 @@ impl Drop for Waiter<'_> {
             self.share.0.used.fetch_sub(self.bytes, SeqCst);
         }
         self.share.grant(&mut queue);
+        drop(queue);
+        self.share.report_use();
     }
 }
 
 impl Share {
     /// A share that belongs to no budget.
     pub fn new(limit_bytes: usize) -> Share {
-        Share(Arc::new(Inner { limit: limit_bytes.into(), ..Inner::default() }))
+        Share::with_observer(limit_bytes, None)
+    }
+
+    pub(crate) fn with_observer(limit_bytes: usize, observer: Option<Weak<dyn UseObserver>>) -> Share {
+        Share(Arc::new(Inner { limit: limit_bytes.into(), observer, ..Inner::default() }))
     }
 
     /// Its present size.
@@ -84,7 +96,13 @@ impl Share {
 
     /// Reserves bytes if they are free now.
     pub fn try_reserve(&self, bytes: usize) -> Option<Reservation> {
-        (bytes == 0 || (self.waiting() == 0 && self.admit(bytes))).then(|| Reservation { share: self.clone(), bytes })
+        if bytes > 0 {
+            if self.waiting() > 0 || !self.admit(bytes) {
+                return None;
+            }
+            self.report_use();
+        }
+        Some(Reservation { share: self.clone(), bytes })
     }
 
     /// Reserves bytes as soon as they are free.
@@ -113,6 +131,12 @@ impl Share {
     pub(crate) fn set_limit(&self, bytes: usize) {
         if self.0.limit.swap(bytes, SeqCst) < bytes {
             self.grant(&mut self.0.queue.lock());
+        }
+    }
+
+    fn report_use(&self) {
+        if let Some(observer) = self.0.observer.as_ref().and_then(Weak::upgrade) {
+            observer.on_use_changed();
         }
     }
 
@@ -168,6 +192,9 @@ impl Reservation {
             if self.share.waiting() > 0 {
                 self.share.grant(&mut self.share.0.queue.lock());
             }
+        }
+        if bytes != before {
+            self.share.report_use();
         }
     }
 }
