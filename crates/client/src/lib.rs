@@ -122,7 +122,7 @@ pub use worker::{
 pub use thalweg_catalog::{
     AccessKey, AccountPatch, AccountSettings, Commitment, CommitmentStatus, ConsumerGroup, ConsumerPatch, ConsumerRef,
     Distribution, Edit, FanOutConsumer, GroupStart, LimitsProfile, Refusal, RetentionChange, Secret, ShardLimits,
-    ShardMetric, StreamDefinition, StreamMode, StreamPatch, StreamSettings,
+    ShardMetric, StreamDefinition, StreamMode, StreamPatch, StreamSettings, VideoPatch, VideoSettings,
 };
 pub use thalweg_proto::errors::{Reason, WireError};
 pub use thalweg_proto::v1::{

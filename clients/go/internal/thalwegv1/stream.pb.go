@@ -703,6 +703,150 @@ func (x *SizeLimit) GetWhenFull() WhenFull {
 	return WhenFull_WHEN_FULL_UNSPECIFIED
 }
 
+// Makes a stream a video stream: its records are parts of fragments. It has one shard and no limits on throughput.
+type VideoSettings struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Up to 128 characters.
+	DeviceName string `protobuf:"bytes,1,opt,name=device_name,json=deviceName,proto3" json:"device_name,omitempty"`
+	// Such as `video/h264`; up to 128 characters. It is only reported.
+	MediaType string `protobuf:"bytes,2,opt,name=media_type,json=mediaType,proto3" json:"media_type,omitempty"`
+	// Rises with each change of the device name, the media type or the retention. Ignored in requests.
+	Version uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
+	// The retention that was asked for, if that is below the 24 hours that the stream has.
+	RetentionHours *uint32 `protobuf:"varint,4,opt,name=retention_hours,json=retentionHours,proto3,oneof" json:"retention_hours,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *VideoSettings) Reset() {
+	*x = VideoSettings{}
+	mi := &file_thalweg_v1_stream_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VideoSettings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VideoSettings) ProtoMessage() {}
+
+func (x *VideoSettings) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_stream_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VideoSettings.ProtoReflect.Descriptor instead.
+func (*VideoSettings) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *VideoSettings) GetDeviceName() string {
+	if x != nil {
+		return x.DeviceName
+	}
+	return ""
+}
+
+func (x *VideoSettings) GetMediaType() string {
+	if x != nil {
+		return x.MediaType
+	}
+	return ""
+}
+
+func (x *VideoSettings) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *VideoSettings) GetRetentionHours() uint32 {
+	if x != nil && x.RetentionHours != nil {
+		return *x.RetentionHours
+	}
+	return 0
+}
+
+// Changes to a video stream. Absent fields are not changed.
+type VideoPatch struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Refuse the change if the stream has another version.
+	ExpectedVersion *uint64 `protobuf:"varint,1,opt,name=expected_version,json=expectedVersion,proto3,oneof" json:"expected_version,omitempty"`
+	DeviceName      *string `protobuf:"bytes,2,opt,name=device_name,json=deviceName,proto3,oneof" json:"device_name,omitempty"`
+	MediaType       *string `protobuf:"bytes,3,opt,name=media_type,json=mediaType,proto3,oneof" json:"media_type,omitempty"`
+	// 0 to 8,760. The stream keeps its video for at least 24 hours.
+	RetentionHours *uint32 `protobuf:"varint,4,opt,name=retention_hours,json=retentionHours,proto3,oneof" json:"retention_hours,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *VideoPatch) Reset() {
+	*x = VideoPatch{}
+	mi := &file_thalweg_v1_stream_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VideoPatch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VideoPatch) ProtoMessage() {}
+
+func (x *VideoPatch) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_stream_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VideoPatch.ProtoReflect.Descriptor instead.
+func (*VideoPatch) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *VideoPatch) GetExpectedVersion() uint64 {
+	if x != nil && x.ExpectedVersion != nil {
+		return *x.ExpectedVersion
+	}
+	return 0
+}
+
+func (x *VideoPatch) GetDeviceName() string {
+	if x != nil && x.DeviceName != nil {
+		return *x.DeviceName
+	}
+	return ""
+}
+
+func (x *VideoPatch) GetMediaType() string {
+	if x != nil && x.MediaType != nil {
+		return *x.MediaType
+	}
+	return ""
+}
+
+func (x *VideoPatch) GetRetentionHours() uint32 {
+	if x != nil && x.RetentionHours != nil {
+		return *x.RetentionHours
+	}
+	return 0
+}
+
 // Settings of a stream besides its shards.
 type StreamSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -722,13 +866,15 @@ type StreamSettings struct {
 	// Times of the latest changes of the mode, in milliseconds since the epoch. Ignored in requests.
 	ModeChangesMs []uint64   `protobuf:"varint,9,rep,packed,name=mode_changes_ms,json=modeChangesMs,proto3" json:"mode_changes_ms,omitempty"`
 	SizeLimit     *SizeLimit `protobuf:"bytes,10,opt,name=size_limit,json=sizeLimit,proto3" json:"size_limit,omitempty"`
+	// Present for a video stream. A stream cannot become one later.
+	Video         *VideoSettings `protobuf:"bytes,11,opt,name=video,proto3" json:"video,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StreamSettings) Reset() {
 	*x = StreamSettings{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[3]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -740,7 +886,7 @@ func (x *StreamSettings) String() string {
 func (*StreamSettings) ProtoMessage() {}
 
 func (x *StreamSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[3]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -753,7 +899,7 @@ func (x *StreamSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamSettings.ProtoReflect.Descriptor instead.
 func (*StreamSettings) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{3}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *StreamSettings) GetMode() StreamMode {
@@ -826,6 +972,13 @@ func (x *StreamSettings) GetSizeLimit() *SizeLimit {
 	return nil
 }
 
+func (x *StreamSettings) GetVideo() *VideoSettings {
+	if x != nil {
+		return x.Video
+	}
+	return nil
+}
+
 // Changes to the settings of a stream. Absent fields are not changed.
 type StreamPatch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -847,14 +1000,16 @@ type StreamPatch struct {
 	// Replicas of each shard. They are added and released after the response.
 	Replication *uint32 `protobuf:"varint,10,opt,name=replication,proto3,oneof" json:"replication,omitempty"`
 	// 0 bytes remove the limit.
-	SizeLimit     *SizeLimit `protobuf:"bytes,11,opt,name=size_limit,json=sizeLimit,proto3" json:"size_limit,omitempty"`
+	SizeLimit *SizeLimit `protobuf:"bytes,11,opt,name=size_limit,json=sizeLimit,proto3" json:"size_limit,omitempty"`
+	// Only for a video stream.
+	Video         *VideoPatch `protobuf:"bytes,12,opt,name=video,proto3" json:"video,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StreamPatch) Reset() {
 	*x = StreamPatch{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[4]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -866,7 +1021,7 @@ func (x *StreamPatch) String() string {
 func (*StreamPatch) ProtoMessage() {}
 
 func (x *StreamPatch) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[4]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -879,7 +1034,7 @@ func (x *StreamPatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamPatch.ProtoReflect.Descriptor instead.
 func (*StreamPatch) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{4}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *StreamPatch) GetMode() StreamMode {
@@ -959,6 +1114,13 @@ func (x *StreamPatch) GetSizeLimit() *SizeLimit {
 	return nil
 }
 
+func (x *StreamPatch) GetVideo() *VideoPatch {
+	if x != nil {
+		return x.Video
+	}
+	return nil
+}
+
 // A registered consumer of enhanced fan-out, to which records are pushed.
 type FanOutConsumer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -974,7 +1136,7 @@ type FanOutConsumer struct {
 
 func (x *FanOutConsumer) Reset() {
 	*x = FanOutConsumer{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[5]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -986,7 +1148,7 @@ func (x *FanOutConsumer) String() string {
 func (*FanOutConsumer) ProtoMessage() {}
 
 func (x *FanOutConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[5]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -999,7 +1161,7 @@ func (x *FanOutConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FanOutConsumer.ProtoReflect.Descriptor instead.
 func (*FanOutConsumer) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{5}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *FanOutConsumer) GetName() string {
@@ -1052,7 +1214,7 @@ type StreamSummary struct {
 
 func (x *StreamSummary) Reset() {
 	*x = StreamSummary{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[6]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1064,7 +1226,7 @@ func (x *StreamSummary) String() string {
 func (*StreamSummary) ProtoMessage() {}
 
 func (x *StreamSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[6]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1077,7 +1239,7 @@ func (x *StreamSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamSummary.ProtoReflect.Descriptor instead.
 func (*StreamSummary) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{6}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *StreamSummary) GetName() string {
@@ -1179,7 +1341,7 @@ type ReplicaCounts struct {
 
 func (x *ReplicaCounts) Reset() {
 	*x = ReplicaCounts{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[7]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1191,7 +1353,7 @@ func (x *ReplicaCounts) String() string {
 func (*ReplicaCounts) ProtoMessage() {}
 
 func (x *ReplicaCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[7]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1204,7 +1366,7 @@ func (x *ReplicaCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaCounts.ProtoReflect.Descriptor instead.
 func (*ReplicaCounts) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{7}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReplicaCounts) GetPlaced() uint32 {
@@ -1261,7 +1423,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[8]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1273,7 +1435,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[8]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1286,7 +1448,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{8}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Shard) GetShardId() string {
@@ -1409,7 +1571,7 @@ type CreateStreamRequest struct {
 
 func (x *CreateStreamRequest) Reset() {
 	*x = CreateStreamRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[9]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1421,7 +1583,7 @@ func (x *CreateStreamRequest) String() string {
 func (*CreateStreamRequest) ProtoMessage() {}
 
 func (x *CreateStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[9]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1434,7 +1596,7 @@ func (x *CreateStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStreamRequest.ProtoReflect.Descriptor instead.
 func (*CreateStreamRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{9}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CreateStreamRequest) GetName() string {
@@ -1502,7 +1664,7 @@ type CreateStreamResponse struct {
 
 func (x *CreateStreamResponse) Reset() {
 	*x = CreateStreamResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[10]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1514,7 +1676,7 @@ func (x *CreateStreamResponse) String() string {
 func (*CreateStreamResponse) ProtoMessage() {}
 
 func (x *CreateStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[10]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1527,7 +1689,7 @@ func (x *CreateStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStreamResponse.ProtoReflect.Descriptor instead.
 func (*CreateStreamResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{10}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CreateStreamResponse) GetStream() *StreamSummary {
@@ -1550,7 +1712,7 @@ type DeleteStreamRequest struct {
 
 func (x *DeleteStreamRequest) Reset() {
 	*x = DeleteStreamRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[11]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1562,7 +1724,7 @@ func (x *DeleteStreamRequest) String() string {
 func (*DeleteStreamRequest) ProtoMessage() {}
 
 func (x *DeleteStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[11]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1575,7 +1737,7 @@ func (x *DeleteStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteStreamRequest.ProtoReflect.Descriptor instead.
 func (*DeleteStreamRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{11}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DeleteStreamRequest) GetName() string {
@@ -1607,7 +1769,7 @@ type DeleteStreamResponse struct {
 
 func (x *DeleteStreamResponse) Reset() {
 	*x = DeleteStreamResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[12]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1619,7 +1781,7 @@ func (x *DeleteStreamResponse) String() string {
 func (*DeleteStreamResponse) ProtoMessage() {}
 
 func (x *DeleteStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[12]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1632,7 +1794,7 @@ func (x *DeleteStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteStreamResponse.ProtoReflect.Descriptor instead.
 func (*DeleteStreamResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{12}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{14}
 }
 
 type DescribeStreamRequest struct {
@@ -1644,7 +1806,7 @@ type DescribeStreamRequest struct {
 
 func (x *DescribeStreamRequest) Reset() {
 	*x = DescribeStreamRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[13]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1656,7 +1818,7 @@ func (x *DescribeStreamRequest) String() string {
 func (*DescribeStreamRequest) ProtoMessage() {}
 
 func (x *DescribeStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[13]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1669,7 +1831,7 @@ func (x *DescribeStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeStreamRequest.ProtoReflect.Descriptor instead.
 func (*DescribeStreamRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{13}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DescribeStreamRequest) GetName() string {
@@ -1688,7 +1850,7 @@ type DescribeStreamResponse struct {
 
 func (x *DescribeStreamResponse) Reset() {
 	*x = DescribeStreamResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[14]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1700,7 +1862,7 @@ func (x *DescribeStreamResponse) String() string {
 func (*DescribeStreamResponse) ProtoMessage() {}
 
 func (x *DescribeStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[14]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1713,7 +1875,7 @@ func (x *DescribeStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeStreamResponse.ProtoReflect.Descriptor instead.
 func (*DescribeStreamResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{14}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DescribeStreamResponse) GetStream() *StreamSummary {
@@ -1735,7 +1897,7 @@ type ListStreamsRequest struct {
 
 func (x *ListStreamsRequest) Reset() {
 	*x = ListStreamsRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[15]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1747,7 +1909,7 @@ func (x *ListStreamsRequest) String() string {
 func (*ListStreamsRequest) ProtoMessage() {}
 
 func (x *ListStreamsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[15]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1760,7 +1922,7 @@ func (x *ListStreamsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStreamsRequest.ProtoReflect.Descriptor instead.
 func (*ListStreamsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{15}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListStreamsRequest) GetPageSize() uint32 {
@@ -1788,7 +1950,7 @@ type ListStreamsResponse struct {
 
 func (x *ListStreamsResponse) Reset() {
 	*x = ListStreamsResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[16]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1800,7 +1962,7 @@ func (x *ListStreamsResponse) String() string {
 func (*ListStreamsResponse) ProtoMessage() {}
 
 func (x *ListStreamsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[16]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1813,7 +1975,7 @@ func (x *ListStreamsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStreamsResponse.ProtoReflect.Descriptor instead.
 func (*ListStreamsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{16}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListStreamsResponse) GetStreams() []*StreamSummary {
@@ -1846,7 +2008,7 @@ type ListShardsRequest struct {
 
 func (x *ListShardsRequest) Reset() {
 	*x = ListShardsRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[17]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1858,7 +2020,7 @@ func (x *ListShardsRequest) String() string {
 func (*ListShardsRequest) ProtoMessage() {}
 
 func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[17]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1871,7 +2033,7 @@ func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsRequest.ProtoReflect.Descriptor instead.
 func (*ListShardsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{17}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListShardsRequest) GetName() string {
@@ -1920,7 +2082,7 @@ type ListShardsResponse struct {
 
 func (x *ListShardsResponse) Reset() {
 	*x = ListShardsResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[18]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1932,7 +2094,7 @@ func (x *ListShardsResponse) String() string {
 func (*ListShardsResponse) ProtoMessage() {}
 
 func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[18]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1945,7 +2107,7 @@ func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsResponse.ProtoReflect.Descriptor instead.
 func (*ListShardsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{18}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListShardsResponse) GetShards() []*Shard {
@@ -1978,7 +2140,7 @@ type SplitShardRequest struct {
 
 func (x *SplitShardRequest) Reset() {
 	*x = SplitShardRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[19]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1990,7 +2152,7 @@ func (x *SplitShardRequest) String() string {
 func (*SplitShardRequest) ProtoMessage() {}
 
 func (x *SplitShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[19]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2003,7 +2165,7 @@ func (x *SplitShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitShardRequest.ProtoReflect.Descriptor instead.
 func (*SplitShardRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{19}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SplitShardRequest) GetName() string {
@@ -2050,7 +2212,7 @@ type SplitShardResponse struct {
 
 func (x *SplitShardResponse) Reset() {
 	*x = SplitShardResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[20]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2062,7 +2224,7 @@ func (x *SplitShardResponse) String() string {
 func (*SplitShardResponse) ProtoMessage() {}
 
 func (x *SplitShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[20]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2075,7 +2237,7 @@ func (x *SplitShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitShardResponse.ProtoReflect.Descriptor instead.
 func (*SplitShardResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{20}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SplitShardResponse) GetChildren() []*Shard {
@@ -2102,7 +2264,7 @@ type MergeShardsRequest struct {
 
 func (x *MergeShardsRequest) Reset() {
 	*x = MergeShardsRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[21]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2114,7 +2276,7 @@ func (x *MergeShardsRequest) String() string {
 func (*MergeShardsRequest) ProtoMessage() {}
 
 func (x *MergeShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[21]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2127,7 +2289,7 @@ func (x *MergeShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeShardsRequest.ProtoReflect.Descriptor instead.
 func (*MergeShardsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{21}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *MergeShardsRequest) GetName() string {
@@ -2174,7 +2336,7 @@ type MergeShardsResponse struct {
 
 func (x *MergeShardsResponse) Reset() {
 	*x = MergeShardsResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[22]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2186,7 +2348,7 @@ func (x *MergeShardsResponse) String() string {
 func (*MergeShardsResponse) ProtoMessage() {}
 
 func (x *MergeShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[22]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2199,7 +2361,7 @@ func (x *MergeShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeShardsResponse.ProtoReflect.Descriptor instead.
 func (*MergeShardsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{22}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *MergeShardsResponse) GetChild() *Shard {
@@ -2224,7 +2386,7 @@ type UpdateShardCountRequest struct {
 
 func (x *UpdateShardCountRequest) Reset() {
 	*x = UpdateShardCountRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[23]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2236,7 +2398,7 @@ func (x *UpdateShardCountRequest) String() string {
 func (*UpdateShardCountRequest) ProtoMessage() {}
 
 func (x *UpdateShardCountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[23]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2249,7 +2411,7 @@ func (x *UpdateShardCountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateShardCountRequest.ProtoReflect.Descriptor instead.
 func (*UpdateShardCountRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{23}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *UpdateShardCountRequest) GetName() string {
@@ -2290,7 +2452,7 @@ type UpdateShardCountResponse struct {
 
 func (x *UpdateShardCountResponse) Reset() {
 	*x = UpdateShardCountResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[24]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2302,7 +2464,7 @@ func (x *UpdateShardCountResponse) String() string {
 func (*UpdateShardCountResponse) ProtoMessage() {}
 
 func (x *UpdateShardCountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[24]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2315,7 +2477,7 @@ func (x *UpdateShardCountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateShardCountResponse.ProtoReflect.Descriptor instead.
 func (*UpdateShardCountResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{24}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *UpdateShardCountResponse) GetCurrentShardCount() uint32 {
@@ -2346,7 +2508,7 @@ type UpdateRetentionRequest struct {
 
 func (x *UpdateRetentionRequest) Reset() {
 	*x = UpdateRetentionRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[25]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2358,7 +2520,7 @@ func (x *UpdateRetentionRequest) String() string {
 func (*UpdateRetentionRequest) ProtoMessage() {}
 
 func (x *UpdateRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[25]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2371,7 +2533,7 @@ func (x *UpdateRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRetentionRequest.ProtoReflect.Descriptor instead.
 func (*UpdateRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{25}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *UpdateRetentionRequest) GetName() string {
@@ -2411,7 +2573,7 @@ type UpdateRetentionResponse struct {
 
 func (x *UpdateRetentionResponse) Reset() {
 	*x = UpdateRetentionResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[26]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2423,7 +2585,7 @@ func (x *UpdateRetentionResponse) String() string {
 func (*UpdateRetentionResponse) ProtoMessage() {}
 
 func (x *UpdateRetentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[26]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2436,7 +2598,7 @@ func (x *UpdateRetentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRetentionResponse.ProtoReflect.Descriptor instead.
 func (*UpdateRetentionResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{26}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *UpdateRetentionResponse) GetStream() *StreamSummary {
@@ -2460,7 +2622,7 @@ type UpdateStreamRequest struct {
 
 func (x *UpdateStreamRequest) Reset() {
 	*x = UpdateStreamRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[27]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2472,7 +2634,7 @@ func (x *UpdateStreamRequest) String() string {
 func (*UpdateStreamRequest) ProtoMessage() {}
 
 func (x *UpdateStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[27]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2485,7 +2647,7 @@ func (x *UpdateStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStreamRequest.ProtoReflect.Descriptor instead.
 func (*UpdateStreamRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{27}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *UpdateStreamRequest) GetName() string {
@@ -2525,7 +2687,7 @@ type UpdateStreamResponse struct {
 
 func (x *UpdateStreamResponse) Reset() {
 	*x = UpdateStreamResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[28]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2537,7 +2699,7 @@ func (x *UpdateStreamResponse) String() string {
 func (*UpdateStreamResponse) ProtoMessage() {}
 
 func (x *UpdateStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[28]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2550,7 +2712,7 @@ func (x *UpdateStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStreamResponse.ProtoReflect.Descriptor instead.
 func (*UpdateStreamResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{28}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *UpdateStreamResponse) GetStream() *StreamSummary {
@@ -2574,7 +2736,7 @@ type TagStreamRequest struct {
 
 func (x *TagStreamRequest) Reset() {
 	*x = TagStreamRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[29]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2586,7 +2748,7 @@ func (x *TagStreamRequest) String() string {
 func (*TagStreamRequest) ProtoMessage() {}
 
 func (x *TagStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[29]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2599,7 +2761,7 @@ func (x *TagStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TagStreamRequest.ProtoReflect.Descriptor instead.
 func (*TagStreamRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{29}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *TagStreamRequest) GetName() string {
@@ -2639,7 +2801,7 @@ type TagStreamResponse struct {
 
 func (x *TagStreamResponse) Reset() {
 	*x = TagStreamResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[30]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2651,7 +2813,7 @@ func (x *TagStreamResponse) String() string {
 func (*TagStreamResponse) ProtoMessage() {}
 
 func (x *TagStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[30]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2664,7 +2826,7 @@ func (x *TagStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TagStreamResponse.ProtoReflect.Descriptor instead.
 func (*TagStreamResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{30}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *TagStreamResponse) GetStream() *StreamSummary {
@@ -2688,7 +2850,7 @@ type RegisterConsumerRequest struct {
 
 func (x *RegisterConsumerRequest) Reset() {
 	*x = RegisterConsumerRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[31]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2700,7 +2862,7 @@ func (x *RegisterConsumerRequest) String() string {
 func (*RegisterConsumerRequest) ProtoMessage() {}
 
 func (x *RegisterConsumerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[31]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2713,7 +2875,7 @@ func (x *RegisterConsumerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterConsumerRequest.ProtoReflect.Descriptor instead.
 func (*RegisterConsumerRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{31}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RegisterConsumerRequest) GetStreamName() string {
@@ -2753,7 +2915,7 @@ type RegisterConsumerResponse struct {
 
 func (x *RegisterConsumerResponse) Reset() {
 	*x = RegisterConsumerResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[32]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2765,7 +2927,7 @@ func (x *RegisterConsumerResponse) String() string {
 func (*RegisterConsumerResponse) ProtoMessage() {}
 
 func (x *RegisterConsumerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[32]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2778,7 +2940,7 @@ func (x *RegisterConsumerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterConsumerResponse.ProtoReflect.Descriptor instead.
 func (*RegisterConsumerResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{32}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RegisterConsumerResponse) GetConsumer() *FanOutConsumer {
@@ -2802,7 +2964,7 @@ type DeregisterConsumerRequest struct {
 
 func (x *DeregisterConsumerRequest) Reset() {
 	*x = DeregisterConsumerRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[33]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2814,7 +2976,7 @@ func (x *DeregisterConsumerRequest) String() string {
 func (*DeregisterConsumerRequest) ProtoMessage() {}
 
 func (x *DeregisterConsumerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[33]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2827,7 +2989,7 @@ func (x *DeregisterConsumerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeregisterConsumerRequest.ProtoReflect.Descriptor instead.
 func (*DeregisterConsumerRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{33}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *DeregisterConsumerRequest) GetStreamName() string {
@@ -2866,7 +3028,7 @@ type DeregisterConsumerResponse struct {
 
 func (x *DeregisterConsumerResponse) Reset() {
 	*x = DeregisterConsumerResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[34]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2878,7 +3040,7 @@ func (x *DeregisterConsumerResponse) String() string {
 func (*DeregisterConsumerResponse) ProtoMessage() {}
 
 func (x *DeregisterConsumerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[34]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2891,7 +3053,7 @@ func (x *DeregisterConsumerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeregisterConsumerResponse.ProtoReflect.Descriptor instead.
 func (*DeregisterConsumerResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{34}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{36}
 }
 
 type ListConsumersRequest struct {
@@ -2903,7 +3065,7 @@ type ListConsumersRequest struct {
 
 func (x *ListConsumersRequest) Reset() {
 	*x = ListConsumersRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[35]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2915,7 +3077,7 @@ func (x *ListConsumersRequest) String() string {
 func (*ListConsumersRequest) ProtoMessage() {}
 
 func (x *ListConsumersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[35]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2928,7 +3090,7 @@ func (x *ListConsumersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConsumersRequest.ProtoReflect.Descriptor instead.
 func (*ListConsumersRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{35}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ListConsumersRequest) GetStreamName() string {
@@ -2948,7 +3110,7 @@ type ListConsumersResponse struct {
 
 func (x *ListConsumersResponse) Reset() {
 	*x = ListConsumersResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[36]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2960,7 +3122,7 @@ func (x *ListConsumersResponse) String() string {
 func (*ListConsumersResponse) ProtoMessage() {}
 
 func (x *ListConsumersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[36]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2973,7 +3135,7 @@ func (x *ListConsumersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConsumersResponse.ProtoReflect.Descriptor instead.
 func (*ListConsumersResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{36}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ListConsumersResponse) GetConsumers() []*FanOutConsumer {
@@ -3002,7 +3164,7 @@ type UpdateConsumerRequest struct {
 
 func (x *UpdateConsumerRequest) Reset() {
 	*x = UpdateConsumerRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[37]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3014,7 +3176,7 @@ func (x *UpdateConsumerRequest) String() string {
 func (*UpdateConsumerRequest) ProtoMessage() {}
 
 func (x *UpdateConsumerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[37]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3027,7 +3189,7 @@ func (x *UpdateConsumerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConsumerRequest.ProtoReflect.Descriptor instead.
 func (*UpdateConsumerRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{37}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *UpdateConsumerRequest) GetStreamName() string {
@@ -3088,7 +3250,7 @@ type UpdateConsumerResponse struct {
 
 func (x *UpdateConsumerResponse) Reset() {
 	*x = UpdateConsumerResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[38]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3100,7 +3262,7 @@ func (x *UpdateConsumerResponse) String() string {
 func (*UpdateConsumerResponse) ProtoMessage() {}
 
 func (x *UpdateConsumerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[38]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3113,7 +3275,7 @@ func (x *UpdateConsumerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConsumerResponse.ProtoReflect.Descriptor instead.
 func (*UpdateConsumerResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{38}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *UpdateConsumerResponse) GetConsumer() *FanOutConsumer {
@@ -3143,7 +3305,27 @@ const file_thalweg_v1_stream_proto_rawDesc = "" +
 	"\x06custom\x18\x02 \x01(\v2\x17.thalweg.v1.ShardLimitsR\x06custom\"T\n" +
 	"\tSizeLimit\x12\x14\n" +
 	"\x05bytes\x18\x01 \x01(\x04R\x05bytes\x121\n" +
-	"\twhen_full\x18\x02 \x01(\x0e2\x14.thalweg.v1.WhenFullR\bwhenFull\"\x88\x04\n" +
+	"\twhen_full\x18\x02 \x01(\x0e2\x14.thalweg.v1.WhenFullR\bwhenFull\"\xab\x01\n" +
+	"\rVideoSettings\x12\x1f\n" +
+	"\vdevice_name\x18\x01 \x01(\tR\n" +
+	"deviceName\x12\x1d\n" +
+	"\n" +
+	"media_type\x18\x02 \x01(\tR\tmediaType\x12\x18\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\x12,\n" +
+	"\x0fretention_hours\x18\x04 \x01(\rH\x00R\x0eretentionHours\x88\x01\x01B\x12\n" +
+	"\x10_retention_hours\"\xfc\x01\n" +
+	"\n" +
+	"VideoPatch\x12.\n" +
+	"\x10expected_version\x18\x01 \x01(\x04H\x00R\x0fexpectedVersion\x88\x01\x01\x12$\n" +
+	"\vdevice_name\x18\x02 \x01(\tH\x01R\n" +
+	"deviceName\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"media_type\x18\x03 \x01(\tH\x02R\tmediaType\x88\x01\x01\x12,\n" +
+	"\x0fretention_hours\x18\x04 \x01(\rH\x03R\x0eretentionHours\x88\x01\x01B\x13\n" +
+	"\x11_expected_versionB\x0e\n" +
+	"\f_device_nameB\r\n" +
+	"\v_media_typeB\x12\n" +
+	"\x10_retention_hours\"\xb9\x04\n" +
 	"\x0eStreamSettings\x12*\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\x16.thalweg.v1.StreamModeR\x04mode\x128\n" +
 	"\x04tags\x18\x02 \x03(\v2$.thalweg.v1.StreamSettings.TagsEntryR\x04tags\x12%\n" +
@@ -3157,10 +3339,11 @@ const file_thalweg_v1_stream_proto_rawDesc = "" +
 	"\x0fmode_changes_ms\x18\t \x03(\x04R\rmodeChangesMs\x124\n" +
 	"\n" +
 	"size_limit\x18\n" +
-	" \x01(\v2\x15.thalweg.v1.SizeLimitR\tsizeLimit\x1a7\n" +
+	" \x01(\v2\x15.thalweg.v1.SizeLimitR\tsizeLimit\x12/\n" +
+	"\x05video\x18\v \x01(\v2\x19.thalweg.v1.VideoSettingsR\x05video\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf0\x04\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9e\x05\n" +
 	"\vStreamPatch\x12*\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\x16.thalweg.v1.StreamModeR\x04mode\x12*\n" +
 	"\x0eencryption_key\x18\x02 \x01(\tH\x00R\rencryptionKey\x88\x01\x01\x12>\n" +
@@ -3175,7 +3358,8 @@ const file_thalweg_v1_stream_proto_rawDesc = "" +
 	"\vreplication\x18\n" +
 	" \x01(\rH\x04R\vreplication\x88\x01\x01\x124\n" +
 	"\n" +
-	"size_limit\x18\v \x01(\v2\x15.thalweg.v1.SizeLimitR\tsizeLimitB\x11\n" +
+	"size_limit\x18\v \x01(\v2\x15.thalweg.v1.SizeLimitR\tsizeLimit\x12,\n" +
+	"\x05video\x18\f \x01(\v2\x16.thalweg.v1.VideoPatchR\x05videoB\x11\n" +
 	"\x0f_encryption_keyB\r\n" +
 	"\v_warm_mibpsB\t\n" +
 	"\a_policyB\x13\n" +
@@ -3439,7 +3623,7 @@ func file_thalweg_v1_stream_proto_rawDescGZIP() []byte {
 }
 
 var file_thalweg_v1_stream_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_thalweg_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
+var file_thalweg_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
 var file_thalweg_v1_stream_proto_goTypes = []any{
 	(Durability)(0),                    // 0: thalweg.v1.Durability
 	(StreamStatus)(0),                  // 1: thalweg.v1.StreamStatus
@@ -3453,124 +3637,128 @@ var file_thalweg_v1_stream_proto_goTypes = []any{
 	(*ShardLimits)(nil),                // 9: thalweg.v1.ShardLimits
 	(*Limits)(nil),                     // 10: thalweg.v1.Limits
 	(*SizeLimit)(nil),                  // 11: thalweg.v1.SizeLimit
-	(*StreamSettings)(nil),             // 12: thalweg.v1.StreamSettings
-	(*StreamPatch)(nil),                // 13: thalweg.v1.StreamPatch
-	(*FanOutConsumer)(nil),             // 14: thalweg.v1.FanOutConsumer
-	(*StreamSummary)(nil),              // 15: thalweg.v1.StreamSummary
-	(*ReplicaCounts)(nil),              // 16: thalweg.v1.ReplicaCounts
-	(*Shard)(nil),                      // 17: thalweg.v1.Shard
-	(*CreateStreamRequest)(nil),        // 18: thalweg.v1.CreateStreamRequest
-	(*CreateStreamResponse)(nil),       // 19: thalweg.v1.CreateStreamResponse
-	(*DeleteStreamRequest)(nil),        // 20: thalweg.v1.DeleteStreamRequest
-	(*DeleteStreamResponse)(nil),       // 21: thalweg.v1.DeleteStreamResponse
-	(*DescribeStreamRequest)(nil),      // 22: thalweg.v1.DescribeStreamRequest
-	(*DescribeStreamResponse)(nil),     // 23: thalweg.v1.DescribeStreamResponse
-	(*ListStreamsRequest)(nil),         // 24: thalweg.v1.ListStreamsRequest
-	(*ListStreamsResponse)(nil),        // 25: thalweg.v1.ListStreamsResponse
-	(*ListShardsRequest)(nil),          // 26: thalweg.v1.ListShardsRequest
-	(*ListShardsResponse)(nil),         // 27: thalweg.v1.ListShardsResponse
-	(*SplitShardRequest)(nil),          // 28: thalweg.v1.SplitShardRequest
-	(*SplitShardResponse)(nil),         // 29: thalweg.v1.SplitShardResponse
-	(*MergeShardsRequest)(nil),         // 30: thalweg.v1.MergeShardsRequest
-	(*MergeShardsResponse)(nil),        // 31: thalweg.v1.MergeShardsResponse
-	(*UpdateShardCountRequest)(nil),    // 32: thalweg.v1.UpdateShardCountRequest
-	(*UpdateShardCountResponse)(nil),   // 33: thalweg.v1.UpdateShardCountResponse
-	(*UpdateRetentionRequest)(nil),     // 34: thalweg.v1.UpdateRetentionRequest
-	(*UpdateRetentionResponse)(nil),    // 35: thalweg.v1.UpdateRetentionResponse
-	(*UpdateStreamRequest)(nil),        // 36: thalweg.v1.UpdateStreamRequest
-	(*UpdateStreamResponse)(nil),       // 37: thalweg.v1.UpdateStreamResponse
-	(*TagStreamRequest)(nil),           // 38: thalweg.v1.TagStreamRequest
-	(*TagStreamResponse)(nil),          // 39: thalweg.v1.TagStreamResponse
-	(*RegisterConsumerRequest)(nil),    // 40: thalweg.v1.RegisterConsumerRequest
-	(*RegisterConsumerResponse)(nil),   // 41: thalweg.v1.RegisterConsumerResponse
-	(*DeregisterConsumerRequest)(nil),  // 42: thalweg.v1.DeregisterConsumerRequest
-	(*DeregisterConsumerResponse)(nil), // 43: thalweg.v1.DeregisterConsumerResponse
-	(*ListConsumersRequest)(nil),       // 44: thalweg.v1.ListConsumersRequest
-	(*ListConsumersResponse)(nil),      // 45: thalweg.v1.ListConsumersResponse
-	(*UpdateConsumerRequest)(nil),      // 46: thalweg.v1.UpdateConsumerRequest
-	(*UpdateConsumerResponse)(nil),     // 47: thalweg.v1.UpdateConsumerResponse
-	nil,                                // 48: thalweg.v1.StreamSettings.TagsEntry
-	nil,                                // 49: thalweg.v1.FanOutConsumer.TagsEntry
-	nil,                                // 50: thalweg.v1.TagStreamRequest.SetEntry
-	nil,                                // 51: thalweg.v1.RegisterConsumerRequest.TagsEntry
-	nil,                                // 52: thalweg.v1.UpdateConsumerRequest.SetTagsEntry
+	(*VideoSettings)(nil),              // 12: thalweg.v1.VideoSettings
+	(*VideoPatch)(nil),                 // 13: thalweg.v1.VideoPatch
+	(*StreamSettings)(nil),             // 14: thalweg.v1.StreamSettings
+	(*StreamPatch)(nil),                // 15: thalweg.v1.StreamPatch
+	(*FanOutConsumer)(nil),             // 16: thalweg.v1.FanOutConsumer
+	(*StreamSummary)(nil),              // 17: thalweg.v1.StreamSummary
+	(*ReplicaCounts)(nil),              // 18: thalweg.v1.ReplicaCounts
+	(*Shard)(nil),                      // 19: thalweg.v1.Shard
+	(*CreateStreamRequest)(nil),        // 20: thalweg.v1.CreateStreamRequest
+	(*CreateStreamResponse)(nil),       // 21: thalweg.v1.CreateStreamResponse
+	(*DeleteStreamRequest)(nil),        // 22: thalweg.v1.DeleteStreamRequest
+	(*DeleteStreamResponse)(nil),       // 23: thalweg.v1.DeleteStreamResponse
+	(*DescribeStreamRequest)(nil),      // 24: thalweg.v1.DescribeStreamRequest
+	(*DescribeStreamResponse)(nil),     // 25: thalweg.v1.DescribeStreamResponse
+	(*ListStreamsRequest)(nil),         // 26: thalweg.v1.ListStreamsRequest
+	(*ListStreamsResponse)(nil),        // 27: thalweg.v1.ListStreamsResponse
+	(*ListShardsRequest)(nil),          // 28: thalweg.v1.ListShardsRequest
+	(*ListShardsResponse)(nil),         // 29: thalweg.v1.ListShardsResponse
+	(*SplitShardRequest)(nil),          // 30: thalweg.v1.SplitShardRequest
+	(*SplitShardResponse)(nil),         // 31: thalweg.v1.SplitShardResponse
+	(*MergeShardsRequest)(nil),         // 32: thalweg.v1.MergeShardsRequest
+	(*MergeShardsResponse)(nil),        // 33: thalweg.v1.MergeShardsResponse
+	(*UpdateShardCountRequest)(nil),    // 34: thalweg.v1.UpdateShardCountRequest
+	(*UpdateShardCountResponse)(nil),   // 35: thalweg.v1.UpdateShardCountResponse
+	(*UpdateRetentionRequest)(nil),     // 36: thalweg.v1.UpdateRetentionRequest
+	(*UpdateRetentionResponse)(nil),    // 37: thalweg.v1.UpdateRetentionResponse
+	(*UpdateStreamRequest)(nil),        // 38: thalweg.v1.UpdateStreamRequest
+	(*UpdateStreamResponse)(nil),       // 39: thalweg.v1.UpdateStreamResponse
+	(*TagStreamRequest)(nil),           // 40: thalweg.v1.TagStreamRequest
+	(*TagStreamResponse)(nil),          // 41: thalweg.v1.TagStreamResponse
+	(*RegisterConsumerRequest)(nil),    // 42: thalweg.v1.RegisterConsumerRequest
+	(*RegisterConsumerResponse)(nil),   // 43: thalweg.v1.RegisterConsumerResponse
+	(*DeregisterConsumerRequest)(nil),  // 44: thalweg.v1.DeregisterConsumerRequest
+	(*DeregisterConsumerResponse)(nil), // 45: thalweg.v1.DeregisterConsumerResponse
+	(*ListConsumersRequest)(nil),       // 46: thalweg.v1.ListConsumersRequest
+	(*ListConsumersResponse)(nil),      // 47: thalweg.v1.ListConsumersResponse
+	(*UpdateConsumerRequest)(nil),      // 48: thalweg.v1.UpdateConsumerRequest
+	(*UpdateConsumerResponse)(nil),     // 49: thalweg.v1.UpdateConsumerResponse
+	nil,                                // 50: thalweg.v1.StreamSettings.TagsEntry
+	nil,                                // 51: thalweg.v1.FanOutConsumer.TagsEntry
+	nil,                                // 52: thalweg.v1.TagStreamRequest.SetEntry
+	nil,                                // 53: thalweg.v1.RegisterConsumerRequest.TagsEntry
+	nil,                                // 54: thalweg.v1.UpdateConsumerRequest.SetTagsEntry
 }
 var file_thalweg_v1_stream_proto_depIdxs = []int32{
 	5,  // 0: thalweg.v1.Limits.kind:type_name -> thalweg.v1.LimitsKind
 	9,  // 1: thalweg.v1.Limits.custom:type_name -> thalweg.v1.ShardLimits
 	6,  // 2: thalweg.v1.SizeLimit.when_full:type_name -> thalweg.v1.WhenFull
 	2,  // 3: thalweg.v1.StreamSettings.mode:type_name -> thalweg.v1.StreamMode
-	48, // 4: thalweg.v1.StreamSettings.tags:type_name -> thalweg.v1.StreamSettings.TagsEntry
+	50, // 4: thalweg.v1.StreamSettings.tags:type_name -> thalweg.v1.StreamSettings.TagsEntry
 	4,  // 5: thalweg.v1.StreamSettings.metrics:type_name -> thalweg.v1.ShardMetric
 	3,  // 6: thalweg.v1.StreamSettings.distribution:type_name -> thalweg.v1.Distribution
 	10, // 7: thalweg.v1.StreamSettings.limits:type_name -> thalweg.v1.Limits
 	11, // 8: thalweg.v1.StreamSettings.size_limit:type_name -> thalweg.v1.SizeLimit
-	2,  // 9: thalweg.v1.StreamPatch.mode:type_name -> thalweg.v1.StreamMode
-	4,  // 10: thalweg.v1.StreamPatch.enable_metrics:type_name -> thalweg.v1.ShardMetric
-	4,  // 11: thalweg.v1.StreamPatch.disable_metrics:type_name -> thalweg.v1.ShardMetric
-	3,  // 12: thalweg.v1.StreamPatch.distribution:type_name -> thalweg.v1.Distribution
-	10, // 13: thalweg.v1.StreamPatch.limits:type_name -> thalweg.v1.Limits
-	11, // 14: thalweg.v1.StreamPatch.size_limit:type_name -> thalweg.v1.SizeLimit
-	49, // 15: thalweg.v1.FanOutConsumer.tags:type_name -> thalweg.v1.FanOutConsumer.TagsEntry
-	1,  // 16: thalweg.v1.StreamSummary.status:type_name -> thalweg.v1.StreamStatus
-	0,  // 17: thalweg.v1.StreamSummary.durability:type_name -> thalweg.v1.Durability
-	12, // 18: thalweg.v1.StreamSummary.settings:type_name -> thalweg.v1.StreamSettings
-	16, // 19: thalweg.v1.StreamSummary.replicas:type_name -> thalweg.v1.ReplicaCounts
-	0,  // 20: thalweg.v1.CreateStreamRequest.durability:type_name -> thalweg.v1.Durability
-	12, // 21: thalweg.v1.CreateStreamRequest.settings:type_name -> thalweg.v1.StreamSettings
-	15, // 22: thalweg.v1.CreateStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
-	15, // 23: thalweg.v1.DescribeStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
-	15, // 24: thalweg.v1.ListStreamsResponse.streams:type_name -> thalweg.v1.StreamSummary
-	7,  // 25: thalweg.v1.ListShardsRequest.filter:type_name -> thalweg.v1.ShardFilter
-	17, // 26: thalweg.v1.ListShardsResponse.shards:type_name -> thalweg.v1.Shard
-	17, // 27: thalweg.v1.SplitShardResponse.children:type_name -> thalweg.v1.Shard
-	17, // 28: thalweg.v1.MergeShardsResponse.child:type_name -> thalweg.v1.Shard
-	8,  // 29: thalweg.v1.UpdateRetentionRequest.change:type_name -> thalweg.v1.RetentionChange
-	15, // 30: thalweg.v1.UpdateRetentionResponse.stream:type_name -> thalweg.v1.StreamSummary
-	13, // 31: thalweg.v1.UpdateStreamRequest.patch:type_name -> thalweg.v1.StreamPatch
-	15, // 32: thalweg.v1.UpdateStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
-	50, // 33: thalweg.v1.TagStreamRequest.set:type_name -> thalweg.v1.TagStreamRequest.SetEntry
-	15, // 34: thalweg.v1.TagStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
-	51, // 35: thalweg.v1.RegisterConsumerRequest.tags:type_name -> thalweg.v1.RegisterConsumerRequest.TagsEntry
-	14, // 36: thalweg.v1.RegisterConsumerResponse.consumer:type_name -> thalweg.v1.FanOutConsumer
-	14, // 37: thalweg.v1.ListConsumersResponse.consumers:type_name -> thalweg.v1.FanOutConsumer
-	52, // 38: thalweg.v1.UpdateConsumerRequest.set_tags:type_name -> thalweg.v1.UpdateConsumerRequest.SetTagsEntry
-	14, // 39: thalweg.v1.UpdateConsumerResponse.consumer:type_name -> thalweg.v1.FanOutConsumer
-	18, // 40: thalweg.v1.StreamService.CreateStream:input_type -> thalweg.v1.CreateStreamRequest
-	20, // 41: thalweg.v1.StreamService.DeleteStream:input_type -> thalweg.v1.DeleteStreamRequest
-	22, // 42: thalweg.v1.StreamService.DescribeStream:input_type -> thalweg.v1.DescribeStreamRequest
-	24, // 43: thalweg.v1.StreamService.ListStreams:input_type -> thalweg.v1.ListStreamsRequest
-	26, // 44: thalweg.v1.StreamService.ListShards:input_type -> thalweg.v1.ListShardsRequest
-	28, // 45: thalweg.v1.StreamService.SplitShard:input_type -> thalweg.v1.SplitShardRequest
-	30, // 46: thalweg.v1.StreamService.MergeShards:input_type -> thalweg.v1.MergeShardsRequest
-	32, // 47: thalweg.v1.StreamService.UpdateShardCount:input_type -> thalweg.v1.UpdateShardCountRequest
-	34, // 48: thalweg.v1.StreamService.UpdateRetention:input_type -> thalweg.v1.UpdateRetentionRequest
-	36, // 49: thalweg.v1.StreamService.UpdateStream:input_type -> thalweg.v1.UpdateStreamRequest
-	38, // 50: thalweg.v1.StreamService.TagStream:input_type -> thalweg.v1.TagStreamRequest
-	40, // 51: thalweg.v1.StreamService.RegisterConsumer:input_type -> thalweg.v1.RegisterConsumerRequest
-	42, // 52: thalweg.v1.StreamService.DeregisterConsumer:input_type -> thalweg.v1.DeregisterConsumerRequest
-	44, // 53: thalweg.v1.StreamService.ListConsumers:input_type -> thalweg.v1.ListConsumersRequest
-	46, // 54: thalweg.v1.StreamService.UpdateConsumer:input_type -> thalweg.v1.UpdateConsumerRequest
-	19, // 55: thalweg.v1.StreamService.CreateStream:output_type -> thalweg.v1.CreateStreamResponse
-	21, // 56: thalweg.v1.StreamService.DeleteStream:output_type -> thalweg.v1.DeleteStreamResponse
-	23, // 57: thalweg.v1.StreamService.DescribeStream:output_type -> thalweg.v1.DescribeStreamResponse
-	25, // 58: thalweg.v1.StreamService.ListStreams:output_type -> thalweg.v1.ListStreamsResponse
-	27, // 59: thalweg.v1.StreamService.ListShards:output_type -> thalweg.v1.ListShardsResponse
-	29, // 60: thalweg.v1.StreamService.SplitShard:output_type -> thalweg.v1.SplitShardResponse
-	31, // 61: thalweg.v1.StreamService.MergeShards:output_type -> thalweg.v1.MergeShardsResponse
-	33, // 62: thalweg.v1.StreamService.UpdateShardCount:output_type -> thalweg.v1.UpdateShardCountResponse
-	35, // 63: thalweg.v1.StreamService.UpdateRetention:output_type -> thalweg.v1.UpdateRetentionResponse
-	37, // 64: thalweg.v1.StreamService.UpdateStream:output_type -> thalweg.v1.UpdateStreamResponse
-	39, // 65: thalweg.v1.StreamService.TagStream:output_type -> thalweg.v1.TagStreamResponse
-	41, // 66: thalweg.v1.StreamService.RegisterConsumer:output_type -> thalweg.v1.RegisterConsumerResponse
-	43, // 67: thalweg.v1.StreamService.DeregisterConsumer:output_type -> thalweg.v1.DeregisterConsumerResponse
-	45, // 68: thalweg.v1.StreamService.ListConsumers:output_type -> thalweg.v1.ListConsumersResponse
-	47, // 69: thalweg.v1.StreamService.UpdateConsumer:output_type -> thalweg.v1.UpdateConsumerResponse
-	55, // [55:70] is the sub-list for method output_type
-	40, // [40:55] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	12, // 9: thalweg.v1.StreamSettings.video:type_name -> thalweg.v1.VideoSettings
+	2,  // 10: thalweg.v1.StreamPatch.mode:type_name -> thalweg.v1.StreamMode
+	4,  // 11: thalweg.v1.StreamPatch.enable_metrics:type_name -> thalweg.v1.ShardMetric
+	4,  // 12: thalweg.v1.StreamPatch.disable_metrics:type_name -> thalweg.v1.ShardMetric
+	3,  // 13: thalweg.v1.StreamPatch.distribution:type_name -> thalweg.v1.Distribution
+	10, // 14: thalweg.v1.StreamPatch.limits:type_name -> thalweg.v1.Limits
+	11, // 15: thalweg.v1.StreamPatch.size_limit:type_name -> thalweg.v1.SizeLimit
+	13, // 16: thalweg.v1.StreamPatch.video:type_name -> thalweg.v1.VideoPatch
+	51, // 17: thalweg.v1.FanOutConsumer.tags:type_name -> thalweg.v1.FanOutConsumer.TagsEntry
+	1,  // 18: thalweg.v1.StreamSummary.status:type_name -> thalweg.v1.StreamStatus
+	0,  // 19: thalweg.v1.StreamSummary.durability:type_name -> thalweg.v1.Durability
+	14, // 20: thalweg.v1.StreamSummary.settings:type_name -> thalweg.v1.StreamSettings
+	18, // 21: thalweg.v1.StreamSummary.replicas:type_name -> thalweg.v1.ReplicaCounts
+	0,  // 22: thalweg.v1.CreateStreamRequest.durability:type_name -> thalweg.v1.Durability
+	14, // 23: thalweg.v1.CreateStreamRequest.settings:type_name -> thalweg.v1.StreamSettings
+	17, // 24: thalweg.v1.CreateStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
+	17, // 25: thalweg.v1.DescribeStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
+	17, // 26: thalweg.v1.ListStreamsResponse.streams:type_name -> thalweg.v1.StreamSummary
+	7,  // 27: thalweg.v1.ListShardsRequest.filter:type_name -> thalweg.v1.ShardFilter
+	19, // 28: thalweg.v1.ListShardsResponse.shards:type_name -> thalweg.v1.Shard
+	19, // 29: thalweg.v1.SplitShardResponse.children:type_name -> thalweg.v1.Shard
+	19, // 30: thalweg.v1.MergeShardsResponse.child:type_name -> thalweg.v1.Shard
+	8,  // 31: thalweg.v1.UpdateRetentionRequest.change:type_name -> thalweg.v1.RetentionChange
+	17, // 32: thalweg.v1.UpdateRetentionResponse.stream:type_name -> thalweg.v1.StreamSummary
+	15, // 33: thalweg.v1.UpdateStreamRequest.patch:type_name -> thalweg.v1.StreamPatch
+	17, // 34: thalweg.v1.UpdateStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
+	52, // 35: thalweg.v1.TagStreamRequest.set:type_name -> thalweg.v1.TagStreamRequest.SetEntry
+	17, // 36: thalweg.v1.TagStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
+	53, // 37: thalweg.v1.RegisterConsumerRequest.tags:type_name -> thalweg.v1.RegisterConsumerRequest.TagsEntry
+	16, // 38: thalweg.v1.RegisterConsumerResponse.consumer:type_name -> thalweg.v1.FanOutConsumer
+	16, // 39: thalweg.v1.ListConsumersResponse.consumers:type_name -> thalweg.v1.FanOutConsumer
+	54, // 40: thalweg.v1.UpdateConsumerRequest.set_tags:type_name -> thalweg.v1.UpdateConsumerRequest.SetTagsEntry
+	16, // 41: thalweg.v1.UpdateConsumerResponse.consumer:type_name -> thalweg.v1.FanOutConsumer
+	20, // 42: thalweg.v1.StreamService.CreateStream:input_type -> thalweg.v1.CreateStreamRequest
+	22, // 43: thalweg.v1.StreamService.DeleteStream:input_type -> thalweg.v1.DeleteStreamRequest
+	24, // 44: thalweg.v1.StreamService.DescribeStream:input_type -> thalweg.v1.DescribeStreamRequest
+	26, // 45: thalweg.v1.StreamService.ListStreams:input_type -> thalweg.v1.ListStreamsRequest
+	28, // 46: thalweg.v1.StreamService.ListShards:input_type -> thalweg.v1.ListShardsRequest
+	30, // 47: thalweg.v1.StreamService.SplitShard:input_type -> thalweg.v1.SplitShardRequest
+	32, // 48: thalweg.v1.StreamService.MergeShards:input_type -> thalweg.v1.MergeShardsRequest
+	34, // 49: thalweg.v1.StreamService.UpdateShardCount:input_type -> thalweg.v1.UpdateShardCountRequest
+	36, // 50: thalweg.v1.StreamService.UpdateRetention:input_type -> thalweg.v1.UpdateRetentionRequest
+	38, // 51: thalweg.v1.StreamService.UpdateStream:input_type -> thalweg.v1.UpdateStreamRequest
+	40, // 52: thalweg.v1.StreamService.TagStream:input_type -> thalweg.v1.TagStreamRequest
+	42, // 53: thalweg.v1.StreamService.RegisterConsumer:input_type -> thalweg.v1.RegisterConsumerRequest
+	44, // 54: thalweg.v1.StreamService.DeregisterConsumer:input_type -> thalweg.v1.DeregisterConsumerRequest
+	46, // 55: thalweg.v1.StreamService.ListConsumers:input_type -> thalweg.v1.ListConsumersRequest
+	48, // 56: thalweg.v1.StreamService.UpdateConsumer:input_type -> thalweg.v1.UpdateConsumerRequest
+	21, // 57: thalweg.v1.StreamService.CreateStream:output_type -> thalweg.v1.CreateStreamResponse
+	23, // 58: thalweg.v1.StreamService.DeleteStream:output_type -> thalweg.v1.DeleteStreamResponse
+	25, // 59: thalweg.v1.StreamService.DescribeStream:output_type -> thalweg.v1.DescribeStreamResponse
+	27, // 60: thalweg.v1.StreamService.ListStreams:output_type -> thalweg.v1.ListStreamsResponse
+	29, // 61: thalweg.v1.StreamService.ListShards:output_type -> thalweg.v1.ListShardsResponse
+	31, // 62: thalweg.v1.StreamService.SplitShard:output_type -> thalweg.v1.SplitShardResponse
+	33, // 63: thalweg.v1.StreamService.MergeShards:output_type -> thalweg.v1.MergeShardsResponse
+	35, // 64: thalweg.v1.StreamService.UpdateShardCount:output_type -> thalweg.v1.UpdateShardCountResponse
+	37, // 65: thalweg.v1.StreamService.UpdateRetention:output_type -> thalweg.v1.UpdateRetentionResponse
+	39, // 66: thalweg.v1.StreamService.UpdateStream:output_type -> thalweg.v1.UpdateStreamResponse
+	41, // 67: thalweg.v1.StreamService.TagStream:output_type -> thalweg.v1.TagStreamResponse
+	43, // 68: thalweg.v1.StreamService.RegisterConsumer:output_type -> thalweg.v1.RegisterConsumerResponse
+	45, // 69: thalweg.v1.StreamService.DeregisterConsumer:output_type -> thalweg.v1.DeregisterConsumerResponse
+	47, // 70: thalweg.v1.StreamService.ListConsumers:output_type -> thalweg.v1.ListConsumersResponse
+	49, // 71: thalweg.v1.StreamService.UpdateConsumer:output_type -> thalweg.v1.UpdateConsumerResponse
+	57, // [57:72] is the sub-list for method output_type
+	42, // [42:57] is the sub-list for method input_type
+	42, // [42:42] is the sub-list for extension type_name
+	42, // [42:42] is the sub-list for extension extendee
+	0,  // [0:42] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_stream_proto_init() }
@@ -3579,15 +3767,17 @@ func file_thalweg_v1_stream_proto_init() {
 		return
 	}
 	file_thalweg_v1_stream_proto_msgTypes[0].OneofWrappers = []any{}
+	file_thalweg_v1_stream_proto_msgTypes[3].OneofWrappers = []any{}
 	file_thalweg_v1_stream_proto_msgTypes[4].OneofWrappers = []any{}
-	file_thalweg_v1_stream_proto_msgTypes[37].OneofWrappers = []any{}
+	file_thalweg_v1_stream_proto_msgTypes[6].OneofWrappers = []any{}
+	file_thalweg_v1_stream_proto_msgTypes[39].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_stream_proto_rawDesc), len(file_thalweg_v1_stream_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   44,
+			NumMessages:   46,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -141,6 +141,10 @@ pub async fn restore_with_jobs(
     if let Some(hours) = restore.retention_hours {
         definition.trimmed_until = readable_since(store, restore.backup, &content).await?;
         definition.retention_hours = hours;
+        if let Some(video) = &mut definition.settings.video {
+            video.retention_hours = None;
+            video.version = video.version.saturating_add(1);
+        }
     }
     let source = source(restore.backup, restore.stream);
     let (stream, jobs) = client.backups().begin_restore_with_jobs(&definition, &source).await?;

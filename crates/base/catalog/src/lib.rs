@@ -95,6 +95,7 @@ pub use settings::schemas::TableSchema;
 pub use settings::stream_settings::{Distribution, Edit, Rules, StreamMode, StreamPatch, StreamSettings};
 pub(crate) use settings::tags;
 pub use settings::tags::is_reserved_tag;
+pub use settings::video::{VideoPatch, VideoSettings};
 pub use streams::create;
 pub use streams::definition::{ShardClosing, ShardDefinition, StreamDefinition};
 pub use streams::desired::{ReplicaSpec, desired_changes, desired_replicas};

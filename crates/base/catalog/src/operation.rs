@@ -172,7 +172,6 @@ impl CatalogOperation {
             | CatalogOperation::RemoveNode { .. }
             | CatalogOperation::TransferLeader { .. }
             | CatalogOperation::SetShardLimit { .. }
-            | CatalogOperation::UpdateStream { .. }
             | CatalogOperation::TagStream { .. }
             | CatalogOperation::UpdateConsumer { .. }
             | CatalogOperation::CreateGroup { .. }
@@ -189,6 +188,7 @@ impl CatalogOperation {
             | CatalogOperation::RestoreStream { .. }
             | CatalogOperation::EndLoading { .. }
             | CatalogOperation::UpdateAccount { .. } => true,
+            CatalogOperation::UpdateStream { patch, .. } => patch.is_idempotent(),
             CatalogOperation::ChangeJob { change, .. } => !matches!(**change, JobChange::Define { .. }),
             CatalogOperation::OfIncarnation { operation, .. } => operation.is_idempotent(),
             CatalogOperation::CreateStream(_)
@@ -213,6 +213,7 @@ impl CatalogOperation {
     pub fn gives_up_by_time(&self) -> bool {
         match self {
             CatalogOperation::SetRetention { .. } => true,
+            CatalogOperation::UpdateStream { patch, .. } => patch.retention_hours().is_some(),
             CatalogOperation::OfIncarnation { operation, .. } => operation.gives_up_by_time(),
             _ => false,
         }

@@ -23,6 +23,7 @@ use crate::settings::stream_settings::{
     ENCRYPTION_KEY_CHARS_MAX, MODE_CHANGES_PER_DAY_MAX, POLICY_BYTES_MAX, WARM_MIBPS_MAX,
 };
 use crate::settings::tags::{TAG_KEY_CHARS_MAX, TAG_VALUE_CHARS_MAX, TAGS_MAX};
+use crate::settings::video::VIDEO_TEXT_CHARS_MAX;
 use crate::{NodeChange, NodeState, ReshardId, StreamStatus};
 
 /// Smallest value for the limit on the size of a record: 1 KiB.
@@ -141,6 +142,23 @@ pub enum Refusal {
     ScalingBounds { stream: StreamName, open: u32, target: u32, least: u32, most: u32 },
     #[error("stream `{stream}` was scaled {count} times within 24 hours; wait")]
     ScalingsPerDay { stream: StreamName, count: usize },
+
+    // Video.
+    #[error("stream `{stream}` is not a video stream, and cannot become one: choose another name")]
+    NotVideo { stream: StreamName },
+    #[error("the stream has the version {version}, not {seen}: describe it again")]
+    VideoVersion { seen: u64, version: u64 },
+    #[error("a device name or a media type has at most {VIDEO_TEXT_CHARS_MAX} characters, and no control characters")]
+    VideoText,
+    #[error(
+        "a video stream is provisioned with exactly one shard, which keeps its fragments in order: for more throughput, \
+         give each camera a stream of its own"
+    )]
+    VideoShards,
+    #[error("limits on throughput would make a video stream lose pictures: limit its size instead")]
+    VideoLimits,
+    #[error("a video stream writes records of up to 1 MiB: allow at least that size")]
+    VideoRecordBytes,
 
     // Consumers.
     #[error("`{name}` is not a consumer name: use 1 to {CONSUMER_NAME_CHARS_MAX} characters of a-z A-Z 0-9 _ . -")]
@@ -353,7 +371,8 @@ impl Refusal {
             JobUnknown { .. } => RefusalKind::NotFound(Missing::Job),
             PlaceUnknown { .. } => RefusalKind::NotFound(Missing::Place),
             JobExists { .. } => RefusalKind::Exists,
-            JobVersion { .. } => RefusalKind::InUse,
+            JobVersion { .. } | VideoVersion { .. } => RefusalKind::InUse,
+            NotVideo { .. } | VideoText | VideoShards | VideoLimits | VideoRecordBytes => RefusalKind::Invalid,
             JobLimit { .. } | PlaceLimit => RefusalKind::LimitExceeded,
             JobName { .. } | JobDefinition { .. } | PlaceName { .. } | PlaceBytes { .. } => RefusalKind::Invalid,
             SchemaName { .. } | SchemaBytes { .. } => RefusalKind::Invalid,

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use thalweg_catalog::{
     AccountPatch, AccountSettings, Catalog, Commitment, ConsumerGroup, ConsumerPatch, ConsumerRef, Distribution, Edit,
     FanOutConsumer, GroupStart, LimitsProfile, ShardLimits, ShardMetric, SizeLimit, StreamMode, StreamPatch,
-    StreamSettings, Traffic, UnhandledRecords, WhenFull,
+    StreamSettings, Traffic, UnhandledRecords, VideoPatch, VideoSettings, WhenFull,
 };
 use thalweg_types::{StreamName, UnixMillis};
 
@@ -66,6 +66,7 @@ pub fn to_settings(settings: &StreamSettings) -> v1::StreamSettings {
         policy: settings.policy.clone().unwrap_or_default(),
         limits: Some(to_limits(&settings.limits)),
         size_limit: settings.size_limit.map(to_size_limit),
+        video: settings.video.clone().map(to_video),
         mode_changes_ms: settings.mode_changes.iter().map(|time| time.0).collect(),
     }
 }
@@ -82,6 +83,7 @@ pub fn settings(message: v1::StreamSettings) -> Result<StreamSettings> {
         policy: present(message.policy),
         limits: limits(message.limits)?.unwrap_or_default(),
         size_limit: size_limit(message.size_limit.unwrap_or_default())?,
+        video: message.video.map(video),
         mode_changes: message.mode_changes_ms.into_iter().map(UnixMillis).collect(),
     })
 }
@@ -103,6 +105,7 @@ pub fn to_patch(patch: &StreamPatch) -> v1::StreamPatch {
         limits: patch.limits.as_ref().map(to_limits),
         record_bytes_max: patch.record_bytes_max,
         replication: patch.replication,
+        video: patch.video.clone().map(to_video_patch),
         size_limit: match patch.size_limit {
             Edit::Keep => None,
             Edit::Clear => Some(v1::SizeLimit::default()),
@@ -128,11 +131,32 @@ pub fn patch(message: v1::StreamPatch) -> Result<StreamPatch> {
         limits: limits(message.limits)?,
         record_bytes_max: message.record_bytes_max,
         replication: message.replication,
+        video: message.video.map(video_patch),
         size_limit: match message.size_limit {
             None => Edit::Keep,
             Some(limit) => size_limit(limit)?.map_or(Edit::Clear, Edit::Set),
         },
     })
+}
+
+fn to_video(settings: VideoSettings) -> v1::VideoSettings {
+    let VideoSettings { device_name, media_type, version, retention_hours } = settings;
+    v1::VideoSettings { device_name, media_type, version, retention_hours }
+}
+
+fn video(message: v1::VideoSettings) -> VideoSettings {
+    let v1::VideoSettings { device_name, media_type, version, retention_hours } = message;
+    VideoSettings { device_name, media_type, version, retention_hours }
+}
+
+fn to_video_patch(patch: VideoPatch) -> v1::VideoPatch {
+    let VideoPatch { expected_version, device_name, media_type, retention_hours } = patch;
+    v1::VideoPatch { expected_version, device_name, media_type, retention_hours }
+}
+
+fn video_patch(message: v1::VideoPatch) -> VideoPatch {
+    let v1::VideoPatch { expected_version, device_name, media_type, retention_hours } = message;
+    VideoPatch { expected_version, device_name, media_type, retention_hours }
 }
 
 fn to_size_limit(limit: SizeLimit) -> v1::SizeLimit {

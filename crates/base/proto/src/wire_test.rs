@@ -50,6 +50,12 @@ fn any_settings() -> impl Strategy<Value = StreamSettings> {
     (any_mode(), tags, texts, any_metrics(), warm, any_distribution(), any_limits(), times).prop_map(
         |(mode, tags, (encryption_key, policy), monitoring, warm_mibps, distribution, limits, mode_changes)| {
             StreamSettings {
+                video: policy.clone().map(|device_name| VideoSettings {
+                    device_name,
+                    media_type: "video/h264".to_owned(),
+                    version: 7,
+                    retention_hours: warm_mibps.map(|hours| hours % 2),
+                }),
                 size_limit: warm_mibps.map(|bytes| SizeLimit { bytes: bytes.into(), when_full: WhenFull::DropOldest }),
                 mode,
                 tags,
@@ -72,6 +78,12 @@ fn any_patch() -> impl Strategy<Value = StreamPatch> {
         |((mode, distribution, limits), (encryption_key, warm_mibps, policy), enable, disable, record_bytes_max)| {
             let (enable_metrics, disable_metrics) = (enable, disable);
             StreamPatch {
+                video: mode.map(|_| VideoPatch {
+                    expected_version: record_bytes_max.map(u64::from),
+                    device_name: policy.applied_to(&None),
+                    media_type: Some(String::new()),
+                    retention_hours: record_bytes_max.map(|hours| hours % 2),
+                }),
                 size_limit: match warm_mibps {
                     Edit::Keep => Edit::Keep,
                     Edit::Clear => Edit::Clear,

@@ -144,7 +144,9 @@ impl Streams {
             settings: Some(wire::to_settings(&settings.settings)),
             kinesis_rules: self.by_kinesis_rules(),
         };
-        let needs = settings.settings.size_limit.map(|_| (FeatureLevel::MANAGED_JOBS, "size limits"));
+        let StreamSettings { video, size_limit, .. } = settings.settings;
+        let new_setting = video.map(|_| "video streams").or(size_limit.map(|_| "size limits"));
+        let needs = new_setting.map(|what| (FeatureLevel::MANAGED_JOBS, what));
         described(call!(self, NotIdempotent, create_stream, request, needs)?.stream)
     }
 
@@ -173,7 +175,12 @@ impl Streams {
         };
         let level = patch.feature_level();
         let needs = (level > FeatureLevel::FIRST).then_some((level, "these settings"));
-        described(call!(self, Idempotent, update_stream, request, needs)?.stream)
+        let answer = if patch.is_idempotent() {
+            call!(self, Idempotent, update_stream, request, needs)
+        } else {
+            call!(self, NotIdempotent, update_stream, request, needs)
+        };
+        described(answer?.stream)
     }
 
     /// Removes tags, then sets others. Missing tags are ignored.

@@ -137,8 +137,32 @@ class SizeLimit(_message.Message):
     when_full: WhenFull
     def __init__(self, bytes: _Optional[int] = ..., when_full: _Optional[_Union[WhenFull, str]] = ...) -> None: ...
 
+class VideoSettings(_message.Message):
+    __slots__ = ("device_name", "media_type", "version", "retention_hours")
+    DEVICE_NAME_FIELD_NUMBER: _ClassVar[int]
+    MEDIA_TYPE_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    RETENTION_HOURS_FIELD_NUMBER: _ClassVar[int]
+    device_name: str
+    media_type: str
+    version: int
+    retention_hours: int
+    def __init__(self, device_name: _Optional[str] = ..., media_type: _Optional[str] = ..., version: _Optional[int] = ..., retention_hours: _Optional[int] = ...) -> None: ...
+
+class VideoPatch(_message.Message):
+    __slots__ = ("expected_version", "device_name", "media_type", "retention_hours")
+    EXPECTED_VERSION_FIELD_NUMBER: _ClassVar[int]
+    DEVICE_NAME_FIELD_NUMBER: _ClassVar[int]
+    MEDIA_TYPE_FIELD_NUMBER: _ClassVar[int]
+    RETENTION_HOURS_FIELD_NUMBER: _ClassVar[int]
+    expected_version: int
+    device_name: str
+    media_type: str
+    retention_hours: int
+    def __init__(self, expected_version: _Optional[int] = ..., device_name: _Optional[str] = ..., media_type: _Optional[str] = ..., retention_hours: _Optional[int] = ...) -> None: ...
+
 class StreamSettings(_message.Message):
-    __slots__ = ("mode", "tags", "encryption_key", "metrics", "warm_mibps", "distribution", "policy", "limits", "mode_changes_ms", "size_limit")
+    __slots__ = ("mode", "tags", "encryption_key", "metrics", "warm_mibps", "distribution", "policy", "limits", "mode_changes_ms", "size_limit", "video")
     class TagsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -156,6 +180,7 @@ class StreamSettings(_message.Message):
     LIMITS_FIELD_NUMBER: _ClassVar[int]
     MODE_CHANGES_MS_FIELD_NUMBER: _ClassVar[int]
     SIZE_LIMIT_FIELD_NUMBER: _ClassVar[int]
+    VIDEO_FIELD_NUMBER: _ClassVar[int]
     mode: StreamMode
     tags: _containers.ScalarMap[str, str]
     encryption_key: str
@@ -166,10 +191,11 @@ class StreamSettings(_message.Message):
     limits: Limits
     mode_changes_ms: _containers.RepeatedScalarFieldContainer[int]
     size_limit: SizeLimit
-    def __init__(self, mode: _Optional[_Union[StreamMode, str]] = ..., tags: _Optional[_Mapping[str, str]] = ..., encryption_key: _Optional[str] = ..., metrics: _Optional[_Iterable[_Union[ShardMetric, str]]] = ..., warm_mibps: _Optional[int] = ..., distribution: _Optional[_Union[Distribution, str]] = ..., policy: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., mode_changes_ms: _Optional[_Iterable[int]] = ..., size_limit: _Optional[_Union[SizeLimit, _Mapping]] = ...) -> None: ...
+    video: VideoSettings
+    def __init__(self, mode: _Optional[_Union[StreamMode, str]] = ..., tags: _Optional[_Mapping[str, str]] = ..., encryption_key: _Optional[str] = ..., metrics: _Optional[_Iterable[_Union[ShardMetric, str]]] = ..., warm_mibps: _Optional[int] = ..., distribution: _Optional[_Union[Distribution, str]] = ..., policy: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., mode_changes_ms: _Optional[_Iterable[int]] = ..., size_limit: _Optional[_Union[SizeLimit, _Mapping]] = ..., video: _Optional[_Union[VideoSettings, _Mapping]] = ...) -> None: ...
 
 class StreamPatch(_message.Message):
-    __slots__ = ("mode", "encryption_key", "enable_metrics", "disable_metrics", "warm_mibps", "distribution", "policy", "limits", "record_bytes_max", "replication", "size_limit")
+    __slots__ = ("mode", "encryption_key", "enable_metrics", "disable_metrics", "warm_mibps", "distribution", "policy", "limits", "record_bytes_max", "replication", "size_limit", "video")
     MODE_FIELD_NUMBER: _ClassVar[int]
     ENCRYPTION_KEY_FIELD_NUMBER: _ClassVar[int]
     ENABLE_METRICS_FIELD_NUMBER: _ClassVar[int]
@@ -181,6 +207,7 @@ class StreamPatch(_message.Message):
     RECORD_BYTES_MAX_FIELD_NUMBER: _ClassVar[int]
     REPLICATION_FIELD_NUMBER: _ClassVar[int]
     SIZE_LIMIT_FIELD_NUMBER: _ClassVar[int]
+    VIDEO_FIELD_NUMBER: _ClassVar[int]
     mode: StreamMode
     encryption_key: str
     enable_metrics: _containers.RepeatedScalarFieldContainer[ShardMetric]
@@ -192,7 +219,8 @@ class StreamPatch(_message.Message):
     record_bytes_max: int
     replication: int
     size_limit: SizeLimit
-    def __init__(self, mode: _Optional[_Union[StreamMode, str]] = ..., encryption_key: _Optional[str] = ..., enable_metrics: _Optional[_Iterable[_Union[ShardMetric, str]]] = ..., disable_metrics: _Optional[_Iterable[_Union[ShardMetric, str]]] = ..., warm_mibps: _Optional[int] = ..., distribution: _Optional[_Union[Distribution, str]] = ..., policy: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., record_bytes_max: _Optional[int] = ..., replication: _Optional[int] = ..., size_limit: _Optional[_Union[SizeLimit, _Mapping]] = ...) -> None: ...
+    video: VideoPatch
+    def __init__(self, mode: _Optional[_Union[StreamMode, str]] = ..., encryption_key: _Optional[str] = ..., enable_metrics: _Optional[_Iterable[_Union[ShardMetric, str]]] = ..., disable_metrics: _Optional[_Iterable[_Union[ShardMetric, str]]] = ..., warm_mibps: _Optional[int] = ..., distribution: _Optional[_Union[Distribution, str]] = ..., policy: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., record_bytes_max: _Optional[int] = ..., replication: _Optional[int] = ..., size_limit: _Optional[_Union[SizeLimit, _Mapping]] = ..., video: _Optional[_Union[VideoPatch, _Mapping]] = ...) -> None: ...
 
 class FanOutConsumer(_message.Message):
     __slots__ = ("name", "created_ms", "tags", "policy")

@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 use thalweg_client::sizes::{SizeLimit, WhenFull};
 use thalweg_client::{
     CallError, CreateStream, Distribution, Durability, LimitsProfile, ShardLimits, ShardMetric, StreamDescription,
-    StreamMode, StreamName, StreamPatch, StreamSettings, StreamStatus, Streams,
+    StreamMode, StreamName, StreamPatch, StreamSettings, StreamStatus, Streams, VideoPatch, VideoSettings,
 };
-use thalweg_types::limits::{RETENTION_HOURS_MAX, RETENTION_HOURS_MIN};
+use thalweg_types::limits::{RECORD_BYTES_DEFAULT_MAX, RETENTION_HOURS_MAX, RETENTION_HOURS_MIN};
 
 use super::forms::{self, TAGS, edit};
 use super::{Listed, Settled, Table, refuse};
@@ -29,6 +29,9 @@ const SHARD_LIMITS: &[Setting] = &[
 ];
 const SETTINGS: &[Setting] = &[
     setting("shards", Form::Number(1, 100_000)).with(Rule::Kept),
+    setting("video", Form::Flag).with(Rule::Fixed),
+    setting("device_name", Form::Text),
+    setting("media_type", Form::Text),
     setting("retention", Form::Time),
     setting("replication", Form::Number(1, 7)).with(Rule::Kept),
     setting("durability", Form::Choice(&["fsync", "os"])).with(Rule::Fixed),
@@ -77,7 +80,19 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
     }
     after["shard_metrics"] = json!(settings(after).monitoring);
     let is_retention = hours(after).is_some_and(|hours| (RETENTION_HOURS_MIN..=RETENTION_HOURS_MAX).contains(&hours));
+    let is_video = after["video"] == true;
+    let has_small_records = after["max_record_size"].as_u64() < Some(RECORD_BYTES_DEFAULT_MAX as u64);
     refuse(&[
+        (!is_video && !after["device_name"].text().is_empty(), "device_name", "`device_name` needs `video: true`"),
+        (!is_video && !after["media_type"].text().is_empty(), "media_type", "`media_type` needs `video: true`"),
+        (is_video && after["shards"].count() > Some(1), "shards", "a video stream has one shard"),
+        (is_video && after["mode"] == "on-demand", "mode", "a video stream is provisioned"),
+        (is_video && has_small_records, "max_record_size", "a video stream has records of up to 1MiB"),
+        (
+            is_video && settings(after).limits != LimitsProfile::Unlimited,
+            "video",
+            "a video stream has no limits on throughput: give `max_size` instead",
+        ),
         (!is_retention, "retention", "`retention` may be 24h to 365d, in whole hours"),
         (after["max_record_size"] == 0, "max_record_size", "`max_record_size` must be above 0"),
         (after["when_full"] != "refuse" && after["max_size"].is_null(), "when_full", "`when_full` needs `max_size`"),
@@ -109,6 +124,9 @@ fn values(stream: &StreamDescription) -> Values {
     let limits = if let LimitsProfile::Custom(limits) = settings.limits { limits } else { ShardLimits::NONE };
     json!({
         "shards": stream.open_shard_count,
+        "video": settings.video.is_some(),
+        "device_name": settings.video.as_ref().map(|video| &video.device_name),
+        "media_type": settings.video.as_ref().map(|video| &video.media_type),
         "retention": u64::from(stream.retention_hours) * HOUR_MS,
         "replication": stream.replication,
         "durability": if stream.durability == Durability::Os { "os" } else { "fsync" },
@@ -157,6 +175,11 @@ fn settings(values: &Values) -> StreamSettings {
             }),
         },
         mode_changes: Vec::new(),
+        video: (values["video"] == true).then(|| VideoSettings {
+            device_name: values["device_name"].text(),
+            media_type: values["media_type"].text(),
+            ..VideoSettings::default()
+        }),
         size_limit: values["max_size"].as_u64().map(|bytes| SizeLimit { bytes, when_full }),
     }
 }
@@ -202,6 +225,11 @@ async fn change(streams: &Streams, name: &StreamName, step: &Step) -> Result<(),
         record_bytes_max: changed("max_record_size"),
         replication: changed("replication"),
         size_limit: edit(before.size_limit, after.size_limit),
+        video: after.video.filter(|video| before.video.as_ref() != Some(video)).map(|video| VideoPatch {
+            device_name: Some(video.device_name),
+            media_type: Some(video.media_type),
+            ..VideoPatch::default()
+        }),
     };
     // An earlier run may have begun to scale it.
     active(streams, name, None).await?;

@@ -85,3 +85,17 @@ fn a_plan_has_no_step_that_the_key_of_a_team_cannot_take() {
 fn an_indented_section_gets_a_warning() {
     assert!(plan("", "streams:\n  queues:", false).unwrap().remarks[0].contains("no indentation"));
 }
+
+#[test]
+fn a_video_stream_stays_one_and_its_mistakes_are_found_before_any_change() {
+    let file = |settings: &str| format!("streams: {{a: {{{settings}}}}}");
+    for (before, after, text) in [
+        ("", "video: true", "cannot be changed"),
+        ("video: true", "", "cannot be changed"),
+        ("", "device_name: door", "needs `video: true`"),
+        ("video: true", "video: true, shards: 2", "one shard"),
+        ("video: true", "video: true, limits: kinesis", "no limits"),
+    ] {
+        assert!(refusal(&file(before), &file(after), false).contains(text), "{after}");
+    }
+}

@@ -202,7 +202,7 @@ impl Command {
             }),
             Command::SetRetention { stream, hours, .. } => Some(EventKind::RetentionChanged {
                 stream: stream.clone(),
-                from_hours: before.stream(stream)?.retention_hours,
+                from_hours: before.stream(stream)?.asked_retention_hours(),
                 to_hours: *hours,
             }),
             Command::UpdateStream { stream, patch, .. } => {

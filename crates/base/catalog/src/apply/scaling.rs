@@ -40,6 +40,9 @@ impl Catalog {
 
     /// Checks whether a user may change the shards of this stream.
     pub(super) fn check_reshard_rules(&self, name: &StreamName, rules: Rules) -> Result<(), Refusal> {
+        if self.stream(name).is_some_and(|stream| stream.settings.video.is_some()) {
+            return Err(Refusal::VideoShards);
+        }
         let service_alone = rules == Rules::Kinesis && self.known_stream(name)?.is_on_demand();
         if service_alone { Err(Refusal::OnDemandReshard { stream: name.clone() }) } else { Ok(()) }
     }

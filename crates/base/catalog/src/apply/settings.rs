@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_types::{StreamName, UnixMillis};
 
-use super::streams::{check_record_bytes_max, check_replication};
+use super::streams::{check_record_bytes_max, check_replication, check_retention};
 use crate::settings::stream_settings::{MODE_CHANGES_PER_DAY_MAX, within_day};
 use crate::{Applied, Catalog, Outcome, Refusal, Rules, Stream, StreamMode, StreamPatch, StreamSettings, tags};
 
@@ -21,8 +21,11 @@ impl Catalog {
         check_record_bytes_max(record_bytes_max)?;
         let replication = patch.replication.unwrap_or(stream.replication);
         self.check_new_replication(stream.replication, replication)?;
-        let settings = patch.applied_to(&stream.settings, now);
+        let settings = patch.applied_to(stream, now)?;
         settings.check()?;
+        settings.check_video(stream.shards.open_count() as u32, record_bytes_max)?;
+        let retention_hours = patch.retention_hours().filter(|hours| *hours != stream.retention_hours);
+        retention_hours.map_or(Ok(()), check_retention)?;
         self.check_new_mode(Some(stream), settings.mode)?;
         if rules == Rules::Kinesis {
             self.check_service_rules(stream, patch, &settings, now)?;
@@ -33,6 +36,9 @@ impl Catalog {
         }
         let stream = self.stream_mut(name)?;
         stream.settings = settings;
+        if let Some(hours) = retention_hours {
+            stream.retain_for(hours, now);
+        }
         // The controller moves the replicas.
         (stream.record_bytes_max, stream.replication) = others;
         Ok(Applied::Changed)

@@ -12,7 +12,7 @@ use super::{known_shard, wrong_status};
 use crate::refusal::RECORD_BYTES_MAX_LEAST;
 use crate::{
     Applied, Catalog, NewStream, Outcome, Refusal, RetentionChange, Shard, ShardState, Shards, SizeLimit, Stream,
-    StreamSettings, StreamStatus,
+    StreamSettings, StreamStatus, VideoPatch,
 };
 
 impl Catalog {
@@ -66,7 +66,11 @@ impl Catalog {
             dropped_until: None,
             reshards: Vec::new(),
             scaling: None,
-            settings: StreamSettings { mode_changes: Vec::new(), ..(*wanted.settings).clone() },
+            settings: StreamSettings {
+                mode_changes: Vec::new(),
+                video: wanted.settings.video.as_ref().map(|video| video.at_creation(wanted.retention_hours)),
+                ..(*wanted.settings).clone()
+            },
             consumers: BTreeMap::new(),
             groups: Default::default(),
             scalings: Vec::new(),
@@ -146,16 +150,16 @@ impl Catalog {
         let stream = self.serving_stream(name)?;
         let current = stream.retention_hours;
         match change {
-            _ if hours == current => return Ok(Applied::Unchanged),
+            _ if hours == stream.asked_retention_hours() => return Ok(Applied::Unchanged),
             RetentionChange::Increase if hours < current => return Err(Refusal::RetentionWouldFall { hours, current }),
             RetentionChange::Decrease if hours > current => return Err(Refusal::RetentionWouldRise { hours, current }),
             _ => {}
         }
-        // Records that have expired by now stay deleted, even if the new retention is longer.
-        let expired_until = stream.expired_until(now);
+        let patch = VideoPatch { retention_hours: Some(hours), ..VideoPatch::default() };
+        let video = stream.settings.video.is_some().then(|| patch.applied_to(stream)).transpose()?;
         let stream = self.stream_mut(name)?;
-        stream.trimmed_until = expired_until;
-        stream.retention_hours = hours;
+        stream.settings.video = video;
+        stream.retain_for(hours, now);
         Ok(Applied::Changed)
     }
 
@@ -212,6 +216,7 @@ pub(super) fn check_settings(wanted: &NewStream) -> Result<(), Refusal> {
     check_replication(wanted.replication)?;
     check_record_bytes_max(wanted.record_bytes_max)?;
     wanted.settings.check()?;
+    wanted.settings.check_video(wanted.shard_count, wanted.record_bytes_max)?;
     check_retention(wanted.retention_hours)
 }
 
@@ -226,7 +231,7 @@ pub(super) fn check_record_bytes_max(given: u32) -> Result<(), Refusal> {
     if allowed.contains(&given) { Ok(()) } else { Err(Refusal::RecordBytesMax { given }) }
 }
 
-fn check_retention(hours: u32) -> Result<(), Refusal> {
+pub(super) fn check_retention(hours: u32) -> Result<(), Refusal> {
     match hours {
         ..RETENTION_HOURS_MIN => Err(Refusal::RetentionTooShort { hours }),
         RETENTION_HOURS_MIN..=RETENTION_HOURS_MAX => Ok(()),

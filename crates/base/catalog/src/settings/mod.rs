@@ -1,6 +1,6 @@
 //! What users set: about streams, about their fan-out consumers and about the whole account.
 //!
-//! [`stream_settings`] holds most settings of a stream, with their rules. [`limits_profile`], [`metric`] and
+//! [`stream_settings`] holds most settings of a stream, with their rules. [`limits_profile`], [`metric`], [`video`] and
 //! [`tags`] are types of single settings. [`fan_out`] is about consumers with enhanced fan-out, [`account`]
 //! about all streams together, and [`access`] about access keys.
 
@@ -15,3 +15,4 @@ pub(crate) mod places;
 pub(crate) mod schemas;
 pub(crate) mod stream_settings;
 pub(crate) mod tags;
+pub(crate) mod video;

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use thalweg_types::UnixMillis;
 
 use crate::streams::size::SIZE_LIMIT_BYTES_MIN;
-use crate::{FeatureLevel, LimitsProfile, Refusal, ShardMetric, SizeLimit, tags};
+use crate::{FeatureLevel, LimitsProfile, Refusal, ShardMetric, SizeLimit, Stream, VideoPatch, VideoSettings, tags};
 
 /// Most characters in the name of an encryption key.
 pub(crate) const ENCRYPTION_KEY_CHARS_MAX: usize = 2_048;
@@ -50,6 +50,9 @@ pub struct StreamSettings {
     /// How many bytes the stream may hold.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub size_limit: Option<SizeLimit>,
+    /// Set for a video stream, from its creation on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub video: Option<VideoSettings>,
 }
 
 /// How the number of a stream's shards is chosen.
@@ -151,11 +154,15 @@ pub struct StreamPatch {
     /// The new size limit, or none.
     #[serde(skip_serializing_if = "Edit::keeps")]
     pub size_limit: Edit<SizeLimit>,
+    /// A change that only a video stream takes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub video: Option<VideoPatch>,
 }
 
 impl StreamPatch {
     /// The settings after the change at `now`. They are not checked yet.
-    pub(crate) fn applied_to(&self, current: &StreamSettings, now: UnixMillis) -> StreamSettings {
+    pub(crate) fn applied_to(&self, stream: &Stream, now: UnixMillis) -> Result<StreamSettings, Refusal> {
+        let current = &stream.settings;
         let mut next = current.clone();
         next.mode = self.mode.unwrap_or(current.mode);
         if next.mode != current.mode {
@@ -171,7 +178,21 @@ impl StreamPatch {
         next.policy = self.policy.applied_to(&current.policy);
         next.limits = self.limits.unwrap_or(current.limits);
         next.size_limit = self.size_limit.applied_to(&current.size_limit);
-        next
+        if let Some(video) = &self.video {
+            next.video = Some(video.applied_to(stream)?);
+        }
+        Ok(next)
+    }
+
+    /// Whether it may be sent again if its outcome is unknown. A change that expects a version would then be refused,
+    /// although it was applied.
+    pub fn is_idempotent(&self) -> bool {
+        self.video.as_ref().is_none_or(|video| video.expected_version.is_none())
+    }
+
+    /// The retention that it puts in force, if it names one.
+    pub(crate) fn retention_hours(&self) -> Option<u32> {
+        self.video.as_ref()?.kept_hours()
     }
 
     /// The names of the changed settings. Their values are left out, because a policy may be long.
@@ -199,6 +220,7 @@ impl StreamPatch {
             record_bytes_max,
             replication,
             size_limit,
+            video,
         } = self;
         let settings = [
             (mode.is_some(), "mode", FIRST),
@@ -211,6 +233,8 @@ impl StreamPatch {
             (record_bytes_max.is_some(), "largest record", FIRST),
             (replication.is_some(), "replicas", FeatureLevel::NAMED_PEERS),
             (!size_limit.keeps(), "size limit", FeatureLevel::MANAGED_JOBS),
+            (video.is_some(), "video", FeatureLevel::MANAGED_JOBS),
+            (self.retention_hours().is_some(), "retention", FeatureLevel::MANAGED_JOBS),
         ];
         settings.into_iter().filter(|(is_touched, ..)| *is_touched).map(|(_, name, level)| (name, level)).collect()
     }
@@ -219,7 +243,7 @@ impl StreamPatch {
 impl StreamSettings {
     /// The level from which on all nodes understand these settings.
     pub(crate) fn feature_level(&self) -> FeatureLevel {
-        if self.size_limit.is_some() { FeatureLevel::MANAGED_JOBS } else { FeatureLevel::FIRST }
+        if self.size_limit.is_some() || self.video.is_some() { FeatureLevel::MANAGED_JOBS } else { FeatureLevel::FIRST }
     }
 
     /// Checks that each part is within its bounds and that the parts fit together.

@@ -199,6 +199,12 @@ impl Stream {
         expired_until(self.retention_hours, self.trimmed_until, now)
     }
 
+    /// Changes the retention. Records that have expired by `now` stay deleted, even if the new one is longer.
+    pub(crate) fn retain_for(&mut self, hours: u32, now: UnixMillis) {
+        self.trimmed_until = self.expired_until(now);
+        self.retention_hours = hours;
+    }
+
     /// Number of shards that count towards limits: the open ones, and those that a stream that is being
     /// created will open.
     pub(crate) fn counted_shards(&self) -> usize {

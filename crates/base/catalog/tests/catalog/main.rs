@@ -18,4 +18,5 @@ mod scaling;
 mod schemas;
 mod settings;
 mod support;
+mod video;
 mod wishes;

@@ -113,6 +113,7 @@ fn patch() -> impl Strategy<Value = StreamPatch> {
             let (enable_metrics, disable_metrics) = (enable, disable);
             StreamPatch {
                 size_limit: Edit::Keep,
+                video: None,
                 mode,
                 encryption_key,
                 enable_metrics,

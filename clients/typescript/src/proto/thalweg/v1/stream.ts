@@ -90,6 +90,13 @@ export interface SizeLimit {
   whenFull: WhenFull;
 }
 
+export interface VideoSettings {
+  deviceName: string;
+  mediaType: string;
+  version: bigint;
+  retentionHours?: number | undefined;
+}
+
 export interface StreamSettings {
   mode: StreamMode;
   tags: { [key: string]: string };
@@ -101,6 +108,7 @@ export interface StreamSettings {
   limits: Limits | undefined;
   modeChangesMs: bigint[];
   sizeLimit: SizeLimit | undefined;
+  video: VideoSettings | undefined;
 }
 
 export interface StreamSettings_TagsEntry {
@@ -428,6 +436,100 @@ export const SizeLimit: MessageFns<SizeLimit> = {
   },
 };
 
+function createBaseVideoSettings(): VideoSettings {
+  return { deviceName: "", mediaType: "", version: 0n, retentionHours: undefined };
+}
+
+export const VideoSettings: MessageFns<VideoSettings> = {
+  encode(message: VideoSettings, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.deviceName !== "") {
+      writer.uint32(10).string(message.deviceName);
+    }
+    if (message.mediaType !== "") {
+      writer.uint32(18).string(message.mediaType);
+    }
+    if (message.version !== 0n) {
+      if (BigInt.asUintN(64, message.version) !== message.version) {
+        throw new globalThis.Error("value provided for field message.version of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.version);
+    }
+    if (message.retentionHours !== undefined) {
+      writer.uint32(32).uint32(message.retentionHours);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): VideoSettings {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseVideoSettings();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.deviceName = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.mediaType = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.version = reader.uint64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.retentionHours = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<VideoSettings>): VideoSettings {
+    return VideoSettings.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<VideoSettings>): VideoSettings {
+    const message = createBaseVideoSettings();
+    message.deviceName = object.deviceName ?? "";
+    message.mediaType = object.mediaType ?? "";
+    message.version = (object.version !== undefined && object.version !== null) ? BigInt(object.version) : 0n;
+    message.retentionHours = object.retentionHours ?? undefined;
+    return message;
+  },
+};
+
 function createBaseStreamSettings(): StreamSettings {
   return {
     mode: 0,
@@ -440,6 +542,7 @@ function createBaseStreamSettings(): StreamSettings {
     limits: undefined,
     modeChangesMs: [],
     sizeLimit: undefined,
+    video: undefined,
   };
 }
 
@@ -485,6 +588,9 @@ export const StreamSettings: MessageFns<StreamSettings> = {
     }
     if (message.sizeLimit !== undefined) {
       SizeLimit.encode(message.sizeLimit, writer.uint32(82).fork()).join();
+    }
+    if (message.video !== undefined) {
+      VideoSettings.encode(message.video, writer.uint32(90).fork()).join();
     }
     return writer;
   },
@@ -605,6 +711,14 @@ export const StreamSettings: MessageFns<StreamSettings> = {
             message.sizeLimit = SizeLimit.decode(reader, reader.uint32());
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.video = VideoSettings.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -643,6 +757,9 @@ export const StreamSettings: MessageFns<StreamSettings> = {
     message.modeChangesMs = object.modeChangesMs?.map((e) => BigInt(e)) || [];
     message.sizeLimit = (object.sizeLimit !== undefined && object.sizeLimit !== null)
       ? SizeLimit.fromPartial(object.sizeLimit)
+      : undefined;
+    message.video = (object.video !== undefined && object.video !== null)
+      ? VideoSettings.fromPartial(object.video)
       : undefined;
     return message;
   },

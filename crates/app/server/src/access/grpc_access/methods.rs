@@ -509,8 +509,10 @@ fn settings_change(patch: &StreamPatch) -> Vec<OneOf> {
         record_bytes_max,
         replication,
         size_limit,
+        video,
     } = patch;
-    let changes: [(bool, OneOf); 11] = [
+    let changes: [(bool, OneOf); 12] = [
+        (video.as_ref().is_some_and(|to| to.device_name.is_some() || to.media_type.is_some()), &["UpdateStream"]),
         (patch.mode() != StreamMode::Unspecified, &["UpdateStreamMode"]),
         (encryption_key.as_ref().is_some_and(|key| !key.is_empty()), &["StartStreamEncryption"]),
         (encryption_key.as_ref().is_some_and(String::is_empty), &["StopStreamEncryption"]),
@@ -525,7 +527,9 @@ fn settings_change(patch: &StreamPatch) -> Vec<OneOf> {
         (record_bytes_max.is_some(), &["UpdateMaxRecordSize"]),
     ];
     let changed = changes.into_iter().filter(|(changes, _)| *changes).map(|(_, action)| action);
-    or_describe(changed.chain(policy_change(policy.as_deref())).collect(), DESCRIBE)
+    let hours = video.iter().filter_map(|video| video.retention_hours);
+    let retention = hours.flat_map(|_| retention_change(RetentionChange::Unspecified));
+    or_describe(changed.chain(retention).chain(policy_change(policy.as_deref())).collect(), DESCRIBE)
 }
 
 fn policy_change(policy: Option<&str>) -> Option<OneOf> {
