@@ -27,6 +27,7 @@ pub(crate) const TABLE: &[Row] = &[
     Row { name: "storage", floor: 1, uses: &["types", "wal", "sealing"] },
     Row { name: "egress", floor: 1, uses: &["types", "input"] },
     Row { name: "formats", floor: 1, uses: &["types"] },
+    Row { name: "media", floor: 1, uses: &[] },
     Row { name: "tls", floor: 1, uses: &["types", "input"] },
     Row { name: "raft", floor: 2, uses: &["types", "storage"] },
     Row { name: "sql-filter", floor: 2, uses: &["types", "formats"] },
@@ -37,6 +38,7 @@ pub(crate) const TABLE: &[Row] = &[
     Row { name: "client", floor: 2, uses: &["types", "input", "proto", "catalog", "lanes", "lease-tables", "tls"] },
     Row { name: "node-handles", floor: 2, uses: &["types", "catalog", "proto", "client"] },
     Row { name: "schedules", floor: 2, uses: &["types", "client"] },
+    Row { name: "video", floor: 2, uses: &["types", "memory", "media", "client"] },
     Row { name: "definitions", floor: 3, uses: &["types", "input", "formats", "sql-filter", "client", "schedules"] },
     Row { name: "backup", floor: 3, uses: &["types", "egress", "client"] },
     Row { name: "shard", floor: 3, uses: &["types", "memory", "catalog", "proto", "lease-tables", "raft"] },
@@ -44,7 +46,7 @@ pub(crate) const TABLE: &[Row] = &[
     Row {
         name: "aws-api",
         floor: 3,
-        uses: &["types", "memory", "catalog", "proto", "aws-protocol", "access", "client"],
+        uses: &["types", "memory", "catalog", "proto", "aws-protocol", "access", "client", "video"],
     },
     Row {
         name: "consumer-groups",
@@ -115,7 +117,7 @@ pub(crate) const TABLE: &[Row] = &[
     Row {
         name: "console",
         floor: 3,
-        uses: &["types", "input", "catalog", "proto", "sql-filter", "access", "client", "schedules"],
+        uses: &["types", "input", "catalog", "proto", "sql-filter", "access", "client", "schedules", "memory", "video"],
     },
     Row {
         name: "sql",
@@ -139,6 +141,8 @@ const BINARY_BUILDS: &[&str] = &[
     "client",
     "backup",
     "definitions",
+    "memory",
+    "video",
     "lambda",
     "cli",
     "sql-cli",
@@ -260,6 +264,7 @@ pub(crate) const FENCES: &[Fence] = &[
             "sink",
             "postgres",
             "iceberg",
+            "video",
             "raft",
             "access",
             "client",

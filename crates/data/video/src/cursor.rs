@@ -1,0 +1,100 @@
+//! Lists fragments without reading their video.
+//!
+//! At a `begin` with n parts, the cursor reads n + 1 entries further. If the `end` of the same fragment is exactly there, only
+//! its parts lie between, and the cursor jumps. Otherwise it goes on entry by entry.
+//!
+//! Holds: it finds the same fragments as a full scan.
+
+use std::time::Duration;
+
+use thalweg_client::Position;
+use thalweg_types::SequenceNumber;
+
+use crate::log::Records;
+use crate::record::{Entry, Fragment, PART_BYTES};
+use crate::seek::Selection;
+use crate::{Reader, VideoError};
+
+/// Small fragments and foreign records are read many at a time, which costs less than two reads for each.
+const SMALL_FRAGMENT_BYTES: u32 = 8 * 1024;
+const PAGE_BYTES: u32 = 64 * 1024;
+/// With more, the store would load the next entry to learn its size.
+pub(crate) const ONE_BATCH: u32 = 1;
+/// How long a cursor that follows the stream waits for the end of a fragment, before it reads the parts.
+const END_WAIT: Duration = Duration::from_millis(500);
+
+/// The fragments of a stream in the order of their numbers. After an error or a cancelled call, begin a new one.
+pub struct Cursor {
+    pub(crate) reader: Reader,
+    records: Records,
+    page_bytes: u32,
+    /// The last `begin` that it has read.
+    begun: Option<(u128, SequenceNumber)>,
+    selection: Option<Selection>,
+    /// Fragments in a row that were after the selection.
+    later: u32,
+}
+
+impl Cursor {
+    pub(crate) fn new(reader: Reader, records: Records) -> Cursor {
+        Cursor { reader, records, page_bytes: ONE_BATCH, begun: None, selection: None, later: 0 }
+    }
+
+    /// Leaves out the fragments that are not selected, and ends after the selection.
+    #[must_use]
+    pub fn within(self, selection: Selection) -> Cursor {
+        Cursor { selection: Some(selection), ..self }
+    }
+
+    /// Whether it has passed its selection.
+    pub fn has_ended(&self) -> bool {
+        self.selection.is_some_and(|selection| self.later > selection.later_fragments_max())
+    }
+
+    /// `None` if it [has ended](Self::has_ended), or no further record has come within `wait`, which is at most 30 s.
+    pub async fn next(&mut self, wait: Duration) -> Result<Option<Fragment>, VideoError> {
+        while !self.has_ended() {
+            let Some(fragment) = self.next_stored(wait).await? else { break };
+            let is_later = self.selection.is_some_and(|selection| selection.is_before(&fragment));
+            self.later = if is_later { self.later + 1 } else { 0 };
+            if self.selection.is_none_or(|selection| selection.has(&fragment)) {
+                return Ok(Some(fragment));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn next_stored(&mut self, wait: Duration) -> Result<Option<Fragment>, VideoError> {
+        while let Some(record) = self.records.next(self.page_bytes, wait).await? {
+            match Entry::decode(&record) {
+                Some(Entry::Begin { id, bytes }) => {
+                    self.begun = Some((id, record.sequence_number));
+                    self.page_bytes = if bytes <= SMALL_FRAGMENT_BYTES { PAGE_BYTES } else { ONE_BATCH };
+                    if bytes > SMALL_FRAGMENT_BYTES && self.records.buffered.is_empty() {
+                        self.jump(record.sequence_number, bytes, wait.min(END_WAIT)).await?;
+                    }
+                }
+                Some(Entry::End(fragment)) => {
+                    if self.begun == Some((fragment.id, fragment.begin)) || self.reader.has_begin(&fragment).await? {
+                        return Ok(Some(fragment));
+                    }
+                }
+                Some(Entry::Part { .. }) => {}
+                None => self.page_bytes = PAGE_BYTES,
+            }
+        }
+        Ok(None)
+    }
+
+    async fn jump(&mut self, begin: SequenceNumber, bytes: u32, wait: Duration) -> Result<(), VideoError> {
+        let index = begin.raft_index() + u64::from(bytes).div_ceil(PART_BYTES as u64) + 1;
+        let page = self.records.log.page(begin.shard(), Position::Index(index), ONE_BATCH, wait).await?;
+        if let Some(Entry::End(end)) = page.records.first().and_then(Entry::decode)
+            && end.begin == begin
+            && end.number.raft_index() == index
+        {
+            self.records.take(page);
+        }
+        Ok(())
+    }
+}

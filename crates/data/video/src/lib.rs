@@ -1,0 +1,30 @@
+//! Fragments of video as records of a stream. Commands, the console and the AWS front all use it as a client.
+//!
+//! ```text
+//!   Upload ──► begin, part, …, part, end ──► Reader ──► Cursor: fragments ──► Timeline ──► Clip, playlists
+//! ```
+//! Holds: `end` is written after the other records are acknowledged, and only `end` makes a fragment visible. Its sequence
+//! number is the number of the fragment.
+//!
+//! Read in this order: [`record`], [`upload`], [`log`], [`cursor`], [`reader`], [`seek`], [`timeline`], [`play`], [`transfer`].
+
+mod cursor;
+mod log;
+mod play;
+mod reader;
+#[cfg(test)]
+mod reader_test;
+mod record;
+mod seek;
+mod timeline;
+pub mod transfer;
+mod upload;
+
+pub use cursor::Cursor;
+pub use play::{Clip, Init};
+pub use reader::{Reader, VideoError};
+pub use record::Fragment;
+pub use seek::{Selection, Start, TimeSource};
+pub use thalweg_media as media;
+pub use timeline::{Placed, Timeline};
+pub use upload::{Ack, Timecodes, Upload, UploadError, UploadOptions};

@@ -1,0 +1,173 @@
+//! Finds where to begin in a stream.
+//!
+//! Holds: the reads grow with the logarithm of the fragments. Producer times need not rise, so a search by them looks at a
+//! margin on both sides, and misses what is further out of order.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use thalweg_client::Position;
+use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
+
+use crate::cursor::ONE_BATCH;
+use crate::log::Records;
+use crate::{Cursor, Fragment, Reader, VideoError};
+
+/// Producers repeat up to 40 seconds after a failure.
+const MARGIN_MS: u64 = 120_000;
+const MARGIN_FRAGMENTS: u32 = 100;
+/// Of the smallest fragment.
+const FRAGMENT_ENTRIES: u64 = 3;
+
+/// Where a cursor begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Start {
+    /// At the oldest fragment.
+    Oldest,
+    /// At this one, or at the oldest if it has expired.
+    At(SequenceNumber),
+    /// After this one, likewise.
+    After(SequenceNumber),
+}
+
+/// The clock by which fragments are selected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TimeSource {
+    /// [`Fragment::server_time`], at its end.
+    Server,
+    /// [`Fragment::producer_time`], at its beginning.
+    Producer,
+}
+
+/// A range of time. Both ends count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Selection {
+    /// Its clock.
+    pub source: TimeSource,
+    /// Its beginning.
+    pub from: UnixMillis,
+    /// Its end, if it has one.
+    pub until: Option<UnixMillis>,
+    /// Whether it has each fragment that reaches into it, and not only those whose timestamp lies in it.
+    pub overlapping: bool,
+}
+
+impl Selection {
+    /// The first and the last millisecond by which a fragment counts.
+    fn times(&self, fragment: &Fragment) -> (UnixMillis, UnixMillis) {
+        let further_ms = if self.overlapping { fragment.duration_ms().saturating_sub(1) } else { 0 };
+        match self.source {
+            TimeSource::Server => (fragment.server_time.minus_ms(further_ms), fragment.server_time),
+            TimeSource::Producer => (fragment.producer_time, UnixMillis(fragment.producer_time.0 + further_ms)),
+        }
+    }
+
+    /// Whether it ends before a fragment.
+    pub fn is_before(&self, fragment: &Fragment) -> bool {
+        self.until.is_some_and(|until| until < self.times(fragment).0)
+    }
+
+    /// Whether it has a fragment.
+    pub fn has(&self, fragment: &Fragment) -> bool {
+        self.from <= self.times(fragment).1 && !self.is_before(fragment)
+    }
+
+    pub(crate) fn later_fragments_max(&self) -> u32 {
+        if self.source == TimeSource::Producer { MARGIN_FRAGMENTS } else { 0 }
+    }
+}
+
+impl Reader {
+    /// All fragments from a start on.
+    pub async fn cursor(&self, start: Start) -> Result<Cursor, VideoError> {
+        let oldest = self.oldest_shard().await?;
+        Ok(match start {
+            Start::At(number) if number.shard() >= oldest => self.at(number.shard(), Position::At(number)),
+            Start::After(number) if number.shard() >= oldest => self.at(number.shard(), Position::After(number)),
+            _ => self.at(oldest, Position::TrimHorizon),
+        })
+    }
+
+    /// The fragments of a range of time.
+    pub async fn select(&self, selection: Selection) -> Result<Cursor, VideoError> {
+        let cursor = match selection.source {
+            TimeSource::Server => self.at(self.oldest_shard().await?, Position::AtTime(selection.from)),
+            TimeSource::Producer => self.before_producer_time(selection.from.minus_ms(MARGIN_MS)).await?,
+        };
+        Ok(cursor.within(selection))
+    }
+
+    /// The oldest fragment.
+    pub async fn oldest(&self) -> Result<Option<Fragment>, VideoError> {
+        self.cursor(Start::Oldest).await?.next(Duration::ZERO).await
+    }
+
+    /// Up to so many of the newest fragments, in their order.
+    pub async fn newest(&self, count: usize) -> Result<Vec<Fragment>, VideoError> {
+        let mut newest = VecDeque::new();
+        let mut shards = self.log.shards().await?;
+        while let Some(shard) = shards.pop().filter(|_| newest.len() < count) {
+            let mut end = self.end_index(shard).await?;
+            let mut entries = (count as u64 - 1) * FRAGMENT_ENTRIES + 1;
+            while end > 0 && newest.len() < count {
+                let start = end.saturating_sub(entries);
+                let mut cursor = self.at(shard, Position::Index(start));
+                let mut earlier = VecDeque::new();
+                let is_earlier = |one: &Fragment| one.number.shard() == shard && one.number.raft_index() < end;
+                while let Some(fragment) = cursor.next(Duration::ZERO).await?.filter(is_earlier) {
+                    earlier.push_back(fragment);
+                    if earlier.len() + newest.len() > count {
+                        earlier.pop_front();
+                    }
+                }
+                earlier.append(&mut newest);
+                newest = earlier;
+                end = start;
+                entries *= 2;
+            }
+        }
+        Ok(newest.into())
+    }
+
+    /// Bisects the last shard that begins before this time.
+    async fn before_producer_time(&self, time: UnixMillis) -> Result<Cursor, VideoError> {
+        for shard in self.log.shards().await?.into_iter().rev() {
+            let Some(mut low) = self.index_if_before(shard, Position::TrimHorizon, time).await? else { continue };
+            let mut high = self.end_index(shard).await?;
+            while high.saturating_sub(low) > u64::from(MARGIN_FRAGMENTS) * FRAGMENT_ENTRIES {
+                let middle = low.midpoint(high);
+                match self.index_if_before(shard, Position::Index(middle), time).await? {
+                    Some(index) => low = index,
+                    None => high = middle,
+                }
+            }
+            return Ok(self.at(shard, Position::Index(low)));
+        }
+        self.cursor(Start::Oldest).await
+    }
+
+    /// The index of the next fragment of a shard, if its producer time is before this one.
+    async fn index_if_before(
+        &self,
+        shard: ShardId,
+        position: Position,
+        time: UnixMillis,
+    ) -> Result<Option<u64>, VideoError> {
+        let next = self.at(shard, position).next(Duration::ZERO).await?;
+        Ok(next
+            .filter(|next| next.number.shard() == shard && next.producer_time < time)
+            .map(|next| next.number.raft_index()))
+    }
+
+    async fn end_index(&self, shard: ShardId) -> Result<u64, VideoError> {
+        Ok(self.log.page(shard, Position::Latest, ONE_BATCH, Duration::ZERO).await?.next_index)
+    }
+
+    async fn oldest_shard(&self) -> Result<ShardId, VideoError> {
+        Ok(self.log.shards().await?.first().copied().unwrap_or(ShardId(0)))
+    }
+
+    fn at(&self, shard: ShardId, position: Position) -> Cursor {
+        Cursor::new(self.clone(), Records::new(self.log.clone(), shard, position))
+    }
+}
