@@ -7,7 +7,7 @@ pub(crate) use thalweg_cli::args::{ConnectArgs, Format, OutputArgs, UnaskedArgs}
 
 use crate::commands::{
     admin, apply, backup, bench, certs, completions, connection, console, context, dead_letters, deliver, dev, doctor,
-    export, function, group, put, queue, schema, server, sql, status, stream, table, tail, trigger, work,
+    export, function, group, put, queue, schema, server, sql, status, stream, table, tail, trigger, video, work,
 };
 
 const ABOUT: &str = "A durable, replicated stream service: the Kinesis you run yourself";
@@ -66,6 +66,9 @@ pub(crate) enum Command {
     /// Read the records of a stream
     #[command(visible_alias = "consume")]
     Tail(tail::TailArgs),
+    /// Record cameras into video streams, and cut clips from them
+    #[command(subcommand)]
+    Video(video::VideoCommand),
     /// Query streams with SQL: once, on a schedule, or for the clients of Postgres
     Sql(Box<sql::SqlArgs>),
     /// Create, describe, move and delete consumer groups, whose workers share a stream

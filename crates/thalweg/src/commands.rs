@@ -30,6 +30,7 @@ pub(crate) mod stream;
 pub(crate) mod table;
 pub(crate) mod tail;
 pub(crate) mod trigger;
+pub(crate) mod video;
 pub(crate) mod work;
 
 use std::process::ExitCode;
@@ -71,6 +72,7 @@ pub(crate) async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Work(args) => work::run(args).await,
         Command::DeadLetters(command) => interruptible(dead_letters::run(command)).await,
         Command::Tail(args) => interruptible(tail::run(args)).await,
+        Command::Video(command) => video::run(command).await,
         Command::Sql(args) => sql::run(*args).await,
         Command::Admin(command) => interruptible(admin::run(command)).await,
     }

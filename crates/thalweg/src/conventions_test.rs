@@ -50,7 +50,8 @@ fn one_idea_has_one_verb_and_the_help_shows_the_other_word() {
             let has_verb = command.get_subcommands().any(|inner| inner.get_name() == verb);
             assert_eq!(has_verb, command.get_subcommands().any(is_shown), "{path} {verb}");
         }
-        if path != "thalweg" && command.find_subcommand("put").is_some() {
+        // In these two, `put` writes into a stream and defines nothing.
+        if !["thalweg", "thalweg video"].contains(&path.as_str()) && command.find_subcommand("put").is_some() {
             assert!(
                 ["create", "describe", "change"].iter().all(|verb| command.find_subcommand(verb).is_some()),
                 "{path}"

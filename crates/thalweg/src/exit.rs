@@ -1,4 +1,4 @@
-//! The exit codes of the errors that only this program has: those of backups and of nodes.
+//! The exit codes of the errors that only this program has: those of backups, video and nodes.
 //!
 //! [`thalweg_cli::exit`] has the codes themselves, and the errors of the client.
 
@@ -9,6 +9,7 @@ use thalweg_cli::exit::{Diagnosis, of_call, of_read, report_with};
 pub(crate) use thalweg_cli::exit::{Exit, Failure, while_changing};
 use thalweg_server::StartError;
 use thalweg_server::dev::DevError;
+use thalweg_video::VideoError;
 
 /// Prints an error with its next step; returns the exit code.
 pub(crate) fn report(error: &anyhow::Error) -> ExitCode {
@@ -19,7 +20,11 @@ fn of_cause(cause: &(dyn std::error::Error + 'static)) -> Option<Diagnosis> {
     if let Some(DevError::Start(StartError::Listen { .. })) = cause.downcast_ref::<DevError>() {
         return Some(Diagnosis { exit: Exit::Generic, next: Some("`thalweg dev --port 0` takes a free port") });
     }
-    cause.downcast_ref::<BackupError>().map(of_backup)
+    match cause.downcast_ref::<VideoError>() {
+        Some(VideoError::Read(error)) => Some(of_read(error)),
+        Some(VideoError::Stale) => Some(Diagnosis { exit: Exit::Unavailable, next: None }),
+        _ => cause.downcast_ref::<BackupError>().map(of_backup),
+    }
 }
 
 fn of_backup(error: &BackupError) -> Diagnosis {

@@ -19,5 +19,6 @@ mod sql_hand_over;
 mod tables;
 mod triggers;
 mod typed_and_saved;
+mod video;
 mod with_cluster;
 mod working;

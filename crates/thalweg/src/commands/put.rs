@@ -144,6 +144,7 @@ async fn write(client: &Client, args: PutArgs, signals: &mut Signals) -> anyhow:
     // On a terminal, print positions only for records from the command line: a file may have thousands.
     let each = format == Format::Json || !args.data.is_empty();
     let source = Source::new(args.data, args.file, args.encoding).await?;
+    super::video::refuse_records(client, &args.stream, "write Matroska to it with `thalweg video put`").await?;
     let (sent, queue) = mpsc::channel(UNPRINTED_MAX);
     let (give_up, given_up) = watch::channel(false);
     let mut report = tokio::spawn(Report::new(format, each, args.keep_going).run(queue, given_up));

@@ -21,6 +21,7 @@ use thalweg_client::{Durability, HashKey, ListShards, ShardFilter, ShardId, Stre
 use thalweg_input::duration;
 use thalweg_types::limits::SHARDS_PER_STREAM_MAX;
 
+pub(super) use self::show::said_size;
 use crate::cli::{ConnectArgs, Format, OutputArgs};
 use crate::connection::Connection;
 use crate::human::{parse_hours, parse_size_u32};
@@ -113,6 +114,9 @@ pub(crate) struct CreateArgs {
     /// Largest record, data and key together; at most 10MiB
     #[arg(long, value_name = "SIZE", default_value = "1MiB", value_parser = parse_size_u32)]
     max_record_size: u32,
+    /// Make it a video stream, for `thalweg video put` and the producers of Kinesis Video
+    #[arg(long)]
+    video: bool,
     #[command(flatten)]
     settings: set::SettingArgs,
     #[command(flatten)]

@@ -151,6 +151,10 @@ pub(crate) async fn run(args: TailArgs) -> anyhow::Result<()> {
         return Ok(());
     }
     let connection = args.connect.open_for(&args.stream).await?;
+    if args.output.is_none() && args.format.is_none() {
+        let remedy = "read it with `thalweg video clip`, or give `-o json` for its binary records";
+        super::video::refuse_records(connection.watcher(), &args.stream, remedy).await?;
+    }
     if args.from == Start::Latest
         && args.last.is_none()
         && let Some(limit) = args.limit.filter(|_| !args.no_follow && std::io::stderr().is_terminal())

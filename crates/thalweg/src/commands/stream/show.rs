@@ -27,7 +27,7 @@ pub(super) fn streams(
         let cells = vec![
             stream.name.to_string(),
             status(stream.status).to_owned(),
-            stream.open_shard_count.to_string(),
+            stream.open_shard_count.to_string() + if stream.settings.video.is_some() { " (video)" } else { "" },
             replicas_of(stream)
                 .map_or_else(|| stream.replication.to_string(), |(there, wanted)| human::part(there, wanted)),
             human::hours(stream.retention_hours),
@@ -64,7 +64,12 @@ pub(super) fn stream(stream: &StreamDescription, size: Option<&StreamSize>, form
 /// Settings that most streams do not have; shown only if they are set.
 fn rare_facts(settings: &StreamSettings) -> Vec<(&'static str, String)> {
     let metrics: Vec<_> = settings.monitoring.iter().map(|metric| metric.as_str()).collect();
+    let video = settings.video.as_ref();
     let facts = [
+        ("video", video.map(|_| "yes".to_owned())),
+        ("device", video.map(|video| video.device_name.clone()).filter(|name| !name.is_empty())),
+        ("media type", video.map(|video| video.media_type.clone()).filter(|name| !name.is_empty())),
+        ("asked retention", video.and_then(|video| video.retention_hours).map(human::hours)),
         ("when full", settings.size_limit.map(|limit| limit.when_full.as_str().to_owned())),
         ("tags", (!settings.tags.is_empty()).then(|| tags(&settings.tags))),
         ("distribution", (settings.distribution == Distribution::Auto).then(|| "auto".to_owned())),
@@ -96,7 +101,7 @@ fn said_replication(stream: &StreamDescription) -> String {
 }
 
 /// Such as `1.00 GiB of 1.00 GiB, full`.
-pub(super) fn said_size(size: Option<&StreamSize>, limit: Option<SizeLimit>) -> String {
+pub(crate) fn said_size(size: Option<&StreamSize>, limit: Option<SizeLimit>) -> String {
     let bytes = match size {
         None => "unknown".to_owned(),
         Some(size) if size.unknown_shards > 0 => format!("at least {}", human::bytes(size.bytes)),
@@ -139,6 +144,12 @@ fn stream_object(stream: &StreamDescription, size: Option<&StreamSize>) -> Value
         "shard_metrics": settings.monitoring.iter().map(|metric| metric.as_str()).collect::<Vec<_>>(),
         "encryption_key": settings.encryption_key,
         "policy": settings.policy,
+        "video": settings.video.as_ref().map(|video| json!({
+            "device_name": video.device_name,
+            "media_type": video.media_type,
+            "version": video.version,
+            "asked_retention_hours": video.retention_hours,
+        })),
     })
 }
 

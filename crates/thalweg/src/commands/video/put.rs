@@ -1,0 +1,261 @@
+//! `thalweg video put`: cuts Matroska at its key frames, and writes the fragments.
+//!
+//! Holds: a stream is created only for input that has a frame. The exit code is 0 only if all of the input is durable.
+
+use std::cell::Cell;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+use serde_json::json;
+use thalweg_cli::signals::Signals;
+use thalweg_client::sizes::{SizeLimit, WhenFull};
+use thalweg_client::{CallError, CreateStream, Reason, StreamDescription, StreamSettings, VideoSettings};
+use thalweg_input::duration;
+use thalweg_memory::Share;
+use thalweg_types::{Clock, SystemClock};
+use thalweg_video::media::{Cutting, Header, MatroskaError};
+use thalweg_video::{Ack, Timecodes, Upload, UploadError, UploadOptions};
+use tokio::task::AbortHandle;
+use tokio::time::timeout;
+
+use super::input::Input;
+use super::{MEMORY_BYTES, find, said_length, said_tracks, warn_of_unplayed_tracks, with_video};
+use crate::cli::{ConnectArgs, OutputArgs};
+use crate::connection::Connection;
+use crate::exit::{Exit, Failure};
+use crate::human::{self, Size, parse_hours};
+use crate::names::StreamArg;
+use crate::output::{print_facts, tell};
+
+/// About as long as the buffer of the input lasts.
+const DEADLINE_DEFAULT: Duration = Duration::from_secs(120);
+/// After so long without input, the frames of the open fragment are written.
+const STALL: Duration = Duration::from_secs(3);
+/// After so long without input, the command warns.
+const SILENCE: Duration = Duration::from_secs(30);
+/// How long a pipe is read after a signal. An encoder gets the same Ctrl-C, and then writes its last frames.
+const PIPE_GRACE: Duration = Duration::from_secs(3);
+/// How long the command then waits for the cluster before it prints that it does.
+const SILENT_WAIT: Duration = Duration::from_secs(1);
+
+/// Arguments of `thalweg video put`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+H.264, H.265 and AAC are played; other tracks are only stored. Nothing is transcoded.
+A camera of 4 Mbit/s writes 43 GB a day to each replica, so give a new stream --max-size.
+After Ctrl-C the command writes the frames that it has; a second Ctrl-C ends it at once.
+Examples:
+  ffmpeg -i rtsp://camera -c:v copy -c:a aac -f matroska - | thalweg video put door --max-size 50GB
+  thalweg video put door recording.mkv")]
+pub(crate) struct PutArgs {
+    /// The stream
+    stream: StreamArg,
+    /// A file of Matroska [default: standard input]
+    file: Option<PathBuf>,
+    /// For a new stream: how long video is kept, 24h to 365d [default: 24h]
+    #[arg(long, value_name = "DURATION", value_parser = parse_hours)]
+    retention: Option<u32>,
+    /// For a new stream: the size in one replica at which the oldest video is deleted, such as 50GB
+    #[arg(long, value_name = "SIZE")]
+    max_size: Option<Size>,
+    /// How long to retry each write; without it --timeout counts [default: 2m]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    deadline: Option<Duration>,
+    #[command(flatten)]
+    connect: ConnectArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// What is durable so far.
+#[derive(Default)]
+struct Written {
+    fragments: u64,
+    bytes: u64,
+    duration_ms: u64,
+}
+
+/// What signals have done to the input.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Interruption {
+    None,
+    /// The input may still end by itself.
+    Asked,
+    /// The rest of the input is not read.
+    InputCut,
+}
+
+pub(super) async fn run(args: PutArgs) -> anyhow::Result<ExitCode> {
+    let input = Input::open(args.file.as_deref()).await?;
+    let interruption = Cell::new(Interruption::None);
+    let grace = if input.is_pipe { PIPE_GRACE } else { Duration::ZERO };
+    let given_up = second_signal(Signals::listen(), input.task.clone(), grace, &interruption);
+    let mut written = Written::default();
+    let outcome = tokio::select! {
+        outcome = record(&args, input, &mut written) => outcome,
+        () = given_up => Err(Failure::new(Exit::Interrupted, "interrupted; the rest is lost").into()),
+    };
+    let Written { fragments, bytes, duration_ms } = written;
+    let is_interrupted = interruption.get() != Interruption::None;
+    let is_cut = |error: &anyhow::Error| matches!(error.downcast_ref(), Some(UploadError::Input(MatroskaError::Cut)));
+    let is_complete = match outcome {
+        Ok(()) => interruption.get() != Interruption::InputCut,
+        Err(error) if is_interrupted && is_cut(&error) => false,
+        Err(error) if is_interrupted && fragments == 0 => {
+            return Err(Failure::new(Exit::Interrupted, format!("no video was written: {error:#}")).into());
+        }
+        Err(error) if fragments == 0 => return Err(error),
+        Err(error) => return Err(error.context(format!("stopped after writing {} of video", said_length(duration_ms)))),
+    };
+    let facts =
+        [("stream", args.stream.to_string()), ("written", said_length(duration_ms)), ("size", human::bytes(bytes))];
+    let object =
+        json!({ "stream": args.stream.as_str(), "fragments": fragments, "bytes": bytes, "duration_ms": duration_ms });
+    print_facts(args.output.format(), &facts, &object)?;
+    Ok(if is_complete { ExitCode::SUCCESS } else { Exit::Interrupted.into() })
+}
+
+/// Ends the input soon after the first signal, and returns at the second.
+async fn second_signal(mut signals: Signals, reading: AbortHandle, grace: Duration, interruption: &Cell<Interruption>) {
+    signals.next().await;
+    interruption.set(Interruption::Asked);
+    if timeout(grace, signals.next()).await.is_ok() {
+        return;
+    }
+    if !reading.is_finished() {
+        interruption.set(Interruption::InputCut);
+        reading.abort();
+    }
+    if timeout(SILENT_WAIT, signals.next()).await.is_err() {
+        tell("writing the video that has been read; press Ctrl-C again to end at once");
+        signals.next().await;
+    }
+}
+
+async fn record(args: &PutArgs, mut input: Input, written: &mut Written) -> anyhow::Result<()> {
+    let cluster = args.connect.open_for(&args.stream).await?;
+    let found = find(&cluster, &args.stream).await?;
+    let beginning = warn_of_silence(input.beginning()).await?;
+    let options = UploadOptions {
+        cutting: Cutting::AtKeyFrames,
+        timecodes: Timecodes::FirstAt(SystemClock.now()),
+        deadline: args.connect.patience(args.deadline, DEADLINE_DEFAULT),
+        random: StdRng::from_os_rng().random(),
+        memory: Share::new(MEMORY_BYTES),
+    };
+    let stream = match found {
+        Some(stream) => stream,
+        None => create(&cluster, args).await?,
+    };
+    warn_of_settings(&stream, args);
+    let upload = Upload::new(cluster.watcher(), &stream.name, stream.id, options)?;
+    let recording = Recording { upload, header: None, written }.write_all(beginning, input);
+    cluster.attend(format!("writing to `{}`", args.stream), recording).await
+}
+
+async fn create(cluster: &Connection, args: &PutArgs) -> anyhow::Result<StreamDescription> {
+    let name = &args.stream;
+    let size_limit = args.max_size.map(|Size(bytes)| SizeLimit { bytes, when_full: WhenFull::DropOldest });
+    let settings = StreamSettings { video: Some(VideoSettings::default()), size_limit, ..StreamSettings::default() };
+    let wanted = CreateStream { retention_hours: args.retention, settings, ..CreateStream::default() };
+    let streams = cluster.watcher().streams();
+    let creating = async {
+        match streams.create(name, wanted).await {
+            // Another writer may have been faster. The producer waits for a shard that is still opening.
+            Err(CallError::Refused(error)) if error.reason == Reason::AlreadyExists || error.is_under_way() => {
+                streams.describe(name).await
+            }
+            created => created.inspect(|stream| {
+                tell(&format!("created `{name}`, which keeps video for {}", human::hours(stream.retention_hours)));
+            }),
+        }
+    };
+    Ok(with_video(cluster.change(format!("creating `{name}`"), "thalweg video ls", creating).await?)?)
+}
+
+fn warn_of_settings(stream: &StreamDescription, args: &PutArgs) {
+    let name = &stream.name;
+    let limit = stream.settings.size_limit;
+    let change = format!("thalweg stream change {name}");
+    if args.retention.is_some_and(|hours| hours != stream.retention_hours)
+        || args.max_size.is_some_and(|Size(bytes)| bytes != limit.map_or(0, |limit| limit.bytes))
+    {
+        tell(&format!("warning: `{name}` exists with another retention or size limit, which only `{change}` changes"));
+    }
+    match limit.map(|limit| limit.when_full) {
+        None => tell(&format!(
+            "warning: `{name}` has no size limit, and a full disk stops the writes of all streams: set one with \
+             `{change} --max-size 50GB --when-full drop-oldest`"
+        )),
+        Some(WhenFull::Refuse) => tell(&format!(
+            "warning: the recording ends when `{name}` is full; with `{change} --when-full drop-oldest` it goes on"
+        )),
+        Some(WhenFull::DropOldest) => {}
+    }
+}
+
+async fn warn_of_silence<T>(reading: impl Future<Output = T>) -> T {
+    let mut reading = std::pin::pin!(reading);
+    if let Ok(read) = timeout(SILENCE, &mut reading).await {
+        return read;
+    }
+    tell(&format!("warning: no video has arrived for {}; still waiting", duration::format(SILENCE)));
+    reading.await
+}
+
+struct Recording<'a> {
+    upload: Upload,
+    /// That of the last fragment.
+    header: Option<Arc<Header>>,
+    written: &'a mut Written,
+}
+
+impl Recording<'_> {
+    async fn write_all(mut self, beginning: Vec<u8>, mut input: Input) -> anyhow::Result<()> {
+        let mut next = Ok(Some(beginning));
+        while let Ok(Some(bytes)) = &next {
+            self.upload.push(bytes)?;
+            self.write_whole_fragments().await?;
+            next = match timeout(STALL, input.next()).await {
+                Ok(next) => next,
+                Err(_) => {
+                    self.upload.flush();
+                    self.write_whole_fragments().await?;
+                    warn_of_silence(input.next()).await
+                }
+            };
+        }
+        // The frames before a failed read are written too.
+        self.upload.end();
+        next.and(self.write_whole_fragments().await)
+    }
+
+    async fn write_whole_fragments(&mut self) -> anyhow::Result<()> {
+        loop {
+            match self.upload.next_ack().await {
+                Ok(None) => return Ok(()),
+                Ok(Some(Ack::Buffering)) => {}
+                Ok(Some(Ack::Received(header))) => {
+                    if self.header.as_ref().is_none_or(|last| last.tracks() != header.tracks()) {
+                        tell(&format!("recording {}", said_tracks(&header)));
+                        warn_of_unplayed_tracks(&header);
+                    }
+                    self.header = Some(header);
+                }
+                Ok(Some(Ack::Persisted(fragment))) => {
+                    self.written.fragments += 1;
+                    self.written.bytes += u64::from(fragment.bytes);
+                    self.written.duration_ms += fragment.duration_ms();
+                }
+                // The exit code follows from the client's error.
+                Err(UploadError::Write(error)) => return Err(error.into()),
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! `thalweg video` with generated Matroska, whose frames are texts.
+
+use std::io::Write;
+use std::process::{Child, Output, Stdio};
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+
+use crate::with_cluster::{Dev, text};
+
+fn element(id: &[u8], body: &[u8]) -> Vec<u8> {
+    [id, &(0x4000 | body.len() as u16).to_be_bytes(), body].concat()
+}
+
+/// One track of H.264 with this level and a frame each second.
+fn header(level: u8) -> Vec<u8> {
+    let track = [
+        element(b"\xD7", &[1]),
+        element(b"\x83", &[1]),
+        element(b"\x86", b"V_MPEG4/ISO/AVC"),
+        element(b"\x63\xA2", &[1, 100, 0, level, 255, 224, 0]),
+        element(b"\x23\xE3\x83", &1_000_000_000_u32.to_be_bytes()),
+    ];
+    let tracks = element(b"\x16\x54\xAE\x6B", &element(b"\xAE", &track.concat()));
+    [element(b"\x1A\x45\xDF\xA3", &[]), b"\x18\x53\x80\x67\xFF".to_vec(), tracks].concat()
+}
+
+/// A key frame at each of these seconds.
+fn frames(seconds: &[u8]) -> Vec<u8> {
+    let cluster = |second: &u8| {
+        let time = element(b"\xE7", &(u32::from(*second) * 1_000).to_be_bytes());
+        let block = element(b"\xA3", &[&b"\x81\0\0\x80picture"[..], &[*second]].concat());
+        element(b"\x1F\x43\xB6\x75", &[time, block].concat())
+    };
+    seconds.iter().flat_map(cluster).collect()
+}
+
+fn recording(seconds: &[u8]) -> Vec<u8> {
+    [header(31), frames(seconds)].concat()
+}
+
+fn start(dev: &Dev, line: &str, input: &[u8]) -> Child {
+    let mut command = dev.command(&line.split(' ').chain(["--timeout", "120s"]).collect::<Vec<_>>());
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    child.stdin.as_mut().unwrap().write_all(input).unwrap();
+    child
+}
+
+fn run(dev: &Dev, line: &str, input: &[u8], code: i32, told: &str) -> Output {
+    let output = start(dev, line, input).wait_with_output().unwrap();
+    assert!(output.status.code() == Some(code) && text(&output.stderr).contains(told), "{line}: {output:?}");
+    output
+}
+
+/// The seconds of the frames in a clip.
+fn pictures(clip: &Output) -> Vec<u8> {
+    clip.stdout.windows(8).filter(|bytes| bytes.starts_with(b"picture")).map(|bytes| bytes[7]).collect()
+}
+
+fn objects(dev: &Dev, arguments: &[&str]) -> Vec<Value> {
+    dev.ok(arguments).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+#[test]
+fn a_recording_is_listed_with_its_gaps_and_a_clip_says_what_it_covers() {
+    let dev = &Dev::start(1, &[]);
+    run(dev, "video put door --max-size 1MiB --retention 2d", &recording(&[0, 1, 2, 100, 101]), 0, "created `door`");
+    let listed = objects(dev, &["video", "ls"]).remove(0);
+    assert!(listed["codecs"] == "H.264" && listed["size_limit_bytes"] == 1 << 20 && listed["retention_hours"] == 48);
+    let ranges = objects(dev, &["video", "ls", "door", "--clock", "producer"]);
+    assert!(ranges.len() == 2 && ranges[0]["gap_after_ms"] == 97_000, "{ranges:?}");
+    let part = run(dev, "video clip door --from oldest --for 2s --clock producer", b"", 0, "wrote 2s of video");
+    assert_eq!(pictures(&part), [0, 1]);
+    let nothing = run(dev, "video clip door --from -2h --for 2m", b"", 3, listed["newest"].as_str().unwrap());
+    assert!(nothing.stdout.is_empty());
+
+    run(dev, "video put door --retention 7d", &[header(40), frames(&[7])].concat(), 0, "another retention");
+    let first = run(dev, "video clip door --from -1h", b"", 4, "ends early");
+    assert_eq!(pictures(&first), [0, 1, 2, 100, 101]);
+    let option = text(&first.stderr).rsplit('`').nth(1).unwrap();
+    assert_eq!(pictures(&run(dev, &format!("video clip door {option}"), b"", 0, "wrote")), [7]);
+}
+
+#[test]
+fn a_mistake_gets_its_remedy_and_leaves_no_stream() {
+    let dev = &Dev::start(1, &[]);
+    run(dev, "video put door", b"", 2, "is empty");
+    run(dev, "video put door", b"\0\0\0 ftypisom", 2, "-f matroska");
+    run(dev, "video put door", &header(31), 2, "no frame");
+    assert_eq!(dev.ok(&["stream", "ls"]), "");
+    dev.ok(&["stream", "create", "orders"]);
+    dev.ok(&["stream", "create", "door", "--video"]);
+    for (line, code, told) in [
+        ("video put orders", 4, "not a video stream"),
+        ("video clip gate --from -1h", 3, "thalweg video ls"),
+        ("video clip door --from -1h", 3, "has no video"),
+        ("put door hello", 4, "thalweg video put"),
+        ("tail door --no-follow", 4, "thalweg video clip"),
+        ("stream split door 0", 2, "one shard"),
+    ] {
+        run(dev, line, b"", code, told);
+    }
+}
+
+#[test]
+fn frames_are_written_when_the_input_stalls_and_after_a_signal() {
+    let dev = &Dev::start(1, &[]);
+    let clip = || pictures(&dev.run(&["video", "clip", "door", "--from", "oldest", "--timeout", "120s"]));
+    let mut put = start(dev, "video put door", &recording(&[0, 1]));
+    let began = Instant::now();
+    while clip() != [0, 1] {
+        assert!(began.elapsed() < Duration::from_secs(120));
+    }
+    kill_process(Pid::from_child(&put), Signal::INT).unwrap();
+    put.stdin.take().unwrap().write_all(&frames(&[2])).unwrap();
+    let ended = put.wait_with_output().unwrap();
+    assert!(ended.status.success() && text(&ended.stderr).contains("no size limit"), "{ended:?}");
+    assert_eq!(clip(), [0, 1, 2]);
+}
+
+#[test]
+fn an_applied_video_stream_is_exported_and_goes_on_after_a_restore_under_another_name() {
+    let dev = &Dev::start(1, &[]);
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("thalweg.yaml");
+    for device in ["old", "porch"] {
+        std::fs::write(&file, format!("streams: {{door: {{video: true, device_name: {device}}}}}")).unwrap();
+        dev.ok(&["apply", "-f", file.to_str().unwrap(), "--yes"]);
+    }
+    let exported = dev.ok(&["export"]);
+    assert!(exported.contains("video: true") && exported.contains("device_name: porch"), "{exported}");
+
+    run(dev, "video put door", &recording(&[0, 1]), 0, "recording H.264");
+    let backups = tempfile::tempdir().unwrap();
+    let place = backups.path().to_str().unwrap();
+    dev.ok(&["backup", "create", place]);
+    dev.ok(&["backup", "restore", place, "--stream", "door", "--as", "copy", "--retention", "7d"]);
+    let video = objects(dev, &["stream", "describe", "copy"])[0]["video"].clone();
+    assert!(video["device_name"] == "porch" && video["version"] == 3, "{video}");
+    run(dev, "video put copy", &recording(&[2]), 0, "recording H.264");
+    assert_eq!(pictures(&run(dev, "video clip copy --from oldest", b"", 0, "wrote 3s")), [0, 1, 2]);
+}
