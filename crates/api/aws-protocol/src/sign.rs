@@ -8,7 +8,8 @@
 //! ```
 //! Holds: checks run in the service's order, and each refusal has the service's class and text. A
 //! request passes only if every byte that the signature covers is unchanged, and the signature covers
-//! the host, all `x-amz-` headers and the body. Signatures are compared in constant time.
+//! the host, all `x-amz-` headers and the body, unless the verifier is given [`BodyHash::unsigned`].
+//! Signatures are compared in constant time.
 //!
 //! There is no cache of signing keys. Deriving a key takes four HMACs of a few dozen bytes, half a
 //! microsecond of the two that the whole check takes; a shared map and its lock would cost as much.
@@ -73,16 +74,33 @@ impl<'a> RequestParts<'a> {
 /// The SHA-256 of a body. It is a separate type, so that a body is hashed only once, and at a time that
 /// the caller chooses.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub struct BodyHash([u8; 32]);
+pub struct BodyHash(SignedAs);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SignedAs {
+    Sha256([u8; 32]),
+    Word(&'static str),
+}
 
 impl BodyHash {
     /// Hashes a body.
     pub fn of(body: &[u8]) -> BodyHash {
-        BodyHash(Sha256::digest(body).into())
+        BodyHash(SignedAs::Sha256(Sha256::digest(body).into()))
+    }
+
+    /// What a producer of video signs in place of its endless body, given its `x-amz-content-sha256`. `None` if that
+    /// declares anything else, such as a hash. A signature that is verified with the result says nothing about the body.
+    pub fn unsigned(declared: Option<&str>) -> Option<BodyHash> {
+        const WORDS: [&str; 2] = ["UNSIGNED-PAYLOAD", "STREAMING-AWS4-HMAC-SHA256-PAYLOAD"];
+        let Some(declared) = declared else { return Some(BodyHash::of(b"")) };
+        WORDS.into_iter().find(|word| *word == declared).map(|word| BodyHash(SignedAs::Word(word)))
     }
 
     fn hex(self) -> String {
-        base16ct::lower::encode_string(&self.0)
+        match self.0 {
+            SignedAs::Sha256(hash) => base16ct::lower::encode_string(&hash),
+            SignedAs::Word(word) => word.to_owned(),
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Shard iterators and page tokens. They are stateless, so any node accepts them after any failover.
+//! Shard iterators, page tokens and the tokens of players. They are stateless, so any node accepts them after any failover.
 //!
 //! ```text
 //!   base64url( version 1 B │ kind 1 B │ fields … │ HMAC-SHA256 of all before it, cut to 16 B )
@@ -23,6 +23,7 @@ pub const TOKEN_LIFE_MS: u64 = 300_000;
 const VERSION: u8 = 1;
 const KIND_ITERATOR: u8 = 1;
 const KIND_PAGE: u8 = 2;
+const KIND_PLAYBACK: u8 = 3;
 const MAC_BYTES: usize = 16;
 
 /// The key of all tokens of a cluster.
@@ -45,6 +46,16 @@ impl TokenKey {
     pub fn or(mut self, cluster_secret: &str) -> TokenKey {
         self.others.push(TokenKey::new(cluster_secret).seals);
         self
+    }
+
+    /// A token for a player of video, with fields in a format of the caller.
+    pub fn seal_playback(&self, fields: &[u8]) -> String {
+        self.seal([&[VERSION, KIND_PLAYBACK], fields].concat())
+    }
+
+    /// The fields of such a token.
+    pub fn open_playback(&self, text: &str) -> Result<Vec<u8>, BadToken> {
+        self.open(KIND_PLAYBACK, text)
     }
 
     fn seal(&self, mut bytes: Vec<u8>) -> String {
@@ -190,6 +201,8 @@ pub enum Listing {
     Queues = 4,
     /// ListChannels.
     Channels = 5,
+    /// ListFragments.
+    Fragments = 6,
 }
 
 /// A token for the next page of a listing.
