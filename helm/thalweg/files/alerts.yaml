@@ -268,6 +268,15 @@ groups:
           summary: "{{ $labels.instance }} closes new connections"
           description: Raise the limit of open files, or let clients keep their connections.
           runbook_url: docs/operations.md#thalwegconnectionsrefused
+      # Single failures come with elections, and producers send again.
+      - alert: ThalwegVideoUploadsFail
+        expr: increase(thalweg_video_upload_errors_total[5m]) > 2
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Uploads to {{ $labels.instance }} fail with {{ $labels.id }}"
+          description: Read the stream and the reason in the node's log.
+          runbook_url: docs/operations.md#thalwegvideouploadsfail
       # Nodes try again every few seconds. Single refusals come with restarts.
       - alert: ThalwegPeersRefused
         expr: increase(thalweg_peer_refusals_total[5m]) > 5

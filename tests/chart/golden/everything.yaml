@@ -423,6 +423,16 @@ spec:
           for: 5m
           labels:
             severity: warning
+        - alert: ThalwegVideoUploadsFail
+          annotations:
+            description: Read the stream and the reason in the node's log.
+            runbook_url: https://handbook.example/thalweg#thalwegvideouploadsfail
+            summary: Uploads to {{ $labels.pod }} fail with {{ $labels.id }}
+          expr: increase(thalweg_video_upload_errors_total{namespace="default",job="streams-thalweg-nodes"}[5m])
+            > 2
+          for: 10m
+          labels:
+            severity: warning
         - alert: ThalwegPeersRefused
           annotations:
             description: Read in the node's log which address leads to which node, and correct

@@ -47,6 +47,7 @@ HEALTHY = {
     "thalweg_memory_limit_bytes": "1000x90",
     "thalweg_memory_replicated_bytes": "200x90",
     "thalweg_connections_refused_total": "7x90",
+    "thalweg_video_upload_errors_total": "4x90",
     "thalweg_peer_refusals_total": "2x90",
     "thalweg_clock_offset_seconds": "-0.2x90",
     # Prometheus evaluates tests as of 1970.
@@ -106,6 +107,7 @@ TROUBLE = {
     "ThalwegMemoryTakenByState": ("thalweg_memory_replicated_bytes", "300x90", 15),
     "ThalwegConnectionsRefused": ("thalweg_connections_refused_total", "0+5x90", 6),
     "ThalwegRequestsFail": ("thalweg_kinesis_errors_total", "0+30x90", 11),
+    "ThalwegVideoUploadsFail": ("thalweg_video_upload_errors_total", "0+10x90", 11),
     "ThalwegPeersRefused": ("thalweg_peer_refusals_total", "0+10x90", 6),
     "ThalwegClocksDiffer": ("thalweg_clock_offset_seconds", "-45x90", 10),
     "ThalwegCertificateExpires": ("thalweg_certificate_expiry_timestamp_seconds", "1209500x90", 0),

@@ -24,6 +24,12 @@ resource "aws_kinesis_stream_consumer" "billing" {
   stream_arn = aws_kinesis_stream.events.arn
 }
 
+resource "aws_kinesis_video_stream" "door" {
+  name        = "door"
+  device_name = "camera"
+  tags        = { stage = "test" }
+}
+
 resource "aws_dynamodb_table" "checkpoints" {
   name         = "checkpoints"
   billing_mode = "PAY_PER_REQUEST"

@@ -5,7 +5,7 @@ mod change_retention;
 pub(crate) mod channels;
 mod consumers;
 pub(crate) mod create_stream;
-mod delete_stream;
+pub(crate) mod delete_stream;
 mod describe_limits;
 mod describe_stream;
 mod encryption;

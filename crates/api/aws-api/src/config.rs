@@ -16,6 +16,10 @@ pub struct GatewayConfig {
     pub web_origins: Vec<String>,
     /// Whether the port also has the web console, to which browsers are then pointed.
     pub has_console: bool,
+    /// The `host:port` at which clients reach this node.
+    pub public_address: String,
+    /// The URL that clients of Kinesis Video are told, whichever address they have called.
+    pub video_endpoint: Option<String>,
     /// How often control operations may be called.
     pub account_limits: AccountLimits,
     /// The memory of the node, of which requests, answers and events have shares.
@@ -30,6 +34,8 @@ impl Default for GatewayConfig {
             regions: Regions::Shared,
             web_origins: Vec::new(),
             has_console: false,
+            public_address: "127.0.0.1:4567".to_owned(),
+            video_endpoint: None,
             account_limits: AccountLimits::Unlimited,
             memory: Budget::default(),
         }

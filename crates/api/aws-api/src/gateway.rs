@@ -1,6 +1,6 @@
 //! The front itself: what all requests share, and the choice of the service that a request is for.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ::http::{Request, Response};
@@ -30,7 +30,7 @@ use crate::pipeline::{self, reason_of};
 use crate::reset::{Reset, ResetApi};
 use crate::resources::freshness::Freshness;
 use crate::resources::shard_ends::ShardEnds;
-use crate::{GatewayConfig, kinesis, lambda, sts, tables};
+use crate::{GatewayConfig, VideoCounts, kinesis, lambda, sts, tables, video};
 
 /// The parts of a gateway.
 pub struct GatewayParts {
@@ -77,6 +77,7 @@ struct Inner {
     ends: ShardEnds,
     bodies: BodyMemory,
     metrics: Metrics,
+    video: OnceLock<video::Activity>,
     calls: Arc<CallCounts>,
     account: Arc<str>,
     config: GatewayConfig,
@@ -105,6 +106,7 @@ impl Gateway {
             ends,
             bodies: BodyMemory::new(memory.share(Purpose::Requests).clone()),
             metrics,
+            video: OnceLock::new(),
             calls: Arc::new(CallCounts::new(Gateway::operations())),
             account,
             config,
@@ -146,7 +148,7 @@ impl Gateway {
         Gateway { answers: AnswerMemory::new(Share::new(bytes_max), stall_max), ..self }
     }
 
-    /// The same gateway with the signal that its node stops, at which long polls end.
+    /// The same gateway with the signal that its node stops, at which long polls and requests for video end.
     #[must_use]
     pub fn with_stop(self, stop: watch::Receiver<bool>) -> Gateway {
         Gateway { long_polls: LongPolls { stop, ..self.long_polls }, ..self }
@@ -180,9 +182,15 @@ impl Gateway {
         }
         // A request that this node does not check for a signature needs none, so its page is known to be refused.
         let refused = self.access().auth() == Auth::Off && http::check_page(parts, &self.config().web_origins).is_err();
-        if let Some(answer) =
-            http::preflight(parts, refused).or_else(|| http::welcome(parts, self.config().has_console))
-        {
+        // The token of a player stands for a key, so any page may use it.
+        let (method, refused) = if video::is_of_player(parts) { ("GET", false) } else { ("POST", refused) };
+        if let Some(answer) = http::preflight(parts, method, refused) {
+            return answer;
+        }
+        if let Some(route) = video::Route::of(parts) {
+            return Box::pin(video::serve(self, route, id, parts, body)).await;
+        }
+        if let Some(answer) = http::welcome(parts, self.config().has_console) {
             return answer;
         }
         if let Some(protocol) = cloudwatch::Protocol::of(parts) {
@@ -211,7 +219,7 @@ impl Gateway {
 
     /// The operations of all services by their names in metrics, such as `PutRecord` and `lambda:Invoke`.
     pub fn operations() -> impl Iterator<Item = String> {
-        let others = tables::counted_names().chain(lambda::counted_names());
+        let others = tables::counted_names().chain(lambda::counted_names()).chain(video::counted_names());
         kinesis::counted_names().chain(others).chain([cloudwatch::COUNTED_NAME, sts::COUNTED_NAME].map(str::to_owned))
     }
 
@@ -238,7 +246,8 @@ impl Gateway {
             return;
         }
         let (peer, key) = (parts.extensions.get().copied(), signature::named_key(parts));
-        let action = parts.headers.get("x-amz-target").and_then(|target| target.to_str().ok()).unwrap_or_default();
+        let action =
+            parts.headers.get("x-amz-target").and_then(|target| target.to_str().ok()).unwrap_or(parts.uri.path());
         let why = format!("{}, for access key {key:?}", error.kind.name());
         self.access().audit(&AuditedCall { key: None, peer, action, stream: None }, Err(&why));
         if is_failed {
@@ -343,6 +352,15 @@ impl Gateway {
         let catalog = self.catalog();
         self.inner.metrics.retain(|(stream, shard)| catalog.shard(stream, *shard).is_some());
         &self.inner.metrics
+    }
+
+    pub(crate) fn video(&self) -> &video::Activity {
+        self.inner.video.get_or_init(|| video::Activity::new(&self.config().memory))
+    }
+
+    /// The counts of the video API.
+    pub fn video_counts(&self) -> VideoCounts {
+        self.inner.video.get().map(video::Activity::counts).unwrap_or_default()
     }
 
     /// Counts of the requests by operation.

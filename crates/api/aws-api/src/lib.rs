@@ -10,7 +10,7 @@
 //! [`kinesis`] (one service in it), [`http`] (the checks before a body is
 //! parsed), [`resources`] (what a request names, and whether it exists), [`authorization`], [`actions`] (the handlers),
 //! [`conversions`] (values of the API and of the cluster), [`failure`] (the only mapping from the cluster's errors to
-//! Kinesis errors). [`firehose`] and [`lambda`] have other APIs, [`cloudwatch`] takes the metrics of the KCL, and
+//! Kinesis errors). [`firehose`], [`video`] and [`lambda`] have other APIs, [`cloudwatch`] takes the metrics of the KCL, and
 //! [`monitoring`] the metrics. [`sts`], [`other_services`] and [`reset`] are what tests expect of an emulator.
 //!
 //! Holds: any node can answer any request. Nothing that a client needs again (iterators, page tokens) is
@@ -41,6 +41,7 @@ mod subscription;
 mod tables;
 #[cfg(test)]
 mod testing;
+mod video;
 
 pub use cloudwatch::KclReportSink;
 pub use config::{AccountLimits, GatewayConfig, Regions};
@@ -48,3 +49,4 @@ pub use gateway::{Gateway, GatewayParts};
 pub use http::{HtmlPage, refusal, unavailable};
 pub use monitoring::metrics::{FollowerState, Metrics, ShardCounts, ShardKey};
 pub use reset::Reset;
+pub use video::VideoCounts;

@@ -12,10 +12,10 @@ use crate::http::envelope::{Envelope, query_code};
 use crate::http::query::{header, is_form, signed_service};
 
 /// What this server is.
-pub(crate) const ABOUT: &str = "This server is Thalweg, which has Kinesis, Firehose, Lambda's event source mappings and \
-     Invoke, DynamoDB's tables for the KCL, CloudWatch's PutMetricData and STS's GetCallerIdentity.";
+pub(crate) const ABOUT: &str = "This server is Thalweg, which has Kinesis, Firehose, Kinesis Video, Lambda's event \
+     source mappings and Invoke, DynamoDB's tables for the KCL, CloudWatch's PutMetricData and STS's GetCallerIdentity.";
 /// The services of this front, by their names in signatures.
-const OWN_SCOPES: [&str; 6] = ["kinesis", "firehose", "lambda", "dynamodb", "monitoring", "sts"];
+const OWN_SCOPES: [&str; 7] = ["kinesis", "kinesisvideo", "firehose", "lambda", "dynamodb", "monitoring", "sts"];
 
 /// A service that this front does not have.
 #[derive(Debug, PartialEq, Eq)]

@@ -20,7 +20,7 @@ use thalweg_proto::origin::{self, Origin, RequestId};
 use tracing::Instrument;
 
 use crate::Gateway;
-use crate::authorization::signature;
+use crate::authorization::signature::{self, Proof};
 use crate::call::{Call, RegionScope};
 
 /// A service of AWS, with what the head of one request says.
@@ -42,6 +42,11 @@ pub(crate) trait Api: Sync {
     /// The checks that the service makes before it looks at the signature.
     fn admit(&self, _body: &Bytes) -> Result<(), Self::Error> {
         Ok(())
+    }
+
+    /// How the request shows its caller.
+    fn proof(&self) -> Result<Proof, Self::Error> {
+        Ok(Proof::Signature)
     }
 
     /// The error for a request whose caller could not be identified.
@@ -124,7 +129,8 @@ async fn answer<A: Api>(
 ) -> Result<Response<Body>, A::Error> {
     let body = gateway.bodies().read(body, &parts.headers).await?;
     api.admit(&body.bytes)?;
-    let signed = signature::identify(gateway, api.scope(), parts, &body.bytes).await;
+    let proof = api.proof()?;
+    let signed = signature::identify(gateway, api.scope(), parts, &body.bytes, proof).await;
     let signed = signed.map_err(|error| api.unidentified(&body.bytes, error))?;
     let (Intent { operation, is_change, subject }, request) = api.parse(parts, body.bytes.clone())?;
     let _held = A::HOLDS_BODY.then_some(body);

@@ -82,6 +82,9 @@ impl Config {
         if self.on_demand_merge_after < self.on_demand_split_after {
             return refuse("`on_demand_merge_after` must be at least as long as `on_demand_split_after`");
         }
+        if self.video_endpoint.as_deref().is_some_and(|url| !is_origin(url)) {
+            return refuse("`video_endpoint` must be a URL without a path, such as https://video.example");
+        }
         if self.account.len() != 12 || !self.account.bytes().all(|byte| byte.is_ascii_digit()) {
             return refuse("`account` must have 12 digits, such as 000000000000");
         }
@@ -115,6 +118,12 @@ fn take_url(address: &mut String, tls: Result<(), &str>) -> Result<(), ConfigErr
     }
     *address = rest.trim().trim_end_matches('/').to_owned();
     Ok(())
+}
+
+/// Whether a URL has only a scheme of HTTP, a host, and perhaps a port.
+fn is_origin(url: &str) -> bool {
+    let host = url.strip_prefix("https://").or(url.strip_prefix("http://")).unwrap_or_default();
+    !host.contains('@') && host.trim_end_matches('/').parse::<http::uri::Authority>().is_ok()
 }
 
 /// Whether the host of `host:port` is `0.0.0.0` or `[::]`.

@@ -18,6 +18,7 @@ pub(crate) mod readers;
 pub(crate) mod sizes;
 mod text;
 pub(crate) mod triggers;
+pub(crate) mod video;
 
 use std::sync::Arc;
 

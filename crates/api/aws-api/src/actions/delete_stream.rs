@@ -1,6 +1,9 @@
 //! DeleteStream.
 
+use std::sync::Arc;
+
 use thalweg_aws_protocol::{ApiError, ErrorKind, Struct};
+use thalweg_catalog::Stream;
 use thalweg_client::Refusal;
 
 use super::{channels, queues};
@@ -11,12 +14,7 @@ use crate::{Gateway, failure};
 
 pub(crate) async fn handle(gateway: &Gateway, call: &Call, input: &Struct) -> Result<HandlerOutput, ApiError> {
     let stream = target::stream(gateway, call, input)?;
-    if let Some(found) = channels::find::of_stream(&stream).next() {
-        let (stream, account, channel) = (stream.name.local(), &call.account, found.channel.name());
-        let text = format!("Stream {stream} under account {account} has the channel {channel}. Delete it first.");
-        return Err(ApiError::new(ErrorKind::ResourceInUse, text));
-    }
-    queues::check_none(call, &stream)?;
+    check_unused(call, &stream)?;
     let streams = gateway.client().streams().incarnation(stream.id);
     let deleted = match input.flag("EnforceConsumerDeletion") {
         true => streams.delete_with_consumers(&stream.name).await,
@@ -33,4 +31,14 @@ pub(crate) async fn handle(gateway: &Gateway, call: &Call, input: &Struct) -> Re
         }
         _ => failure::of_call(call, &error),
     })
+}
+
+/// Refuses to delete a stream that has a channel or a queue.
+pub(crate) fn check_unused(call: &Call, stream: &Arc<Stream>) -> Result<(), ApiError> {
+    if let Some(found) = channels::find::of_stream(stream).next() {
+        let (stream, account, channel) = (stream.name.local(), &call.account, found.channel.name());
+        let text = format!("Stream {stream} under account {account} has the channel {channel}. Delete it first.");
+        return Err(ApiError::new(ErrorKind::ResourceInUse, text));
+    }
+    queues::check_none(call, stream)
 }

@@ -25,6 +25,8 @@ pub(crate) fn handle(gateway: &Gateway, call: &Call, input: &Struct) -> Result<H
         Some(name) => Box::new(catalog.streams_after(name).map(AsRef::as_ref)),
         None => Box::new(catalog.streams().map(AsRef::as_ref)),
     };
+    // Programs that read all streams would not expect video, which AWS lists in its own service.
+    let streams = streams.filter(|stream| stream.settings.video.is_none());
     let mut streams = streams.filter(|stream| is_listed(gateway, call, &call.operation, &stream.name));
     let page: Vec<&Stream> = streams.by_ref().take(limit).collect();
     let more = streams.next().is_some();

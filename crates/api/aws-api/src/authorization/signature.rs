@@ -5,12 +5,12 @@
 //! signature is verified, except its head and the hash of its body.
 
 use ::http::HeaderValue;
-use ::http::header::HOST;
+use ::http::header::{CONTENT_LENGTH, HOST};
 use ::http::request::Parts;
 use axum::body::Bytes;
 use thalweg_access::{Auth, secrets_of};
-use thalweg_aws_protocol::ApiError;
 use thalweg_aws_protocol::sign::{AUTHORITY, Authorization, BodyHash, Expected, RequestParts, missing_token};
+use thalweg_aws_protocol::{ApiError, ErrorKind};
 use thalweg_types::UnixMillis;
 
 use crate::gateway::not_formed;
@@ -25,6 +25,34 @@ pub(crate) struct SignatureInfo {
     pub(crate) region: Option<String>,
 }
 
+/// How a request shows its caller.
+#[derive(Clone)]
+pub(crate) enum Proof {
+    /// With a signature of its head and its body.
+    Signature,
+    /// With a signature of its head, which has this in place of the hash of the body.
+    SignedHead(BodyHash),
+    /// With a sealed token, which the service has opened, and which names this access key.
+    Token(Option<String>),
+}
+
+/// The proof of a request whose body may be used while it arrives. `None` if the signature may cover the body, which then
+/// has to be read and verified first.
+pub(crate) fn of_head_alone(gateway: &Gateway, service: &'static str, parts: &Parts) -> Option<Proof> {
+    let declared = http::query::header(parts, "x-amz-content-sha256");
+    let unsigned = BodyHash::unsigned(declared);
+    let hash = unsigned.unwrap_or_else(|| BodyHash::of(b""));
+    let is_covered = match authenticate(gateway, service, parts, || hash, gateway.now()) {
+        // Most signers hash a body of known length without declaring the hash.
+        Err(error) if error.kind == ErrorKind::InvalidSignature => {
+            unsigned.is_none() || (declared.is_none() && parts.headers.contains_key(CONTENT_LENGTH))
+        }
+        Ok(SignatureInfo { access_key: None, .. }) => false,
+        _ => unsigned.is_none(),
+    };
+    (!is_covered).then_some(Proof::SignedHead(hash))
+}
+
 /// Identifies the caller of a service. Answers late if the signature is wrong, and refuses a foreign web page that calls
 /// without a key.
 pub(crate) async fn identify(
@@ -32,11 +60,16 @@ pub(crate) async fn identify(
     service: &'static str,
     parts: &Parts,
     body: &Bytes,
+    proof: Proof,
 ) -> Result<SignatureInfo, ApiError> {
     // A node that has just started has no streams and keys in its catalog yet. It must not answer that they do not
     // exist, because clients give up on such an answer.
     gateway.catalog().cluster().ok_or_else(not_formed)?;
-    let signed = authenticate(gateway, service, parts, body, gateway.now());
+    let signed = match proof {
+        Proof::Signature => authenticate(gateway, service, parts, || BodyHash::of(body), gateway.now()),
+        Proof::SignedHead(hash) => authenticate(gateway, service, parts, || hash, gateway.now()),
+        Proof::Token(access_key) => return Ok(SignatureInfo { access_key, region: None }),
+    };
     match &signed {
         Ok(SignatureInfo { access_key: None, .. }) => http::check_page(parts, &gateway.config().web_origins)?,
         Ok(_) => {}
@@ -50,7 +83,7 @@ fn authenticate(
     gateway: &Gateway,
     service: &'static str,
     parts: &Parts,
-    body: &Bytes,
+    hash: impl Fn() -> BodyHash,
     now: UnixMillis,
 ) -> Result<SignatureInfo, ApiError> {
     let headers = headers(parts);
@@ -75,9 +108,7 @@ fn authenticate(
     }
     let catalog = gateway.catalog();
     let secrets = secrets_of(&catalog, authorization.access_key(), now);
-    let verify = |secret| {
-        authorization.verify_for(service, &signed, BodyHash::of(body), &Expected { secret, region: None, now })
-    };
+    let verify = |secret| authorization.verify_for(service, &signed, hash(), &Expected { secret, region: None, now });
     let first = verify(secrets.first().map(|secret| &**secret));
     secrets.iter().skip(1).fold(first, |outcome, other| outcome.or_else(|_| verify(Some(other))))?;
     Ok(SignatureInfo { access_key: Some(authorization.access_key().to_owned()), region })

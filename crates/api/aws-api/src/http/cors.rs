@@ -12,13 +12,13 @@ use axum::body::Body;
 const MAX_AGE: HeaderValue = HeaderValue::from_static("172800");
 
 /// The answer to a preflight request, if this is one. It allows what is asked for, except what only gRPC needs, and
-/// nothing to a page that is `refused` anyway.
-pub(crate) fn preflight(parts: &Parts, refused: bool) -> Option<Response<Body>> {
+/// nothing to a page that is `refused` anyway. `method` is the one that the path takes.
+pub(crate) fn preflight(parts: &Parts, method: &str, refused: bool) -> Option<Response<Body>> {
     if parts.method != Method::OPTIONS || !parts.headers.contains_key(ORIGIN) {
         return None;
     }
     let mut response = Response::new(Body::empty());
-    if refused || !is_for_kinesis(parts) {
+    if refused || !is_for_kinesis(parts, method) {
         *response.status_mut() = StatusCode::FORBIDDEN;
         return Some(response);
     }
@@ -33,15 +33,15 @@ pub(crate) fn preflight(parts: &Parts, refused: bool) -> Option<Response<Body>> 
     Some(response)
 }
 
-/// Whether a request of the API may be like this: it is a POST, and has no headers of gRPC.
-fn is_for_kinesis(parts: &Parts) -> bool {
+/// Whether a request of the API may be like this: it has this method, and no headers of gRPC.
+fn is_for_kinesis(parts: &Parts, method: &str) -> bool {
     let asked = |name: HeaderName| parts.headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
     let is_of_grpc = |name: &str| {
         let name = name.trim().to_ascii_lowercase();
         name == "te" || name.starts_with("grpc-") || name.starts_with("x-grpc-")
     };
     let headers = asked(ACCESS_CONTROL_REQUEST_HEADERS).unwrap_or_default();
-    asked(ACCESS_CONTROL_REQUEST_METHOD).is_none_or(|method| method == "POST") && !headers.split(',').any(is_of_grpc)
+    asked(ACCESS_CONTROL_REQUEST_METHOD).is_none_or(|asked| asked == method) && !headers.split(',').any(is_of_grpc)
 }
 
 #[cfg(test)]
@@ -54,7 +54,7 @@ mod tests {
         let request = Request::options("/").header(ORIGIN, "https://app.example");
         let request = request.header(ACCESS_CONTROL_REQUEST_METHOD, method);
         let request = request.header(ACCESS_CONTROL_REQUEST_HEADERS, headers).body(()).unwrap();
-        preflight(&request.into_parts().0, refused).unwrap().status()
+        preflight(&request.into_parts().0, "POST", refused).unwrap().status()
     }
 
     #[test]

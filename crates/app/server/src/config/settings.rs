@@ -215,6 +215,9 @@ settings! {
     /// How often Kinesis control operations may be called: `kinesis` applies the rates of the service. The
     /// limits of shards are settings of their streams.
     account_limits: AccountLimits = GatewayConfig::default().account_limits;
+    /// The URL at which clients of Kinesis Video reach the nodes through a proxy, such as `https://video.example`. Without
+    /// it, they are told the address that they have called, or `advertise_public` if that has no port.
+    video_endpoint: Option<String> as "URL" = None, bound = "without a path";
     /// Certificates for TLS, and which connections need it.
     tls: Option<TlsSettings> = None;
     /// How long a node may be out of contact before its replicas are rebuilt on other nodes.

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::{Front, FrontParts};
 use crate::dev::DevLink;
 
-const SERVICES: [&str; 6] = ["cloudwatch", "dynamodb", "firehose", "kinesis", "lambda", "sts"];
+const SERVICES: [&str; 7] = ["cloudwatch", "dynamodb", "firehose", "kinesis", "kinesisvideo", "lambda", "sts"];
 
 pub(super) fn front(parts: &FrontParts<'_>) -> Front {
     let Some(http) = parts.http else { return Front::default() };

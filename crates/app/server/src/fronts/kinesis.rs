@@ -1,4 +1,4 @@
-//! The Kinesis front, which also speaks the Firehose API.
+//! The Kinesis front, which also speaks the APIs of Firehose and Kinesis Video.
 
 use std::sync::Arc;
 
@@ -12,6 +12,7 @@ use crate::dev::DevLink;
 use crate::metrics::calls::CallMetrics;
 use crate::metrics::kcl::KclMetrics;
 use crate::metrics::kinesis::KinesisMetrics;
+use crate::metrics::video::VideoMetrics;
 
 pub(super) fn front(parts: &FrontParts<'_>) -> Front {
     let Some(HttpParts { config, access, dev, .. }) = parts.http else { return Front::default() };
@@ -21,7 +22,7 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
         clock: parts.core.clock(),
         access: access.clone(),
         seed: parts.calling.seed,
-        config: gateway_config(config, parts.core.host().memory().clone()),
+        config: gateway_config(config, parts),
     });
     let reports = parts.kcl_reports.clone();
     let taken = reports.clone();
@@ -33,10 +34,11 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
         .metrics(Some("kinesis"), shards)
         .service(kcl_service(parts.consumer_groups.clone(), reports.clone()))
         .metrics(Some("kcl"), KclMetrics { reports: reports.clone(), shown: config.shard_metrics })
+        .metrics(Some("video"), VideoMetrics(gateway))
         .task(reports.share(parts.core.id(), parts.consumer_groups.clone()))
 }
 
-fn gateway_config(config: &Config, memory: thalweg_memory::Budget) -> GatewayConfig {
+fn gateway_config(config: &Config, parts: &FrontParts<'_>) -> GatewayConfig {
     GatewayConfig {
         region: config.region.clone(),
         account: config.account.clone(),
@@ -44,6 +46,8 @@ fn gateway_config(config: &Config, memory: thalweg_memory::Budget) -> GatewayCon
         web_origins: config.web_origins.clone(),
         has_console: config.console != ConsoleMode::Off,
         account_limits: config.account_limits,
-        memory,
+        public_address: parts.calling.address.clone(),
+        video_endpoint: config.video_endpoint.clone(),
+        memory: parts.core.host().memory().clone(),
     }
 }

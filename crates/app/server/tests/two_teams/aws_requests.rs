@@ -13,6 +13,9 @@ use super::world::{Names, arn, delivery_stream, mapping, role, table};
 const LISTS: [&str; 5] = ["ListStreams", "ListChannels", "ListQueues", "ListDeliveryStreams", "ListTables"];
 /// The other operations that take no name.
 const NAMELESS: [&str; 4] = ["GetCallerIdentity", "DescribeLimits", "DescribeAccountSettings", "UpdateAccountSettings"];
+/// The files of players, which take only a token that the owner of the stream has asked for.
+const OF_PLAYERS: [&str; 4] =
+    ["GetHLSMasterPlaylist", "GetHLSMediaPlaylist", "GetMP4InitFragment", "GetMP4MediaFragment"];
 
 fn attempt(operation: &str, member: &str, body: Value, expected: Expected) -> Attempt {
     Attempt { operation: operation.to_owned(), member: member.to_owned(), message: Message::Aws(body), expected }
@@ -25,6 +28,7 @@ pub(super) fn attempts(a: &Names, b: &Names) -> Vec<Attempt> {
         let mut attempts = match (service, Service::by_name(service).and_then(|service| service.operation(name))) {
             (_, Some(shaped)) => of_shape(&operation, shaped.input(), a, b),
             ("lambda", _) => of_lambda(name, a, b),
+            ("kinesisvideo", _) => of_video(name, a, b),
             ("dynamodb", _) => of_tables(name, a, b).map(denied).unwrap_or_default(),
             ("cloudwatch", _) => denied(json!({"Namespace": b.name, "MetricData": [{"MetricName": "m", "Value": 1}]})),
             _ => Vec::new(),
@@ -32,7 +36,9 @@ pub(super) fn attempts(a: &Names, b: &Names) -> Vec<Attempt> {
         if LISTS.contains(&name) {
             attempts.push(attempt(&operation, "none", json!({}), OwnEntries));
         }
-        let is_covered = NAMELESS.contains(&name) || attempts.iter().any(|attempt| attempt.expected != Harmless);
+        let is_covered = NAMELESS.contains(&name)
+            || OF_PLAYERS.contains(&name)
+            || attempts.iter().any(|attempt| attempt.expected != Harmless);
         assert!(is_covered, "which member of {operation} takes a name?");
         attempts
     };
@@ -157,6 +163,37 @@ fn of_lambda(operation: &str, a: &Names, b: &Names) -> Vec<Attempt> {
         "UntagResource" => vec![denied(format!("DELETE tags/{}", b.mapping))],
         "Invoke" => vec![denied(format!("POST functions/{}/invocations", b.name))],
         _ => Vec::new(),
+    }
+}
+
+fn of_video(operation: &str, a: &Names, b: &Names) -> Vec<Attempt> {
+    let request = |name: Option<&Names>, arn: Option<&Names>, expected| {
+        let body = json!({
+            "StreamName": name.map(|team| format!("{}-video", team.name)),
+            "StreamARN": arn.map(|team| &team.video),
+            "CurrentVersion": "1",
+            "DeviceName": "changed",
+            "Operation": "INCREASE_DATA_RETENTION",
+            "DataRetentionChangeInHours": 48,
+            "Tags": {"k": "changed"},
+            "TagKeyList": ["k"],
+        });
+        attempt(
+            &format!("kinesisvideo:{operation}"),
+            if arn.is_some() { "StreamARN" } else { "StreamName" },
+            body,
+            expected,
+        )
+    };
+    match operation {
+        _ if LISTS.contains(&operation) || OF_PLAYERS.contains(&operation) => Vec::new(),
+        "CreateStream" => vec![request(Some(b), None, Denied)],
+        _ => vec![
+            request(Some(b), None, Denied),
+            request(None, Some(b), Denied),
+            request(Some(a), Some(b), Harmless),
+            request(Some(b), Some(a), Harmless),
+        ],
     }
 }
 

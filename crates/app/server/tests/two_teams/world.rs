@@ -48,6 +48,8 @@ pub(super) struct Names {
     pub(super) queue: String,
     pub(super) mapping: String,
     pub(super) iterator: String,
+    /// The ARN of the stream `TEAM-x-video`.
+    pub(super) video: String,
 }
 
 pub(super) fn stream(name: &str) -> StreamName {
@@ -193,7 +195,9 @@ impl World {
         let queue = json!({"QueueName": name, "StreamConfigurationList": latest});
         let consumer = json!({"StreamARN": source, "ConsumerName": name});
         let iterator = json!({"StreamName": name, "ShardId": "0", "ShardIteratorType": "TRIM_HORIZON"});
+        let video = json!({"StreamName": format!("{name}-video"), "DeviceName": secret, "Tags": {"k": secret}});
         let names = Names {
+            video: made("kinesisvideo:CreateStream", video, "/StreamARN").await,
             stream_id: team.client.streams().describe(&own).await.unwrap().id.0,
             consumer: made("RegisterStreamConsumer", consumer, "/Consumer/ConsumerARN").await,
             channel: made("CreateChannel", channel(&name, &name, &name), "/ChannelDescription/ChannelARN").await,
@@ -210,7 +214,8 @@ impl World {
     pub(super) async fn state_of_b(&self) -> Vec<String> {
         let (operator, b) = (&self.operator, self.team("b", &["*"]).await);
         let mut state = vec![format!("{:?}", operator.tables().save("b-x").await.unwrap())];
-        for name in ["b-x", "firehose.b-hose"].map(stream) {
+        state.push(b.done("kinesisvideo:ListStreams", &json!({})).await.to_string());
+        for name in ["b-x", "b-x-video", "firehose.b-hose"].map(stream) {
             let deliveries = operator.deliveries().list(Some(&name)).await.unwrap();
             state.extend(deliveries.iter().map(|job| format!("{:?}", (&job.name, job.version, job.paused, job.start))));
             let triggers = operator.triggers().list(Some(&name)).await.unwrap();
@@ -247,14 +252,21 @@ impl Team {
             "firehose" => ("firehose", "Firehose_20150804"),
             "dynamodb" => ("dynamodb", "DynamoDB_20120810"),
             "cloudwatch" => ("monitoring", "GraniteServiceVersion20100801"),
+            "kinesisvideo" => ("kinesisvideo", ""),
             _ => ("lambda", ""),
         };
+        let has_target = !target.is_empty();
+        let in_headers = [("x-amzn-stream-name", &body["StreamName"]), ("x-amzn-stream-arn", &body["StreamARN"])];
         let (target, body) = (format!("{target}.{operation}"), body.to_string());
         let mut headers = vec![("host", self.address.as_bytes()), ("content-type", b"application/x-amz-json-1.1")];
-        headers.extend((scope != "lambda").then_some(("x-amz-target", target.as_bytes())));
+        headers.extend(has_target.then_some(("x-amz-target", target.as_bytes())));
+        if operation == "PutMedia" {
+            headers.extend(in_headers.into_iter().filter_map(|(name, text)| Some((name, text.as_str()?.as_bytes()))));
+        }
+        let file = if has_target { String::new() } else { operation[..1].to_lowercase() + &operation[1..] };
         let (method, uri) = operation
             .split_once(' ')
-            .map_or(("POST", "/".to_owned()), |(method, path)| (method, format!("/2015-03-31/{path}")));
+            .map_or(("POST", format!("/{file}")), |(method, path)| (method, format!("/2015-03-31/{path}")));
         let (path, query) = uri.split_once('?').unwrap_or((&uri, ""));
         let (access_key, secret) = (&self.key.id, self.key.secret.reveal());
         let signer = Signer { access_key, secret, session_token: None, region: "us-east-1", now: SystemClock.now() };

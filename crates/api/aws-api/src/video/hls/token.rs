@@ -1,0 +1,99 @@
+//! The tokens in the URLs of players. Pure.
+//!
+//! Holds: a token opens one thing of one incarnation of a stream, and only a playlist hands out the tokens of its segments.
+//! Nodes of two versions read each other's tokens, so a new field needs a default. No error repeats a token.
+
+use serde::{Deserialize, Serialize};
+use thalweg_access::Auth;
+use thalweg_aws_protocol::ErrorKind;
+use thalweg_aws_protocol::token::TokenKey;
+use thalweg_catalog::Catalog;
+use thalweg_proto::credentials::is_derived;
+use thalweg_types::{SequenceNumber, StreamId, UnixMillis};
+
+use crate::video::Exception;
+use crate::video::input::{PlaybackMode, TimeRange};
+use crate::video::route::PlayerFile;
+
+pub(super) const PARAMETER: &str = "SessionToken";
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::video) struct Token(pub(super) Viewer, pub(super) Granted);
+
+/// What all tokens of a session share.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Viewer {
+    pub(super) stream: StreamId,
+    /// Its id, and when it was created, because another key may get the same id.
+    key: Option<(String, Option<UnixMillis>)>,
+    expires: UnixMillis,
+}
+
+/// What a token opens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Granted {
+    /// Both playlists.
+    Session(Session),
+    /// A fragment, and the hash of its configuration.
+    Init(SequenceNumber, u64),
+    /// A fragment, its sequence, and its start in ticks.
+    Segment(SequenceNumber, u32, u64),
+}
+
+/// All that a playlist follows from, besides the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Session {
+    pub(super) mode: PlaybackMode,
+    pub(super) first: SequenceNumber,
+    pub(super) range: TimeRange,
+    /// How many a playlist has: exactly on demand, and otherwise at most.
+    pub(super) segments: u32,
+    pub(super) has_dates: bool,
+    pub(super) began: UnixMillis,
+}
+
+pub(super) fn refused(why: &str) -> Exception {
+    Exception::new(
+        ErrorKind::AccessDenied,
+        format!("The session token {why}: ask GetHLSStreamingSessionURL for a new URL."),
+    )
+}
+
+impl Token {
+    pub(super) fn open(key: &TokenKey, text: &str, now: UnixMillis) -> Result<Token, Exception> {
+        let token = key.open_playback(text).ok().and_then(|fields| ciborium::from_reader(&fields[..]).ok());
+        let token: Token = token.ok_or_else(|| refused("is not one of this cluster"))?;
+        if now < token.0.expires { Ok(token) } else { Err(refused("has expired")) }
+    }
+
+    pub(in crate::video) fn access_key(self) -> Option<String> {
+        self.0.key.map(|(id, _)| id)
+    }
+}
+
+fn created(catalog: &Catalog, key: &str) -> Option<UnixMillis> {
+    catalog.access_key(key).map(|key| key.created_at)
+}
+
+impl Viewer {
+    pub(super) fn new(catalog: &Catalog, stream: StreamId, key: Option<&str>, expires: UnixMillis) -> Viewer {
+        Viewer { stream, key: key.map(|id| (id.to_owned(), created(catalog, id))), expires }
+    }
+
+    /// The relative URL of a file.
+    pub(super) fn link(&self, key: &TokenKey, file: PlayerFile, granted: Granted) -> String {
+        let mut fields = Vec::new();
+        ciborium::into_writer(&Token(self.clone(), granted), &mut fields).expect("memory takes everything");
+        format!("{}?{PARAMETER}={}", file.name(), key.seal_playback(&fields))
+    }
+
+    /// Refuses a session that its caller could not ask for any more.
+    pub(super) fn check_key(&self, catalog: &Catalog, auth: Auth) -> Result<(), Exception> {
+        match &self.key {
+            None if auth == Auth::Required => Err(refused("was made without an access key")),
+            None => Ok(()),
+            Some((id, then)) if is_derived(id) || (then.is_some() && *then == created(catalog, id)) => Ok(()),
+            Some(_) => Err(refused("was made with an access key that is deleted")),
+        }
+    }
+}
