@@ -47,6 +47,7 @@ fn times_sizes_and_positions_are_read_as_people_write_them() {
         "thalweg admin access-key create --id AKIAEXAMPLE",
         "thalweg admin access-key create --restricted",
         "thalweg admin access-key create --allow ListStreams,kinesis:Describe*",
+        "thalweg admin access-key create --allow TrimStream,UpdateStream,UpdateStreamLimits",
         "thalweg admin access-key rm AKIAEXAMPLE",
         "thalweg admin access-key ls",
         "thalweg admin replace-secret --endpoint a:1",

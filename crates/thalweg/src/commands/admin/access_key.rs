@@ -116,8 +116,11 @@ const LEASES: [&str; 11] = [
     "UpdateTable",
 ];
 
-/// The actions about consumer groups, deliveries, triggers, functions and queues for which Kinesis has no operations.
-const OWN: [&str; 20] = [
+/// The actions for which Kinesis Data Streams has no operations.
+const OWN: [&str; 23] = [
+    "TrimStream",
+    "UpdateStream",
+    "UpdateStreamLimits",
     "CreateGroup",
     "DeleteGroup",
     "DescribeGroup",
