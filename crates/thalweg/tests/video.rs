@@ -124,12 +124,15 @@ fn an_applied_video_stream_is_exported_and_goes_on_after_a_restore_under_another
     let dev = &Dev::start(1, &[]);
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("thalweg.yaml");
-    for device in ["old", "porch"] {
-        std::fs::write(&file, format!("streams: {{door: {{video: true, device_name: {device}}}}}")).unwrap();
+    for settings in ["device_name: old", "device_name: porch, asked_retention_hours: 0"] {
+        std::fs::write(&file, format!("streams: {{door: {{video: true, {settings}}}}}")).unwrap();
         dev.ok(&["apply", "-f", file.to_str().unwrap(), "--yes"]);
     }
     let exported = dev.ok(&["export"]);
-    assert!(exported.contains("video: true") && exported.contains("device_name: porch"), "{exported}");
+    assert!(
+        ["video: true", "device_name: porch", "asked_retention_hours: 0"].iter().all(|line| exported.contains(line)),
+        "{exported}"
+    );
 
     run(dev, "video put door", &recording(&[0, 1]), 0, "recording H.264");
     let backups = tempfile::tempdir().unwrap();
@@ -137,7 +140,10 @@ fn an_applied_video_stream_is_exported_and_goes_on_after_a_restore_under_another
     dev.ok(&["backup", "create", place]);
     dev.ok(&["backup", "restore", place, "--stream", "door", "--as", "copy", "--retention", "7d"]);
     let video = objects(dev, &["stream", "describe", "copy"])[0]["video"].clone();
-    assert!(video["device_name"] == "porch" && video["version"] == 3, "{video}");
+    assert!(
+        video["device_name"] == "porch" && video["version"] == 3 && video["asked_retention_hours"].is_null(),
+        "{video}"
+    );
     run(dev, "video put copy", &recording(&[2]), 0, "recording H.264");
     assert_eq!(pictures(&run(dev, "video clip copy --from oldest", b"", 0, "wrote 3s")), [0, 1, 2]);
 }

@@ -32,6 +32,7 @@ const SETTINGS: &[Setting] = &[
     setting("video", Form::Flag).with(Rule::Fixed),
     setting("device_name", Form::Text),
     setting("media_type", Form::Text),
+    setting("asked_retention_hours", Form::Number(0, RETENTION_HOURS_MIN - 1)),
     setting("retention", Form::Time),
     setting("replication", Form::Number(1, 7)).with(Rule::Kept),
     setting("durability", Form::Choice(&["fsync", "os"])).with(Rule::Fixed),
@@ -85,6 +86,11 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
     refuse(&[
         (!is_video && !after["device_name"].text().is_empty(), "device_name", "`device_name` needs `video: true`"),
         (!is_video && !after["media_type"].text().is_empty(), "media_type", "`media_type` needs `video: true`"),
+        (
+            !after["asked_retention_hours"].is_null() && (!is_video || hours(after) != Some(RETENTION_HOURS_MIN)),
+            "asked_retention_hours",
+            "`asked_retention_hours` is only for a video stream with a `retention` of 24h",
+        ),
         (is_video && after["shards"].count() > Some(1), "shards", "a video stream has one shard"),
         (is_video && after["mode"] == "on-demand", "mode", "a video stream is provisioned"),
         (is_video && has_small_records, "max_record_size", "a video stream has records of up to 1MiB"),
@@ -127,6 +133,7 @@ fn values(stream: &StreamDescription) -> Values {
         "video": settings.video.is_some(),
         "device_name": settings.video.as_ref().map(|video| &video.device_name),
         "media_type": settings.video.as_ref().map(|video| &video.media_type),
+        "asked_retention_hours": settings.video.as_ref().and_then(|video| video.retention_hours),
         "retention": u64::from(stream.retention_hours) * HOUR_MS,
         "replication": stream.replication,
         "durability": if stream.durability == Durability::Os { "os" } else { "fsync" },
@@ -178,6 +185,7 @@ fn settings(values: &Values) -> StreamSettings {
         video: (values["video"] == true).then(|| VideoSettings {
             device_name: values["device_name"].text(),
             media_type: values["media_type"].text(),
+            retention_hours: values["asked_retention_hours"].count(),
             ..VideoSettings::default()
         }),
         size_limit: values["max_size"].as_u64().map(|bytes| SizeLimit { bytes, when_full }),
@@ -228,7 +236,11 @@ async fn change(streams: &Streams, name: &StreamName, step: &Step) -> Result<(),
         video: after.video.filter(|video| before.video.as_ref() != Some(video)).map(|video| VideoPatch {
             device_name: Some(video.device_name),
             media_type: Some(video.media_type),
-            ..VideoPatch::default()
+            retention_hours: video
+                .retention_hours
+                .or(hours(&step.after))
+                .filter(|_| step.sends("asked_retention_hours")),
+            expected_version: None,
         }),
     };
     // An earlier run may have begun to scale it.
