@@ -44,6 +44,11 @@ pub(crate) trait Api: Sync {
         Ok(())
     }
 
+    /// Whether the handler reads the body while it arrives, so that the bounds on bodies do not apply.
+    fn streams_body(&self) -> bool {
+        false
+    }
+
     /// How the request shows its caller.
     fn proof(&self) -> Result<Proof, Self::Error> {
         Ok(Proof::Signature)
@@ -127,7 +132,8 @@ async fn answer<A: Api>(
     parts: &Parts,
     body: Body,
 ) -> Result<Response<Body>, A::Error> {
-    let body = gateway.bodies().read(body, &parts.headers).await?;
+    let body =
+        if api.streams_body() { Default::default() } else { gateway.bodies().read(body, &parts.headers).await? };
     api.admit(&body.bytes)?;
     let proof = api.proof()?;
     let signed = signature::identify(gateway, api.scope(), parts, &body.bytes, proof).await;

@@ -94,6 +94,10 @@ impl Api for VideoApi<'_> {
         counted_name(&self.route.name()).into()
     }
 
+    fn streams_body(&self) -> bool {
+        self.of_head.is_some()
+    }
+
     fn proof(&self) -> Result<Proof, Exception> {
         Ok(match &self.route {
             Route::Operation(_) => self.of_head.clone().unwrap_or(Proof::Signature),

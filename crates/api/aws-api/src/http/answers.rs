@@ -29,7 +29,7 @@ use tokio::time::{Instant, sleep, timeout};
 /// How long a reader may take no bytes of its answer.
 pub(crate) const STALL_MAX: Duration = Duration::from_secs(20);
 /// How long a reader may take for the whole answer.
-pub(crate) const SENDING_MAX: Duration = Duration::from_secs(300);
+const SENDING_MAX: Duration = Duration::from_secs(300);
 /// How long a read may wait for memory.
 const ROOM_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a read may take while other reads need its memory. Without this limit, reads of unreachable

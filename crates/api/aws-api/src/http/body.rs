@@ -30,6 +30,7 @@ const ARRIVING_MAX: Duration = Duration::from_secs(60);
 pub(crate) struct BodyMemory(Share);
 
 /// A body in memory. Its reservation is released when this is dropped.
+#[derive(Default)]
 pub(crate) struct ReceivedBody {
     /// The bytes.
     pub(crate) bytes: Bytes,

@@ -165,7 +165,7 @@ pub(super) async fn serve(gateway: &Gateway, call: &Call, file: PlayerFile, Toke
         _ => return Err(refused("is for another file")),
     };
     let length = bytes.len();
-    let mut response = outflow::spawn(MP4, |mut out| async move {
+    let mut response = outflow::spawn(MP4, reading.memory.clone(), |mut out| async move {
         reading.guard(out.closed(), reading.send(&mut out, &[&bytes])).await.into()
     });
     response.headers_mut().insert(CONTENT_LENGTH, length.into());

@@ -1,6 +1,4 @@
-//! The body of an answer that a task writes after its handler has returned.
-//!
-//! A connection does not poll the body of a client that stalls. So the work has a task, which can give up and free its memory.
+//! The body of an answer that a task writes after its handler has returned, with [`transfer`].
 //!
 //! Holds: the task keeps the grant of its request. The body ends in order only if the task says so.
 
@@ -14,14 +12,15 @@ use axum::response::IntoResponse;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use thalweg_aws_protocol::ErrorKind;
+use thalweg_memory::Share;
 use thalweg_proto::grant::Grant;
+use thalweg_video::transfer;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::sleep;
 use tracing::Instrument;
 
 use super::Exception;
 use super::target::Reading;
-use crate::http::{PIECE_BYTES, SENDING_MAX, STALL_MAX};
 
 /// A connection drops what it has not written when its body fails.
 const FLUSH_PAUSE: Duration = Duration::from_millis(100);
@@ -37,6 +36,8 @@ pub(super) enum End {
 /// Where a task writes its answer.
 pub(super) struct Outflow {
     pieces: mpsc::Sender<Bytes>,
+    /// The share of which the task holds a part.
+    memory: Share,
     /// Whether a send was given up, so that nothing may follow.
     is_torn: bool,
 }
@@ -47,12 +48,12 @@ pub(super) fn uncached(content_type: &'static str, body: Body) -> Response<Body>
 }
 
 /// Starts the task of an answer.
-pub(super) fn spawn<F>(content_type: &'static str, work: impl FnOnce(Outflow) -> F) -> Response<Body>
+pub(super) fn spawn<F>(content_type: &'static str, memory: Share, work: impl FnOnce(Outflow) -> F) -> Response<Body>
 where
     F: Future<Output = End> + Send + 'static,
 {
     let (pieces, mut taken) = mpsc::channel(1);
-    let work = work(Outflow { pieces, is_torn: false }).in_current_span();
+    let work = work(Outflow { pieces, memory, is_torn: false }).in_current_span();
     let task = match Grant::current() {
         Some(grant) => tokio::spawn(grant.run(work)),
         None => tokio::spawn(work),
@@ -74,22 +75,18 @@ impl Outflow {
     /// Sends bytes that belong together. A short part is one chunk of HTTP. If the client is gone, they are dropped.
     pub(super) async fn send(&mut self, parts: &[&[u8]]) -> Result<(), Exception> {
         let stalled = || Exception::new(ErrorKind::RequestTimeout, "the client did not take its answer in time");
-        if self.is_torn {
+        if std::mem::replace(&mut self.is_torn, true) {
             return Err(stalled());
         }
-        let latest = Instant::now() + SENDING_MAX;
-        for part in parts {
-            for piece in part.chunks(PIECE_BYTES) {
-                let free = timeout_at(latest.min(Instant::now() + STALL_MAX), self.pieces.reserve()).await;
-                self.is_torn = true;
-                if let Ok(free) = free.map_err(|_| stalled())? {
-                    // A slice would keep the whole fragment in memory.
-                    free.send(Bytes::copy_from_slice(piece));
-                }
-            }
-        }
+        let sent = transfer::send(parts, &self.pieces, &self.memory).await;
+        self.is_torn = sent.is_err_and(|error| error.kind() != io::ErrorKind::BrokenPipe);
+        if self.is_torn { Err(stalled()) } else { Ok(()) }
+    }
+
+    /// Sends one chunk, which a cancelled call does not tear.
+    pub(super) async fn send_line(&mut self, line: &str) -> Result<(), Exception> {
         self.is_torn = false;
-        Ok(())
+        self.send(&[line.as_bytes()]).await
     }
 
     /// Resolves when the client is gone.

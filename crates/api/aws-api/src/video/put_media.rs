@@ -105,7 +105,8 @@ impl Uploading {
         if parts.headers.contains_key(EXPECT) {
             let _ = timeout(CONTINUE_WAIT, Pin::new(&mut input).peek()).await;
         }
-        outflow::spawn("application/json", |out| self.run(input, out))
+        let memory = self.target.gateway.config().memory.share(Purpose::VideoUploads).clone();
+        outflow::spawn("application/json", memory, |out| self.run(input, out))
     }
 
     async fn run(mut self, mut input: Inflow, mut out: Outflow) -> End {
@@ -121,7 +122,7 @@ impl Uploading {
         let line = ack::error(id, self.upload.timecode());
         drop(self);
         discard(input);
-        out.send(&[line.as_bytes()]).await.into()
+        out.send_line(&line).await.into()
     }
 
     async fn receive(&mut self, input: &mut Inflow, out: &mut Outflow) -> Result<(), Failure> {
@@ -141,7 +142,7 @@ impl Uploading {
                     self.upload.end();
                     return self.acknowledge(out).await;
                 }
-                Err(_) if idle_since.elapsed() < IDLE_MAX => out.send(&[ack::IDLE.as_bytes()]).await?,
+                Err(_) if idle_since.elapsed() < IDLE_MAX => out.send_line(ack::IDLE).await?,
                 Err(_) if self.upload.timecode().is_none() => return Ok(()),
                 Err(_) => return Err(lost(format!("nothing more of a fragment has arrived for {IDLE_MAX:?}"))),
             }
@@ -158,7 +159,7 @@ impl Uploading {
                 });
             }
             if self.wants_progress {
-                out.send(&[ack::progress(&ack, self.upload.timecode()).as_bytes()]).await?;
+                out.send_line(&ack::progress(&ack, self.upload.timecode())).await?;
             }
         }
         Ok(())

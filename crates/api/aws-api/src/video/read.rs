@@ -66,7 +66,7 @@ pub(super) async fn media(reading: Reading, input: &Input) -> Answer {
     let mut cursor = start(&reading, required("StartSelector", input.start_selector)?).await?;
     // A bad start is refused before the answer begins.
     let first = cursor.next(Duration::ZERO).await?;
-    Ok(outflow::spawn(MATROSKA, |mut out| async move {
+    Ok(outflow::spawn(MATROSKA, reading.memory.clone(), |mut out| async move {
         let outcome = reading.guard(out.closed(), follow(&reading, cursor, first, &mut out)).await;
         end_matroska(outcome, &mut out).await
     }))
@@ -122,7 +122,7 @@ async fn await_next(cursor: &mut Cursor) -> Result<Option<Fragment>, VideoError>
 pub(super) fn listed_media(reading: Reading, input: &Input) -> Answer {
     let numbers = required("Fragments", input.fragments.clone())?;
     within("The number of Fragments", numbers.len() as u32, 1..=FRAGMENTS_MAX)?;
-    Ok(outflow::spawn(MATROSKA, |mut out| async move {
+    Ok(outflow::spawn(MATROSKA, reading.memory.clone(), |mut out| async move {
         let outcome = reading.guard(out.closed(), send_listed(&reading, numbers, &mut out)).await;
         end_matroska(outcome, &mut out).await
     }))
@@ -184,7 +184,7 @@ pub(super) async fn clip(reading: Reading, input: &Input) -> Answer {
     let mut clip = Clip::open(cursor).await?.ok_or_else(Exception::nothing_to_play)?;
     // Frames that cannot be played are refused before the answer begins.
     let mut next = clip.next_segment().await?;
-    Ok(outflow::spawn(MP4, |mut out| async move {
+    Ok(outflow::spawn(MP4, reading.memory.clone(), |mut out| async move {
         let gone = out.closed();
         let work = async {
             reading.send(&mut out, &[&clip.init.bytes]).await?;

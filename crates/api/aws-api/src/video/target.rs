@@ -8,7 +8,7 @@ use thalweg_access::OneOf;
 use thalweg_aws_protocol::ErrorKind;
 use thalweg_aws_protocol::error::excerpt;
 use thalweg_catalog::{Catalog, Stream, StreamStatus, VideoSettings};
-use thalweg_memory::Purpose;
+use thalweg_memory::{Purpose, Share};
 use thalweg_types::{StreamId, StreamName, UnixMillis};
 use thalweg_video::Reader;
 use tokio::sync::OwnedSemaphorePermit;
@@ -89,6 +89,7 @@ pub(super) struct Target {
 pub(super) struct Reading {
     pub(super) target: Target,
     pub(super) reader: Reader,
+    pub(super) memory: Share,
     _slot: OwnedSemaphorePermit,
 }
 
@@ -153,7 +154,8 @@ impl Target {
         let Target { gateway, stream, .. } = &self;
         let _slot = gateway.video().readers.take()?;
         let memory = gateway.config().memory.share(Purpose::VideoPlayback).clone();
-        Ok(Reading { reader: Reader::new(gateway.client(), &stream.name, stream.id, memory), target: self, _slot })
+        let reader = Reader::new(gateway.client(), &stream.name, stream.id, memory.clone());
+        Ok(Reading { target: self, reader, memory, _slot })
     }
 
     /// Resolves when the request has to end: its stream is deleted, its caller has lost the right, or the node stops.

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::ack::{ErrorId, Failure};
 use super::*;
-use crate::http::{PIECE_BYTES, STALL_MAX};
+use crate::http::PIECE_BYTES;
 use crate::{GatewayConfig, testing};
 
 const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
@@ -82,6 +82,13 @@ async fn an_upload_whose_body_is_signed_cannot_be_changed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_upload_may_declare_a_length_beyond_that_of_other_bodies() {
+    let mut request = silent_upload();
+    request.headers_mut().insert("content-length", (1_u64 << 32).into());
+    assert_eq!(gateway().serve(request).await.status(), 200);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_silent_upload_is_told_so_and_ends() {
     assert_eq!(text(gateway().serve(silent_upload()).await).await, ack::IDLE.repeat(9));
 }
@@ -116,13 +123,13 @@ async fn a_node_refuses_uploads_and_readers_beyond_its_bounds() {
 async fn a_stalled_viewer_frees_what_it_holds_and_gets_no_orderly_end() {
     let (held, freed) = oneshot::channel::<()>();
     let since = Instant::now();
-    let answer = outflow::spawn(read::MP4, |mut out| async move {
+    let answer = outflow::spawn(read::MP4, thalweg_memory::Share::new(1), |mut out| async move {
         let _held = held;
         let video = vec![0; 3 * PIECE_BYTES];
         out.send(&[&video]).await.into()
     });
     freed.await.unwrap_err();
-    assert_eq!(since.elapsed(), STALL_MAX);
+    assert_eq!(since.elapsed().as_secs(), 30);
     let pieces = answer.into_body().into_data_stream().map(|piece| piece.is_ok());
     assert_eq!(pieces.collect::<Vec<_>>().await, [true, false]);
 }
