@@ -240,6 +240,12 @@ impl Gateway {
         );
     }
 
+    /// Counts an error that came after an answer had begun. It is always a warning, because its client gets no text.
+    pub(crate) fn note_late_failure(&self, operation: &str, name: &'static str, why: &str) {
+        self.inner.calls.note_part(operation, name);
+        self.inner.failures.write(operation, None, true, name, cut_for_log(why));
+    }
+
     pub(crate) async fn slow_down(&self, parts: &::http::request::Parts, error: &ApiError) {
         let is_failed = matches!(error.kind, ErrorKind::InvalidSignature | ErrorKind::UnrecognizedClient);
         if !is_failed && error.kind != ErrorKind::MissingAuthenticationToken {

@@ -185,9 +185,8 @@ impl Target {
 
     /// Counts and logs an error that came after the answer had begun.
     pub(super) fn note_failure(&self, error: &Exception) {
-        self.gateway.calls().note_part(&self.call.operation, error.name());
-        let told = Exception::new(error.kind, format!("stream `{}`: {}", self.stream.name, error.message));
-        self.gateway.log_failure(&self.call.operation, &told.cause());
+        let why = format!("stream `{}`: {}", self.stream.name, error.message);
+        self.gateway.note_late_failure(&self.call.operation, error.name(), &why);
     }
 }
 
