@@ -103,3 +103,12 @@ def test_a_retry_that_is_repeated_writes_nothing_again(shop):
         assert (shop.ids(), shop.refused_ids()) == ([1], [2])
     shop.deliver("retry")
     assert (shop.ids(), shop.refused_ids()) == ([1, 2], [])
+
+
+@pytest.mark.parametrize("options, last", [([], 2), (["--newer", "v"], 3)])
+def test_spellings_of_one_key_make_one_row(shop, options, last):
+    shop.sql("CREATE TABLE orders (id numeric PRIMARY KEY, v int)")
+    shop.put([{"id": "1", "v": 1}, {"id": "1.0", "v": 3}, {"id": "1.00", "v": 2}], key="1")
+    shop.create("--key", "id", *options)
+    shop.flush()
+    assert (shop.sql("TABLE orders"), shop.refused()) == ([(1, last)], {})

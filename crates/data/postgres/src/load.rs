@@ -6,6 +6,7 @@
 //! Holds: the work is linear in the records, however many are bad. A record is refused only if it fails alone, after all
 //! accepted ones before it.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use thalweg_sink::Refusal;
@@ -120,7 +121,9 @@ impl Loader<'_> {
         if !deletes.is_empty() {
             self.send(statements.delete(&deletes)).await?;
         }
+        // If keys differ only in their spelling, the server refuses the insert, and the search divides the rows.
         if rows.len() > 1
+            && (!deletes.is_empty() || self.repeats_key(&rows))
             && let Some(newest) = self.send(statements.newest(&rows)).await?.pop()
         {
             rows =
@@ -136,6 +139,12 @@ impl Loader<'_> {
             self.send(statements.insert(run)).await?;
         }
         Ok(())
+    }
+
+    fn repeats_key(&self, rows: &[Row<'_>]) -> bool {
+        let key = &self.statements.layout.key;
+        let mut seen = BTreeSet::new();
+        !rows.iter().all(|row| seen.insert(key.iter().map(|at| row.get(*at)).collect::<Vec<_>>()))
     }
 
     async fn send(&self, statement: Statement<'_>) -> Result<Vec<tokio_postgres::Row>, Error> {
