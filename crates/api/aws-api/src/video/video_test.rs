@@ -89,6 +89,15 @@ async fn an_upload_may_declare_a_length_beyond_that_of_other_bodies() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_word_for_an_unsigned_body_need_not_be_a_signed_header_and_cannot_be_added_later() {
+    for (hash, status) in [(BodyHash::unsigned(Some(UNSIGNED)).unwrap(), 200), (BodyHash::of(b"true"), 403)] {
+        let mut request = signed("/putMedia", None, hash, "fake");
+        request.headers_mut().insert("x-amz-content-sha256", UNSIGNED.parse().unwrap());
+        assert_eq!(gateway().serve(request).await.status(), status);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_silent_upload_is_told_so_and_ends() {
     assert_eq!(text(gateway().serve(silent_upload()).await).await, ack::IDLE.repeat(9));
 }

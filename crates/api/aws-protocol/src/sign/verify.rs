@@ -5,7 +5,7 @@ use sha2::{Digest, Sha256};
 use thalweg_types::UnixMillis;
 
 use super::authorization::{SignatureLocation, unknown_key};
-use super::{ALGORITHM, Authorization, BodyHash, HOSTS, RequestParts, TERMINATOR, canonical, date};
+use super::{ALGORITHM, Authorization, BodyHash, HOSTS, RequestParts, SignedAs, TERMINATOR, canonical, date};
 use crate::Service;
 use crate::error::{ApiError, ErrorKind};
 
@@ -52,7 +52,7 @@ impl Authorization {
     ) -> Result<(), ApiError> {
         let signed_at = self.signed_at().ok_or_else(|| self.bad_date())?;
         self.check_time(signed_at, expected.now)?;
-        let signed = self.check_signed_headers(parts)?;
+        let signed = self.check_signed_headers(parts, body)?;
         if self.algorithm != ALGORITHM {
             return Err(incomplete(format!(
                 "Unsupported AWS 'algorithm': '{}' (only {ALGORITHM} for now). ",
@@ -104,7 +104,7 @@ impl Authorization {
     }
 
     /// The signed headers in canonical order. All of them must be present, and all that matter must be signed.
-    fn check_signed_headers(&self, parts: &RequestParts<'_>) -> Result<Vec<String>, ApiError> {
+    fn check_signed_headers(&self, parts: &RequestParts<'_>, body: BodyHash) -> Result<Vec<String>, ApiError> {
         let mut signed: Vec<String> = self.signed_headers.split(';').map(str::to_ascii_lowercase).collect();
         signed.sort_unstable();
         signed.dedup();
@@ -115,7 +115,11 @@ impl Authorization {
             ));
         }
         let ours = |name: &&str| name.get(..6).is_some_and(|start| start.eq_ignore_ascii_case("x-amz-"));
-        if let Some(name) = parts.headers.iter().map(|(name, _)| *name).filter(ours).find(|name| !is_signed(name)) {
+        // AWS's Java producer of video does not list this header. Its word ends the canonical request, and so is covered.
+        let is_word =
+            |name: &str| matches!(body.0, SignedAs::Word(_)) && name.eq_ignore_ascii_case("x-amz-content-sha256");
+        let is_uncovered = |name: &&str| !is_signed(name) && !is_word(name);
+        if let Some(name) = parts.headers.iter().map(|(name, _)| *name).filter(ours).find(is_uncovered) {
             return Err(invalid(format!("'{name}' must be a 'SignedHeader' in the AWS Authorization.")));
         }
         match signed.iter().find(|name| parts.values(name).next().is_none()) {
