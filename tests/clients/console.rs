@@ -1,4 +1,4 @@
-//! The web console in Chromium. The promises are in `console/console.test.mjs`.
+//! The web console in Chromium. The promises are in `console/console.test.mjs` and `console/video.test.mjs`.
 
 use client_tests::{DevCluster, Program};
 
@@ -23,6 +23,12 @@ async fn the_console_keeps_its_promises_in_a_browser() {
     passes_on_a_new_cluster(BROWSER).await;
 }
 
+#[tokio::test]
+async fn video_plays_in_a_browser() {
+    let tools = &["node", "npm", "chromium", "ffmpeg", "curl"];
+    passes_on_a_new_cluster(Program { tools, run: "cd $OUT && exec node video.test.mjs", ..BROWSER }).await;
+}
+
 /// More streams and shards than any page shows at once.
 #[tokio::test]
 async fn the_pages_of_a_large_cluster_stay_small() {
@@ -30,10 +36,10 @@ async fn the_pages_of_a_large_cluster_stay_small() {
 }
 
 #[tokio::test]
-async fn its_script_passes_the_linter_and_the_type_checker() {
+async fn its_scripts_pass_the_linter_and_the_type_checker() {
     if BROWSER.can_run() {
         BROWSER.install().await.unwrap();
-        let run = "cp ../../../crates/api/console/assets/console.js $OUT && cd $OUT && npx eslint . && npx tsc";
+        let run = "cp ../../../crates/api/console/assets/*.js $OUT && cd $OUT && npx eslint . && npx tsc";
         crate::passes(Program { run, ..BROWSER }.command()).await;
     }
 }

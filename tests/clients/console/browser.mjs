@@ -28,7 +28,7 @@ export async function newPage(browser, options = {}, folder = CONSOLE) {
   page.on("pageerror", (error) => faults.push(error.message));
   page.on("dialog", (dialog) => faults.push(`dialog: ${dialog.message()}`));
   page.on("console", (line) => /status of \d+/.test(line.text()) || faults.push(line.text()));
-  page.on("request", (request) => request.url().startsWith(folder) || faults.push(`request: ${request.url()}`));
+  page.on("request", (request) => request.url().startsWith(folder) || request.url().startsWith("blob:") || faults.push(`request: ${request.url()}`));
   return { page, faults };
 }
 

@@ -4,5 +4,5 @@ import globals from "globals";
 export default [
   eslint.configs.recommended,
   { files: ["*.mjs"], languageOptions: { globals: globals.node } },
-  { files: ["console.js"], languageOptions: { globals: globals.browser } },
+  { files: ["*.js"], languageOptions: { globals: globals.browser } },
 ];

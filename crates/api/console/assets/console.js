@@ -1,4 +1,4 @@
-// The one script of the console. Every page works without it: it refreshes, shows local times, reads out charts and copies.
+// The script of all pages. Only the video player needs it: it refreshes, shows local times, reads out charts and copies.
 // Holds: it makes no markup from text. Whole nodes come from the server's documents, and text goes into `textContent`.
 
 const FOLLOWED_ROWS_MAX = 200;
@@ -199,6 +199,12 @@ function logInByCode() {
   field.form?.submit();
 }
 
+/** Loads the player, if the page has one. A page that waits for video is refreshed until it has. */
+async function loadPlayer() {
+  const player = document.getElementById("player");
+  if (player) (await import(`./${player.dataset["script"]}`)).start(player, localTime);
+}
+
 const main = document.querySelector("main");
 document.documentElement.classList.add("has-script");
 document.addEventListener("click", (event) => void copy(event));
@@ -220,5 +226,5 @@ if (main) {
     address.searchParams.delete("done");
     history.replaceState(null, "", address);
   }
-  void keepFresh(main);
+  void keepFresh(main).then(loadPlayer);
 }

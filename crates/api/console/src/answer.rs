@@ -11,6 +11,7 @@ use thalweg_client::dead_letters::DeadLetterError;
 use thalweg_client::tables::TableError;
 use thalweg_client::{CallError, ConsumeError, ReadError, Reason, RoutingError, WireError};
 use thalweg_schedules::ScheduleError;
+use thalweg_video::VideoError;
 
 use crate::query::Link;
 
@@ -18,7 +19,7 @@ const PROTECTIONS: [(&str, &str); 4] = [
     (
         "content-security-policy",
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; \
-         base-uri 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'",
+         media-src blob:; base-uri 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'",
     ),
     ("x-content-type-options", "nosniff"),
     // Addresses contain the keys of records. With `no-referrer`, browsers would hide the origin of the console's own forms.
@@ -193,6 +194,18 @@ impl From<ScheduleError> for PageError {
             ScheduleError::NotFound(_) => PageError::not_found(error),
             ScheduleError::Table(TableError::Failed(error)) => error.into(),
             error => PageError::new(StatusCode::CONFLICT, error),
+        }
+    }
+}
+
+/// The player skips a fragment after 410, skips its codecs after 422, and repeats the request after 503.
+impl From<VideoError> for PageError {
+    fn from(error: VideoError) -> PageError {
+        match error {
+            VideoError::Read(error) => error.into(),
+            VideoError::NoFragment(_) => PageError::new(StatusCode::GONE, error),
+            VideoError::Play(_) => PageError::new(StatusCode::UNPROCESSABLE_ENTITY, error),
+            error => PageError::unavailable(error),
         }
     }
 }

@@ -26,7 +26,10 @@ macro_rules! asset {
 pub(crate) static STYLE: Asset = asset!("console.css", "text/css; charset=utf-8");
 pub(crate) static SCRIPT: Asset = asset!("console.js", "text/javascript; charset=utf-8");
 pub(crate) static ICON: Asset = asset!("icon.svg", "image/svg+xml");
-static ALL: [&Asset; 3] = [&STYLE, &SCRIPT, &ICON];
+pub(crate) static PLAYER: Asset = asset!("player.js", "text/javascript; charset=utf-8");
+/// The player imports it without a checksum, so browsers do not keep it.
+static PLAYBACK: Asset = asset!("playback.js", "text/javascript; charset=utf-8");
+static ALL: [&Asset; 5] = [&STYLE, &SCRIPT, &ICON, &PLAYER, &PLAYBACK];
 
 impl Asset {
     pub(crate) fn link(&self) -> Link {

@@ -15,6 +15,7 @@
 //! | [`pages`] | one file for each page |
 //! | [`browse`] | finding records in the shards of a stream |
 //! | [`readers`] | groups, jobs and KCL applications, and why one is late |
+//! | [`video`] | what the player fetches, and clips |
 //! | [`changes`] | what `console = "full"` allows |
 //! | [`view`] | the parts of which pages are made |
 
@@ -29,6 +30,7 @@ mod readers;
 mod refreshes;
 mod serve;
 mod session;
+mod video;
 mod view;
 mod viewers;
 mod visit;
@@ -39,6 +41,7 @@ use serde::{Deserialize, Serialize};
 use thalweg_access::Access;
 use thalweg_catalog::Catalog;
 use thalweg_client::Client;
+use thalweg_memory::Share;
 use thalweg_types::Clock;
 use tokio::sync::watch;
 
@@ -71,6 +74,8 @@ pub struct ConsoleParts {
     pub access: Arc<Access>,
     /// The time.
     pub clock: Arc<dyn Clock>,
+    /// For the fragments that are on their way to browsers.
+    pub video_memory: Share,
     /// The setting `web_origins`.
     pub web_origins: Vec<String>,
     /// Returns the names in the node's current certificate.

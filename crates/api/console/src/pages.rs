@@ -20,6 +20,7 @@ mod shard;
 mod shards;
 mod stream;
 mod streams;
+mod video;
 
 use futures::future::BoxFuture;
 
@@ -49,6 +50,7 @@ const PAGES: &[Page] = pages! {
     "records" => records::page,
     "record" => record::page,
     DOWNLOAD => record::download,
+    "video" => video::page,
     "readers" => readers::page,
     "group" => reader::group,
     "delivery" => reader::delivery,

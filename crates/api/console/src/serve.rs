@@ -9,7 +9,9 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
+use axum::response::Response;
 use axum::routing::any;
+use futures::future::BoxFuture;
 use http::header::{ALLOW, SET_COOKIE};
 use http::request::Parts;
 use http::{Method, StatusCode};
@@ -23,6 +25,7 @@ use crate::answer::{Answer, PageError};
 use crate::browse::Reading;
 use crate::query::{Link, Query};
 use crate::refreshes::Refreshes;
+use crate::video::{Downloads, Resource};
 use crate::view::layout;
 use crate::viewers::{KEPT_FOR, Viewer, Viewers};
 use crate::visit::Visit;
@@ -48,14 +51,15 @@ struct Shared {
     viewers: Viewers,
     refreshes: Refreshes,
     reading: Reading,
+    downloads: Downloads,
     pages: Semaphore,
 }
 
 impl Console {
     /// A console that has no viewer yet.
     pub fn new(parts: ConsoleParts) -> Console {
-        let (viewers, refreshes, reading) = Default::default();
-        Console(Arc::new(Shared { parts, viewers, refreshes, reading, pages: Semaphore::new(PAGES_MAX) }))
+        let (viewers, refreshes, reading, downloads) = Default::default();
+        Console(Arc::new(Shared { parts, viewers, refreshes, reading, downloads, pages: Semaphore::new(PAGES_MAX) }))
     }
 
     /// The routes below `/console`. Requests must have the extension [`Peer`].
@@ -63,8 +67,7 @@ impl Console {
         let console = self.clone();
         let serve = any(move |request: Request| async move {
             let (parts, body) = request.into_parts();
-            let answer = console.answer(&parts, body).await;
-            answer.unwrap_or_else(|error| layout::refusal(&error)).into_response()
+            console.respond(&parts, body).await.unwrap_or_else(|error| layout::refusal(&error).into_response())
         });
         let to_folder = any(async || Answer::redirect(&Link::to("console/")).into_response());
         Router::new().route("/console", to_folder).route("/console/", serve.clone()).route("/console/{page}", serve)
@@ -87,10 +90,21 @@ impl Console {
         &self.0.reading
     }
 
-    async fn answer(&self, request: &Parts, body: Body) -> Result<Answer, PageError> {
+    pub(crate) fn downloads(&self) -> &Downloads {
+        &self.0.downloads
+    }
+
+    async fn respond(&self, request: &Parts, body: Body) -> Result<Response, PageError> {
         self.check_host(request)?;
         let name = request.uri.path().rsplit('/').next().unwrap_or_default();
         let query = Query::parse(request.uri.query().unwrap_or_default().as_bytes());
+        match Resource::named(name).filter(|_| matches!(request.method, Method::GET | Method::HEAD)) {
+            Some(resource) => self.video(request, resource, query).await,
+            None => Ok(self.answer(request, name, query, body).await?.into_response()),
+        }
+    }
+
+    async fn answer(&self, request: &Parts, name: &str, query: Query, body: Body) -> Result<Answer, PageError> {
         match (&request.method, name) {
             (&Method::GET | &Method::HEAD, "login") => Ok(self.login_page(request, &query, None)),
             (&Method::GET | &Method::HEAD, _) => match assets::find(name, &query) {
@@ -169,20 +183,32 @@ impl Console {
             return Ok(Answer::redirect(&Link::to("login").with("next", address)));
         };
         let render = async {
-            let rendering = async {
-                let _room = self.0.pages.acquire().await;
-                (page.render)(&visit).await
-            };
-            let late = |_| Err(PageError::unavailable("the page takes too long: the node is busy; try again"));
-            timeout(PAGE_TIMEOUT, rendering)
+            self.bounded((page.render)(&visit))
                 .await
-                .unwrap_or_else(late)
                 .unwrap_or_else(|error| layout::error(&visit, &error, page.name != pages::DOWNLOAD))
         };
         Ok(match request.headers.contains_key(REFRESH_HEADER) && page.name != pages::DOWNLOAD {
             true => self.0.refreshes.answer(&visit.viewer, &format!("{address} {:?}", visit.endpoint), render).await,
             false => render.await,
         })
+    }
+
+    async fn video(&self, request: &Parts, resource: Resource, query: Query) -> Result<Response, PageError> {
+        let Some(visit) = self.visit(request, query.clone())? else {
+            return Ok(resource.without_session(&query).into_response());
+        };
+        let response = self.bounded(resource.respond(&visit)).await;
+        Ok(response.unwrap_or_else(|error| resource.failure(&visit, &error).into_response()))
+    }
+
+    /// Runs work as one of the [`PAGES_MAX`].
+    async fn bounded<T>(&self, work: BoxFuture<'_, Result<T, PageError>>) -> Result<T, PageError> {
+        let admitted = async {
+            let _permit = self.0.pages.acquire().await;
+            work.await
+        };
+        let late = |_| Err(PageError::unavailable("the page takes too long: the node is busy; try again"));
+        timeout(PAGE_TIMEOUT, admitted).await.unwrap_or_else(late)
     }
 
     fn login_page(&self, request: &Parts, query: &Query, refusal: Option<&str>) -> Answer {

@@ -37,6 +37,13 @@ impl Visit {
         access.authorize(&caller, &[&[action]], &access.resources(stream, None)).is_ok()
     }
 
+    /// Whether a stream has video, as far as this node knows and the key may know. This only chooses the tabs.
+    pub(crate) fn is_video(&self, name: &StreamName) -> bool {
+        let catalog = self.console.parts().catalog.borrow().clone();
+        catalog.stream(name).is_some_and(|stream| stream.settings.video.is_some())
+            && self.may("DescribeStreamSummary", Some(name))
+    }
+
     pub(crate) fn makes_changes(&self) -> bool {
         self.console.parts().mode == ConsoleMode::Full
     }

@@ -23,6 +23,16 @@ fn of_incarnation(visit: &Visit, stream: &StreamDescription) -> Result<(Streams,
     Ok((visit.client.streams().incarnation(id), fields(visit).with("id", id.0)))
 }
 
+fn refuse_video(stream: &StreamDescription) -> Result<(), PageError> {
+    if stream.settings.video.is_none() {
+        return Ok(());
+    }
+    Err(PageError::invalid(format!(
+        "`{}` is a video stream: it has one shard, and `thalweg video put` fills it",
+        stream.name
+    )))
+}
+
 pub(super) async fn create(visit: &Visit) -> Draft {
     let inputs = vec![
         input(&visit.query, "name", "Name", "Letters, digits, hyphens, underscores and dots."),
@@ -105,6 +115,7 @@ pub(super) async fn delete(visit: &Visit) -> Result<Draft, PageError> {
 pub(super) async fn split(visit: &Visit) -> Result<Draft, PageError> {
     let (name, id) = (visit.query.stream()?, visit.query.required::<ShardId>("shard")?);
     let image = visit.image(&name).await?;
+    refuse_video(image.stream())?;
     let closed =
         || PageError::not_found(format!("stream `{name}` has no open shard {}; it may have been split already", id.0));
     let range = image.shard(id).filter(|shard| shard.is_open()).ok_or_else(closed)?.range;
@@ -128,6 +139,7 @@ pub(super) async fn split(visit: &Visit) -> Result<Draft, PageError> {
 
 pub(super) async fn scale(visit: &Visit) -> Result<Draft, PageError> {
     let stream = visit.client.streams().describe(&visit.query.stream()?).await?;
+    refuse_video(&stream)?;
     let back = Link::of_stream("stream", &stream.name);
     let plan = || {
         let Some(target) = visit.query.parsed::<NonZeroU32>("shards")?.map(NonZeroU32::get) else { return Ok(None) };
@@ -152,6 +164,7 @@ pub(super) async fn scale(visit: &Visit) -> Result<Draft, PageError> {
 pub(super) async fn put(visit: &Visit) -> Result<Draft, PageError> {
     let name = visit.query.stream()?;
     let image = visit.image(&name).await?;
+    refuse_video(image.stream())?;
     // Browsers send each line break of a form as CR LF.
     let data = visit.query.exact("data").unwrap_or_default().replace("\r\n", "\n");
     let plan = match visit.query.exact("key") {

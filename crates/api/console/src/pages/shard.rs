@@ -27,19 +27,22 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     let children: Vec<_> =
         image.shards().filter(|child| child.parents().any(|parent| parent == id)).map(|child| child.id).collect();
     let parents: Vec<_> = shard.parents().collect();
+    let is_video = image.stream().settings.video.is_some();
     let content = html! {
         div.heading {
             h2 { "Shard " (id.0) }
             p.buttons {
                 a.button href=(Link::of_stream("records", &name).with("shard", id.0)) { "Records" }
-                @if shard.is_open() { (changes::button(visit, Action::Split, Some(&name), |link| link.with("shard", id.0))) }
+                @if shard.is_open() && !is_video { (changes::button(visit, Action::Split, Some(&name), |link| link.with("shard", id.0))) }
             }
         }
         @if let Err(error) = &measured { (parts::missing(error)) }
         @if let Some((all, own)) = own {
             dl.figures { (traffic::figures(own.traffic)) (parts::figure("Part of the stream", units::percent(own.traffic.part_of(all.total)))) }
-            (traffic::verdict(visit, all, own))
-            @if !own.keys.is_empty() { (keys(&name, own)) }
+            @if !is_video {
+                (traffic::verdict(visit, all, own))
+                @if !own.keys.is_empty() { (keys(&name, own)) }
+            }
         }
         section {
             h2 { "Facts" }
@@ -54,7 +57,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
                 (fact("Replicas on nodes", shard.replicas.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")))
             }
         }
-        (parts::commands(&["stream hot", "tail"].map(|words| visit.command(words).argument(&name).flag("shard", id.0))))
+        @if !is_video { (parts::commands(&["stream hot", "tail"].map(|words| visit.command(words).argument(&name).flag("shard", id.0)))) }
     };
     Ok(Frame::of_stream(&name, "shards", format!("Shard {}", id.0)).refreshed(5).around(visit, content))
 }

@@ -28,15 +28,24 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     let sizing = async { visit.client.streams().size(&name).await.ok() };
     let drawing = charts::section(visit, "stream", HistoryOf::Stream(&name));
     let (measured, size, charts, readers) = tokio::join!(measuring, sizing, drawing, readers::section(visit, &stream));
+    let is_video = stream.settings.video.is_some();
+    let commands: &[&'static str] = if is_video {
+        &["stream describe", "video ls"]
+    } else {
+        &["stream describe", "stream hot", "stream shards", "tail"]
+    };
+    let commands: Vec<_> = commands.iter().map(|words| visit.command(words).argument(&name)).collect();
     let content = html! {
+        @if is_video { p.buttons { a.button.primary href=(Link::of_stream("video", &name)) { "Watch the video" } } }
         dl.figures {
             @if let Ok(measured) = &measured { (traffic::figures(measured.total)) }
             (parts::figure("Size", streams::size_text(size.as_ref())))
-            (parts::figure("Open shards", units::number(stream.open_shard_count.into())))
+            @if !is_video { (parts::figure("Open shards", units::number(stream.open_shard_count.into()))) }
             (parts::figure("State", streams::state(&stream, size.as_ref()).unwrap_or_else(|| html! { "active" })))
         }
         (charts)
         @match &measured {
+            Ok(measured) if is_video => { (leaderless(measured)) }
             Ok(measured) => { (shards(visit, measured)) }
             Err(error) => { (parts::missing(error)) }
         }
@@ -46,19 +55,21 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
                 h2 { "Settings" }
                 (settings(&stream))
                 p.buttons {
-                    (changes::button(visit, Action::Scale, Some(&name), |link| link))
-                    (changes::button(visit, Action::Put, Some(&name), |link| link))
+                    @if !is_video {
+                        (changes::button(visit, Action::Scale, Some(&name), |link| link))
+                        (changes::button(visit, Action::Put, Some(&name), |link| link))
+                    }
                     (changes::button(visit, Action::Delete, Some(&name), |link| link))
                 }
             }
-            (parts::commands(&["stream describe", "stream hot", "stream shards", "tail"].map(|words| visit.command(words).argument(&name))))
+            (parts::commands(&commands))
         }
     };
     Ok(Frame::of_stream(&name, "stream", "Overview").refreshed(5).around(visit, content))
 }
 
 fn shards(visit: &Visit, measured: &StreamTraffic) -> Markup {
-    let StreamTraffic { image, total, shards, unknown_shards, .. } = measured;
+    let StreamTraffic { image, total, shards, .. } = measured;
     let name = &image.stream().name;
     let hot: Vec<_> = shards.iter().filter(|shard| shard.heat.is_some()).collect();
     let rows = html! {
@@ -83,15 +94,21 @@ fn shards(visit: &Visit, measured: &StreamTraffic) -> Markup {
             @for shard in hot.iter().take(VERDICTS_MAX) { (traffic::verdict(visit, measured, shard)) }
             @if hot.len() > VERDICTS_MAX { p { (units::count(hot.len(), "shard")) " are hot in all." } }
             @if hot.is_empty() && total.records > 0.0 { p.faint { "No shard is hot." } }
-            @if !unknown_shards.is_empty() {
-                (Tone::Bad.note(html! { "No leader answers for these shards: " (parts::shard_list(name, unknown_shards)) ". See the " a href="cluster" { "cluster" } "." }))
-            }
+            (leaderless(measured))
             (strip::strip(measured))
             (parts::table("The busiest shards", &["Shard", "Part of the stream", "#Records/s", "#Written", "Heaviest key", "#Hash keys"], rows))
             p.caption {
                 "Averages over about a minute; keys are estimated from a sample. "
                 @if shards.len() > SHARDS_SHOWN { "These are the " (SHARDS_SHOWN) " busiest of " a href=(Link::of_stream("shards", name)) { (units::count(shards.len(), "shard")) } "." }
             }
+        }
+    }
+}
+
+fn leaderless(StreamTraffic { image, unknown_shards, .. }: &StreamTraffic) -> Markup {
+    html! {
+        @if !unknown_shards.is_empty() {
+            (Tone::Bad.note(html! { "No leader answers for these shards: " (parts::shard_list(&image.stream().name, unknown_shards)) ". See the " a href="cluster" { "cluster" } "." }))
         }
     }
 }
@@ -103,6 +120,11 @@ fn settings(stream: &StreamDescription) -> Markup {
         bytes.into_iter().chain(limits.write_records_per_second.map(|limit| units::count(limit, "record"))).collect();
     html! {
         dl.facts {
+            @if let Some(video) = &settings.video {
+                @if !video.device_name.is_empty() { (fact("Device", text::line(&video.device_name))) }
+                @if !video.media_type.is_empty() { (fact("Media type", text::line(&video.media_type))) }
+                @if settings.size_limit.is_none() { (fact("Size limit", "none")) }
+            }
             (fact("Retention", units::duration(u64::from(stream.retention_hours) * 3_600_000)))
             @if let Some(limit) = settings.size_limit {
                 (fact("Size limit", units::bytes(limit.bytes)))
@@ -110,9 +132,9 @@ fn settings(stream: &StreamDescription) -> Markup {
             }
             (fact("Replicas", stream.replication))
             (fact("Acknowledged", if stream.durability == Durability::Os { "from the page cache of a majority" } else { "when synced on a majority" }))
-            (fact("Mode", if settings.mode == StreamMode::OnDemand { "on demand" } else { "provisioned" }))
+            @if settings.video.is_none() { (fact("Mode", if settings.mode == StreamMode::OnDemand { "on demand" } else { "provisioned" })) }
             (fact("Write limit", if write_limits.is_empty() { "none".to_owned() } else { format!("{} a second and shard", write_limits.join(" and ")) }))
-            (fact("Largest record", units::bytes(stream.record_bytes_max.into())))
+            @if settings.video.is_none() { (fact("Largest record", units::bytes(stream.record_bytes_max.into()))) }
             @if settings.distribution == Distribution::Auto { (fact("Distribution", "even, whatever the key")) }
             @if stream.consumer_count > 0 { (fact("Fan-out consumers", stream.consumer_count)) }
             (fact("Created", units::instant(stream.created)))

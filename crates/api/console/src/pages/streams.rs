@@ -84,7 +84,8 @@ fn lacking_shards(stream: &StreamDescription) -> u32 {
 }
 
 fn hot_shard(stream: &StreamDescription, summary: Option<&TrafficSummary>) -> Option<ShardId> {
-    let TrafficSummary { total, busiest: (shard, traffic), .. } = *summary?;
+    let TrafficSummary { total, busiest: (shard, traffic), .. } =
+        *summary.filter(|_| stream.settings.video.is_none())?;
     traffic.heat(total, stream.open_shard_count, &stream.settings.limits.shard_limits()).map(|_| shard)
 }
 
@@ -124,10 +125,11 @@ fn row(
 ) -> Markup {
     let (total, link) =
         (summary.map_or(Traffic::default(), |summary| summary.total), |page| Link::of_stream(page, &stream.name));
+    let is_video = stream.settings.video.is_some();
     let (unusual, hot) = (state(stream, size), hot_shard(stream, summary));
     html! {
         tr {
-            th scope="row" { a href=(link("stream")) { (stream.name) } }
+            th scope="row" { a href=(link("stream")) { (stream.name) } @if is_video { " " (Tone::Plain.label("video")) } }
             td.state {
                 @if unusual.is_none() && hot.is_none() && troubled_readers == 0 { span.faint { "active" } }
                 (unusual.unwrap_or_default())
@@ -139,7 +141,7 @@ fn row(
             td.n data-label="size" { (size_text(size)) @if let Some(limit) = stream.settings.size_limit { span.faint { " of " (units::bytes(limit.bytes)) } } }
             td.n data-label="shards" { (units::number(stream.open_shard_count.into())) }
             td.n data-label="retention" { (units::duration(u64::from(stream.retention_hours) * 3_600_000)) }
-            td { a href=(link("records")) { "Records" } }
+            td { @if is_video { a href=(link("video")) { "Video" } } @else { a href=(link("records")) { "Records" } } }
         }
     }
 }

@@ -11,6 +11,8 @@ use super::text;
 /// A command of `thalweg`.
 #[derive(Clone, Debug)]
 pub(crate) struct Command {
+    /// What the shell reads before the command, and after it.
+    shell: [&'static str; 2],
     words: &'static str,
     arguments: Vec<String>,
     flags: Vec<String>,
@@ -18,7 +20,12 @@ pub(crate) struct Command {
 
 impl Command {
     pub(crate) fn new(words: &'static str) -> Command {
-        Command { words, arguments: Vec::new(), flags: Vec::new() }
+        Command { shell: ["", ""], words, arguments: Vec::new(), flags: Vec::new() }
+    }
+
+    /// Puts it behind a pipe, or before a redirection.
+    pub(crate) fn between(self, before: &'static str, after: &'static str) -> Command {
+        Command { shell: [before, after], ..self }
     }
 
     pub(crate) fn argument(mut self, value: impl Display) -> Command {
@@ -74,8 +81,10 @@ impl Display for Command {
             true => [&self.flags[..], &["--".to_owned()], &arguments].concat(),
             false => [&arguments[..], &self.flags].concat(),
         };
-        write!(f, "thalweg {}", self.words)?;
-        words.iter().try_for_each(|word| write!(f, " {word}"))
+        let [before, after] = self.shell;
+        write!(f, "{before}thalweg {}", self.words)?;
+        words.iter().try_for_each(|word| write!(f, " {word}"))?;
+        f.write_str(after)
     }
 }
 

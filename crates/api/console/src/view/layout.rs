@@ -24,6 +24,7 @@ const SECTIONS: [(&str, &str); 6] = [
 /// The pages of a stream.
 const TABS: [(&str, &str); 4] =
     [("stream", "Overview"), ("records", "Records"), ("shards", "Shards"), ("readers", "Readers")];
+const VIDEO_TABS: [(&str, &str); 4] = [TABS[0], ("video", "Video"), TABS[2], TABS[3]];
 
 /// What a page tells the frame.
 pub(crate) struct Frame {
@@ -74,10 +75,11 @@ impl Frame {
         };
         let content = html! {
             @if let Some((stream, tab)) = &self.stream {
+                @let tabs = if visit.is_video(stream) { VIDEO_TABS } else { TABS };
                 div.tabs {
                     h1 { (stream) }
                     nav aria-label="Stream" {
-                        @for (page, name) in TABS { a href=(Link::of_stream(page, stream)) aria-current=[current(page == *tab)] { (name) } }
+                        @for (page, name) in tabs { a href=(Link::of_stream(page, stream)) aria-current=[current(page == *tab)] { (name) } }
                     }
                 }
             } @else { h1 { (text::line(&self.title)) } }

@@ -52,7 +52,7 @@ pub(super) fn lines(text: &str) -> Markup {
 }
 
 /// Text for a place that takes no markup, such as the title.
-pub(super) fn plain(text: &str) -> String {
+pub(crate) fn plain(text: &str) -> String {
     text.chars().map(|character| mark(character).unwrap_or_else(|| character.to_string())).collect()
 }
 

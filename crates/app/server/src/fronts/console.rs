@@ -1,6 +1,7 @@
 //! The web console.
 
 use thalweg_console::{Console, ConsoleMode, ConsoleParts};
+use thalweg_memory::Purpose;
 
 use super::{Front, FrontParts, HttpParts};
 use crate::tls::Tls;
@@ -18,6 +19,7 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
         catalog: parts.core.controller().catalog(),
         access: access.clone(),
         clock: parts.core.clock(),
+        video_memory: parts.core.host().memory().share(Purpose::VideoPlayback).clone(),
         web_origins: config.web_origins.clone(),
         certificate_names: Box::new(move || tls.as_ref().map(Tls::own_names).unwrap_or_default()),
     });
