@@ -45,6 +45,7 @@ NATIVE_API = (
     "crates/consumers/queues",
 )
 AWS_API = ("crates/api/aws-protocol", "crates/api/aws-api", "crates/api/access")
+VIDEO = ("crates/data/media", "crates/data/video")
 CLIENT_TESTS = ("tests/clients/support", "tests/clients/clients.rs")
 LANGUAGES = ("go", "java", "node")
 
@@ -177,10 +178,17 @@ SUITES = (
     tables("postgres", "deliveries into PostgreSQL, with faults", ("openssl", "pgbouncer", "postgresql")),
     tables("iceberg", "deliveries into Iceberg, with faults, read by pyiceberg and DuckDB", ("java",)),
     Suite(
+        "video",
+        "video streams with AWS's clients, ffmpeg and GStreamer, with faults",
+        subject=(*AWS_API, *VIDEO, "crates/app/cli", "crates/client", "tests/video", "tests/sql/cluster.py"),
+        tools=("ffmpeg", "gstreamer", "java"),
+        commands=(Job("video", ("make", "--no-print-directory", "test-video"), repeat=Repeat.PYTEST),),
+    ),
+    Suite(
         "browser",
         "the console in Chromium",
-        subject=("crates/api/console", *in_client_tests("console", "console.rs")),
-        tools=("node", "chromium"),
+        subject=("crates/api/console", *VIDEO, *in_client_tests("console", "console.rs")),
+        tools=("node", "chromium", "curl", "ffmpeg"),
         tests={"clients": ("console::",)},
     ),
     Suite(
