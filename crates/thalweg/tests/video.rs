@@ -76,10 +76,12 @@ fn a_recording_is_listed_with_its_gaps_and_a_clip_says_what_it_covers() {
     assert!(nothing.stdout.is_empty());
 
     run(dev, "video put door --retention 7d", &[header(40), frames(&[7])].concat(), 0, "another retention");
-    let first = run(dev, "video clip door --from -1h", b"", 4, "ends early");
-    assert_eq!(pictures(&first), [0, 1, 2, 100, 101]);
-    let option = text(&first.stderr).rsplit('`').nth(1).unwrap();
-    assert_eq!(pictures(&run(dev, &format!("video clip door {option}"), b"", 0, "wrote")), [7]);
+    for clock in ["server", "producer"] {
+        let first = run(dev, &format!("video clip door --from -1h --clock {clock}"), b"", 4, "ends early");
+        assert_eq!(pictures(&first), [0, 1, 2, 100, 101]);
+        let option = text(&first.stderr).rsplit('`').nth(1).unwrap();
+        assert_eq!(pictures(&run(dev, &format!("video clip door {option}"), b"", 0, "wrote")), [7]);
+    }
 }
 
 #[test]
@@ -95,6 +97,7 @@ fn a_mistake_gets_its_remedy_and_leaves_no_stream() {
         ("video put orders", 4, "not a video stream"),
         ("video clip gate --from -1h", 3, "thalweg video ls"),
         ("video clip door --from -1h", 3, "has no video"),
+        ("video clip door --from -1h -o door.mkv", 2, "always MP4"),
         ("put door hello", 4, "thalweg video put"),
         ("tail door --no-follow", 4, "thalweg video clip"),
         ("stream split door 0", 2, "one shard"),

@@ -47,7 +47,9 @@ pub(crate) struct ClipArgs {
 }
 
 fn parse_path(given: &str) -> Result<PathBuf, &'static str> {
-    if ["json", "table"].contains(&given) { Err("a clip is always MP4: name a file") } else { Ok(given.into()) }
+    let is_other = ["json", "table"].contains(&given)
+        || [".mkv", ".webm", ".avi", ".ts", ".gif"].iter().any(|end| given.ends_with(end));
+    if is_other { Err("a clip is always MP4: name a file such as clip.mp4") } else { Ok(given.into()) }
 }
 
 /// What a clip has so far.
@@ -114,8 +116,10 @@ async fn cut(args: &ClipArgs, covered: &mut Covered) -> anyhow::Result<Selection
     };
     cluster.wait(&doing, covered.copy(&mut clip, file, clock)).await?;
     let Some(changed) = clip.changed_at else { return Ok(selection) };
-    let text =
-        format!("the codecs change there: cut the rest into another file, with `{}`", clock.resume_option(&changed));
+    let text = format!(
+        "the codecs or the size of the picture change there: cut the rest into another file, with `{}`",
+        clock.resume_option(&changed)
+    );
     Err(Failure::new(Exit::Conflict, text).into())
 }
 

@@ -3,7 +3,7 @@
 //! Holds: a stream is created only for input that has a frame. The exit code is 0 only if all of the input is durable.
 
 use std::cell::Cell;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,14 +17,14 @@ use thalweg_client::sizes::{SizeLimit, WhenFull};
 use thalweg_client::{CallError, CreateStream, Reason, StreamDescription, StreamSettings, VideoSettings};
 use thalweg_input::duration;
 use thalweg_memory::Share;
-use thalweg_types::{Clock, SystemClock};
+use thalweg_types::{Clock, SystemClock, UnixMillis};
 use thalweg_video::media::{Cutting, Header, MatroskaError};
-use thalweg_video::{Ack, Timecodes, Upload, UploadError, UploadOptions};
+use thalweg_video::{Ack, Reader, Timecodes, Upload, UploadError, UploadOptions};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
 use super::input::Input;
-use super::{MEMORY_BYTES, find, said_length, said_tracks, warn_of_unplayed_tracks, with_video};
+use super::{CHECK_TIMEOUT, MEMORY_BYTES, find, said_length, said_tracks, warn_of_unplayed_tracks, with_video};
 use crate::cli::{ConnectArgs, OutputArgs};
 use crate::connection::Connection;
 use crate::exit::{Exit, Failure};
@@ -91,6 +91,13 @@ enum Interruption {
 }
 
 pub(super) async fn run(args: PutArgs) -> anyhow::Result<ExitCode> {
+    let name = args.stream.as_str();
+    if args.file.is_none() && name.ends_with(".mkv") && Path::new(name).is_file() {
+        return Err(Failure::usage(format!(
+            "`{name}` is a file: name the stream first, as in `thalweg video put door {name}`"
+        ))
+        .into());
+    }
     let input = Input::open(args.file.as_deref()).await?;
     let interruption = Cell::new(Interruption::None);
     let grace = if input.is_pipe { PIPE_GRACE } else { Duration::ZERO };
@@ -140,10 +147,14 @@ async fn second_signal(mut signals: Signals, reading: AbortHandle, grace: Durati
 async fn record(args: &PutArgs, mut input: Input, written: &mut Written) -> anyhow::Result<()> {
     let cluster = args.connect.open_for(&args.stream).await?;
     let found = find(&cluster, &args.stream).await?;
+    let stored_until = match &found {
+        Some(stream) => stored_until(&cluster, stream).await.unwrap_or_default(),
+        None => UnixMillis(0),
+    };
     let beginning = warn_of_silence(input.beginning()).await?;
     let options = UploadOptions {
         cutting: Cutting::AtKeyFrames,
-        timecodes: Timecodes::FirstAt(SystemClock.now()),
+        timecodes: Timecodes::FirstAt(SystemClock.now().max(stored_until)),
         deadline: args.connect.patience(args.deadline, DEADLINE_DEFAULT),
         random: StdRng::from_os_rng().random(),
         memory: Share::new(MEMORY_BYTES),
@@ -156,6 +167,13 @@ async fn record(args: &PutArgs, mut input: Input, written: &mut Written) -> anyh
     let upload = Upload::new(cluster.watcher(), &stream.name, stream.id, options)?;
     let recording = Recording { upload, header: None, written }.write_all(beginning, input);
     cluster.attend(format!("writing to `{}`", args.stream), recording).await
+}
+
+/// Where the producer times of a stream end, which after a file is in the future. `None` for a key that may only write.
+async fn stored_until(cluster: &Connection, stream: &StreamDescription) -> Option<UnixMillis> {
+    let reader = Reader::new(cluster.watcher(), &stream.name, stream.id, Share::new(MEMORY_BYTES));
+    let newest = timeout(CHECK_TIMEOUT, reader.newest(1)).await.ok()?.ok()?.pop()?;
+    Some(UnixMillis(newest.producer_time.0 + newest.duration_ms()))
 }
 
 async fn create(cluster: &Connection, args: &PutArgs) -> anyhow::Result<StreamDescription> {
@@ -190,7 +208,7 @@ fn warn_of_settings(stream: &StreamDescription, args: &PutArgs) {
     match limit.map(|limit| limit.when_full) {
         None => tell(&format!(
             "warning: `{name}` has no size limit, and a full disk stops the writes of all streams: set one with \
-             `{change} --max-size 50GB --when-full drop-oldest`"
+             `{change} --max-size SIZE --when-full drop-oldest`"
         )),
         Some(WhenFull::Refuse) => tell(&format!(
             "warning: the recording ends when `{name}` is full; with `{change} --when-full drop-oldest` it goes on"
