@@ -53,8 +53,10 @@ impl VideoClock {
 
     /// The option for a period that begins with this fragment, and not with the one before it.
     pub(super) fn resume_option(self, fragment: &Fragment) -> String {
-        let time = if self == VideoClock::Server { fragment.server_time } else { self.end(fragment).minus_ms(1) };
-        format!("--from {}", instant(time))
+        match self {
+            VideoClock::Server => format!("--from {}", instant(fragment.server_time)),
+            VideoClock::Producer => format!("--clock producer --from {}", instant(self.end(fragment).minus_ms(1))),
+        }
     }
 }
 
