@@ -98,13 +98,13 @@ fn played(fragments: &[NewFragment]) -> Vec<Picture> {
     for NewFragment { content, facts, .. } in fragments.iter().filter(|one| one.facts.duration_ticks > 0) {
         let segment = Movie::new(content).unwrap().segment(facts, 1, ticks).unwrap();
         let traf = Moof::decode(&mut &segment[..]).unwrap().traf.remove(0);
-        assert_eq!(traf.tfdt.unwrap().base_media_decode_time, ticks);
+        assert_eq!(traf.tfdt.unwrap().base_media_decode_time, ticks + mp4::DELAY_TICKS as u64);
         let end = ticks + u64::from(facts.duration_ticks);
         let mut rest = &segment[traf.trun[0].data_offset.unwrap() as usize..];
         let TrunSamples::Explicit(samples) = &traf.trun[0].samples else { panic!("no samples") };
         for sample in samples {
             let data = rest.split_off(..sample.size.unwrap() as usize).unwrap().to_vec();
-            let millis = (ticks as i64 + sample.cts.unwrap()) / 90;
+            let millis = (ticks as i64 + sample.cts.unwrap() - mp4::DELAY_TICKS) / 90;
             pictures.push(Picture { millis, is_key: sample.flags == Some(0x0200_0000), data });
             ticks += u64::from(sample.duration.unwrap());
         }

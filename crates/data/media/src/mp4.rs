@@ -3,8 +3,8 @@
 //! Holds: the pictures of a segment fill exactly the duration of its [`Facts`], because some players stall at a seam.
 
 use mp4_atom::{
-    Dinf, Dref, DrefEntry, Encode, FourCC, Ftyp, Hdlr, Mdhd, Mdia, Mfhd, Minf, Moof, Moov, Mvex, Mvhd, Stbl, Stsd,
-    Tfdt, Tfhd, Tkhd, Traf, Trak, Trex, Trun, TrunEntry, TrunSamples,
+    Dinf, Dref, DrefEntry, Edts, Elst, ElstEntry, Encode, FourCC, Ftyp, Hdlr, Mdhd, Mdia, Mfhd, Minf, Moof, Moov, Mvex,
+    Mvhd, Stbl, Stsd, Tfdt, Tfhd, Tkhd, Traf, Trak, Trex, Trun, TrunEntry, TrunSamples,
 };
 
 use crate::block::Block;
@@ -17,6 +17,10 @@ use crate::{
 
 const INDEPENDENT_SAMPLE: u32 = 0x0200_0000;
 const DEPENDENT_SAMPLE: u32 = 0x0101_0000;
+/// All frames are decoded this much later, so that sound can begin before the first picture. Pictures are shown later by as
+/// much again, or else B-frames would be shown before they are decoded, which ffmpeg mends by delaying the pictures alone.
+/// Edit lists take both back. In HLS, ffmpeg takes a longer delay for a discontinuity.
+pub(crate) const DELAY_TICKS: i64 = TICKS_PER_SECOND as i64 / 10;
 const BOX_HEAD_BYTES: usize = 8;
 
 /// A fragment that can be played.
@@ -144,23 +148,27 @@ impl<'a> Movie<'a> {
 /// When the first frame is decoded, and the entries of all. `None` if a time is out of range.
 fn samples(track: &Played, frames: &[Frame<'_>], facts: &Facts, start_ticks: u64) -> Option<(u64, Vec<TrunEntry>)> {
     let is_picture = matches!(track.kind, TrackKind::Video { .. });
-    let start = i64::try_from(start_ticks).ok().filter(|start| *start < i64::MAX / 2)?;
+    let start = i64::try_from(start_ticks).ok().filter(|start| *start < i64::MAX / 2)? + DELAY_TICKS;
     let shown = frames.iter().map(|frame| i64::from(frame.ticks));
     let times = if is_picture {
         picture_times(shown.collect(), facts.duration_ticks).into_iter().map(|time| start + time).collect()
     } else {
-        let scaled = |ticks| i128::from(start + ticks) * i128::from(track.timescale) / i128::from(TICKS_PER_SECOND);
-        sound_times(shown.map(|ticks: i64| scaled(ticks) as i64))
+        sound_times(shown.map(|ticks| scaled(start + ticks, track)))
     };
     let entry = |(frame, pair): (&Frame<'_>, &[i64])| {
         Some(TrunEntry {
             duration: Some((pair[1] - pair[0]).try_into().ok()?),
             size: Some(frame.data.len() as u32),
             flags: Some(if frame.is_key || !is_picture { INDEPENDENT_SAMPLE } else { DEPENDENT_SAMPLE }),
-            cts: is_picture.then(|| start + i64::from(frame.ticks) - pair[0]),
+            cts: is_picture.then(|| start + DELAY_TICKS + i64::from(frame.ticks) - pair[0]),
         })
     };
     Some((times[0].cast_unsigned(), frames.iter().zip(times.windows(2)).map(entry).collect::<Option<_>>()?))
+}
+
+/// Ticks in the unit of a track.
+fn scaled(ticks: i64, track: &Played) -> i64 {
+    (i128::from(ticks) * i128::from(track.timescale) / i128::from(TICKS_PER_SECOND)) as i64
 }
 
 fn trak(track_id: u32, track: &Played) -> Trak {
@@ -186,5 +194,9 @@ fn trak(track_id: u32, track: &Played) -> Trak {
     };
     let mdhd = Mdhd { timescale: track.timescale, language: "und".to_owned(), ..Mdhd::default() };
     let hdlr = Hdlr { handler: FourCC::new(handler), name: String::new() };
-    Trak { tkhd, mdia: Mdia { mdhd, hdlr, minf }, ..Trak::default() }
+    let delay_ticks = if matches!(track.kind, TrackKind::Video { .. }) { 2 * DELAY_TICKS } else { DELAY_TICKS };
+    let media_time = Some(scaled(delay_ticks, track).cast_unsigned());
+    let edit = ElstEntry { segment_duration: 0, media_time, media_rate: 1.into() };
+    let edts = Some(Edts { elst: Some(Elst { entries: vec![edit] }) });
+    Trak { tkhd, edts, mdia: Mdia { mdhd, hdlr, minf }, ..Trak::default() }
 }
