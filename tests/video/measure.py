@@ -13,6 +13,7 @@ import argparse
 import json
 import os
 import shutil
+import socket
 import subprocess
 import time
 from collections.abc import Callable, Iterator
@@ -22,6 +23,7 @@ from pathlib import Path
 from random import Random
 from statistics import median
 from tempfile import TemporaryDirectory
+from unittest.mock import patch
 
 from account import START, Account, Stream, between
 from cluster import BINARY, PATIENCE_SECONDS
@@ -145,6 +147,12 @@ def report(what: str, times_ms: list[float]) -> None:
     print(f"first picture, {what}: median {median(times_ms):.0f} ms, slowest {max(times_ms):.0f} ms", flush=True)
 
 
+def address_for_the_browser() -> str:
+    """The browser of the console's tests reaches only this host."""
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        return "{}:{}".format(*probe.getsockname())
+
+
 def in_the_console(stream: Stream, times: list[float]) -> list[float]:
     folder = shutil.copytree(CONSOLE, stream.cluster.folder / "console")
     subprocess.run(["npm", "ci", "--silent", "--prefer-offline", "--no-audit"], cwd=folder, check=True)
@@ -169,7 +177,7 @@ def fill(stream: Stream, fragments: int) -> None:
 
 
 def seeking(options: argparse.Namespace) -> None:
-    with new_cluster(1) as account:
+    with patch("cluster.free_address", address_for_the_browser), new_cluster(1) as account:
         stream = Stream(account)
         fill(stream, options.fragments)
         # The restart empties the caches of the node, but not that of the kernel.

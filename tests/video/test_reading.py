@@ -108,7 +108,7 @@ def test_a_live_playlist_slides_and_keeps_the_urls_of_its_segments(stream):
 def test_ffmpeg_plays_a_replay_that_grows_at_the_pace_of_the_film(stream):
     stream.put_media(film("b-frames"))
     began = time.monotonic()
-    url = stream.hls("LIVE_REPLAY", between(START, START + SECONDS), MaxMediaPlaylistFragmentResults=10)
+    url = stream.hls("LIVE_REPLAY", between(START, START + SECONDS - 0.5), MaxMediaPlaylistFragmentResults=10)
     assert_plays_as(url, film("b-frames"), "-live_start_index 0")
     assert time.monotonic() - began > 2
 
