@@ -13,10 +13,11 @@ WRITTEN = {
     for name in ("b-frames", "h265", "uneven", "large")
     for writer in (by_ffmpeg, by_gstreamer)
 }
-WRITTEN["b-frames-in-small-clusters"] = partial(by_ffmpeg, "b-frames", "-cluster_size_limit 2000")
+SMALL_CLUSTERS = "b-frames-in-small-clusters"
+WRITTEN[SMALL_CLUSTERS] = partial(by_ffmpeg, "b-frames", "-cluster_size_limit 2000")
 
 
-@pytest.mark.parametrize("name", WRITTEN)
+@pytest.mark.parametrize("name", [name for name in WRITTEN if name != SMALL_CLUSTERS])
 def test_put_media_keeps_every_frame(stream, name):
     written = WRITTEN[name]()
     numbers = stream.put_media(written)
@@ -24,6 +25,17 @@ def test_put_media_keeps_every_frame(stream, name):
     assert_plays_as(stream.media(numbers), written)
     assert_plays_as(stream.clip(), written)
     assert_plays_as(stream.hls(), written)
+
+
+def test_clusters_that_end_before_b_frames_keep_every_frame_and_in_matroska_every_time(stream):
+    """docs/reference/video.md says by how much ffmpeg moves the times of their MP4."""
+    written = WRITTEN[SMALL_CLUSTERS]()
+    wanted = original(written)
+    assert_plays_as(stream.media(stream.put_media(written)), written)
+    for played in (decoded(stream.clip()), decoded(stream.hls())):
+        assert (played.pictures, played.sound) == (wanted.pictures, wanted.sound)
+        times = zip(played.picture_ms + played.sound_ms, wanted.picture_ms + wanted.sound_ms, strict=True)
+        assert max(abs(one - other) for one, other in times) <= 4 * 40
 
 
 @pytest.mark.parametrize("name", WRITTEN)
