@@ -50,7 +50,7 @@ impl Resource {
         }
     }
 
-    /// A page for the viewer who has asked for a clip, and plain text for the player.
+    /// The console answers a failed clip with a page, and a failed request of the player with plain text.
     pub(crate) fn failure(self, visit: &Visit, error: &PageError) -> Answer {
         if self == Resource::Clip { layout::error(visit, error, false) } else { plain(error.status, &error.text) }
     }
