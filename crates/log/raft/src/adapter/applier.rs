@@ -278,6 +278,14 @@ impl Applier {
         self.publish(last);
     }
 
+    /// Applies a command of such a group as a part of its last entry. Returns the snapshot index.
+    pub(crate) fn apply_without_entry(&self, command: &Payload) -> Result<Option<u64>, UnknownCommand> {
+        let mut state = self.shared.state.lock();
+        let Some(last) = state.applied else { return Ok(None) };
+        state.machine.apply(last.index, command)?;
+        Ok(state.machine.snapshot_index())
+    }
+
     fn publish(&self, last: LogId) {
         let shared = &self.shared;
         shared.log.set_applied(last.index);

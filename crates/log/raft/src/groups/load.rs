@@ -23,6 +23,7 @@ use super::RaftGroups;
 use crate::adapter::applier::Applier;
 use crate::adapter::codec::{self, Entry, SnapshotMeta, log_id};
 use crate::log_io::{durable, read_entries};
+use crate::read::{self, Page, ReadError};
 use crate::{OpenError, Payload, StateMachine};
 
 /// The term of loaded entries. An election always has a later one.
@@ -101,6 +102,18 @@ impl LogLoader {
         durable(|done| self.log.append(stored, true, done)).await?;
         self.applier.apply_loaded(complete);
         Ok(())
+    }
+
+    /// The commands from index `from` on, as [`Group::read`](crate::Group::read) returns them.
+    pub async fn read(&self, from: u64, max_bytes: usize) -> Result<Page, ReadError> {
+        read::read(&self.log, from, self.applier.last_applied(), max_bytes).await
+    }
+
+    /// Applies a command that moves the snapshot index and takes no index itself, and trims the log accordingly. The
+    /// checkpoint that is saved with the trim contains its effect.
+    pub async fn shorten(&self, command: &Payload) -> Result<(), LoadError> {
+        let Some(index) = self.applier.apply_without_entry(command).map_err(io::Error::other)? else { return Ok(()) };
+        Ok(durable(|done| self.log.trim(index, TERM, done)).await?)
     }
 
     async fn wait_for_room(&self, entries: &[LogEntry]) -> Result<(), LoadError> {
