@@ -5,9 +5,10 @@
 //!           ├─ recent records: as many as asked for, but at most a quarter
 //!           └─ the rest, in proportion to the sizes on the smallest node: storage, and a share for each purpose
 //! ```
-//! Video has no part of its own, because most nodes have none. What it uses is taken from the other shares.
+//! Video, tiering and backups have no parts of their own, because most nodes use none of them. What they use is taken from
+//! the other shares.
 //!
-//! Holds: all parts, video and the replicated state together fit into the memory, until the shares have shrunk to their floors.
+//! Holds: all parts, these uses and the replicated state together fit into the memory, until the shares have shrunk to their floors.
 
 const MIB: u64 = 1024 * 1024;
 /// With less, a node could not take the largest requests.
@@ -52,6 +53,12 @@ pub enum Purpose {
     VideoUploads,
     /// Fragments of video on their way to readers and players.
     VideoPlayback,
+    /// Objects with records that are being tiered.
+    Tiering,
+    /// Tiered records that readers have asked for, or will next.
+    ColdReads,
+    /// Objects that scheduled backups write, and that a standby loads.
+    Backups,
 }
 
 /// The name and the sizes of a share.
@@ -68,7 +75,7 @@ struct Row {
 
 impl Purpose {
     /// All, in the order of their declaration.
-    pub const ALL: [Purpose; 14] = [
+    pub const ALL: [Purpose; 17] = [
         Purpose::Appends,
         Purpose::PlainRecords,
         Purpose::Requests,
@@ -83,6 +90,9 @@ impl Purpose {
         Purpose::History,
         Purpose::VideoUploads,
         Purpose::VideoPlayback,
+        Purpose::Tiering,
+        Purpose::ColdReads,
+        Purpose::Backups,
     ];
 
     /// Its label in metrics.
@@ -119,6 +129,9 @@ impl Purpose {
             Purpose::History => row("history", 1, 2, 64),
             Purpose::VideoUploads => Row { taken_percent: 50, ..row("video_uploads", 0, 0, 8192) },
             Purpose::VideoPlayback => Row { taken_percent: 25, ..row("video_playback", 0, 0, 2048) },
+            Purpose::Tiering => Row { taken_percent: 8, ..row("tiering", 0, 0, 128) },
+            Purpose::ColdReads => Row { taken_percent: 9, ..row("cold_reads", 0, 0, 256) },
+            Purpose::Backups => Row { taken_percent: 8, ..row("backups", 0, 0, 256) },
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   Budget ──┬─ replicated state: counted and never refused; it shrinks the shares
-//!            ├─ video: two shares that take nothing until they are used, and then shrink the others
+//!            ├─ video, tiering, backups: shares that take nothing until they are used, and then shrink the others
 //!            └─ a Share for each Purpose ──┬─ Reservation: memory that the node frees by itself
 //!                                          └─ Lender ─► Borrower ─► Loan: memory that waits for a destination
 //! ```
