@@ -6,7 +6,7 @@ use prost::Message;
 
 /// A link to that folder. A package has a copy in its place.
 const ROOT: &str = "proto";
-const FILES: [&str; 19] = [
+const FILES: &[&str] = &[
     "thalweg/v1/stream.proto",
     "thalweg/v1/record.proto",
     "thalweg/v1/cluster.proto",
@@ -21,6 +21,7 @@ const FILES: [&str; 19] = [
     "thalweg/v1/history.proto",
     "thalweg/v1/traffic.proto",
     "thalweg/v1/size.proto",
+    "thalweg/v1/tiering.proto",
     "thalweg/v1/delivery.proto",
     "thalweg/v1/trigger.proto",
     "thalweg/v1/function.proto",

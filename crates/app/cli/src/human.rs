@@ -93,6 +93,22 @@ pub fn parse_hours(given: &str) -> Result<u32, String> {
     })
 }
 
+/// Whole seconds, from 1 second to 365 days: `90s`, `24h`, `7d`.
+pub fn parse_seconds(given: &str) -> Result<u64, String> {
+    let parsed = duration::parse(given).map_err(|error| error.to_string())?;
+    let is_allowed = parsed.subsec_nanos() == 0 && !parsed.is_zero() && parsed <= HOUR * RETENTION_HOURS_MAX;
+    if is_allowed {
+        Ok(parsed.as_secs())
+    } else {
+        Err(format!("`{given}` is out of range: 1s to 365d, in whole seconds"))
+    }
+}
+
+/// Seconds as they are typed: `90s`, `24h`.
+pub fn seconds(secs: u64) -> String {
+    duration::format(Duration::from_secs(secs))
+}
+
 /// Hours as people say them: `24 h`, `7 d`.
 pub fn hours(hours: u32) -> String {
     if hours > 24 && hours.is_multiple_of(24) { format!("{} d", hours / 24) } else { format!("{hours} h") }

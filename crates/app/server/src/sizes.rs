@@ -61,7 +61,7 @@ impl Measured {
         let bytes = self.shards(stream).flatten().map(|shard| shard.bytes).sum();
         let unknown_shards = self.shards(stream).filter(|shard| shard.is_none_or(|shard| shard.partial)).count() as u32;
         let full = stream.settings.size_limit.is_some_and(|limit| limit.refuses_at(bytes));
-        StreamSize { stream_id: stream.id.0, bytes, unknown_shards, full }
+        StreamSize { stream_id: stream.id.0, bytes, unknown_shards, full, ..StreamSize::default() }
     }
 }
 
@@ -151,7 +151,16 @@ impl ShardMeasurement<'_> {
         let spans = spans.into_iter().map(|span| ByteSpan { since_ms: span.since.0, bytes: span.bytes }).collect();
         let ShardBytes { bytes, is_partial } = self.replica.size();
         let shard = self.replica.spec().shard.0;
-        ShardSize { stream_id: self.stream.id.0, shard, bytes, partial: is_partial, spans, unhandled, has_older }
+        ShardSize {
+            stream_id: self.stream.id.0,
+            shard,
+            bytes,
+            partial: is_partial,
+            spans,
+            unhandled,
+            has_older,
+            ..ShardSize::default()
+        }
     }
 
     async fn unhandled(&self, group: &str) -> Option<UnhandledRecords> {

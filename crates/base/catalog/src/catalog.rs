@@ -20,7 +20,7 @@ use crate::settings::fan_out::Retired;
 use crate::streams::index::Streams;
 use crate::{
     AccessKey, AccountSettings, Demands, FeatureLevel, FormerSecret, Function, Node, Place, Reshard, ReshardId, Shard,
-    Stream, TableSchema,
+    StorageAddress, Stream, TableSchema, Tiering,
 };
 
 /// Default limit of open shards in all streams together.
@@ -55,6 +55,8 @@ pub struct Catalog {
     pub(crate) feature_level: FeatureLevel,
     #[serde(default, skip_serializing_if = "Demands::is_empty")]
     pub(crate) demands: Demands,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) tiering: Option<Arc<Tiering>>,
     /// Derived from the other fields, never stored.
     #[serde(skip)]
     pub(crate) summary: Summary,
@@ -115,6 +117,7 @@ impl Default for Catalog {
             retired_consumers: Retired::default(),
             feature_level: FeatureLevel::FIRST,
             demands: Demands::default(),
+            tiering: None,
             summary: Summary::default(),
         }
     }
@@ -184,6 +187,17 @@ impl Catalog {
     /// A place outside the cluster by name.
     pub fn place(&self, name: &str) -> Option<&Arc<Place>> {
         self.places.get(name)
+    }
+
+    /// The storage for tiered records.
+    pub fn tiering(&self) -> Option<&Tiering> {
+        self.tiering.as_deref()
+    }
+
+    /// The storage that the cluster itself needs, and for what.
+    pub fn storage_addresses(&self) -> Vec<(&'static str, &StorageAddress)> {
+        let uses = [("tiered records", self.tiering().map(|tiering| &tiering.storage))];
+        uses.into_iter().filter_map(|(purpose, address)| Some((purpose, address?))).collect()
     }
 
     /// On-demand streams that are not being deleted.

@@ -18,7 +18,7 @@ use crate::on_demand::ScalingReason;
 use crate::{
     AccessKey, AccountPatch, ConsumerPatch, ConsumerRef, Demands, Durability, FeatureLevel, Function, GroupStart,
     Incident, JobChange, NodeChange, NodeRegistration, Place, ReshardId, Rules, Secret, SizeLimit, StreamDefinition,
-    StreamNote, StreamPatch, StreamSettings, TableSchema,
+    StreamNote, StreamPatch, StreamSettings, TableSchema, TieringChange,
 };
 
 /// A change of the catalog. It is applied completely or refused.
@@ -304,6 +304,13 @@ pub enum Command {
     DeleteFunction {
         /// Which function.
         name: String,
+    },
+    /// Changes the storage for tiered records, or the cluster's claim to it.
+    ChangeTiering {
+        /// How.
+        change: TieringChange,
+        /// The leader's time.
+        now: UnixMillis,
     },
 
     /// Creates an access key. Repeating the same command changes nothing.

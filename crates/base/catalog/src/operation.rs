@@ -12,8 +12,8 @@ use thalweg_types::{HashKey, NodeId, SequenceNumber, ShardId, StreamId, StreamNa
 use crate::{
     AccessKey, AccountPatch, Catalog, Command, ConsumerPatch, ConsumerRef, Function, GroupStart, GroupTrouble,
     HandledRecords, Incident, JobChange, NewStream, NodeChange, Place, Refusal, ReshardCause, ReshardKind,
-    RetentionChange, Rules, Secret, SizeLimit, StreamDefinition, StreamNote, StreamPatch, TableSchema, placement,
-    scale,
+    RetentionChange, Rules, Secret, SizeLimit, StreamDefinition, StreamNote, StreamPatch, TableSchema, TieringChange,
+    placement, scale,
 };
 
 /// A user's request, without time and placement.
@@ -113,6 +113,8 @@ pub enum CatalogOperation {
     PutFunction { function: Box<Function> },
     /// Deletes a function, if it exists.
     DeleteFunction { name: String },
+    /// Changes the storage for tiered records, or the cluster's claim to it.
+    ChangeTiering { change: TieringChange },
     /// Records in the event log what operators should know of a consumer group.
     NoteGroup { stream: StreamName, group: String, trouble: GroupTrouble },
     /// Deletes the records of a stream that arrived before a time, which is now at the latest.
@@ -183,6 +185,7 @@ impl CatalogOperation {
             | CatalogOperation::DeleteSchema { .. }
             | CatalogOperation::PutFunction { .. }
             | CatalogOperation::DeleteFunction { .. }
+            | CatalogOperation::ChangeTiering { .. }
             | CatalogOperation::CreateAccessKey { .. }
             | CatalogOperation::ReplaceSecret { .. }
             | CatalogOperation::RestoreStream { .. }
@@ -305,6 +308,7 @@ impl CatalogOperation {
                 Command::PutFunction { function: Box::new(Function { changed_at: now, ..*function }) }
             }
             CatalogOperation::DeleteFunction { name } => Command::DeleteFunction { name },
+            CatalogOperation::ChangeTiering { change } => Command::ChangeTiering { change, now },
             CatalogOperation::NoteGroup { stream, group, trouble } => Command::NoteGroup { stream, group, trouble },
             CatalogOperation::TrimStream { stream, id, before, by_limit } => {
                 Command::TrimStream { stream, id, before: before.min(now), by_limit }

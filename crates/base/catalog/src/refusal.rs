@@ -19,6 +19,7 @@ use crate::settings::fan_out::CONSUMER_NAME_CHARS_MAX;
 use crate::settings::functions::{FUNCTION_BYTES_MAX, FUNCTION_NAME_CHARS_MAX, FUNCTIONS_MAX};
 use crate::settings::places::{PLACE_BYTES_MAX, PLACE_NAME_CHARS_MAX, PLACES_MAX};
 use crate::settings::schemas::{SCHEMA_BYTES_MAX, SCHEMA_NAME_CHARS_MAX, SCHEMAS_MAX};
+use crate::settings::storage_address::STORAGE_ADDRESS_BYTES_MAX;
 use crate::settings::stream_settings::{
     ENCRYPTION_KEY_CHARS_MAX, MODE_CHANGES_PER_DAY_MAX, POLICY_BYTES_MAX, WARM_MIBPS_MAX,
 };
@@ -211,6 +212,27 @@ pub enum Refusal {
     PlaceUnknown { name: String },
     #[error("the cluster already has the maximum of {PLACES_MAX} connections; delete one that is not needed")]
     PlaceLimit,
+    #[error(
+        "the cluster needs the connection `{name}` for its {purpose}; change the connection instead of deleting it"
+    )]
+    PlaceInUse { name: String, purpose: String },
+    #[error("the address of the storage has {bytes} bytes, and may have 1 to {STORAGE_ADDRESS_BYTES_MAX}")]
+    StorageAddress { bytes: usize },
+
+    // Tiering.
+    #[error(
+        "the cluster has no storage for tiered records: give it one with `thalweg tiering create s3://BUCKET/PREFIX`"
+    )]
+    NoTiering,
+    #[error("streams are tiered or have been, so the cluster needs the storage; `thalweg tiering change` can move it")]
+    TieringInUse,
+    #[error("{given_secs} seconds are not allowed here; choose 1 second to 365 days")]
+    TieringDuration { given_secs: u64 },
+    #[error(
+        "a tiered stream cannot drop its oldest records at its size limit, because those are the tiered ones and take no \
+         disk space: let it refuse writes, or remove the limit"
+    )]
+    TieringDrops,
 
     // Schemas.
     #[error(
@@ -385,6 +407,8 @@ impl Refusal {
             TagKey { .. } | TagValue { .. } | EncryptionKey { .. } | Policy { .. } | ZeroLimit => RefusalKind::Invalid,
             WarmThroughput { .. } | WarmThroughputMode | WarmThroughputCommitment => RefusalKind::Invalid,
             SizeLimit { .. } => RefusalKind::Invalid,
+            StorageAddress { .. } | NoTiering | TieringDuration { .. } | TieringDrops => RefusalKind::Invalid,
+            PlaceInUse { .. } | TieringInUse => RefusalKind::InUse,
             DistributionMode | OnDemandReshard { .. } | ConsumerName { .. } => RefusalKind::Invalid,
             AccessKeyId { .. } | AccessKeySecret | Description { .. } => RefusalKind::Invalid,
             AllowedAction { .. } | AllowedActions { .. } => RefusalKind::Invalid,

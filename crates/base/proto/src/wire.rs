@@ -67,6 +67,7 @@ pub fn to_settings(settings: &StreamSettings) -> v1::StreamSettings {
         limits: Some(to_limits(&settings.limits)),
         size_limit: settings.size_limit.map(to_size_limit),
         video: settings.video.clone().map(to_video),
+        keep_local_seconds: settings.keep_local_secs.unwrap_or_default(),
         mode_changes_ms: settings.mode_changes.iter().map(|time| time.0).collect(),
     }
 }
@@ -84,6 +85,7 @@ pub fn settings(message: v1::StreamSettings) -> Result<StreamSettings> {
         limits: limits(message.limits)?.unwrap_or_default(),
         size_limit: size_limit(message.size_limit.unwrap_or_default())?,
         video: message.video.map(video),
+        keep_local_secs: Some(message.keep_local_seconds).filter(|secs| *secs > 0),
         mode_changes: message.mode_changes_ms.into_iter().map(UnixMillis).collect(),
     })
 }
@@ -106,6 +108,11 @@ pub fn to_patch(patch: &StreamPatch) -> v1::StreamPatch {
         record_bytes_max: patch.record_bytes_max,
         replication: patch.replication,
         video: patch.video.clone().map(to_video_patch),
+        keep_local_seconds: match patch.keep_local_secs {
+            Edit::Keep => None,
+            Edit::Clear => Some(0),
+            Edit::Set(secs) => Some(secs),
+        },
         size_limit: match patch.size_limit {
             Edit::Keep => None,
             Edit::Clear => Some(v1::SizeLimit::default()),
@@ -132,6 +139,11 @@ pub fn patch(message: v1::StreamPatch) -> Result<StreamPatch> {
         record_bytes_max: message.record_bytes_max,
         replication: message.replication,
         video: message.video.map(video_patch),
+        keep_local_secs: match message.keep_local_seconds {
+            None => Edit::Keep,
+            Some(0) => Edit::Clear,
+            Some(secs) => Edit::Set(secs),
+        },
         size_limit: match message.size_limit {
             None => Edit::Keep,
             Some(limit) => size_limit(limit)?.map_or(Edit::Clear, Edit::Set),

@@ -56,6 +56,7 @@ fn any_settings() -> impl Strategy<Value = StreamSettings> {
                     version: 7,
                     retention_hours: warm_mibps.map(|hours| hours % 2),
                 }),
+                keep_local_secs: warm_mibps.map(u64::from),
                 size_limit: warm_mibps.map(|bytes| SizeLimit { bytes: bytes.into(), when_full: WhenFull::DropOldest }),
                 mode,
                 tags,
@@ -84,6 +85,11 @@ fn any_patch() -> impl Strategy<Value = StreamPatch> {
                     media_type: Some(String::new()),
                     retention_hours: record_bytes_max.map(|hours| hours % 2),
                 }),
+                keep_local_secs: match warm_mibps {
+                    Edit::Keep => Edit::Keep,
+                    Edit::Clear => Edit::Clear,
+                    Edit::Set(secs) => Edit::Set(u64::from(secs)),
+                },
                 size_limit: match warm_mibps {
                     Edit::Keep => Edit::Keep,
                     Edit::Clear => Edit::Clear,

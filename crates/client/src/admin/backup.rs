@@ -72,6 +72,8 @@ pub struct BatchPage {
     pub next_index: u64,
     /// The share of its time that the node has spent on new records lately, from 0 to 1.
     pub write_load: f64,
+    /// With [`Position::Latest`]: which records of the shard are tiered, if any.
+    pub tiered: Option<v1::TieredRecords>,
 }
 
 /// Up to where a consumer group has handled a shard.
@@ -155,6 +157,7 @@ impl From<v1::ReadResponse> for BatchPage {
             batches: page.batches.into_iter().map(stored).collect(),
             next_index: page.next_index,
             write_load: f64::from(page.write_load_percent.min(100)) / 100.0,
+            tiered: page.tiered,
         }
     }
 }

@@ -20,5 +20,6 @@ pub mod queues;
 pub mod readers;
 pub mod sizes;
 pub mod streams;
+pub mod tiering;
 pub mod traffic;
 pub mod triggers;

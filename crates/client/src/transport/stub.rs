@@ -17,6 +17,7 @@ use thalweg_proto::v1::record_service_client::RecordServiceClient;
 use thalweg_proto::v1::size_service_client::SizeServiceClient;
 use thalweg_proto::v1::stream_service_client::StreamServiceClient;
 use thalweg_proto::v1::table_service_client::TableServiceClient;
+use thalweg_proto::v1::tiering_service_client::TieringServiceClient;
 use thalweg_proto::v1::traffic_service_client::TrafficServiceClient;
 use thalweg_proto::v1::trigger_service_client::TriggerServiceClient;
 
@@ -96,6 +97,10 @@ pub(crate) fn history(channel: CallChannel) -> HistoryServiceClient<CallChannel>
 
 pub(crate) fn sizes(channel: CallChannel) -> SizeServiceClient<CallChannel> {
     SizeServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
+}
+
+pub(crate) fn tiering(channel: CallChannel) -> TieringServiceClient<CallChannel> {
+    TieringServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 pub(crate) fn traffic(channel: CallChannel) -> TrafficServiceClient<CallChannel> {

@@ -34,6 +34,7 @@ const SETTINGS: &[Setting] = &[
     setting("media_type", Form::Text),
     setting("asked_retention_hours", Form::Number(0, RETENTION_HOURS_MIN - 1)),
     setting("retention", Form::Time),
+    setting("keep_local", Form::Time),
     setting("replication", Form::Number(1, 7)).with(Rule::Kept),
     setting("durability", Form::Choice(&["fsync", "os"])).with(Rule::Fixed),
     setting("mode", Form::Choice(&["provisioned", "on-demand"])),
@@ -100,6 +101,16 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
             "a video stream has no limits on throughput: give `max_size` instead",
         ),
         (!is_retention, "retention", "`retention` may be 24h to 365d, in whole hours"),
+        (
+            after["keep_local"].as_u64().is_some_and(|millis| !is_keep_local(millis)),
+            "keep_local",
+            "`keep_local` may be 1s to 365d, in whole seconds",
+        ),
+        (
+            !after["keep_local"].is_null() && after["when_full"] != "refuse",
+            "when_full",
+            "a stream with `keep_local` cannot drop its oldest records, because those take no disk space",
+        ),
         (after["max_record_size"] == 0, "max_record_size", "`max_record_size` must be above 0"),
         (after["when_full"] != "refuse" && after["max_size"].is_null(), "when_full", "`when_full` needs `max_size`"),
         (
@@ -108,6 +119,10 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
             "give either `limits` or `shard_limits`",
         ),
     ])
+}
+
+fn is_keep_local(millis: u64) -> bool {
+    millis.is_multiple_of(1_000) && (1..=u64::from(RETENTION_HOURS_MAX) * HOUR_MS).contains(&millis)
 }
 
 fn hours(values: &Values) -> Option<u32> {
@@ -135,6 +150,7 @@ fn values(stream: &StreamDescription) -> Values {
         "media_type": settings.video.as_ref().map(|video| &video.media_type),
         "asked_retention_hours": settings.video.as_ref().and_then(|video| video.retention_hours),
         "retention": u64::from(stream.retention_hours) * HOUR_MS,
+        "keep_local": settings.keep_local_secs.map(|secs| secs * 1_000),
         "replication": stream.replication,
         "durability": if stream.durability == Durability::Os { "os" } else { "fsync" },
         "mode": if settings.mode == StreamMode::OnDemand { "on-demand" } else { "provisioned" },
@@ -189,6 +205,7 @@ fn settings(values: &Values) -> StreamSettings {
             ..VideoSettings::default()
         }),
         size_limit: values["max_size"].as_u64().map(|bytes| SizeLimit { bytes, when_full }),
+        keep_local_secs: values["keep_local"].as_u64().map(|millis| millis / 1_000),
     }
 }
 
@@ -233,6 +250,7 @@ async fn change(streams: &Streams, name: &StreamName, step: &Step) -> Result<(),
         record_bytes_max: changed("max_record_size"),
         replication: changed("replication"),
         size_limit: edit(before.size_limit, after.size_limit),
+        keep_local_secs: edit(before.keep_local_secs, after.keep_local_secs),
         video: after.video.filter(|video| before.video.as_ref() != Some(video)).map(|video| VideoPatch {
             device_name: Some(video.device_name),
             media_type: Some(video.media_type),

@@ -45,6 +45,10 @@ impl Catalog {
     }
 
     pub(super) fn delete_place(&mut self, name: &str) -> Outcome {
+        let uses = self.storage_addresses().into_iter().find(|(_, address)| address.place() == Some(name));
+        if let Some((purpose, _)) = uses.filter(|_| self.places.contains_key(name)) {
+            return Err(Refusal::PlaceInUse { name: name.to_owned(), purpose: purpose.to_owned() });
+        }
         match self.places.remove(name) {
             Some(_) => Ok(Applied::Changed),
             None => Err(Refusal::PlaceUnknown { name: tags::shown(name) }),

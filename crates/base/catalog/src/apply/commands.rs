@@ -9,7 +9,8 @@ use thalweg_types::limits::SHARDS_PER_STREAM_MAX;
 use crate::events::derive::{emptied, flipped, given_up, node_changed, open_shards, scaling_ended};
 use crate::revisions::encoding::SHARD_BYTES_MAX;
 use crate::{
-    Applied, Catalog, Command, EventKind, FeatureLevel, Outcome, ReplicasSeen, ReshardCause, StreamDefinition, scale,
+    Applied, Catalog, Command, EventKind, FeatureLevel, Outcome, ReplicasSeen, ReshardCause, StreamDefinition,
+    TieringChange, scale,
 };
 
 /// Most bytes that one command adds to an encoded catalog, apart from shards and from its own content.
@@ -94,6 +95,10 @@ impl Command {
             Command::PutFunction { .. } => (FeatureLevel::JOBS, CatalogGrowth::Content),
             Command::DeleteFunction { .. } => (FeatureLevel::JOBS, CatalogGrowth::Nothing),
             Command::DeletePlace { .. } => (FeatureLevel::JOBS, CatalogGrowth::Nothing),
+            Command::ChangeTiering { change: TieringChange::Store { .. }, .. } => {
+                (FeatureLevel::MANAGED_JOBS, CatalogGrowth::Content)
+            }
+            Command::ChangeTiering { .. } => (FeatureLevel::MANAGED_JOBS, CatalogGrowth::Nothing),
             Command::CreateAccessKey { key } if key.named_rights().next().is_some() => {
                 (FeatureLevel::MANAGED_JOBS, CatalogGrowth::Content)
             }
@@ -219,6 +224,9 @@ impl Command {
             Command::ReplaceSecret { .. } => Some(EventKind::SecretReplaced),
             Command::RetireSecret { .. } => Some(EventKind::SecretRetired),
             Command::UpdateAccount { .. } | Command::SetShardLimit { .. } => Some(EventKind::AccountChanged),
+            Command::ChangeTiering { change, .. } => {
+                (!matches!(change, TieringChange::Renew { .. })).then_some(EventKind::AccountChanged)
+            }
             Command::FlipReshard { reshard, .. } => flipped(before, after, *reshard),
             Command::AbortReshard { reshard } => given_up(before, *reshard),
             Command::StartScaling { stream, target, .. } => Some(EventKind::ScalingStarted {
@@ -328,6 +336,7 @@ impl Catalog {
             Command::DeleteSchema { name } => Ok(self.delete_schema(name)),
             Command::PutFunction { function } => self.put_function(function),
             Command::DeleteFunction { name } => Ok(self.delete_function(name)),
+            Command::ChangeTiering { change, now } => self.change_tiering(change, *now),
             Command::CreateAccessKey { key } => self.create_access_key(key),
             Command::DeleteAccessKey { id } => self.delete_access_key(id),
             Command::UpdateAccount { patch, now } => self.update_account(patch, *now),

@@ -21,6 +21,7 @@ mod restores;
 mod scaling;
 mod settings;
 mod streams;
+mod tiering;
 
 use std::sync::Arc;
 

@@ -23,6 +23,7 @@ impl Catalog {
         self.check_new_replication(stream.replication, replication)?;
         let settings = patch.applied_to(stream, now)?;
         settings.check()?;
+        self.check_new_keep_local(stream.settings.keep_local_secs, settings.keep_local_secs)?;
         settings.check_video(stream.shards.open_count() as u32, record_bytes_max)?;
         let retention_hours = patch.retention_hours().filter(|hours| *hours != stream.retention_hours);
         retention_hours.map_or(Ok(()), check_retention)?;

@@ -13,6 +13,8 @@ pub(crate) mod limits_profile;
 pub(crate) mod metric;
 pub(crate) mod places;
 pub(crate) mod schemas;
+pub(crate) mod storage_address;
 pub(crate) mod stream_settings;
 pub(crate) mod tags;
+pub(crate) mod tiering;
 pub(crate) mod video;

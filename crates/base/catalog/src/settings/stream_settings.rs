@@ -11,8 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use thalweg_types::UnixMillis;
 
+use crate::settings::tiering::TIERING_SECS_MAX;
 use crate::streams::size::SIZE_LIMIT_BYTES_MIN;
-use crate::{FeatureLevel, LimitsProfile, Refusal, ShardMetric, SizeLimit, Stream, VideoPatch, VideoSettings, tags};
+use crate::{
+    FeatureLevel, LimitsProfile, Refusal, ShardMetric, SizeLimit, Stream, VideoPatch, VideoSettings, WhenFull, tags,
+};
 
 /// Most characters in the name of an encryption key.
 pub(crate) const ENCRYPTION_KEY_CHARS_MAX: usize = 2_048;
@@ -53,6 +56,9 @@ pub struct StreamSettings {
     /// Set for a video stream, from its creation on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub video: Option<VideoSettings>,
+    /// How long records stay on the disks before they are tiered; `None` for as long as they are retained.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keep_local_secs: Option<u64>,
 }
 
 /// How the number of a stream's shards is chosen.
@@ -157,6 +163,9 @@ pub struct StreamPatch {
     /// A change that only a video stream takes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub video: Option<VideoPatch>,
+    /// How long records stay on the disks from now on. What is tiered stays so.
+    #[serde(skip_serializing_if = "Edit::keeps")]
+    pub keep_local_secs: Edit<u64>,
 }
 
 impl StreamPatch {
@@ -178,6 +187,7 @@ impl StreamPatch {
         next.policy = self.policy.applied_to(&current.policy);
         next.limits = self.limits.unwrap_or(current.limits);
         next.size_limit = self.size_limit.applied_to(&current.size_limit);
+        next.keep_local_secs = self.keep_local_secs.applied_to(&current.keep_local_secs);
         if let Some(video) = &self.video {
             next.video = Some(video.applied_to(stream)?);
         }
@@ -221,6 +231,7 @@ impl StreamPatch {
             replication,
             size_limit,
             video,
+            keep_local_secs,
         } = self;
         let settings = [
             (mode.is_some(), "mode", FIRST),
@@ -234,6 +245,7 @@ impl StreamPatch {
             (replication.is_some(), "replicas", FeatureLevel::NAMED_PEERS),
             (!size_limit.keeps(), "size limit", FeatureLevel::MANAGED_JOBS),
             (video.is_some(), "video", FeatureLevel::MANAGED_JOBS),
+            (!keep_local_secs.keeps(), "tiering", FeatureLevel::MANAGED_JOBS),
             (self.retention_hours().is_some(), "retention", FeatureLevel::MANAGED_JOBS),
         ];
         settings.into_iter().filter(|(is_touched, ..)| *is_touched).map(|(_, name, level)| (name, level)).collect()
@@ -243,7 +255,8 @@ impl StreamPatch {
 impl StreamSettings {
     /// The level from which on all nodes understand these settings.
     pub(crate) fn feature_level(&self) -> FeatureLevel {
-        if self.size_limit.is_some() || self.video.is_some() { FeatureLevel::MANAGED_JOBS } else { FeatureLevel::FIRST }
+        let is_new = self.size_limit.is_some() || self.video.is_some() || self.keep_local_secs.is_some();
+        if is_new { FeatureLevel::MANAGED_JOBS } else { FeatureLevel::FIRST }
     }
 
     /// Checks that each part is within its bounds and that the parts fit together.
@@ -254,6 +267,13 @@ impl StreamSettings {
         self.limits.check()?;
         if let Some(limit) = self.size_limit.filter(|limit| limit.bytes < SIZE_LIMIT_BYTES_MIN) {
             return Err(Refusal::SizeLimit { given: limit.bytes });
+        }
+        if let Some(given_secs) = self.keep_local_secs.filter(|secs| !(1..=TIERING_SECS_MAX).contains(secs)) {
+            return Err(Refusal::TieringDuration { given_secs });
+        }
+        let drops = self.size_limit.is_some_and(|limit| limit.when_full == WhenFull::DropOldest);
+        if drops && self.keep_local_secs.is_some() {
+            return Err(Refusal::TieringDrops);
         }
         let on_demand = self.mode == StreamMode::OnDemand;
         match self.warm_mibps {

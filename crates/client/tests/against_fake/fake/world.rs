@@ -256,6 +256,7 @@ impl World {
         };
         let ended = to == shard.log.len() && !shard.children.is_empty();
         Ok(v1::ReadResponse {
+            tiered: None,
             batches: (from..to).map(store).collect(),
             next_index: index_of(to.max(from)),
             millis_behind_latest: 0,

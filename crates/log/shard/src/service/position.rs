@@ -29,6 +29,7 @@ pub(super) fn start_position(position: Option<&v1::Position>) -> Result<StartPos
 /// The message for a page, for a reader that may not know compressed batches.
 pub(super) fn to_response(page: Page, spec: &ReplicaSpec, accepts_compressed: bool) -> v1::ReadResponse {
     v1::ReadResponse {
+        tiered: None,
         batches: page.batches.into_iter().map(|batch| to_stored_batch(batch, accepts_compressed)).collect(),
         next_index: page.next.index,
         millis_behind_latest: page.millis_behind_latest,

@@ -8,7 +8,7 @@ use thalweg_client::{Distribution, Edit, LimitsProfile, ShardLimits, StreamMode,
 
 use super::{Common, describe_command, described, show_with_size};
 use crate::exit::Failure;
-use crate::human::{Size, parse_hours, parse_size_u32};
+use crate::human::{Size, parse_hours, parse_seconds, parse_size_u32};
 use crate::names::StreamArg;
 
 /// Settings that may be given when a stream is created and changed later.
@@ -27,6 +27,10 @@ pub(crate) struct SettingArgs {
     /// What the stream does at that size; a new limit refuses
     #[arg(long, value_enum, value_name = "CHOICE")]
     when_full: Option<WhenFullArg>,
+    /// How long records stay on the disks, such as 24h. Older ones move to the storage of `thalweg tiering` and stay
+    /// readable. `all` moves no more
+    #[arg(long, value_name = "DURATION", value_parser = parse_keep_local)]
+    keep_local: Option<KeepLocal>,
     /// A tag to set; may be given several times
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_tag)]
     tag: Vec<(String, String)>,
@@ -72,6 +76,10 @@ impl From<DistributionArg> for Distribution {
 #[derive(Clone, Copy, Debug)]
 struct MaxSize(Option<u64>);
 
+/// Seconds; `None` for as long as records are retained.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct KeepLocal(Option<u64>);
+
 /// What a stream does at its size limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum WhenFullArg {
@@ -100,6 +108,7 @@ impl SettingArgs {
     pub(super) fn settings(self) -> Result<StreamSettings, Failure> {
         Ok(StreamSettings {
             size_limit: self.size_limit(None)?,
+            keep_local_secs: self.keep_local.and_then(|KeepLocal(secs)| secs),
             mode: self.mode.map(Into::into).unwrap_or_default(),
             limits: self.limits.unwrap_or_default(),
             tags: self.tag.into_iter().collect(),
@@ -112,7 +121,7 @@ impl SettingArgs {
 #[derive(Args, Debug)]
 #[command(group = clap::ArgGroup::new("change").required(true).multiple(true)
     .args(["mode", "limits", "tag", "untag", "max_record_size", "distribution", "warm_throughput", "replication"])
-    .args(["max_size", "when_full", "retention"]))]
+    .args(["max_size", "when_full", "retention", "keep_local"]))]
 pub(crate) struct SetArgs {
     /// The stream
     stream: StreamArg,
@@ -147,6 +156,10 @@ impl SetArgs {
             limits: self.settings.limits,
             record_bytes_max: self.max_record_size,
             replication: self.replication,
+            keep_local_secs: match self.settings.keep_local {
+                None => Edit::Keep,
+                Some(KeepLocal(secs)) => secs.map_or(Edit::Clear, Edit::Set),
+            },
             distribution: self.distribution.map(Into::into),
             warm_mibps: match self.warm_throughput {
                 None => Edit::Keep,
@@ -187,6 +200,14 @@ fn parse_max_size(given: &str) -> Result<MaxSize, String> {
         return Ok(MaxSize(None));
     }
     given.parse().map(|Size(bytes)| MaxSize((bytes > 0).then_some(bytes)))
+}
+
+/// A duration, or `all`, for which `off`, `none` and `unlimited` stand too.
+fn parse_keep_local(given: &str) -> Result<KeepLocal, String> {
+    if ["all", "off", "none", "unlimited"].iter().any(|word| given.trim().eq_ignore_ascii_case(word)) {
+        return Ok(KeepLocal(None));
+    }
+    parse_seconds(given).map(|secs| KeepLocal(Some(secs))).map_err(|error| format!("{error}; `all` ends the tiering"))
 }
 
 /// `key=value`; the value may be empty and may contain `=`.

@@ -15,6 +15,9 @@ use crate::cli::Format;
 use crate::human;
 use crate::output::{Listing, print_facts};
 
+/// Tiering is this far behind in its normal course.
+const TIERING_BEHIND_SECS_MIN: u64 = 10;
+
 /// Prints a list of streams.
 pub(super) fn streams(
     streams: &[StreamDescription],
@@ -24,6 +27,7 @@ pub(super) fn streams(
     let mut listing =
         Listing::new(&["STREAM", "STATUS", "SHARDS", "REPLICATION", "RETENTION", "DURABILITY", "CREATED", "SIZE"]);
     for stream in streams {
+        let size = sizes.get(&stream.id);
         let cells = vec![
             stream.name.to_string(),
             status(stream.status).to_owned(),
@@ -33,9 +37,10 @@ pub(super) fn streams(
             human::hours(stream.retention_hours),
             durability(stream.durability).to_owned(),
             human::instant(stream.created),
-            said_size(sizes.get(&stream.id), stream.settings.size_limit),
+            said_size(size, stream.settings.size_limit)
+                + &tiered_bytes(size).map(|bytes| format!(", and {bytes} tiered")).unwrap_or_default(),
         ];
-        listing.push(cells, stream_object(stream, sizes.get(&stream.id)));
+        listing.push(cells, stream_object(stream, size));
     }
     Ok(listing.print(format)?)
 }
@@ -57,8 +62,29 @@ pub(super) fn stream(stream: &StreamDescription, size: Option<&StreamSize>, form
         ("limits", said_limits(&stream.settings.limits)),
         ("consumers", stream.consumer_count.to_string()),
     ];
+    let after_size = facts.iter().position(|(name, _)| *name == "size").map_or(0, |place| place + 1);
+    facts.splice(after_size..after_size, tiering_facts(stream.settings.keep_local_secs, size));
     facts.extend(rare_facts(&stream.settings));
     Ok(print_facts(format, &facts, &stream_object(stream, size))?)
+}
+
+/// Nothing for a stream that has never been tiered.
+fn tiering_facts(keep_local_secs: Option<u64>, size: Option<&StreamSize>) -> Vec<(&'static str, String)> {
+    let bytes = tiered_bytes(size);
+    if keep_local_secs.is_none() && bytes.is_none() {
+        return Vec::new();
+    }
+    let behind = size.map(|size| size.tiering_behind_seconds).filter(|secs| *secs >= TIERING_BEHIND_SECS_MIN);
+    let behind = behind.map(|secs| format!("; {} behind, see `thalweg tiering describe`", human::seconds(secs)));
+    let bytes = bytes.unwrap_or_else(|| if size.is_some() { "nothing yet" } else { "unknown" }.to_owned());
+    vec![
+        ("tiered", bytes + &behind.unwrap_or_default()),
+        ("keep local", keep_local_secs.map_or_else(|| "all".to_owned(), human::seconds)),
+    ]
+}
+
+fn tiered_bytes(size: Option<&StreamSize>) -> Option<String> {
+    size.filter(|size| size.tiered_bytes > 0).map(|size| human::bytes(size.tiered_bytes))
 }
 
 /// Settings that most streams do not have; shown only if they are set.
@@ -125,6 +151,9 @@ fn stream_object(stream: &StreamDescription, size: Option<&StreamSize>) -> Value
         "under_replicated_shards": stream.replicas.map(|replicas| replicas.under_replicated_shards),
         "retention_hours": stream.retention_hours,
         "bytes": size.map(|size| size.bytes),
+        "tiered_bytes": size.map(|size| size.tiered_bytes),
+        "tiering_behind_seconds": size.map(|size| size.tiering_behind_seconds),
+        "keep_local_seconds": settings.keep_local_secs,
         "unmeasured_shards": size.map(|size| size.unknown_shards),
         "size_limit_bytes": settings.size_limit.map(|limit| limit.bytes),
         "when_full": settings.size_limit.map(|limit| limit.when_full.as_str()),

@@ -197,6 +197,12 @@ const METHODS: &[Method] = &[
     change("thalweg.v1.SizeService/TrimStream", of_stream!(TrimStreamRequest, stream_name, &["TrimStream"])),
     question("thalweg.v1.SizeService/PreviewLoss", Rule::Message(loss_preview)),
     question("thalweg.v1.SizeService/MeasureShards", Rule::Administrators),
+    change("thalweg.v1.TieringService/SetTiering", ADMINISTERS),
+    question("thalweg.v1.TieringService/DescribeTiering", ADMINISTERS),
+    change("thalweg.v1.TieringService/RemoveTiering", ADMINISTERS),
+    change("thalweg.v1.TieringService/ClaimTiering", ADMINISTERS),
+    question("thalweg.v1.TieringService/ProbeTiering", ADMINISTERS),
+    question("thalweg.v1.TieringService/ListTieredShards", ADMINISTERS),
     // Every client asks for the nodes and the account.
     question("thalweg.v1.ClusterService/DescribeCluster", Rule::Message(|_| Ok(RequiredPermission::default()))),
     question("thalweg.v1.ClusterService/WatchRouting", of_stream!(WatchRoutingRequest, stream_name, ROUTING)),
@@ -510,6 +516,7 @@ fn settings_change(patch: &StreamPatch) -> Vec<OneOf> {
         replication,
         size_limit,
         video,
+        keep_local_seconds,
     } = patch;
     let changes: [(bool, OneOf); 12] = [
         (video.as_ref().is_some_and(|to| to.device_name.is_some() || to.media_type.is_some()), &["UpdateStream"]),
@@ -521,7 +528,7 @@ fn settings_change(patch: &StreamPatch) -> Vec<OneOf> {
         (warm_mibps.is_some(), &["UpdateStreamWarmThroughput"]),
         (patch.distribution() != Distribution::Unspecified, &["UpdateStreamRecordDistributionStrategy"]),
         // Kinesis has no operations for these.
-        (limits.is_some() || size_limit.is_some(), &["UpdateStreamLimits"]),
+        (limits.is_some() || size_limit.is_some() || keep_local_seconds.is_some(), &["UpdateStreamLimits"]),
         (size_limit.is_some_and(|limit| limit.when_full() == WhenFull::DropOldest), &["TrimStream"]),
         (replication.is_some(), ADMINISTRATION),
         (record_bytes_max.is_some(), &["UpdateMaxRecordSize"]),

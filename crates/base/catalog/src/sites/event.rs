@@ -1,0 +1,129 @@
+//! What the event log shows of scheduled backups and of a standby.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{BackupTrouble, Catalog, EventKind, ScheduleChange, StandbyChange};
+
+/// The events.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[allow(missing_docs, reason = "the text of each says it")]
+pub enum SiteEvent {
+    ScheduleSet { to: String, every_secs: u32 },
+    ScheduleDeleted,
+    BackupsFail { why: String },
+    BackupsWork,
+    Follows { from: String },
+    Stopped,
+    LoadingFails { why: String },
+    LoadingWorks,
+    Reloads,
+    Opening { force: bool },
+    Opened { backup: Option<String> },
+}
+
+impl SiteEvent {
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            SiteEvent::ScheduleSet { .. } => "backup_schedule_set",
+            SiteEvent::ScheduleDeleted => "backup_schedule_deleted",
+            SiteEvent::BackupsFail { .. } => "backups_fail",
+            SiteEvent::BackupsWork => "backups_work",
+            SiteEvent::Follows { .. } => "standby_follows",
+            SiteEvent::Stopped => "standby_stopped",
+            SiteEvent::LoadingFails { .. } => "standby_fails",
+            SiteEvent::LoadingWorks => "standby_works",
+            SiteEvent::Reloads => "standby_reloads",
+            SiteEvent::Opening { .. } => "standby_opening",
+            SiteEvent::Opened { .. } => "standby_opened",
+        }
+    }
+
+    pub(crate) fn what(&self) -> String {
+        match self {
+            SiteEvent::ScheduleSet { to, every_secs } => format!("backups go to {to} every {every_secs} s"),
+            SiteEvent::ScheduleDeleted => "the schedule of backups is deleted".to_owned(),
+            SiteEvent::BackupsFail { .. } => "scheduled backups fail".to_owned(),
+            SiteEvent::BackupsWork => "scheduled backups work again".to_owned(),
+            SiteEvent::Follows { from } => format!("the cluster is a standby, and follows the backups in {from}"),
+            SiteEvent::Stopped => "the cluster is no standby any more".to_owned(),
+            SiteEvent::LoadingFails { .. } => "the standby cannot go on".to_owned(),
+            SiteEvent::LoadingWorks => "the standby goes on".to_owned(),
+            SiteEvent::Reloads => "the standby loads shards again on other nodes".to_owned(),
+            SiteEvent::Opening { force: false } => "the standby is being opened".to_owned(),
+            SiteEvent::Opening { force: true } => "the standby is being opened, even if it lacks records".to_owned(),
+            SiteEvent::Opened { backup: Some(id) } => format!("the standby is open, as of backup {id}"),
+            SiteEvent::Opened { backup: None } => "the standby is open, and has loaded no whole backup".to_owned(),
+        }
+    }
+
+    pub(crate) fn why(&self) -> String {
+        match self {
+            SiteEvent::BackupsFail { why } | SiteEvent::LoadingFails { why } => why.clone(),
+            SiteEvent::Reloads => "their node is dead or draining".to_owned(),
+            _ => String::new(),
+        }
+    }
+}
+
+/// Only the beginning and the end of trouble are events.
+fn of_trouble(
+    (before, after): (Option<&BackupTrouble>, Option<&BackupTrouble>),
+    fails: fn(String) -> SiteEvent,
+    works: SiteEvent,
+) -> Option<SiteEvent> {
+    match (before, after) {
+        (None, Some(trouble)) => Some(fails(trouble.text.clone())),
+        (Some(_), None) => Some(works),
+        _ => None,
+    }
+}
+
+impl ScheduleChange {
+    /// The event of a change that had an effect.
+    pub(crate) fn event(&self, before: &Catalog) -> Option<EventKind> {
+        let event = match self {
+            ScheduleChange::Set(set) => SiteEvent::ScheduleSet { to: set.to.url.clone(), every_secs: set.every_secs },
+            ScheduleChange::Delete => SiteEvent::ScheduleDeleted,
+            ScheduleChange::Note { trouble, .. } => {
+                let troubles = (before.backup_schedule()?.trouble.as_ref(), trouble.as_ref());
+                of_trouble(troubles, |why| SiteEvent::BackupsFail { why }, SiteEvent::BackupsWork)?
+            }
+        };
+        Some(EventKind::Site { event })
+    }
+}
+
+impl StandbyChange {
+    /// The event of a change that had an effect.
+    pub(crate) fn event(&self, before: &Catalog) -> Option<EventKind> {
+        let event = match self {
+            StandbyChange::Follow { from, .. } => SiteEvent::Follows { from: from.url.clone() },
+            StandbyChange::Stop => SiteEvent::Stopped,
+            StandbyChange::Open { force } => SiteEvent::Opening { force: *force },
+            StandbyChange::Define { definition, .. } if before.followed_stream(definition.id).is_none() => {
+                let (stream, shards) = (definition.name.clone(), definition.leaves().count() as u32);
+                return Some(EventKind::StreamCreated { stream, shards, mode: definition.settings.mode });
+            }
+            StandbyChange::Forget { source, .. } => {
+                return Some(EventKind::StreamDeleted { stream: before.followed_stream(*source)?.name.clone() });
+            }
+            StandbyChange::Move { .. } if before.standby()?.reloading_from.is_none() => SiteEvent::Reloads,
+            StandbyChange::Note { trouble } => {
+                let troubles = (before.standby()?.trouble.as_ref(), trouble.as_ref());
+                of_trouble(troubles, |why| SiteEvent::LoadingFails { why }, SiteEvent::LoadingWorks)?
+            }
+            StandbyChange::Opened => {
+                SiteEvent::Opened { backup: before.standby()?.loaded.as_ref().map(|loaded| loaded.id.clone()) }
+            }
+            StandbyChange::Begin { .. }
+            | StandbyChange::Define { .. }
+            | StandbyChange::Move { .. }
+            | StandbyChange::Loaded { .. }
+            | StandbyChange::Seal
+            | StandbyChange::OpenStream { .. }
+            | StandbyChange::Put { .. } => return None,
+        };
+        Some(EventKind::Site { event })
+    }
+}
