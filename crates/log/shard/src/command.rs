@@ -10,9 +10,11 @@
 //!                                                     place:   placement u64
 //!                                                     cursors: changes, see `cursor::codec`
 //!                                                     queues:  a change, see `queue::codec`
+//!                                                     cut:     index u64 │ at, ms u64 │ from u64 │ records u64 │ bytes u64
+//!                                                     expire:  bytes u64
 //! ```
-//! `time` is the arrival of an append, or the moment of a seal. A trim carries the time and the record
-//! count of the last entry that it removes, because a replica that starts there needs them. For cursors, the
+//! `time` is the arrival of an append, or the moment of a seal. A trim and a cut carry the time and the
+//! record count of the last entry that they remove, because a replica that starts there needs them. For cursors, the
 //! record count is the number of changes. `numbering` is 0, except in an append with a [`Numbering::Rising`] sequence:
 //! 1, or 3 for a retry.
 //!
@@ -26,6 +28,7 @@ use thalweg_types::{ProducerId, UnixMillis, compression};
 
 use crate::cursor::{Cursor, CursorChange, Note, codec};
 use crate::queue::{self, QueueChange};
+use crate::state::TierChange;
 
 const VERSION: u8 = 1;
 const KIND_APPEND: u8 = 1;
@@ -35,6 +38,8 @@ const KIND_PLACE: u8 = 4;
 const KIND_CURSORS: u8 = 5;
 const KIND_QUEUES: u8 = 6;
 const KIND_TABLES: u8 = 7;
+const KIND_CUT: u8 = 8;
+const KIND_EXPIRE: u8 = 9;
 const COMMON_BYTES: usize = 16;
 const NUMBERING_RISING: u16 = 1;
 const NUMBERING_RISING_RETRY: u16 = 3;
@@ -103,6 +108,13 @@ pub enum ShardCommand {
     Trim {
         /// The last append that is removed.
         last: EntryFacts,
+        /// The leader's time.
+        at: UnixMillis,
+    },
+    /// Object storage has records of the shard.
+    Tier {
+        /// Which.
+        change: TierChange,
         /// The leader's time.
         at: UnixMillis,
     },
@@ -177,6 +189,7 @@ impl ShardCommand {
             ShardCommand::Tables { at: _ } => (FeatureLevel::JOBS, "lease tables"),
             ShardCommand::Seal { reshard: _, at: _ } => (FeatureLevel::FIRST, "seals"),
             ShardCommand::Trim { last: _, at: _ } => (FeatureLevel::FIRST, "trims"),
+            ShardCommand::Tier { change: _, at: _ } => (FeatureLevel::MANAGED_JOBS, "tiered streams"),
             ShardCommand::Place { placement: _, at: _ } => (FeatureLevel::FIRST, "placements"),
             ShardCommand::Cursors { changes, at: _ } => changes.iter().map(cursor_needs).max().unwrap_or(CURSORS),
             ShardCommand::Queues { change: QueueChange::Reopen(_), at: _ } => {
@@ -204,6 +217,10 @@ impl ShardCommand {
             ShardCommand::Tables { at } => (KIND_TABLES, 0, *at),
             ShardCommand::Seal { at, .. } => (KIND_SEAL, 0, *at),
             ShardCommand::Trim { last, .. } => (KIND_TRIM, last.record_count, last.arrived),
+            ShardCommand::Tier { change: TierChange::Cut { last, .. }, .. } => {
+                (KIND_CUT, last.record_count, last.arrived)
+            }
+            ShardCommand::Tier { change: TierChange::Expire { .. }, at } => (KIND_EXPIRE, 0, *at),
             ShardCommand::Place { at, .. } => (KIND_PLACE, 0, *at),
             ShardCommand::Cursors { changes, at } => (KIND_CURSORS, changes.len() as u32, *at),
             ShardCommand::Queues { at, .. } => (KIND_QUEUES, 0, *at),
@@ -229,6 +246,10 @@ impl ShardCommand {
                 to.put_u64_le(last.index);
                 to.put_u64_le(at.0);
             }
+            ShardCommand::Tier { change: TierChange::Cut { from, last, records, bytes }, at } => {
+                [last.index, at.0, *from, *records, *bytes].into_iter().for_each(|number| to.put_u64_le(number));
+            }
+            ShardCommand::Tier { change: TierChange::Expire { bytes }, .. } => to.put_u64_le(*bytes),
             ShardCommand::Cursors { changes, .. } => changes.iter().for_each(|change| codec::put(&mut to, change)),
             ShardCommand::Queues { change, .. } => queue::codec::put_change(&mut to, change),
         }
@@ -259,6 +280,14 @@ impl ShardCommand {
             (KIND_TRIM, 16) => {
                 let last = EntryFacts { index: head.get_u64_le(), arrived: time, record_count };
                 Ok(ShardCommand::Trim { last, at: UnixMillis(head.get_u64_le()) })
+            }
+            (KIND_CUT, 40) => {
+                let [index, at, from, records, bytes] = std::array::from_fn(|_| head.get_u64_le());
+                let last = EntryFacts { index, arrived: time, record_count };
+                Ok(ShardCommand::Tier { change: TierChange::Cut { from, last, records, bytes }, at: UnixMillis(at) })
+            }
+            (KIND_EXPIRE, 8) => {
+                Ok(ShardCommand::Tier { change: TierChange::Expire { bytes: head.get_u64_le() }, at: time })
             }
             (KIND_CURSORS, _) => {
                 let changes = cursor_changes(head, record_count).ok_or(CommandError("malformed cursors"))?;
@@ -346,6 +375,13 @@ mod tests {
             (any::<u64>(), time(), any::<u32>(), time()).prop_map(|(index, arrived, record_count, at)| {
                 ShardCommand::Trim { last: EntryFacts { index, arrived, record_count }, at }
             }),
+            (any::<[u64; 4]>(), time(), any::<u32>(), time()).prop_map(|(numbers, arrived, record_count, at)| {
+                let [index, from, records, bytes] = numbers;
+                let last = EntryFacts { index, arrived, record_count };
+                ShardCommand::Tier { change: TierChange::Cut { from, last, records, bytes }, at }
+            }),
+            (any::<u64>(), time())
+                .prop_map(|(bytes, at)| ShardCommand::Tier { change: TierChange::Expire { bytes }, at }),
         ]
     }
 
@@ -377,6 +413,7 @@ mod tests {
             (ShardCommand::Seal { reshard: 1, at }, 1),
             (ShardCommand::Trim { last: EntryFacts { index: 2, arrived: at, record_count: 1 }, at }, 1),
             (ShardCommand::Place { placement: 1, at }, 1),
+            (ShardCommand::Tier { change: TierChange::Expire { bytes: 1 }, at }, 4),
             (append(tag(Numbering::Rising { is_retry: false })), 2),
             (cursors(vec![]), 2),
             (cursors(vec![set(Note::default())]), 2),

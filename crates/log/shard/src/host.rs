@@ -203,6 +203,10 @@ impl ShardHost {
         &self.0
     }
 
+    pub(crate) fn shared(&self) -> Arc<Host> {
+        self.0.clone()
+    }
+
     /// This node.
     pub fn node_id(&self) -> NodeId {
         self.0.groups.node_id()
@@ -269,6 +273,16 @@ impl Host {
     pub(crate) fn find_spec(&self, stream: StreamId, shard: ShardId) -> Option<Arc<ReplicaSpec>> {
         let desired = self.desired.borrow();
         desired.values().find(|spec| (spec.stream_id, spec.shard) == (stream, shard)).cloned()
+    }
+
+    /// Whether the catalog wants this group to be loaded here.
+    pub(crate) fn is_loading(&self, group: GroupId) -> bool {
+        self.desired.borrow().get(&group).is_some_and(|spec| spec.loading)
+    }
+
+    /// The shards that are being loaded here.
+    pub(crate) fn loading_specs(&self) -> Vec<Arc<ReplicaSpec>> {
+        self.desired.borrow().values().filter(|spec| spec.loading).cloned().collect()
     }
 
     /// Notes that a group may have data here.

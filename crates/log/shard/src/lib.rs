@@ -6,12 +6,13 @@
 //!
 //! Read in this order: [`command`] (what the log contains), [`state`] (what it means), [`append`],
 //! [`read`], [`cursor`] (positions of consumer groups), [`queue`], [`host`], [`service`]. `load` fills the shards of a
-//! restored backup, `size` counts bytes, and `tables` lets one shard keep the lease tables.
+//! restored backup, `size` counts bytes, `led_log` is what tiering uses, and `tables` lets one shard keep the lease tables.
 
 pub mod append;
 pub mod command;
 pub mod cursor;
 pub mod host;
+mod led_log;
 mod load;
 pub mod metrics;
 mod options;
@@ -27,6 +28,7 @@ mod testing;
 
 pub use cursor::lag::CursorStart;
 pub use host::ShardHost;
+pub use led_log::{ChangeError, LedLog};
 pub use load::{LoadError, LoadedBatch, LoadedPage};
 pub use options::Options;
 pub use replica::Replica;

@@ -7,6 +7,8 @@
 //! Holds: a batch is checked before it enters the log, as at an append, because applying must not fail. A
 //! repeated request writes nothing twice.
 
+pub(crate) mod loading_log;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -15,6 +17,7 @@ use parking_lot::Mutex;
 use thalweg_catalog::{FeatureLevel, ReplicaSpec};
 use thalweg_raft::{CLOCK_TOLERANCE, LoadError as LogError, LogLoader, OpenError, Payload};
 use thalweg_types::{BatchError, GroupId, RecordBatch, ShardId, StreamId, UnixMillis};
+use tokio::sync::{OwnedMappedMutexGuard, OwnedMutexGuard};
 
 use crate::command::{EntryFacts, NotUpgraded, ShardCommand};
 use crate::cursor::CursorChange;
@@ -131,15 +134,7 @@ impl ShardHost {
     pub async fn load(&self, stream: StreamId, shard: ShardId, page: LoadedPage) -> Result<u64, LoadError> {
         let host = self.host();
         let spec = loading_spec(host, stream, shard)?;
-        let slot = host.loads.slot(spec.group);
-        let mut load = slot.lock().await;
-        // The restore may have ended, or the stream may have been deleted, while this request waited.
-        loading_spec(host, stream, shard)?;
-        let load = match &mut *load {
-            Some(load) => load,
-            none => none.insert(Load::open(host, &spec).await?),
-        };
-        load.write(&spec, page, host.node.feature_level()).await
+        Load::lock(host, &spec).await?.write(&spec, page, host.node.feature_level()).await
     }
 }
 
@@ -149,6 +144,20 @@ fn loading_spec(host: &Host, stream: StreamId, shard: ShardId) -> Result<Arc<Rep
 }
 
 impl Load {
+    /// The log of a shard, for one caller at a time.
+    async fn lock(host: &Host, spec: &ReplicaSpec) -> Result<OwnedMappedMutexGuard<Option<Load>, Load>, LoadError> {
+        let check = || host.is_loading(spec.group).then_some(()).ok_or(LoadError::NotLoading { shard: spec.shard });
+        check()?;
+        let mut slot = host.loads.slot(spec.group).lock_owned().await;
+        // The restore may have ended, or the stream may have been deleted, while this caller waited.
+        check()?;
+        let load = match slot.take() {
+            Some(load) => load,
+            None => Load::open(host, spec).await?,
+        };
+        Ok(OwnedMutexGuard::map(slot, |slot| slot.insert(load)))
+    }
+
     async fn open(host: &Host, spec: &ReplicaSpec) -> Result<Load, LoadError> {
         let state = host.node.new_state();
         host.hold(spec.group);

@@ -1,7 +1,7 @@
 //! Reading a shard: positions, pages of whole batches, tails.
 //!
 //! ```text
-//! position ─► resolve ─► ReadPosition ─► data (log reads, repair) ─► page ─► caller
+//! position ─► resolve ─► ReadPosition ─► data (log, cold objects) ─► page ─► caller
 //!                          ▲                                     │
 //!                          └──────────── tail waits for events ◄───┘
 //! ```
@@ -10,6 +10,7 @@
 //! and the catalog has named the children. A tail may have a name ([`subscriptions`]); only the leader serves such
 //! tails, and one for each name.
 
+mod cold;
 mod data;
 mod error;
 mod page;
@@ -22,14 +23,16 @@ pub(crate) mod subscriptions;
 mod tail;
 mod unconfirmed;
 
-pub(crate) use data::{DataEntry, data_from};
+pub use cold::{ColdError, ColdRange, ColdRecords};
+pub use data::{DataEntry, DataPage};
+pub(crate) use data::{as_data, data_from};
 pub use error::ReadError;
 pub(crate) use page::read_page;
 pub use page::{Page, ReadBatch, ReadPosition};
 pub(crate) use page_size::CompressedPart;
 pub use position::StartPosition;
 pub(crate) use position::resolve;
-pub(crate) use search::{first_from, first_since, last_before};
+pub(crate) use search::{Search, first_from, first_since, last_before};
 pub(crate) use subscription::{EndSignal, Subscription};
 pub(crate) use tail::Tail;
 

@@ -10,8 +10,9 @@ mod unhandled;
 use thalweg_catalog::ByteSpan;
 use thalweg_types::UnixMillis;
 
-use crate::read::{ReadError, data_from};
+use crate::read::{ColdError, ReadError, data_from, last_before};
 use crate::replica::Replica;
+use crate::state::Extent;
 
 /// How much of the log one call of [`Replica::count_bytes`] reads, and in which steps.
 const COUNTED_PAGES_MAX: usize = 16;
@@ -20,7 +21,7 @@ const PAGE_BYTES: usize = 1024 * 1024;
 /// The size of a shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ShardBytes {
-    /// Its retained batches, as they are stored.
+    /// Its retained batches on the disk, as they are stored.
     pub bytes: u64,
     /// Whether older batches have yet to be counted.
     pub is_partial: bool,
@@ -32,6 +33,11 @@ impl Replica {
         self.state().ledger().size()
     }
 
+    /// Where the records of the shard are, as far as this replica has applied its log.
+    pub fn extent(&self) -> Extent {
+        self.state().with(|state| state.extent())
+    }
+
     /// When the bytes of the shard arrived.
     pub fn byte_spans(&self) -> Vec<ByteSpan> {
         self.state().ledger().byte_spans()
@@ -39,8 +45,18 @@ impl Replica {
 
     /// Whether the shard has records that arrived before `time`.
     pub async fn has_records_before(&self, time: UnixMillis) -> Result<bool, ReadError> {
-        let is_empty = self.state().with(|state| state.is_empty());
-        Ok(!is_empty && self.oldest().await?.is_some_and(|oldest| oldest.arrived < time))
+        let (is_empty, extent) = self.state().with(|state| (state.is_empty(), state.extent()));
+        if is_empty {
+            return Ok(false);
+        }
+        if !extent.cold().is_empty() && extent.before_local().is_some_and(|last_cold| last_cold.arrived < time) {
+            return Ok(true);
+        }
+        match self.oldest().await {
+            // A damaged object must not keep the later ones from expiring.
+            Err(ReadError::Cold(ColdError::Damaged { .. })) => Ok(last_before(self, time).await?.is_some()),
+            oldest => Ok(oldest?.is_some_and(|oldest| oldest.arrived < time)),
+        }
     }
 
     /// Reads some of the batches whose sizes the ledger lacks. Returns whether more are left.

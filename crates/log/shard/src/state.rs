@@ -15,10 +15,14 @@
 //! whole log. Therefore a trim drops everything that the trimmed entries left in the state. The snapshot
 //! contains the indexes of the few rejected entries above the trim point, and the placement and the cursors of
 //! consumer groups, which only rise. It also contains the newest state of the queues, which skip the entries they have.
+//!
+//! The log of a [tiered](tiered) shard begins after its last tiered batch instead. That may be seconds old, so the snapshot
+//! then has the newest batches of the producers as well, and the appends that they include are not checked again.
 
 mod codec;
 mod outcome;
 mod producers;
+mod tiered;
 
 use std::collections::BTreeSet;
 
@@ -32,6 +36,7 @@ use crate::queue::state::LogEnds;
 pub use codec::StateCodecError;
 pub use outcome::ApplyOutcome;
 pub use producers::{PRODUCERS_MAX, ProducerWindows, SequenceCheck, WINDOW_BATCHES};
+pub use tiered::{Extent, TierChange, Tiered};
 
 /// The end of a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,6 +60,9 @@ pub struct ReplicatedState {
     placement: u64,
     cursors: CursorTable,
     queues: QueueTable,
+    tiered: Option<Tiered>,
+    /// The index up to which `producers` includes the appends, while that is ahead of `last`.
+    producers_until: Option<u64>,
 }
 
 impl ReplicatedState {
@@ -76,6 +84,7 @@ impl ReplicatedState {
                 ApplyOutcome::Done
             }
             ShardCommand::Trim { last, .. } => self.trim_to(index, *last),
+            ShardCommand::Tier { change, .. } => self.tier(*change),
             ShardCommand::Place { placement, .. } => self.place(*placement),
             ShardCommand::Cursors { changes, .. } => {
                 changes.iter().for_each(|change| self.cursors.apply(change));
@@ -94,6 +103,7 @@ impl ReplicatedState {
         if self.sealed.is_some() {
             return ApplyOutcome::Closed;
         }
+        let tag = tag.filter(|_| self.producers_until.is_none());
         let outcome = self.outcome_of_append(facts, tag);
         if outcome != ApplyOutcome::Done {
             self.rejected_entries.insert(facts.index);
@@ -103,6 +113,7 @@ impl ReplicatedState {
             self.producers.remember(tag, facts);
         }
         self.last = Some(facts);
+        self.producers_until.take_if(|until| *until <= facts.index);
         self.queues.append(facts);
         ApplyOutcome::Done
     }
@@ -124,6 +135,13 @@ impl ReplicatedState {
             self.producers.forget_through(last.index);
             self.queues.trim(index, last, self.last);
         }
+        ApplyOutcome::Done
+    }
+
+    fn tier(&mut self, change: TierChange) -> ApplyOutcome {
+        let Some(tiered) = self.extent().tiered_after(change) else { return ApplyOutcome::Superseded };
+        self.rejected_entries = self.rejected_entries.split_off(&(tiered.last.index + 1));
+        self.tiered = Some(tiered);
         ApplyOutcome::Done
     }
 
@@ -161,9 +179,14 @@ impl ReplicatedState {
         self.trim
     }
 
-    /// The first index that may be read. Index 0 holds the group's first members, never a command.
+    /// The first index that may be read.
     pub fn horizon(&self) -> u64 {
-        self.trim.map_or(1, |trim| trim.index + 1)
+        self.extent().horizon()
+    }
+
+    /// Where the records are.
+    pub fn extent(&self) -> Extent {
+        Extent { trim: self.trim, tiered: self.tiered, last: self.last, is_sealed: self.sealed.is_some() }
     }
 
     /// Whether nothing is left to read.
@@ -191,17 +214,26 @@ impl ReplicatedState {
         &self.queues
     }
 
-    /// The state with which a replica may start right after the trim point.
+    /// The state with which a replica may start at the first index of the log.
     pub fn as_of_trim(&self) -> ReplicatedState {
         let rejected_entries = self.rejected_entries.clone();
+        let extent = self.extent();
+        let newest = self.producers_until.or(self.last.map(|last| last.index));
+        let (producers, producers_until) = match self.tiered {
+            Some(_) => (self.producers.clone(), newest.filter(|newest| *newest >= extent.local_first())),
+            None => (ProducerWindows::default(), None),
+        };
         ReplicatedState {
             trim: self.trim,
-            last: self.trim,
+            tiered: self.tiered,
+            last: extent.before_local(),
+            sealed: None,
+            producers,
+            producers_until,
             rejected_entries,
             placement: self.placement,
             cursors: self.cursors.clone(),
             queues: self.queues.clone(),
-            ..ReplicatedState::default()
         }
     }
 }

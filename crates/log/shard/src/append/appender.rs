@@ -2,8 +2,8 @@
 //! proposed.
 
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,6 +24,7 @@ use crate::command::{EntryFacts, ProducerTag, ShardCommand};
 use crate::host::stream_counters::StreamCounters;
 use crate::metrics::Metrics;
 use crate::options::Options;
+use crate::read::{ColdError, ColdRecords};
 use crate::replica::heavy_keys::HeavyKeys;
 use crate::replica::machine::SharedState;
 use crate::replica::spec::ReplicaRules;
@@ -45,6 +46,7 @@ pub(crate) struct NodeLimits {
     pub(crate) stream_counters: StreamCounters,
     feature_level: Arc<AtomicU32>,
     catalog: parking_lot::Mutex<Option<Arc<Catalog>>>,
+    pub(crate) cold: OnceLock<Arc<dyn ColdRecords>>,
 }
 
 impl NodeLimits {
@@ -61,12 +63,18 @@ impl NodeLimits {
             stream_counters: StreamCounters::default(),
             feature_level,
             catalog: Default::default(),
+            cold: OnceLock::new(),
         })
     }
 
     /// The level that all nodes of the cluster understand, as far as this node knows.
     pub(crate) fn feature_level(&self) -> FeatureLevel {
         FeatureLevel(self.feature_level.load(Ordering::Acquire))
+    }
+
+    /// Reads tiered records.
+    pub(crate) fn cold(&self) -> Result<&dyn ColdRecords, ColdError> {
+        self.cold.get().map(AsRef::as_ref).ok_or_else(|| ColdError::Unavailable("the node is starting".to_owned()))
     }
 
     /// The newest catalog of this node.

@@ -14,6 +14,7 @@ use std::collections::VecDeque;
 
 use thalweg_types::compression::uncompressed_len;
 
+use crate::read::data_from;
 use crate::replica::Replica;
 
 /// Most spans. Neighbours are joined beyond this, so that the oldest become the longest.
@@ -119,9 +120,9 @@ impl Replica {
             let end = before + (u128::from(all) * u128::from(part) / u128::from(SAMPLES.min(all))) as u64;
             let entries = end + 1 - first;
             // A part that cannot be read counts as empty.
-            let page = self.group().read(first, SAMPLE_BYTES).await.unwrap_or_default();
-            let in_part = page.entries.iter().filter(|entry| entry.index <= end);
-            let read: u64 = in_part.map(|entry| uncompressed_len(&entry.payload.body) as u64).sum();
+            let page = data_from(self, first, SAMPLE_BYTES).await.unwrap_or_default();
+            let in_part = page.entries.iter().filter(|entry| entry.facts.index <= end);
+            let read: u64 = in_part.map(|entry| uncompressed_len(&entry.batch) as u64).sum();
             let entries_read = page.next_index.min(end + 1).saturating_sub(first).max(1);
             spans.push(Span { last: end, bytes: read * entries / entries_read });
             first = end + 1;

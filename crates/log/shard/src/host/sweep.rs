@@ -9,9 +9,11 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use thalweg_catalog::ReplicaSpec;
+use thalweg_types::UnixMillis;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::Host;
+use crate::load::loading_log::LoadingLog;
 use crate::replica::retention;
 
 /// Shards that are checked for expired records at the same time; each check may read a few entries from
@@ -89,13 +91,13 @@ pub(super) async fn trim<F: Future<Output = Vec<ReplicaSpec>>>(host: Arc<Host>, 
     loop {
         let changed = host.retention_due.notified();
         let _ = tokio::time::timeout(host.node.options.retention_interval, changed).await.is_ok();
-        if !host.running.read().by_group.is_empty() {
+        if !host.desired.borrow().is_empty() {
             sweep_retention(&host, confirm()).await;
         }
     }
 }
 
-async fn sweep_retention(host: &Host, confirmed: impl Future<Output = Vec<ReplicaSpec>>) {
+async fn sweep_retention(host: &Arc<Host>, confirmed: impl Future<Output = Vec<ReplicaSpec>>) {
     // Read the clock first: what was past retention by then was so before any change that is made later.
     let now = match host.steady_clock.now() {
         Ok(now) => now,
@@ -108,6 +110,9 @@ async fn sweep_retention(host: &Host, confirmed: impl Future<Output = Vec<Replic
         );
     };
     let sweeps = futures::stream::iter(specs).for_each_concurrent(SWEEPS_MAX, |spec| async move {
+        if spec.loading {
+            return expire_loading(host, Arc::new(spec), now).await;
+        }
         let Some(replica) = host.running.read().by_group.get(&spec.group).cloned() else { return };
         match tokio::time::timeout(TRIM_TIMEOUT, retention::sweep(&replica, &spec, now)).await {
             Ok(Ok(_)) => {}
@@ -120,4 +125,11 @@ async fn sweep_retention(host: &Host, confirmed: impl Future<Output = Vec<Replic
         }
     });
     sweeps.await;
+}
+
+async fn expire_loading(host: &Arc<Host>, spec: Arc<ReplicaSpec>, now: UnixMillis) {
+    let Ok(log) = LoadingLog::open(host.clone(), spec.clone()).await else { return };
+    if let Err(error) = log.expire(&spec, now).await {
+        tracing::warn!(group = %spec.group, %error, "retention sweep failed; trying again");
+    }
 }

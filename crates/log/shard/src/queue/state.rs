@@ -279,7 +279,7 @@ impl QueueTable {
             QueueChange::Open(opening) => self.open(index, opening, log),
             QueueChange::Turn(turn) => self.turn(turn, at, log),
             QueueChange::Counted(counted) => self.counted(counted),
-            QueueChange::Reopen(reopening) => self.reopen(reopening),
+            QueueChange::Reopen(reopening) => self.reopen(reopening, log),
         }
     }
 
@@ -295,12 +295,13 @@ impl QueueTable {
     }
 
     /// Only before the first turn, so that no acknowledged record comes back.
-    fn reopen(&mut self, reopening: &Reopening) -> bool {
+    fn reopen(&mut self, reopening: &Reopening, log: LogEnds) -> bool {
         let Some(queue) = self.queues.get_mut(&reopening.generation).filter(|queue| queue.version == 0) else {
             return false;
         };
-        let next = queue.next;
-        for record in reopening.records.iter().filter(|record| record.place < next) {
+        // Records may have expired while the shard was loaded.
+        let retained = log.trim.map(Place::after_batch).unwrap_or_default()..queue.next;
+        for record in reopening.records.iter().filter(|record| retained.contains(&record.place)) {
             let ReopenedRecord { place, receives, first_received, is_dead, ref reason } = *record;
             queue.set(place, Some(OpenRecord { receives, first_received, is_dead, ..OpenRecord::default() }));
             if is_dead && !reason.is_empty() && queue.reasons.len() < REASONS_MAX {

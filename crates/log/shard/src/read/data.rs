@@ -1,26 +1,32 @@
-//! Reads the batches of a shard from its log, without the other entries.
+//! Reads the batches of a shard from its log, without the other entries, or from the objects that it is tiered to.
+//!
+//! Holds: the source is chosen for each page, and again if the log is cut during the read. Only what has expired is skipped.
 
 use bytes::Bytes;
 use thalweg_raft::{Payload, ReadError as LogError};
 
-use super::ReadError;
+use super::{ColdRange, ReadError};
 use crate::command::{EntryFacts, ShardCommand};
 use crate::read::repair::repair;
 use crate::replica::Replica;
+use crate::state::ReplicatedState;
 
 /// One batch and its place.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct DataEntry {
-    pub(crate) facts: EntryFacts,
-    pub(crate) batch: Bytes,
+pub struct DataEntry {
+    /// Its place and arrival.
+    pub facts: EntryFacts,
+    /// The batch as it was appended.
+    pub batch: Bytes,
 }
 
 /// Some batches, in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct DataPage {
-    pub(crate) entries: Vec<DataEntry>,
+pub struct DataPage {
+    /// The batches.
+    pub entries: Vec<DataEntry>,
     /// Where to continue: all entries below were read.
-    pub(crate) next_index: u64,
+    pub next_index: u64,
 }
 
 /// Repairs in one page at most. More damage than this is left to the scrubber.
@@ -31,13 +37,29 @@ pub(crate) async fn data_from(replica: &Replica, from: u64, max_bytes: usize) ->
     let mut next_index = from;
     let mut repairs = 0;
     loop {
-        next_index = next_index.max(replica.state().with(|state| state.horizon()));
+        let extent = replica.state().with(|state| state.extent());
+        next_index = next_index.max(extent.horizon());
+        let log_bytes = replica.compressed_part().log_bytes(max_bytes);
+        if next_index < extent.local_first() {
+            let spec = replica.spec();
+            let indexes = next_index..extent.local_first();
+            let range = ColdRange { stream: spec.stream_id, shard: spec.shard, indexes };
+            let read = replica.node().cold()?.read(range, log_bytes).await;
+            // Records that have expired during the read are not returned, and their object may be gone.
+            if replica.state().with(|state| state.horizon()) > next_index {
+                continue;
+            }
+            let mut page = read?;
+            replica.compressed_part().fit(&mut page, max_bytes);
+            return Ok(page);
+        }
         if next_index > replica.applied() {
             return Ok(DataPage { entries: Vec::new(), next_index });
         }
-        let log_bytes = replica.compressed_part().log_bytes(max_bytes);
+        let is_cut = |state: &ReplicatedState| state.extent().cold().end > next_index.max(state.horizon());
         let page = match replica.group().read(next_index, log_bytes).await {
             Ok(page) => page,
+            Err(_) if replica.state().with(is_cut) => continue,
             Err(LogError::Trimmed { first }) if first > next_index => {
                 next_index = first;
                 continue;
@@ -49,12 +71,13 @@ pub(crate) async fn data_from(replica: &Replica, from: u64, max_bytes: usize) ->
             }
             Err(error) => return Err(failure(error)),
         };
-        let entries: Vec<DataEntry> = replica.state().with(|state| {
-            // A trim during the read makes the state forget which of the trimmed entries were rejected.
+        let entries: Option<Vec<DataEntry>> = replica.state().with(|state| {
+            // A trim or a cut during the read makes the state forget which of the removed entries were rejected.
             let retained = page.entries.into_iter().filter(|entry| entry.index >= state.horizon());
             let data = retained.filter(|entry| state.is_data(entry.index));
-            data.filter_map(|entry| as_data(entry.index, entry.payload)).collect()
+            (!is_cut(state)).then(|| data.filter_map(|entry| as_data(entry.index, entry.payload)).collect())
         });
+        let Some(entries) = entries else { continue };
         if !entries.is_empty() || page.next_index == next_index {
             let mut page = DataPage { entries, next_index: page.next_index };
             replica.compressed_part().fit(&mut page, max_bytes);
@@ -64,7 +87,7 @@ pub(crate) async fn data_from(replica: &Replica, from: u64, max_bytes: usize) ->
     }
 }
 
-pub(super) fn as_data(index: u64, payload: Payload) -> Option<DataEntry> {
+pub(crate) fn as_data(index: u64, payload: Payload) -> Option<DataEntry> {
     match ShardCommand::decode(&payload.head) {
         Ok(ShardCommand::Append { arrived, record_count, .. }) => {
             Some(DataEntry { facts: EntryFacts { index, arrived, record_count }, batch: payload.body })

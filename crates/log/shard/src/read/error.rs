@@ -2,6 +2,7 @@
 
 use thalweg_types::{NodeId, SequenceNumber};
 
+use crate::read::ColdError;
 use crate::read::subscriptions::SubscriptionError;
 
 /// Why a read returned no page.
@@ -45,6 +46,9 @@ pub enum ReadError {
         /// What was tried.
         reason: String,
     },
+    /// The records are tiered, and the storage does not return them.
+    #[error(transparent)]
+    Cold(#[from] ColdError),
     /// The log could not be read.
     #[error("cannot read the log: {reason}")]
     Io {

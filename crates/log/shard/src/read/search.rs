@@ -1,10 +1,13 @@
 //! Finds batches by arrival time, with a binary search over the log, in which arrival times never fall.
 
+use thalweg_catalog::ReplicaSpec;
 use thalweg_types::UnixMillis;
 
-use super::{ReadError, data_from};
+use super::{ColdRange, ReadError, data_from};
+use crate::append::NodeLimits;
 use crate::command::EntryFacts;
 use crate::replica::Replica;
+use crate::state::Extent;
 
 /// The index from which a reader gets everything that arrived at `time` or later.
 pub(crate) async fn first_since(replica: &Replica, time: UnixMillis) -> Result<u64, ReadError> {
@@ -16,25 +19,52 @@ pub(crate) async fn first_since(replica: &Replica, time: UnixMillis) -> Result<u
 
 /// The newest retained batch that arrived before `time`.
 pub(crate) async fn last_before(replica: &Replica, time: UnixMillis) -> Result<Option<EntryFacts>, ReadError> {
-    let (last, horizon) = replica.state().with(|state| (state.last(), state.horizon()));
-    let Some(last) = last.filter(|last| last.index >= horizon) else { return Ok(None) };
-    if last.arrived < time {
-        return Ok(Some(last));
-    }
-    let mut before: Option<EntryFacts> = None;
-    let (mut low, mut high) = (horizon, last.index);
-    // Batches below `low` arrived before `time`, `before` being their newest; those from `high` on did not.
-    while low < high {
-        let middle = low + (high - low) / 2;
-        match first_from(replica, middle).await? {
-            Some(found) if found.index < high && found.arrived < time => {
-                low = found.index + 1;
-                before = Some(found);
-            }
-            _ => high = middle,
+    let spec = replica.spec();
+    let search = Search { extent: replica.state().with(|state| state.extent()), spec: &spec, node: replica.node() };
+    search.last_before(time, |index| first_from(replica, index)).await
+}
+
+/// A search in one shard.
+pub(crate) struct Search<'a> {
+    pub(crate) extent: Extent,
+    pub(crate) spec: &'a ReplicaSpec,
+    pub(crate) node: &'a NodeLimits,
+}
+
+impl Search<'_> {
+    /// See [`last_before`]. It asks object storage only if the answer is not the last tiered batch or a later one.
+    pub(crate) async fn last_before<F>(
+        &self,
+        time: UnixMillis,
+        first_from: impl Fn(u64) -> F,
+    ) -> Result<Option<EntryFacts>, ReadError>
+    where
+        F: Future<Output = Result<Option<EntryFacts>, ReadError>>,
+    {
+        let extent = self.extent;
+        let Some(last) = extent.last.filter(|last| last.index >= extent.horizon()) else { return Ok(None) };
+        if last.arrived < time {
+            return Ok(Some(last));
         }
+        let mut before = extent.before_local().filter(|_| !extent.cold().is_empty());
+        if before.is_some_and(|last_cold| last_cold.arrived >= time) {
+            let range = ColdRange { stream: self.spec.stream_id, shard: self.spec.shard, indexes: extent.cold() };
+            return Ok(self.node.cold()?.last_before(range, time).await?);
+        }
+        let (mut low, mut high) = (extent.local_first(), last.index);
+        // Batches below `low` arrived before `time`, `before` being their newest; those from `high` on did not.
+        while low < high {
+            let middle = low + (high - low) / 2;
+            match first_from(middle).await? {
+                Some(found) if found.index < high && found.arrived < time => {
+                    low = found.index + 1;
+                    before = Some(found);
+                }
+                _ => high = middle,
+            }
+        }
+        Ok(before)
     }
-    Ok(before)
 }
 
 /// The first batch from `index` on that can be read. If a batch is damaged and no node has an intact

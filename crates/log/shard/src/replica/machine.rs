@@ -96,7 +96,7 @@ impl SharedState {
 
     fn replace(&self, (state, tables): (ReplicatedState, TablesState), ledger: Option<Ledger>) {
         let last = state.last().map_or(0, |last| last.index);
-        *self.ledger() = ledger.unwrap_or_else(|| Ledger::unread(state.horizon() - 1, last));
+        *self.ledger() = ledger.unwrap_or_else(|| Ledger::unread(state.extent().local_first() - 1, last));
         *self.state.lock() = state;
         *self.tables.lock() = tables;
         self.state_changes.send_modify(|count| *count += 1);
@@ -110,7 +110,7 @@ fn decode(saved: &[u8]) -> Result<(ReplicatedState, TablesState), RestoreError> 
 
 /// A shard has records or lease tables, never both.
 fn trim_point(state: &ReplicatedState, tables: &TablesState) -> Option<u64> {
-    state.trim().map(|trim| trim.index).or(tables.trimmed())
+    state.extent().before_local().map(|before| before.index).or(tables.trimmed())
 }
 
 /// Applies a group's committed commands to the shared state.
@@ -126,9 +126,10 @@ impl StateMachine for ShardMachine {
         }
         let mut state = self.0.state.lock();
         let outcome = state.apply(index, &command);
-        if let Some(batch) = state.last().filter(|last| last.index == index) {
+        let is_append = matches!(command, ShardCommand::Append { .. });
+        if let Some(batch) = state.last().filter(|last| is_append && last.index == index) {
             self.0.ledger().append(batch, payload.body.len() as u64);
-        } else if let Some(trimmed) = state.trim() {
+        } else if let Some(trimmed) = state.extent().before_local() {
             self.0.ledger().trim(trimmed);
         }
         drop(state);

@@ -21,6 +21,8 @@ pub(crate) enum SweepError {
     Read(#[from] ReadError),
     #[error("proposing the trim: {0}")]
     Propose(#[from] thalweg_raft::ProposeError),
+    #[error(transparent)]
+    Load(#[from] crate::LoadError),
 }
 
 /// Trims what is past the retention of `spec`, if this replica leads. Returns whether anything was
@@ -30,7 +32,7 @@ pub(crate) async fn sweep(replica: &Replica, spec: &ReplicaSpec, now: UnixMillis
         return Ok(false);
     }
     let cutoff = spec.expired_until(now);
-    if replica.oldest().await?.is_some_and(|oldest| oldest.arrived >= cutoff) {
+    if !replica.has_records_before(cutoff).await? {
         return Ok(false);
     }
     let Some(mut last) = last_before(replica, cutoff).await? else { return Ok(false) };

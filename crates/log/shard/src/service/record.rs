@@ -12,7 +12,7 @@ use thalweg_proto::permit::{CallerPermit, RecordUse};
 use thalweg_proto::v1::record_service_server::RecordService;
 use thalweg_proto::v1::{
     AppendRequest, AppendResponse, AppendStreamRequest, AppendStreamResponse, ChargeRequest, ChargeResponse,
-    ReadRequest, ReadResponse, ShardLimits, TailRequest, TailResponse,
+    ReadRequest, ReadResponse, ShardLimits, TailRequest, TailResponse, TieredRecords,
 };
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -23,7 +23,7 @@ use super::{Directory, append_stream, position, tail_stream, wire};
 use crate::append::{APPEND_TIMEOUT_MAX, Appended};
 use crate::command::{Numbering, ProducerTag};
 use crate::host::ShardHost;
-use crate::read::ReadError;
+use crate::read::{ReadError, StartPosition};
 use crate::replica::Replica;
 use crate::replica::allowance::{Charge, Rates};
 
@@ -141,7 +141,8 @@ impl RecordApi {
         let page = async { replica.read(replica.resolve(start).await?, max_bytes, wait).await };
         let page = page.await.map_err(|error| self.read_error(&replica, error))?;
         let response = position::to_response(page, &replica.spec(), request.accepts_compressed);
-        Ok(ReadResponse { write_load_percent: (replica.write_load() * 100.0).round() as u32, ..response })
+        let tiered = if start == StartPosition::Latest { tiered_records(&replica) } else { None };
+        Ok(ReadResponse { write_load_percent: (replica.write_load() * 100.0).round() as u32, tiered, ..response })
     }
 
     fn charge_one(&self, permit: &CallerPermit, request: ChargeRequest) -> Result<ChargeResponse, WireError> {
@@ -181,6 +182,11 @@ impl RecordApi {
         };
         Ok(Box::pin(tail_stream::pages(self.clone(), replica, tail, accepts_compressed, check)))
     }
+}
+
+fn tiered_records(replica: &Replica) -> Option<TieredRecords> {
+    let cold = Some(replica.extent().cold()).filter(|cold| !cold.is_empty())?;
+    Some(TieredRecords { folder: replica.node().catalog()?.tiering()?.folder.clone(), next_index: cold.end })
 }
 
 fn producer_tag(tag: &thalweg_proto::v1::ProducerTag) -> Result<ProducerTag, WireError> {

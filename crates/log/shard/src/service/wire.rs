@@ -9,7 +9,7 @@ use thalweg_types::{BatchError, NodeId, ShardId, StreamId};
 use super::{Directory, Located};
 use crate::append::AppendError;
 use crate::host::ShardHost;
-use crate::read::{ReadError, SubscriptionError};
+use crate::read::{ColdError, ReadError, SubscriptionError};
 use crate::replica::Replica;
 
 /// Metadata key: the shards that took over a closed shard's range, comma separated.
@@ -119,7 +119,8 @@ fn read_reason(error: &ReadError) -> Reason {
         ReadError::NotLeader { .. } | ReadError::Gone => Reason::NotLeader,
         ReadError::Subscription(error) => subscription_reason(error),
         ReadError::Unavailable { .. } | ReadError::Io { .. } => Reason::Unavailable,
-        ReadError::Corrupt { .. } => Reason::CorruptData,
+        ReadError::Cold(ColdError::Unavailable(_)) => Reason::Unavailable,
+        ReadError::Corrupt { .. } | ReadError::Cold(ColdError::Damaged { .. }) => Reason::CorruptData,
     }
 }
 

@@ -1,11 +1,12 @@
-//! The encoding of a shard's state in checkpoints and snapshots. Version 4, little endian. Version 3 has no queues,
-//! version 2 no cursors, and version 1 no placement either. The lowest version is written that has room for the state, so that a shard which
-//! no consumer group reads takes no more bytes for it.
+//! The encoding of a shard's state in checkpoints and snapshots. Version 5, little endian. Version 4 has nothing tiered,
+//! version 3 no queues, version 2 no cursors, and version 1 no placement either. The lowest version is written that has room
+//! for the state, so that a shard which no consumer group reads takes no more bytes for it.
 //!
 //! ```text
-//! version u8 = 4 │ placement u64 │ trim? │ last? │ sealed? │ rejected count u32, indexes u64 …
+//! version u8 = 5 │ placement u64 │ trim? │ last? │ sealed? │ rejected count u32, indexes u64 …
 //! producer count u32: [id u128 │ batch count u8: [sequence u64 │ facts] …] …
 //! cursor count u32: [cursor, see `cursor::codec`] …
+//! tiered: facts │ records u64 │ bytes u64 │ expired bytes u64 │ producers until u64? │ 1 if queues follow, or 0
 //! queues, see `queue::codec`
 //! facts = index u64 │ arrived u64 │ record count u32;  x? = 0, or 1 and x
 //! sealed = index u64 │ reshard u64 │ at u64
@@ -17,12 +18,13 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use thalweg_types::{ProducerId, UnixMillis};
 
 use super::producers::{ProducerWindows, Window};
-use super::{ReplicatedState, ShardSeal};
+use super::{ReplicatedState, ShardSeal, Tiered};
 use crate::command::EntryFacts;
 use crate::cursor::{CursorTable, codec};
 use crate::queue::{self, QueueTable};
 
-const VERSION: u8 = 4;
+const VERSION: u8 = 5;
+const VERSION_WITHOUT_TIERING: u8 = 4;
 const VERSION_WITHOUT_QUEUES: u8 = 3;
 const VERSION_WITHOUT_CURSORS: u8 = 2;
 const VERSION_WITHOUT_PLACEMENT: u8 = 1;
@@ -38,7 +40,8 @@ impl ReplicatedState {
     pub fn encode(&self) -> Bytes {
         let mut to = BytesMut::with_capacity(64);
         let version = match self.placement {
-            _ if self.queues.is_used() => VERSION,
+            _ if self.tiered.is_some() => VERSION,
+            _ if self.queues.is_used() => VERSION_WITHOUT_TIERING,
             _ if !self.cursors.is_empty() => VERSION_WITHOUT_QUEUES,
             0 => VERSION_WITHOUT_PLACEMENT,
             _ => VERSION_WITHOUT_CURSORS,
@@ -69,7 +72,13 @@ impl ReplicatedState {
         if version >= VERSION_WITHOUT_QUEUES {
             codec::put_all(&mut to, &self.cursors);
         }
-        if version == VERSION {
+        if let Some(tiered) = self.tiered {
+            put_facts(&mut to, tiered.last);
+            [tiered.records, tiered.bytes, tiered.expired_bytes].into_iter().for_each(|number| to.put_u64_le(number));
+            put_option(&mut to, self.producers_until, BytesMut::put_u64_le);
+            to.put_u8(u8::from(self.queues.is_used()));
+        }
+        if self.queues.is_used() {
             queue::codec::put_table(&mut to, &self.queues);
         }
         to.freeze()
@@ -79,7 +88,7 @@ impl ReplicatedState {
     pub fn decode(mut from: &[u8]) -> Result<ReplicatedState, StateCodecError> {
         let version = get_u8(&mut from, "version")?;
         let placement = match version {
-            VERSION | VERSION_WITHOUT_QUEUES | VERSION_WITHOUT_CURSORS => {
+            VERSION_WITHOUT_CURSORS..=VERSION => {
                 need(from, 8, "placement")?;
                 from.get_u64_le()
             }
@@ -97,15 +106,43 @@ impl ReplicatedState {
         let rejected_entries = (0..void_count).map(|_| from.get_u64_le()).collect();
         let producers = get_producers(&mut from)?;
         let cursors = if version >= VERSION_WITHOUT_QUEUES { get_cursors(&mut from)? } else { CursorTable::default() };
-        let queues = match version {
-            VERSION => queue::codec::get_table(&mut from).ok_or(StateCodecError("queue"))?,
-            _ => QueueTable::default(),
+        let (tiered, producers_until) = match version {
+            VERSION => (Some(get_tiered(&mut from)?), get_option(&mut from, get_index)?),
+            _ => (None, None),
+        };
+        let has_queues = version == VERSION_WITHOUT_TIERING || version == VERSION && get_u8(&mut from, "queue")? == 1;
+        let queues = match has_queues {
+            true => queue::codec::get_table(&mut from).ok_or(StateCodecError("queue"))?,
+            false => QueueTable::default(),
         };
         if !from.is_empty() {
             return Err(StateCodecError("end"));
         }
-        Ok(ReplicatedState { trim, last, sealed, rejected_entries, producers, placement, cursors, queues })
+        Ok(ReplicatedState {
+            trim,
+            last,
+            sealed,
+            rejected_entries,
+            producers,
+            placement,
+            cursors,
+            queues,
+            tiered,
+            producers_until,
+        })
     }
+}
+
+fn get_tiered(from: &mut &[u8]) -> Result<Tiered, StateCodecError> {
+    let last = get_facts(from)?;
+    need(from, 24, "tiered records")?;
+    let [records, bytes, expired_bytes] = std::array::from_fn(|_| from.get_u64_le());
+    let tiered = Tiered { last, records, bytes, expired_bytes };
+    if expired_bytes <= bytes { Ok(tiered) } else { Err(StateCodecError("tiered records")) }
+}
+
+fn get_index(from: &mut &[u8]) -> Result<u64, StateCodecError> {
+    from.try_get_u64_le().map_err(|_| StateCodecError("index"))
 }
 
 fn get_cursors(from: &mut &[u8]) -> Result<CursorTable, StateCodecError> {

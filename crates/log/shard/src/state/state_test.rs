@@ -33,6 +33,7 @@ fn reread(state: &ReplicatedState) -> ReplicatedState {
 enum Step {
     Append { producer: Option<u128>, ahead: i64 },
     Trim { place: prop::sample::Index },
+    Cut { place: prop::sample::Index, is_outdated: bool },
     Seal,
     Place { placement: u64 },
     Cursors { changes: Vec<CursorChange> },
@@ -43,6 +44,8 @@ fn any_step() -> impl Strategy<Value = Step> {
         20 => (proptest::option::of(0u128..5), prop_oneof![6 => Just(1i64), 1 => -4i64..4])
             .prop_map(|(producer, ahead)| Step::Append { producer, ahead }),
         3 => any::<prop::sample::Index>().prop_map(|place| Step::Trim { place }),
+        3 => (any::<prop::sample::Index>(), prop::bool::weighted(0.2))
+            .prop_map(|(place, is_outdated)| Step::Cut { place, is_outdated }),
         1 => Just(Step::Seal),
         2 => (0u64..9).prop_map(|placement| Step::Place { placement }),
         3 => vec(any_change(), 0..3).prop_map(|changes| Step::Cursors { changes }),
@@ -55,6 +58,7 @@ fn log_of(steps: &[Step]) -> Vec<(u64, ShardCommand)> {
     let mut sent: BTreeMap<u128, i64> = BTreeMap::new();
     let mut appended: Vec<EntryFacts> = Vec::new();
     let mut log = Vec::new();
+    let mut leader = small();
     for (place, step) in steps.iter().enumerate() {
         let (index, arrived) = (2 * place as u64 + 1, UnixMillis(1_000 + place as u64));
         let command = match step {
@@ -73,10 +77,20 @@ fn log_of(steps: &[Step]) -> Vec<(u64, ShardCommand)> {
                 continue;
             }
             Step::Trim { place } => ShardCommand::Trim { last: *place.get(&appended), at: arrived },
+            Step::Cut { .. } if appended.is_empty() => continue,
+            Step::Cut { place, is_outdated } => {
+                let (from, last) =
+                    (if *is_outdated { 1 } else { leader.extent().local_first() }, *place.get(&appended));
+                if !leader.is_data(last.index) {
+                    continue;
+                }
+                ShardCommand::Tier { change: TierChange::Cut { from, last, records: 3, bytes: 500 }, at: arrived }
+            }
             Step::Seal => ShardCommand::Seal { reshard: 1, at: arrived },
             Step::Place { placement } => ShardCommand::Place { placement: *placement, at: arrived },
             Step::Cursors { changes } => ShardCommand::Cursors { changes: changes.clone(), at: arrived },
         };
+        leader.apply(index, &command);
         log.push((index, command));
     }
     log
@@ -94,6 +108,7 @@ struct Model {
     valid: Vec<(Option<ProducerTag>, EntryFacts)>,
     sealed: Option<u64>,
     trim: u64,
+    tiered: u64,
     placement: u64,
 }
 
@@ -103,6 +118,13 @@ impl Model {
             ShardCommand::Cursors { .. } | ShardCommand::Queues { .. } | ShardCommand::Tables { .. } => {
                 ApplyOutcome::Done
             }
+            ShardCommand::Tier { change: TierChange::Cut { from, last, .. }, .. }
+                if from > self.tiered && last.index > self.tiered.max(self.trim) =>
+            {
+                self.tiered = last.index;
+                ApplyOutcome::Done
+            }
+            ShardCommand::Tier { .. } => ApplyOutcome::Superseded,
             ShardCommand::Append { .. } if self.sealed.is_some() => ApplyOutcome::Closed,
             ShardCommand::Append { arrived, record_count, tag } => {
                 let outcome = tag.map_or(ApplyOutcome::Done, |tag| self.check_sequence(tag));
@@ -194,10 +216,11 @@ proptest! {
         for (index, command) in log_of(&steps) {
             prop_assert_eq!(state.apply(index, &command), model.apply(index, &command), "entry {}: {:?}", index, command);
         }
-        let data: Vec<u64> = model.valid.iter().map(|(_, facts)| facts.index).filter(|index| *index > model.trim).collect();
+        let data: Vec<u64> = model.valid.iter().map(|(_, facts)| facts.index).filter(|index| *index > model.trim.max(model.tiered)).collect();
         let is_append = |command: &ShardCommand| matches!(command, ShardCommand::Append { .. });
         let read = log_of(&steps).into_iter().filter(|(index, command)| is_append(command) && state.is_data(*index));
-        let read: Vec<u64> = read.map(|(index, _)| index).filter(|index| *index >= state.horizon()).collect();
+        let read: Vec<u64> = read.map(|(index, _)| index).filter(|index| *index >= state.extent().local_first()).collect();
+        prop_assert_eq!(state.horizon(), model.trim + 1);
         prop_assert_eq!(data, read);
         prop_assert_eq!(state.placement(), model.placement);
     }
@@ -223,7 +246,7 @@ proptest! {
         let at = at.index(log.len() + 1);
         log[..at].iter().for_each(|(index, command)| { whole.apply(*index, command); });
         let mut started = reread(&whole.as_of_trim());
-        let from = whole.horizon();
+        let from = whole.extent().local_first();
         log.iter().filter(|(index, _)| *index >= from).for_each(|(index, command)| { started.apply(*index, command); });
         log[at..].iter().for_each(|(index, command)| { whole.apply(*index, command); });
         prop_assert_eq!(whole, started);
@@ -255,6 +278,20 @@ fn a_retry_long_after_the_seal_still_finds_its_place() {
     assert_eq!(state.check_sequence(first), SequenceCheck::Known(facts));
     assert_eq!((state.is_data(4), state.is_data(6)), (true, false));
     assert_eq!(state.last(), Some(facts));
+}
+
+#[test]
+fn a_retry_of_a_tiered_batch_is_recognised_by_a_replica_that_never_had_it() {
+    let mut state = ReplicatedState::default();
+    state.apply(4, &append(1, 1, 10));
+    let last = state.last().unwrap();
+    let cut =
+        |from| ShardCommand::Tier { change: TierChange::Cut { from, last, records: 2, bytes: 90 }, at: last.arrived };
+    assert_eq!(state.apply(5, &cut(2)), ApplyOutcome::Superseded, "no object would have index 1");
+    assert_eq!(state.apply(6, &cut(1)), ApplyOutcome::Done);
+    assert_eq!((state.extent().cold(), state.extent().tiered_bytes()), (1..5, 90));
+    let mut started = ReplicatedState::decode(&state.as_of_trim().encode()).unwrap();
+    assert_eq!(started.apply(7, &append(1, 1, 11)), ApplyOutcome::Duplicate(last));
 }
 
 #[test]

@@ -1,0 +1,112 @@
+//! The logs about whose oldest records this node decides: those of the shards that it leads, and those that it loads.
+//!
+//! A standby cluster loads its shards for months, so they are tiered like the others.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use thalweg_catalog::{ByteSpan, ReplicaSpec};
+use thalweg_raft::ProposeError;
+
+use crate::command::ShardCommand;
+use crate::host::ShardHost;
+use crate::load::LoadError;
+use crate::load::loading_log::LoadingLog;
+use crate::read::{ColdRecords, DataPage, ReadError, data_from};
+use crate::replica::Replica;
+use crate::replica::machine::SharedState;
+use crate::state::{Extent, TierChange};
+
+/// The log of one shard.
+#[derive(Clone)]
+pub struct LedLog(Kind);
+
+#[derive(Clone)]
+enum Kind {
+    Replica(Arc<Replica>),
+    Loading(LoadingLog),
+}
+
+/// Why a log was not changed, or may not have been.
+#[derive(Debug, thiserror::Error)]
+pub enum ChangeError {
+    /// Its group has not taken the change.
+    #[error(transparent)]
+    Propose(#[from] ProposeError),
+    /// It is being loaded, and cannot be written.
+    #[error(transparent)]
+    Load(#[from] LoadError),
+}
+
+impl ShardHost {
+    /// Lets the replicas of this node read tiered records. Only the first call counts.
+    pub fn read_cold_from(&self, cold: Arc<dyn ColdRecords>) {
+        let _ = self.host().node.cold.set(cold);
+    }
+
+    /// The logs that this node leads or loads.
+    pub async fn led_logs(&self) -> Vec<LedLog> {
+        let leading = self.host().replicas().into_iter().filter(|replica| replica.is_leading());
+        let mut logs: Vec<LedLog> = leading.map(|replica| LedLog(Kind::Replica(replica))).collect();
+        for spec in self.host().loading_specs() {
+            logs.extend(LoadingLog::open(self.shared(), spec).await.ok().map(|log| LedLog(Kind::Loading(log))));
+        }
+        logs
+    }
+}
+
+impl LedLog {
+    /// What the catalog says of the shard.
+    pub fn spec(&self) -> Arc<ReplicaSpec> {
+        match &self.0 {
+            Kind::Replica(replica) => replica.spec(),
+            Kind::Loading(log) => log.spec(),
+        }
+    }
+
+    fn state(&self) -> &SharedState {
+        match &self.0 {
+            Kind::Replica(replica) => replica.state(),
+            Kind::Loading(log) => log.state(),
+        }
+    }
+
+    /// Where its records are.
+    pub fn extent(&self) -> Extent {
+        self.state().with(|state| state.extent())
+    }
+
+    /// When its local bytes arrived.
+    pub fn byte_spans(&self) -> Vec<ByteSpan> {
+        self.state().ledger().byte_spans()
+    }
+
+    /// Waits until [`Self::extent`] contains all changes so far, also those of earlier leaders.
+    pub async fn confirm(&self) -> Result<(), ReadError> {
+        match &self.0 {
+            Kind::Replica(replica) => replica.read_barrier().await.map(drop),
+            Kind::Loading(_) => Ok(()),
+        }
+    }
+
+    /// The batches from a local index on: up to `max_bytes`, but at least one if there is any.
+    pub async fn read(&self, from: u64, max_bytes: usize) -> Result<DataPage, ReadError> {
+        match &self.0 {
+            Kind::Replica(replica) => data_from(replica, from, max_bytes).await,
+            Kind::Loading(log) => log.read(from, max_bytes).await,
+        }
+    }
+
+    /// Applies a change on all replicas, unless another one came first.
+    pub async fn change(&self, change: TierChange) -> Result<(), ChangeError> {
+        match &self.0 {
+            Kind::Replica(replica) => {
+                let command = ShardCommand::Tier { change, at: replica.node().clock.now() };
+                let payload = command.to_payload(Bytes::new(), replica.node().feature_level());
+                replica.group().propose(payload.map_err(ProposeError::from)?).await?.outcome().await?;
+                Ok(())
+            }
+            Kind::Loading(log) => Ok(log.shorten(|at| ShardCommand::Tier { change, at }).await?),
+        }
+    }
+}
