@@ -40,7 +40,7 @@ pub(crate) const TABLE: &[Row] = &[
     Row { name: "schedules", floor: 2, uses: &["types", "client"] },
     Row { name: "video", floor: 2, uses: &["types", "memory", "media", "client"] },
     Row { name: "definitions", floor: 3, uses: &["types", "input", "formats", "sql-filter", "client", "schedules"] },
-    Row { name: "backup", floor: 3, uses: &["types", "egress", "client"] },
+    Row { name: "backup", floor: 3, uses: &["types", "catalog", "egress", "client"] },
     Row { name: "shard", floor: 3, uses: &["types", "memory", "catalog", "proto", "lease-tables", "raft"] },
     Row { name: "controller", floor: 3, uses: &["types", "proto", "catalog", "raft"] },
     Row {
@@ -179,6 +179,7 @@ const SERVER_BUILDS: &[&str] = &[
     "history",
     "record-api",
     "console",
+    "backup",
 ];
 
 /// Libraries that only some crates may use.

@@ -95,6 +95,7 @@ async fn start(world: &Arc<World>, machine: &Arc<Machine>) -> Result<Core, Strin
         seed: u64::from_le_bytes(entropy[8..16].try_into().expect("eight bytes")),
         outside: outside(world, machine),
         triggers: trigger::node_options(world, machine),
+        stores: None,
     };
     let services = core.public_services(&calling);
     if world.plan.extras.delivery.is_some() {

@@ -34,13 +34,14 @@ mod set_aside;
 mod source;
 mod store;
 pub mod tables;
+pub mod tiered;
 mod used;
 pub mod verify;
 mod written;
 
 pub use create::{Created, create, create_without_majority};
 pub use deletion::{Deleted, Free, delete, superseded};
-pub use location::{Location, LocationError, S3Access, StoreError};
+pub use location::{Location, LocationError, OpenStore, S3Access, StoreError};
 pub use manifest::{Backup, Listed, ManifestError, StreamInBackup, list};
 pub use progress::Progress;
 pub use restore::{LeftOut, Restore, Restored, begun, restore, restore_with_jobs};

@@ -2,12 +2,17 @@
 
 use std::path::PathBuf;
 use std::str::FromStr;
+use std::sync::Arc;
 
+use thalweg_catalog::StorageAddress;
 pub use thalweg_egress::S3Access;
 use thalweg_egress::{BucketName, StorageApi};
 use thalweg_types::{trim_invisible, visible};
 
 pub use crate::store::{Store, StoreError};
+
+/// How a node opens storage: with the connections of its catalog, and within what its settings allow.
+pub type OpenStore = Arc<dyn Fn(&StorageAddress) -> Result<Store, StoreError> + Send + Sync>;
 
 /// A place for backups, as people write it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,7 +67,7 @@ impl Location {
         match self {
             Location::Folder(folder) if !folder.is_dir() => Err(StoreError::NoFolder { folder: folder.clone() }),
             Location::Folder(folder) => Store::folder(folder),
-            Location::Bucket { bucket, prefix } => Store::bucket(bucket, prefix, access),
+            Location::Bucket { bucket, prefix } => Store::bucket(bucket, prefix, access, None),
         }
     }
 

@@ -49,13 +49,9 @@ impl ObjectWriter {
 
     /// Adds a batch. A damaged one is refused with the reason.
     pub(crate) fn push(&mut self, stored: StoredBatch) -> Result<(), String> {
+        let frame = frame(&stored);
         let batch = RecordBatch::parse(stored.batch).map_err(|error| format!("index {}: {error}", stored.index))?;
-        let mut frame = BytesMut::with_capacity(FRAME_BYTES);
-        frame.put_u64_le(stored.index);
-        frame.put_u64_le(stored.arrived.0);
-        frame.put_u32_le(batch.bytes().len() as u32);
-        frame.put_u32_le(crc32c(&frame));
-        self.push_part(frame.freeze());
+        self.push_part(frame);
         self.push_part(batch.bytes().clone());
         self.records += batch.record_count() as u64;
         self.next = stored.index + 1;
@@ -95,6 +91,16 @@ impl ObjectWriter {
     }
 }
 
+/// The bytes that stand before a batch.
+pub(crate) fn frame(stored: &StoredBatch) -> Bytes {
+    let mut frame = BytesMut::with_capacity(FRAME_BYTES);
+    frame.put_u64_le(stored.index);
+    frame.put_u64_le(stored.arrived.0);
+    frame.put_u32_le(stored.batch.len() as u32);
+    frame.put_u32_le(crc32c(&frame));
+    frame.freeze()
+}
+
 /// The batches of an object with the number of their records, if it is the one that its name describes. Otherwise what
 /// is wrong with it.
 pub(crate) fn read(object: &RecordObject, content: &Bytes) -> Result<Vec<(StoredBatch, usize)>, String> {
@@ -128,15 +134,15 @@ fn batches(content: &Bytes) -> Result<Vec<(StoredBatch, usize)>, String> {
 }
 
 /// What stands before a batch.
-struct Frame {
-    index: u64,
-    arrived: UnixMillis,
-    begin: usize,
-    end: usize,
+pub(crate) struct Frame {
+    pub(crate) index: u64,
+    pub(crate) arrived: UnixMillis,
+    pub(crate) begin: usize,
+    pub(crate) end: usize,
 }
 
 impl Frame {
-    fn at(content: &Bytes, at: usize) -> Result<Frame, String> {
+    pub(crate) fn at(content: &Bytes, at: usize) -> Result<Frame, String> {
         let frame =
             content.get(at..at + FRAME_BYTES).ok_or_else(|| format!("it ends within the frame at byte {at}"))?;
         let word = |from: usize| u64::from_le_bytes(frame[from..from + 8].try_into().expect("eight bytes"));

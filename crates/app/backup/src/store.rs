@@ -7,6 +7,7 @@
 mod bucket;
 mod folder;
 
+use std::ops::Range;
 use std::path::{Path as FilePath, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,8 +18,8 @@ use futures::{StreamExt, TryStreamExt};
 use object_store::list::PaginatedListStore;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload};
-use thalweg_egress::{self as places, BucketName, PlaceError};
+use object_store::{GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload};
+use thalweg_egress::{self as places, BucketName, Outgoing, PlaceError};
 use thalweg_types::UnixMillis;
 use tokio::sync::OnceCell;
 
@@ -138,8 +139,14 @@ impl Store {
     }
 
     /// The objects of a bucket whose names begin with `prefix`.
-    pub(crate) fn bucket(bucket: &BucketName, prefix: &str, access: &S3Access) -> Result<Store, StoreError> {
-        let objects = Arc::new(places::bucket::open(bucket, access, None)?);
+    /// A node may call only the hosts that `outgoing` allows.
+    pub fn bucket(
+        bucket: &BucketName,
+        prefix: &str,
+        access: &S3Access,
+        outgoing: Option<&Outgoing>,
+    ) -> Result<Store, StoreError> {
+        let objects = Arc::new(places::bucket::open(bucket, access, outgoing)?);
         let prefix =
             Prefix { typed: places::bucket::as_typed(prefix), encoded: Path::from(prefix), chosen: OnceCell::new() };
         Ok(Store::new(objects.clone(), Listing::Bucket(objects.pages()), prefix, access.timeout))
@@ -158,7 +165,12 @@ impl Store {
 
     /// A bucket in memory, for tests and the simulation.
     pub fn in_memory() -> Store {
-        Store::new(Arc::new(object_store::memory::InMemory::new()), Listing::Memory, Prefix::default(), None)
+        Store::simulated(Arc::new(object_store::memory::InMemory::new()), None)
+    }
+
+    /// These objects, which are listed in the order of their names, and may be silent for as long as `patience`.
+    pub fn simulated(objects: Arc<dyn ObjectStore>, patience: Option<Duration>) -> Store {
+        Store::new(objects, Listing::Memory, Prefix::default(), patience)
     }
 
     async fn full(&self, name: &Path) -> Result<Path, StoreError> {
@@ -174,7 +186,7 @@ impl Store {
         let choose = async {
             for folder in [layout::backups_folder(), layout::records_folder()] {
                 let folder = encoded.parts().chain(folder.parts()).collect();
-                if self.objects_below(folder).try_next().await?.is_some() {
+                if self.objects_below(folder, None, usize::MAX).try_next().await?.is_some() {
                     return Ok(encoded.clone());
                 }
             }
@@ -214,7 +226,16 @@ impl Store {
 
     /// The content of an object; `None` if it does not exist.
     pub(crate) async fn get(&self, name: &Path) -> Result<Option<Bytes>, StoreError> {
-        match self.content(&self.full(name).await?).await {
+        self.get_part(name, None).await
+    }
+
+    /// Some bytes of an object; `None` if it does not exist.
+    pub(crate) async fn get_range(&self, name: &Path, bytes: Range<u64>) -> Result<Option<Bytes>, StoreError> {
+        self.get_part(name, Some(bytes)).await
+    }
+
+    async fn get_part(&self, name: &Path, bytes: Option<Range<u64>>) -> Result<Option<Bytes>, StoreError> {
+        match self.content(&self.full(name).await?, bytes).await {
             Ok(content) => Ok(Some(content)),
             Err(object_store::Error::NotFound { .. }) => Ok(None),
             Err(error) => Err(error.into()),
@@ -222,9 +243,10 @@ impl Store {
     }
 
     /// Each part of the content may take as long as the caller allows.
-    async fn content(&self, full: &Path) -> object_store::Result<Bytes> {
-        let found = self.in_time(Duration::ZERO, self.objects.get(full)).await?;
-        let mut content = BytesMut::with_capacity(found.meta.size as usize);
+    async fn content(&self, full: &Path, bytes: Option<Range<u64>>) -> object_store::Result<Bytes> {
+        let options = GetOptions { range: bytes.map(Into::into), ..GetOptions::default() };
+        let found = self.in_time(Duration::ZERO, self.objects.get_opts(full, options)).await?;
+        let mut content = BytesMut::with_capacity((found.range.end - found.range.start) as usize);
         let mut parts = found.into_stream();
         while let Some(part) = self.in_time(Duration::ZERO, parts.try_next()).await? {
             content.extend_from_slice(&part);
@@ -277,23 +299,54 @@ impl Store {
 
     /// The objects in a folder and in all folders below it, in no particular order.
     pub(crate) fn found(&self, folder: &Path) -> BoxStream<'static, Result<Found, StoreError>> {
+        self.found_after(folder, None, usize::MAX)
+    }
+
+    /// Those of them whose names come after `after`, in the order of their names. A bucket is asked for `page_max` at a time.
+    pub(crate) fn found_after(
+        &self,
+        folder: &Path,
+        after: Option<Path>,
+        page_max: usize,
+    ) -> BoxStream<'static, Result<Found, StoreError>> {
         let (store, folder) = (self.clone(), folder.clone());
         let found = async move {
-            let depth = store.prefix().await?.parts().count();
-            let found = store.objects_below(store.full(&folder).await?);
+            let prefix = store.prefix().await?;
+            let depth = prefix.parts().count();
+            let after = after.map(|after| prefix.parts().chain(after.parts()).collect());
+            let found = store.objects_below(store.full(&folder).await?, after, page_max);
             let without_prefix = move |found: Found| Found { name: found.name.parts().skip(depth).collect(), ..found };
             Ok::<_, StoreError>(found.map_ok(without_prefix))
         };
         futures::stream::once(found).try_flatten().boxed()
     }
 
-    /// As [`Store::found`], with whole names.
-    fn objects_below(&self, full: Path) -> BoxStream<'static, Result<Found, StoreError>> {
-        match &self.listing {
+    /// As [`Store::found_after`], with whole names.
+    fn objects_below(
+        &self,
+        full: Path,
+        after: Option<Path>,
+        page_max: usize,
+    ) -> BoxStream<'static, Result<Found, StoreError>> {
+        let found = match &self.listing {
             Listing::Folder(folder) => folder::files(folder.clone(), full).boxed(),
-            Listing::Bucket(pages) => bucket::objects(pages.clone(), &full, self.patience).boxed(),
-            Listing::Memory => self.objects.list(Some(&full)).map_ok(Found::from).err_into().boxed(),
-        }
+            Listing::Bucket(pages) => {
+                bucket::objects(pages.clone(), &full, after.as_ref(), page_max, self.patience).boxed()
+            }
+            Listing::Memory => {
+                let listed = self.objects.list_with_offset(Some(&full), after.as_ref().unwrap_or(&full));
+                let patience = self.patience;
+                let next = move |mut listed: BoxStream<'static, object_store::Result<ObjectMeta>>| async move {
+                    let object = places::bucket::in_time(patience, listed.try_next()).await?;
+                    Ok(object.map(|object| (Found::from(object), listed)))
+                };
+                futures::stream::try_unfold(listed, next).boxed()
+            }
+        };
+        // Not all storage begins where it is asked to.
+        found
+            .try_filter(move |found| std::future::ready(after.as_ref().is_none_or(|after| found.name > *after)))
+            .boxed()
     }
 
     #[cfg(not(test))]

@@ -32,6 +32,7 @@ use std::sync::Arc;
 use axum::Router;
 use futures::future::BoxFuture;
 use thalweg_access::Access;
+use thalweg_backup::OpenStore;
 use thalweg_client::Client;
 use thalweg_consumer_groups::{AdviserApi, KclReports};
 use thalweg_delivery::Outside;
@@ -44,6 +45,7 @@ use crate::core::Core;
 use crate::dev::DevLink;
 use crate::metrics::Collectors;
 use crate::sizes::Sizes;
+use crate::stores;
 use crate::tls::Tls;
 use front::Front;
 
@@ -78,6 +80,8 @@ pub struct Calling {
     pub outside: Outside,
     /// What a simulation changes about its triggers.
     pub triggers: thalweg_triggers::TriggerOptions,
+    /// The storage of a simulation for tiered records and backups, in place of what `outside` reaches.
+    pub stores: Option<OpenStore>,
 }
 
 /// What only a node on sockets has. Without it, the fronts that speak HTTP are left out.
@@ -97,6 +101,8 @@ struct FrontParts<'a> {
     http: Option<HttpParts<'a>>,
     node: NodeHandles,
     sizes: Sizes,
+    /// Opens the storage for tiered records and backups.
+    stores: OpenStore,
     /// What all members of consumer groups on this node share: those of clients, and those of jobs.
     consumer_groups: thalweg_consumer_groups::Parts,
     /// Knows the members of the groups that this node advises.
@@ -137,12 +143,15 @@ pub(crate) fn build(core: &mut Core, calling: &Calling, http: Option<HttpParts<'
     let consumer_groups = consumer_groups::parts(core, calling, node.clone());
     let functions = functions::dispatcher(core, calling, http);
     let adviser = AdviserApi::new(consumer_groups.clone());
+    let stores =
+        calling.stores.clone().unwrap_or_else(|| stores::opener(calling.outside.clone(), node.catalog.clone()));
     let parts = FrontParts {
         core,
         calling,
         http,
         node,
         sizes,
+        stores,
         consumer_groups,
         adviser,
         kcl_reports: Arc::default(),

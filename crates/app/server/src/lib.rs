@@ -42,6 +42,7 @@ mod node;
 mod node_calls;
 mod ports;
 mod sizes;
+mod stores;
 mod tls;
 mod wiring;
 

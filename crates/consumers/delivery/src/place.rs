@@ -42,7 +42,7 @@ impl NodeKeys {
     }
 
     /// How a bucket is reached at a place.
-    pub(crate) fn access(&self, place: &Place, bucket: &BucketName) -> Result<S3Access, PlaceError> {
+    pub fn access(&self, place: &Place, bucket: &BucketName) -> Result<S3Access, PlaceError> {
         let key = place.key_id.clone().zip(place.secret.as_ref().map(|secret| secret.reveal().to_owned()));
         let lacking = |options: &str| {
             let name = &place.name;

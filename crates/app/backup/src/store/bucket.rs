@@ -26,17 +26,19 @@ struct Place {
     is_near: bool,
 }
 
-/// The objects whose names begin with `folder` and a slash.
+/// The objects whose names begin with `folder` and a slash. The first page begins after `after`, and has at most `page_max`.
 ///
 /// The library refuses a whole page that has a key such as `a//b`, and names the key. The page is then listed in smaller
 /// parts until the key is alone in one, which is passed over.
 pub(super) fn objects(
     pages: Arc<dyn PaginatedListStore>,
     folder: &Path,
+    after: Option<&Path>,
+    page_max: usize,
     patience: Option<Duration>,
 ) -> impl Stream<Item = Result<Found, StoreError>> + Send + use<> {
     let prefix = if folder.is_root() { None } else { Some(format!("{folder}/")) };
-    let first = Place { page_max: PAGE_MAX, ..Place::default() };
+    let first = Place { after: after.map(Path::to_string), page_max: page_max.clamp(1, PAGE_MAX), ..Place::default() };
     let found = futures::stream::try_unfold(Some(first), move |place| {
         let (pages, prefix) = (pages.clone(), prefix.clone());
         async move {

@@ -24,6 +24,7 @@ pub(super) fn files(root: Arc<FilePath>, folder: Path) -> impl Stream<Item = Res
             let folders = entries(&folder, &path, &mut files).map_err(|source| StoreError::File { path, source })?;
             open.extend(folders.into_iter().filter(|_| depth < DEPTH_MAX).map(|folder| (folder, depth + 1)));
         }
+        files.sort_by(|one: &Found, other| one.name.cmp(&other.name));
         Ok(files)
     };
     let listed = async move {

@@ -37,6 +37,7 @@ pub(super) fn calling(
         seed,
         outside: outside(config, listeners)?,
         triggers: thalweg_triggers::TriggerOptions::default(),
+        stores: None,
     })
 }
 
