@@ -6,8 +6,8 @@
 //!
 //! One task per node checks the groups that are awake. It sends the heartbeats of those that this node
 //! leads, and looks for a live leader of the others. A leader that lost contact with its majority stays
-//! awake until a majority has confirmed it. A leader that hands over stays awake until another replica
-//! leads.
+//! awake until a majority has confirmed it. A leader that hands over, or has removed itself, stays awake
+//! until another replica leads.
 //!
 //! Holds: openraft's timers are off, because they cost five ticks a second for each group. However many
 //! groups are awake, a check visits a bounded number of them, so that heartbeats and falling asleep take a
@@ -119,6 +119,10 @@ async fn put_to_sleep(core: &RaftCore, activity: &Activity, applier: &Applier) {
         return;
     }
     let members = metrics.membership_config.membership();
+    // A leader that has removed itself steps down soon. If its handover is lost, only followers that are awake notice.
+    if !members.voter_ids().any(|voter| voter == core.node.id.0) {
+        return;
+    }
     let followers = members.nodes().map(|(node, ())| NodeId(*node)).filter(|node| *node != core.node.id);
     let up: Vec<NodeId> = followers.filter(|node| core.node.peers.is_up(*node)).collect();
     let ask = |node| core.node.peers.ask(node, Request::Hibernate(core.id, metrics.current_term, last));
