@@ -23,6 +23,7 @@
 //! | names a leader that it only knows from a vote before a restart | `group/status.rs` waits for a message of that leader | planted defect `OldVoteNamesLeader` | none known |
 //! | does not initialise a replica that has voted, even if the candidate is lost | `election/founding.rs` writes the first entry itself | `crates/log/raft/tests/raft/group.rs`: `a_group_whose_founder_is_gone_for_good_begins_without_it` | none known |
 //! | asserts that a leader that removed itself is not asked for another change | `group/membership.rs` leaves the rest to the successor | `crates/log/raft/tests/raft/group.rs`: `a_leader_that_takes_itself_out_leaves_the_rest_to_its_successor` | none known |
+//! | sends a new leader's entries to learners at once, which cannot campaign with them | `adapter/learner_gate.rs` holds them back until one is committed | `election/change_of_voters_test.rs`: `a_learner_does_not_get_ahead_of_all_voters_that_outlive_a_new_leader` | none known |
 //! | panics in each caller of `shutdown` if one of them is cancelled | `groups.rs` waits in a task of its own | `crates/log/raft/tests/raft/group.rs`: `a_cancelled_close_makes_no_other_caller_panic` | none known |
 //! | reads applied entries when it starts, though it needs only their log ids | [`log_store`] returns blank entries until the group runs | `crates/log/raft/tests/raft/repair.rs`: `damage_below_the_checkpoint_keeps_no_replica_closed` | none known |
 //! | takes no command and no change of voters if the leader lease ended while the group slept | `group/proposer.rs` and `group.rs` have a majority confirm the leader first | `crates/log/raft/tests/raft/group.rs`: `an_idle_group_falls_asleep_and_a_write_wakes_it` | none known |
@@ -46,6 +47,7 @@ pub(crate) mod applier;
 pub(crate) mod codec;
 mod commit_coalescing;
 pub(crate) mod config;
+mod learner_gate;
 pub(crate) mod log_store;
 pub(crate) mod network;
 

@@ -24,6 +24,7 @@ use thalweg_types::{GroupId, NodeId};
 
 use crate::adapter::codec::{Snapshot, TypeConfig, Vote};
 use crate::adapter::commit_coalescing::divert_commits;
+use crate::adapter::learner_gate;
 use crate::election::ballot::{Ballots, VoteRound};
 use crate::group::requests::FENCED;
 use crate::recovery::fence;
@@ -230,7 +231,11 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let (group, target, kind, peers) = (self.group, self.target, self.kind, &*self.peers);
         let reply_timeout = if kind == StreamKind::Data { APPEND_TIMEOUT } else { option.soft_ttl() };
         let appends = divert_commits(input, move |commit| peers.send_commit(target, group, commit));
-        let sent = appends.then(move |append| peers.send(target, kind, Request::Append(group, append)));
+        let metrics = &self.metrics;
+        let sent = appends.then(move |append| async move {
+            learner_gate::pass(metrics, target, &append).await?;
+            peers.send(target, kind, Request::Append(group, append)).await
+        });
         let replies = sent.map(move |sent| async move {
             let reply = tokio::time::timeout(reply_timeout, sent.map_err(failed)?).await;
             append_outcome(reply.map_err(|_| failed(CallError::NoReply))?.map_err(|_| failed(CallError::NoReply))?)
