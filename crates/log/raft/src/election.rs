@@ -4,7 +4,8 @@
 //! The live voters of a group form a queue of candidates, which begins with a different node in each
 //! group. The first candidate campaigns at once, the others only if there is still no leader after a
 //! while. Each election takes one of the node's [slots], so that a thousand groups without a leader
-//! wait in turn instead of holding a thousand elections at once.
+//! wait in turn instead of holding a thousand elections at once. A replica whose removal is not committed
+//! [campaigns too](GroupStatus::may_campaign), after all voters.
 //!
 //! Holds: a replica does not campaign again while its vote requests are under way, nor while a live
 //! candidate that has its vote or pre-vote may still win. Of candidates that campaign at the same time, the
@@ -63,12 +64,12 @@ pub(crate) async fn campaign(elections: &Arc<Elections>, dead: Option<NodeId>, a
 async fn campaign_until_led(elections: &Arc<Elections>, dead: Option<NodeId>, at_once: bool) {
     let (core, began) = (&elections.core, Instant::now());
     let mut status = core.status.subscribe();
-    let votes = status.wait_for(|status| status.voters.contains(&core.node.id));
-    let votes = tokio::time::timeout(STATUS_LAG, votes).await.is_ok();
+    let may_campaign = status.wait_for(|status| status.may_campaign);
+    let may_campaign = tokio::time::timeout(STATUS_LAG, may_campaign).await.is_ok();
     if elections.fence.is_fenced() {
         Box::pin(peer_log_probe::lift_fence_if_nothing_is_missing(&elections.fence)).await;
     }
-    if elections.fence.is_fenced() || !votes {
+    if elections.fence.is_fenced() || !may_campaign {
         elections.activity.wake();
         return;
     }
@@ -312,6 +313,9 @@ pub(crate) async fn end_leader_lease(core: &RaftCore, next: NodeId) {
         let _ = core.raft().trigger().elect(false).await;
     }
 }
+
+#[cfg(test)]
+mod change_of_voters_test;
 
 #[cfg(test)]
 mod tests {

@@ -330,6 +330,12 @@ impl RaftGroups {
         log_io::blocking(log.driver(), move || log.fence_all(damage_mark)).await?.map_err(io::Error::other)
     }
 
+    /// The node's peers, for tests that connect nodes without a network.
+    #[cfg(test)]
+    pub(crate) fn peers(&self) -> &crate::transport::Peers {
+        &self.0.node.peers
+    }
+
     /// The node's log.
     pub fn node_log(&self) -> &NodeLog {
         &self.0.node.log

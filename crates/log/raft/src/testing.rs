@@ -142,8 +142,8 @@ pub(crate) async fn first_member_on(
     first_member_of(NodeLog::open(options, Arc::new(SimDisk::new(1)), store, Driver::Manual).unwrap().0).await
 }
 
-/// As [`first_member`], with a log that may have entries.
-pub(crate) async fn first_member_of(log: NodeLog) -> (RaftGroups, Group) {
+/// A node without groups and peers, and a task that writes its log.
+pub(crate) fn start_node(id: NodeId, log: NodeLog) -> RaftGroups {
     let written = log.clone();
     tokio::spawn(async move {
         loop {
@@ -151,7 +151,12 @@ pub(crate) async fn first_member_of(log: NodeLog) -> (RaftGroups, Group) {
             written.run_writer_once();
         }
     });
-    let groups = RaftGroups::start(NodeId(1), Options::default(), log, Arc::new(TcpConnector));
+    RaftGroups::start(id, Options::default(), log, Arc::new(TcpConnector))
+}
+
+/// As [`first_member`], with a log that may have entries.
+pub(crate) async fn first_member_of(log: NodeLog) -> (RaftGroups, Group) {
+    let groups = start_node(NodeId(1), log);
     let initial_members = [NodeId(1)].into_iter().chain(OTHERS).collect();
     let options = GroupOptions { initial_members, preferred_leader: Some(NodeId(1)), sync: true };
     let group = groups.open(GroupId(1), options, Box::new(EmptyMachine)).await.unwrap();

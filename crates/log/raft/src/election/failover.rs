@@ -114,11 +114,11 @@ pub(crate) fn check_leader(replica: &Arc<GroupReplica>) {
             tokio::spawn(async move { read_index::wait_until_applied(&majority, &applier).await.is_ok() });
         }
     }
-    let (leader, votes) = {
+    let (leader, may_campaign) = {
         let status = replica.core.status.borrow();
-        (status.leader, status.voters.contains(&replica.core.node.id))
+        (status.leader, status.may_campaign)
     };
-    if leads || !votes || replica.leader.has_live_leader(leader) {
+    if leads || !may_campaign || replica.leader.has_live_leader(leader) {
         return replica.leader.leaderless_checks.store(0, Ordering::Relaxed);
     }
     if replica.leader.leaderless_checks.fetch_add(1, Ordering::Relaxed) >= LEADERLESS_CHECKS {

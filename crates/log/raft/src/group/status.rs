@@ -22,6 +22,10 @@ pub struct GroupStatus {
     /// committed, these are the voters of both configurations, because the group may still need those
     /// that are being removed.
     pub voters: BTreeSet<NodeId>,
+    /// Whether this replica is a voter, or does not know yet that its removal is committed. The other voters may lack
+    /// the entry that removes it. They then need its vote, which it refuses to their shorter logs, so it has to
+    /// campaign itself. Its own vote does not count in that election, and it hands over once the entry is committed.
+    pub may_campaign: bool,
     /// Nodes that receive entries and do not vote.
     pub learners: BTreeSet<NodeId>,
     /// Whether this replica is fenced, because it lost acknowledged entries, or needs an entry that is
@@ -48,11 +52,13 @@ impl GroupStatus {
         let term = metrics.vote.leader_id.term;
         let has_contact = contact_term == term && metrics.current_leader != Some(metrics.id);
         let leader = metrics.current_leader.filter(|_| leads || has_contact).map(NodeId);
+        let mut present_or_leaving = members.voter_ids().chain(metrics.committed_membership_config.voter_ids());
         GroupStatus {
             leader,
             term,
             leading: leads && !fenced && applied_term == term,
             voters: members.voter_ids().chain(committed.into_iter().flat_map(|c| c.voter_ids())).map(NodeId).collect(),
+            may_campaign: present_or_leaving.any(|voter| voter == metrics.id),
             learners: members.learner_ids().map(NodeId).collect(),
             fenced,
         }

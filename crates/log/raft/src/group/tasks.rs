@@ -52,7 +52,7 @@ async fn publish_status(group: Weak<GroupReplica>) {
             let status = GroupStatus::new(&metrics.borrow_and_update(), contact, applied, replica.fence.is_fenced());
             // A reply with a higher term may depose a leader that sleeps. Its followers sleep as well, so
             // no other replica would notice.
-            let is_leaderless = status.leader.is_none() && status.voters.contains(&replica.core.node.id);
+            let is_leaderless = status.leader.is_none() && status.may_campaign;
             let mut before = None;
             replica.core.status.send_if_modified(|current| {
                 let changed = *current != status;

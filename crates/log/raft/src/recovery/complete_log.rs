@@ -12,6 +12,8 @@
 //! * At most one of the others knows of a [gap](Fence::Gap). All the rest are not fenced, or only
 //!   [in doubt](Fence::InDoubt). The log with the gap does not count: a disk from elsewhere has one too, and perhaps
 //!   later entries.
+//! * Some voter has no gap. The replica that asks may be none, if its removal is not committed. If the only voter has a
+//!   gap then, no log shows what that voter acknowledged alone.
 //!
 //! # Why nothing is lost
 //!
@@ -59,10 +61,11 @@ pub(crate) fn voters_in_doubt(
     let in_doubt: BTreeSet<NodeId> = in_doubt.collect();
     let has_no_peer_in_doubt = others.iter().all(|other| !other.fence.is_up());
     let can_wait = has_majority(configs, |voter| !in_doubt.contains(&NodeId(voter)));
+    let has_voter_without_gap = !whole.is_empty() || configs.iter().any(|voters| voters.contains(&own.node.0));
     let may_lead = match own.fence {
         // What this replica has lost, the others show.
         Fence::Gap => has_no_peer_in_doubt && !others.is_empty(),
-        Fence::None | Fence::InDoubt => has_no_peer_in_doubt || (!can_wait && gaps.len() <= 1),
+        Fence::None | Fence::InDoubt => has_no_peer_in_doubt || (!can_wait && gaps.len() <= 1 && has_voter_without_gap),
     };
     let term = |last: Option<LogId>| last.as_ref().map(term_of);
     let is_outdated = |other: &VoterLog| own.fence != Fence::Gap && term(other.last) < term(own.last);
@@ -130,6 +133,19 @@ mod tests {
             let in_doubt = voters_in_doubt(&configs, own, &others, |last| fence::has_all_of(last, term_of_entry));
             assert_eq!(in_doubt, expected.map(|nodes| nodes.iter().map(|node| NodeId(*node)).collect()), "{what}");
         }
+    }
+
+    #[test]
+    fn a_removed_replica_does_not_lead_in_place_of_an_only_voter_with_a_gap() {
+        let log = |node, fence| VoterLog { node: NodeId(node), last: Some(log_id(1, 1)), fence };
+        let may_lead = |others: &[VoterLog]| {
+            let configs = [others.iter().map(|other| other.node.0).collect()];
+            let others: Vec<Option<VoterLog>> = others.iter().copied().map(Some).collect();
+            voters_in_doubt(&configs, log(1, NO), &others, |_| true).is_some()
+        };
+        assert!(!may_lead(&[log(2, GAP)]));
+        assert!(may_lead(&[log(2, DOUBT)]));
+        assert!(may_lead(&[log(2, GAP), log(3, NO)]));
     }
 
     #[test]

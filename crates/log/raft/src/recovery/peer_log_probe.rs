@@ -8,7 +8,8 @@
 //! when its log was damaged. If others are fenced as well, [`complete_log`] has the conditions.
 //!
 //! Holds: all voters of the newest configuration in the log are asked. The replica may have lost a later
-//! configuration, but a majority of these voters agreed to that one, and has more entries then.
+//! configuration, but a majority of these voters agreed to that one, and has more entries then. A replica whose
+//! removal is not committed also asks the voters of the configuration before, in which it acknowledged entries.
 
 use std::collections::BTreeSet;
 
@@ -28,14 +29,16 @@ use crate::transport::{CallError, Peers, Reply, Request};
 /// Asks every other voter once. Lifts the fence if nothing is missing.
 pub(crate) async fn lift_fence_if_nothing_is_missing(fence: &ReplicaFence) {
     let core = &fence.core;
-    let members = core.raft().metrics().borrow_watched().membership_config.clone();
-    let configs = members.membership().get_joint_config();
-    if !configs.iter().any(|voters| voters.contains(&core.node.id.0))
-        || fence.repairer.missing().borrow().blocks_leading()
-    {
+    let metrics = core.raft().server_metrics().borrow_watched().clone();
+    let is_voter = |configs: &[BTreeSet<u64>]| configs.iter().any(|voters| voters.contains(&core.node.id.0));
+    let mut configs = metrics.membership_config.membership().get_joint_config().clone();
+    if !is_voter(&configs) {
+        configs.extend_from_slice(metrics.committed_membership_config.membership().get_joint_config());
+    }
+    if !is_voter(&configs) || fence.repairer.missing().borrow().blocks_leading() {
         return;
     }
-    let Some(in_doubt) = LogProbe::of(core).compare(&fence.log, configs).await else { return };
+    let Some(in_doubt) = LogProbe::of(core).compare(&fence.log, &configs).await else { return };
     warn_of_doubt(core.id, &core.node.peers, in_doubt);
     fence.request_lift();
     let mut status = core.status.subscribe();
