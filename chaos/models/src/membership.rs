@@ -8,6 +8,8 @@
 //! | `EntryKind::Place` | `shard/src/replica/placement.rs`: the placement is in the log before the voters change |
 //! | `Drop` | `catalog/src/apply/replicas.rs`: `replicas_settled`, on the report of any node that considers itself the leader; only then `shard/src/host/reconcile.rs` removes the replica |
 //! | `Elect`, `Deliver` | openraft: a quorum of the newest membership in the log, of both halves while it is joint |
+//! | `Node::may_campaign` | `raft/src/group/status.rs`: a removed voter campaigns until it knows that its removal is committed |
+//! | `Deliver` to a learner | `raft/src/adapter/learner_gate.rs`: only after the leader has committed an entry of its term |
 //!
 //! The voters are 0, 1 and 2. Node 3 replaces node 2, which is being drained or dies. The catalog
 //! contains this placement from the beginning; each node uses the previous one until it learns of it.
@@ -44,18 +46,29 @@ pub enum Bug {
     DroppedBeforeSettled,
     /// A leader follows its image of the catalog, however old that is.
     OldPlacementFollowed,
+    /// A voter stops campaigning as soon as its log has the entry that removes it.
+    RemovedVoterSilent,
+    /// A learner gets the entries of a leader that has not committed any.
+    LearnerAhead,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 6] = [
+    pub const ALL: [Bug; 8] = [
         Bug::IdReused,
         Bug::LearnerCounted,
         Bug::NoJointPhase,
         Bug::JointLeftEarly,
         Bug::DroppedBeforeSettled,
         Bug::OldPlacementFollowed,
+        Bug::RemovedVoterSilent,
+        Bug::LearnerAhead,
     ];
+
+    /// Whether the bug endangers data, and not only elections.
+    fn is_unsafe(self) -> bool {
+        !matches!(self, Bug::RemovedVoterSilent | Bug::LearnerAhead)
+    }
 }
 
 /// The model and its bounds.
@@ -148,7 +161,7 @@ impl Model for Memberships {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        vec![
+        let mut properties = vec![
             Property::always("no acknowledged entry is lost", |_, state: &State| state.leaders_are_complete()),
             Property::always("one leader a term", |_, state: &State| state.one_leader_a_term()),
             Property::always("an acknowledged entry is never on one disk only", |_, state: &State| {
@@ -156,7 +169,13 @@ impl Model for Memberships {
             }),
             Property::always("a released replica does not vote", |_, state: &State| state.released_votes_no_more()),
             Property::sometimes("the replica is replaced", |_, state: &State| state.dropped),
-        ]
+        ];
+        // A bug that endangers data must be found by the properties above.
+        if !self.bug.is_some_and(Bug::is_unsafe) {
+            let name = "a leader can be elected without any one node";
+            properties.push(Property::always(name, |model, state: &State| state.survives_one_loss(model)));
+        }
+        properties
     }
 }
 

@@ -31,7 +31,7 @@ fn every_planted_bug_is_found() {
         ("delivery", 6),
         ("fence", 12),
         ("identity", 6),
-        ("membership", 6),
+        ("membership", 8),
         ("merge", 11),
         ("split", 11),
         ("table", 6),

@@ -23,6 +23,10 @@ impl Config {
         majority(self.voters, (self.voters | learners) & nodes) && joint
     }
 
+    fn has_voter(&self, id: usize) -> bool {
+        (self.voters | self.joint) & (1 << id) != 0
+    }
+
     fn all(&self) -> u8 {
         self.voters | self.joint | self.learners
     }
@@ -72,11 +76,24 @@ pub struct Node {
 impl Node {
     /// The newest membership in the log and its index.
     pub fn config(&self) -> (usize, Config) {
-        let found = self.log.iter().enumerate().rev().find_map(|(at, entry)| match entry.kind {
+        self.config_within(self.log.len())
+    }
+
+    /// The newest membership among the first `entries` of the log, and its index.
+    fn config_within(&self, entries: usize) -> (usize, Config) {
+        let found = self.log[..entries].iter().enumerate().rev().find_map(|(at, entry)| match entry.kind {
             EntryKind::Members(config) => Some((at + 1, config)),
             _ => None,
         });
         found.unwrap_or((0, Config { voters: BEFORE, joint: 0, learners: 0 }))
+    }
+
+    /// Whether this node, whose id is `id`, votes in the newest membership of its log, or in the one before while it
+    /// does not know that the newest is committed.
+    fn may_campaign(&self, model: &Memberships, id: usize) -> bool {
+        let (at, config) = self.config();
+        let is_leaving = at > self.committed && self.config_within(at - 1).1.has_voter(id);
+        config.has_voter(id) || (is_leaving && !model.has(Bug::RemovedVoterSilent))
     }
 
     /// The newest placement in the log.
@@ -183,10 +200,13 @@ impl State {
                 actions.push(Action::Change(id));
             }
             let others = (0..NODES).filter(|to| *to != id && self.nodes[*to].up && config.all() & (1 << to) != 0);
+            let serves_learners = node.has_committed_in_its_term() || model.has(Bug::LearnerAhead);
+            let others = others.filter(|to| serves_learners || config.has_voter(*to));
             actions.extend(others.map(|to| Action::Deliver { leader: id, to }));
-        } else if node.term < model.terms && (config.voters | config.joint) & (1 << id) != 0 {
+        } else if node.term < model.terms && node.may_campaign(model, id) {
+            let asked = config.voters | config.joint | (1 << id);
             let sets = (0..1u8 << NODES).filter(|set| set & (1 << id) != 0 && config.is_quorum(model, *set));
-            let sets = sets.filter(|set| self.would_vote(id, *set) && set & !(config.voters | config.joint) == 0);
+            let sets = sets.filter(|set| self.would_vote(id, *set) && set & !asked == 0);
             actions.extend(sets.map(|by| Action::Elect { node: id, by }));
         }
     }
@@ -295,6 +315,21 @@ impl State {
     pub(super) fn one_leader_a_term(&self) -> bool {
         let terms: Vec<u8> = self.nodes.iter().filter(|node| node.leads).map(|node| node.term).collect();
         terms.iter().enumerate().all(|(at, term)| !terms[..at].contains(term))
+    }
+
+    /// Whether the others can elect a leader if any one node is lost, and all leaders are deposed. Terms do not matter,
+    /// because a candidate learns of a higher one and campaigns again.
+    pub(super) fn survives_one_loss(&self, model: &Memberships) -> bool {
+        let can_elect_without = |lost: usize| {
+            let live = || (0..NODES).filter(move |id| *id != lost && self.nodes[*id].up);
+            live().any(|id| {
+                let candidate = &self.nodes[id];
+                let votes = live().filter(|voter| self.nodes[*voter].newest() <= candidate.newest());
+                let votes = votes.fold(0, |set, voter| set | (1 << voter));
+                candidate.may_campaign(model, id) && candidate.config().1.is_quorum(model, votes)
+            })
+        };
+        if self.lost { can_elect_without(LEAVES) } else { (0..NODES).all(can_elect_without) }
     }
 
     /// Whether all acknowledged entries are on two disks, or on one after another was lost.
