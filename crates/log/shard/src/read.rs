@@ -13,6 +13,7 @@
 mod cold;
 mod data;
 mod error;
+mod memo;
 mod page;
 mod page_size;
 mod position;
@@ -27,6 +28,7 @@ pub use cold::{ColdError, ColdRange, ColdRecords};
 pub use data::{DataEntry, DataPage};
 pub(crate) use data::{as_data, data_from};
 pub use error::ReadError;
+pub(crate) use memo::ColdMemo;
 pub(crate) use page::read_page;
 pub use page::{Page, ReadBatch, ReadPosition};
 pub(crate) use page_size::CompressedPart;

@@ -32,7 +32,9 @@ use crate::command::{EntryFacts, ProducerTag, ShardCommand};
 use crate::cursor::keeper::CursorKeeper;
 use crate::queue::turns::QueueKeeper;
 use crate::read::subscriptions::{Rules, Subscriptions};
-use crate::read::{self, CompressedPart, EndSignal, Page, ReadError, ReadPosition, StartPosition, Subscription, Tail};
+use crate::read::{
+    self, ColdMemo, CompressedPart, EndSignal, Page, ReadError, ReadPosition, StartPosition, Subscription, Tail,
+};
 use crate::state::ApplyOutcome;
 use allowance::{Allowance, Charge, Charged, Rates};
 use heavy_keys::HeavyKey;
@@ -63,6 +65,7 @@ pub struct Replica {
     cursor_keeper: CursorKeeper,
     queue_keeper: QueueKeeper,
     compressed_part: CompressedPart,
+    pub(crate) cold_memo: ColdMemo,
     node: Arc<NodeLimits>,
 }
 
@@ -98,6 +101,7 @@ impl Replica {
             cursor_keeper: CursorKeeper::default(),
             queue_keeper: QueueKeeper::default(),
             compressed_part: CompressedPart::default(),
+            cold_memo: ColdMemo::default(),
             node,
         })
     }

@@ -7,7 +7,7 @@ use thalweg_types::{SequenceNumber, UnixMillis};
 
 use super::{Cursor, DonePosition};
 use crate::command::EntryFacts;
-use crate::read::{ReadError, data_from, first_since};
+use crate::read::{DataPage, ReadError, data_from, first_since};
 use crate::replica::Replica;
 
 /// Bytes of batches that are counted.
@@ -26,6 +26,37 @@ pub(crate) struct Lag {
     pub(crate) uncounted: u64,
     /// When the oldest of them arrived.
     pub(crate) oldest: Option<UnixMillis>,
+}
+
+/// A count of the records that are not done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Counting {
+    next_index: u64,
+    /// The index of a batch, and how many of its records are done.
+    done: Option<(u64, u32)>,
+    /// How much more may be read.
+    bytes_left: usize,
+    lag: Lag,
+    /// The index and the bytes of the first batch that is not done.
+    first: Option<(u64, u64)>,
+}
+
+impl Counting {
+    fn add(&mut self, page: &DataPage) {
+        self.next_index = page.next_index;
+        for entry in &page.entries {
+            let done = self.done.filter(|(index, _)| *index == entry.facts.index).map_or(0, |(_, records)| records);
+            let left = entry.facts.record_count.saturating_sub(done);
+            if left > 0 {
+                let bytes = share(uncompressed_len(&entry.batch), left, entry.facts.record_count);
+                self.bytes_left = self.bytes_left.saturating_sub(uncompressed_len(&entry.batch));
+                self.lag.records += u64::from(left);
+                self.lag.bytes += bytes;
+                self.lag.oldest.get_or_insert(entry.facts.arrived);
+                self.first.get_or_insert((entry.facts.index, bytes));
+            }
+        }
+    }
 }
 
 impl From<Lag> for CursorLag {
@@ -126,30 +157,26 @@ impl Replica {
             (None, Some(start)) => first_since(self, start).await?,
             (None, None) => 0,
         };
-        let mut page = data_from(self, from, max_bytes).await?;
-        // A large batch may be the whole page, and its records may all be done.
-        let is_done = done.is_some_and(|done| {
-            let is_done = |index, records| index == done.index && records <= done.record + 1;
-            page.entries.iter().all(|entry| is_done(entry.facts.index, entry.facts.record_count))
-        });
-        if is_done {
-            page = data_from(self, page.next_index, max_bytes).await?;
-        }
-        let newest = self.state().with(|state| state.last()).map_or(0, |last| last.index);
-        let (mut lag, mut first) = (Lag { has_more: page.next_index <= newest, ..Lag::default() }, None);
-        for entry in &page.entries {
-            let done = done.filter(|done| done.index == entry.facts.index).map_or(0, |done| done.record + 1);
-            let left = entry.facts.record_count.saturating_sub(done);
-            lag.records += u64::from(left);
-            if left > 0 {
-                let bytes = share(uncompressed_len(&entry.batch), left, entry.facts.record_count);
-                lag.oldest.get_or_insert(entry.facts.arrived);
-                lag.bytes += bytes;
-                first.get_or_insert((entry.facts.index, bytes));
+        let done = done.map(|done| (done.index, done.record + 1));
+        let next_index = from.max(self.extent().horizon());
+        let begun = Counting { next_index, done, bytes_left: max_bytes, lag: Lag::default(), first: None };
+        let mut counting = self.cold_memo.counts.get(&begun).unwrap_or(begun);
+        // A page of tiered records may be shorter than it was asked for, and a large batch may be all done.
+        while counting.bytes_left > 0 || counting.first.is_none() {
+            let cold = self.extent().cold();
+            let page = data_from(self, counting.next_index, counting.bytes_left.max(1)).await?;
+            counting.add(&page);
+            if page.entries.last().is_some_and(|last| cold.contains(&last.facts.index)) {
+                self.cold_memo.counts.set(begun, counting);
+            } else if counting.first.is_some() || page.entries.is_empty() {
+                break;
             }
         }
+        let newest = self.state().with(|state| state.last()).map_or(0, |last| last.index);
+        let Counting { next_index, lag, first, .. } = counting;
+        let mut lag = Lag { has_more: next_index <= newest, ..lag };
         if lag.has_more {
-            let (first, bytes) = first.unwrap_or((page.next_index - 1, 0));
+            let (first, bytes) = first.unwrap_or((next_index - 1, 0));
             let counted_bytes = lag.bytes;
             lag.bytes = bytes + self.bytes_after(first).await;
             lag.uncounted = lag.bytes.saturating_sub(counted_bytes).saturating_mul(lag.records) / counted_bytes.max(1);

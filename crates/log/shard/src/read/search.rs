@@ -21,7 +21,15 @@ pub(crate) async fn first_since(replica: &Replica, time: UnixMillis) -> Result<u
 pub(crate) async fn last_before(replica: &Replica, time: UnixMillis) -> Result<Option<EntryFacts>, ReadError> {
     let spec = replica.spec();
     let search = Search { extent: replica.state().with(|state| state.extent()), spec: &spec, node: replica.node() };
-    search.last_before(time, |index| first_from(replica, index)).await
+    let question = (search.extent.horizon(), time);
+    if let Some(known) = replica.cold_memo.last_before.get(&question) {
+        return Ok(known);
+    }
+    let found = search.last_before(time, |index| first_from(replica, index)).await?;
+    if search.is_cold(time) {
+        replica.cold_memo.last_before.set(question, found);
+    }
+    Ok(found)
 }
 
 /// A search in one shard.
@@ -32,6 +40,11 @@ pub(crate) struct Search<'a> {
 }
 
 impl Search<'_> {
+    /// Whether a tiered batch arrived at `time` or later.
+    fn is_cold(&self, time: UnixMillis) -> bool {
+        !self.extent.cold().is_empty() && self.extent.before_local().is_some_and(|last| last.arrived >= time)
+    }
+
     /// See [`last_before`]. It asks object storage only if the answer is not the last tiered batch or a later one.
     pub(crate) async fn last_before<F>(
         &self,
@@ -46,11 +59,11 @@ impl Search<'_> {
         if last.arrived < time {
             return Ok(Some(last));
         }
-        let mut before = extent.before_local().filter(|_| !extent.cold().is_empty());
-        if before.is_some_and(|last_cold| last_cold.arrived >= time) {
+        if self.is_cold(time) {
             let range = ColdRange { stream: self.spec.stream_id, shard: self.spec.shard, indexes: extent.cold() };
             return Ok(self.node.cold()?.last_before(range, time).await?);
         }
+        let mut before = extent.before_local().filter(|_| !extent.cold().is_empty());
         let (mut low, mut high) = (extent.local_first(), last.index);
         // Batches below `low` arrived before `time`, `before` being their newest; those from `high` on did not.
         while low < high {
@@ -70,10 +83,18 @@ impl Search<'_> {
 /// The first batch from `index` on that can be read. If a batch is damaged and no node has an intact
 /// copy, the batches around it must still be found, and must still expire.
 pub(crate) async fn first_from(replica: &Replica, mut index: u64) -> Result<Option<EntryFacts>, ReadError> {
-    loop {
+    let cold = replica.extent().cold();
+    index = index.max(cold.start);
+    if let Some(known) = replica.cold_memo.first_from.get(&index) {
+        return Ok(Some(known));
+    }
+    let page = loop {
         match data_from(replica, index, 1).await {
             Err(ReadError::Corrupt { index: damaged, .. }) if damaged >= index => index = damaged + 1,
-            page => return Ok(page?.entries.first().map(|entry| entry.facts)),
+            page => break page?,
         }
-    }
+    };
+    let first = page.entries.first().map(|entry| entry.facts);
+    first.filter(|first| cold.contains(&first.index)).inspect(|first| replica.cold_memo.first_from.set(index, *first));
+    Ok(first)
 }
