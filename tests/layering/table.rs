@@ -42,6 +42,11 @@ pub(crate) const TABLE: &[Row] = &[
     Row { name: "definitions", floor: 3, uses: &["types", "input", "formats", "sql-filter", "client", "schedules"] },
     Row { name: "backup", floor: 3, uses: &["types", "catalog", "egress", "client"] },
     Row { name: "shard", floor: 3, uses: &["types", "memory", "catalog", "proto", "lease-tables", "raft"] },
+    Row {
+        name: "tiering",
+        floor: 3,
+        uses: &["types", "memory", "catalog", "proto", "client", "node-handles", "backup", "shard"],
+    },
     Row { name: "controller", floor: 3, uses: &["types", "proto", "catalog", "raft"] },
     Row {
         name: "aws-api",
@@ -180,6 +185,7 @@ const SERVER_BUILDS: &[&str] = &[
     "record-api",
     "console",
     "backup",
+    "tiering",
 ];
 
 /// Libraries that only some crates may use.
@@ -247,6 +253,7 @@ pub(crate) const FENCES: &[Fence] = &[
             "health",
             "history",
             "record-api",
+            "tiering",
             "server",
             "thalweg",
         ],
@@ -271,6 +278,7 @@ pub(crate) const FENCES: &[Fence] = &[
             "client",
             "node-handles",
             "backup",
+            "tiering",
             "definitions",
             "sql",
             "cli",
@@ -296,7 +304,7 @@ pub(crate) const FENCES: &[Fence] = &[
     Fence {
         what: "object storage",
         packages: &["object_store"],
-        only: &["egress", "backup", "delivery", "sql"],
+        only: &["egress", "backup", "tiering", "delivery", "sql"],
         tests_too: true,
     },
     Fence {

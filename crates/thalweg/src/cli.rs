@@ -7,7 +7,8 @@ pub(crate) use thalweg_cli::args::{ConnectArgs, Format, OutputArgs, UnaskedArgs}
 
 use crate::commands::{
     admin, apply, backup, bench, certs, completions, connection, console, context, dead_letters, deliver, dev, doctor,
-    export, function, group, put, queue, schema, server, sql, status, stream, table, tail, trigger, video, work,
+    export, function, group, put, queue, schema, server, sql, status, stream, table, tail, tiering, trigger, video,
+    work,
 };
 
 const ABOUT: &str = "A durable, replicated stream service: the Kinesis you run yourself";
@@ -100,6 +101,9 @@ pub(crate) enum Command {
     /// Manage the columns of tables, for Parquet and SQL
     #[command(subcommand)]
     Schema(schema::SchemaCommand),
+    /// Manage the storage to which streams with --keep-local move their older records
+    #[command(subcommand)]
+    Tiering(tiering::TieringCommand),
     /// Make the cluster match a file of definitions
     Apply(apply::Args),
     /// Print the definitions of the cluster as a file for `apply`, without secrets

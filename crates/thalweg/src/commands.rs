@@ -29,6 +29,7 @@ pub(crate) mod storing;
 pub(crate) mod stream;
 pub(crate) mod table;
 pub(crate) mod tail;
+pub(crate) mod tiering;
 pub(crate) mod trigger;
 pub(crate) mod video;
 pub(crate) mod work;
@@ -56,6 +57,7 @@ pub(crate) async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Export(args) => interruptible(export::run(args)).await,
         Command::Connection(command) => interruptible(connection::run(command)).await,
         Command::Schema(command) => interruptible(schema::run(command)).await,
+        Command::Tiering(command) => interruptible(tiering::run(command)).await,
         Command::Context(command) => context::run(command).map(|()| ExitCode::SUCCESS),
         Command::Console(args) => interruptible(console::run(args)).await,
         Command::Stream(command) => interruptible(stream::run(command)).await,

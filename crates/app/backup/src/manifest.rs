@@ -15,6 +15,7 @@ use thalweg_types::{ShardId, StreamId, StreamName, UnixMillis, trim_invisible, v
 
 use crate::layout::{self, RecordObject};
 use crate::location::Store;
+use crate::tiered::TieredPart;
 use crate::{BackupError, TableInBackup, set_aside};
 
 /// The version of the format.
@@ -130,6 +131,9 @@ pub(crate) struct ShardContent {
     /// Where the readable records began. The first object may have older ones, if an earlier backup has written it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) horizon: Option<Horizon>,
+    /// The records before `first_index`, which the cluster has tiered to the same location.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) tiered: Option<TieredPart>,
 }
 
 /// The oldest batch of a shard that has not been trimmed.
@@ -417,6 +421,7 @@ impl ShardContent {
             positions,
             jobs: Vec::new(),
             horizon: None,
+            tiered: None,
         }
     }
 }

@@ -6,6 +6,8 @@
 //! ```
 //! A batch is stored as its shard has it, with its own checksum: `crates/base/types/src/batch.rs`.
 
+use std::ops::Range;
+
 use bytes::{BufMut, Bytes, BytesMut};
 use sha2::{Digest, Sha256};
 use thalweg_client::backup::StoredBatch;
@@ -165,10 +167,10 @@ impl Frame {
 }
 
 /// The intact batches of a damaged object. Each has its own checksums, so damage costs the batches that it hits.
-pub(crate) fn salvage(object: &RecordObject, content: &Bytes) -> Vec<(StoredBatch, usize)> {
-    let (mut at, mut next, mut batches) = (0, object.first, Vec::new());
+pub(crate) fn salvage(indexes: Range<u64>, content: &Bytes) -> Vec<(StoredBatch, usize)> {
+    let (mut at, mut next, mut batches) = (0, indexes.start, Vec::new());
     while at < content.len() {
-        match Frame::at(content, at).ok().filter(|frame| (next..object.next).contains(&frame.index)) {
+        match Frame::at(content, at).ok().filter(|frame| (next..indexes.end).contains(&frame.index)) {
             Some(frame) => {
                 if let Ok(batch) = frame.batch(content) {
                     batches.push(batch);
@@ -236,7 +238,7 @@ mod tests {
         let payloads: Vec<Vec<u8>> = (1..5).map(|number| vec![number; 50]).collect();
         let (object, content) = object(&payloads);
         let indexes = |content: Vec<u8>| -> Vec<u64> {
-            let found = salvage(&object, &content.into());
+            let found = salvage(object.first..object.next, &content.into());
             found.iter().map(|(stored, _)| stored.index).collect()
         };
         assert_eq!(indexes(content.to_vec()), [5, 6, 7, 8]);

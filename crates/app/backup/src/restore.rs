@@ -305,7 +305,7 @@ impl ShardLoad<'_> {
             Err(what) if self.skip_damaged => what,
             Err(what) => return Err(BackupError::Damaged { object: path.to_string(), what }),
         };
-        let intact = content.map(|content| records::salvage(object, &content)).unwrap_or_default();
+        let intact = content.map(|content| records::salvage(object.first..object.next, &content)).unwrap_or_default();
         let records = object.records.saturating_sub(intact.iter().map(|(_, records)| *records as u64).sum());
         left_out.push(LeftOut { object: path.to_string(), what, records });
         Ok(intact)

@@ -10,6 +10,7 @@
 
 mod format;
 mod name;
+mod part;
 
 use std::ops::Range;
 
@@ -22,6 +23,8 @@ use crate::location::{Store, StoreError};
 use crate::store::Found;
 pub use format::{BLOCK_BYTES, BatchFacts, Block, TABLE_BYTES_MAX, Table, TieredWriter};
 pub use name::TieredObject;
+pub(crate) use part::TieredPart;
+pub use part::named_by_backups;
 
 /// A shard of one incarnation of a stream.
 pub type ShardKey = (StreamId, ShardId);
@@ -35,6 +38,13 @@ pub struct Listed {
     pub object: TieredObject,
     /// The size that it really has.
     pub bytes: u64,
+}
+
+impl Listed {
+    /// What is wrong with an object whose size is not that in its name.
+    pub fn wrong_size(&self) -> String {
+        format!("has {} bytes instead of {}", self.bytes, self.object.bytes)
+    }
 }
 
 /// The folder of one cluster at a location. Cheap to clone.
@@ -86,6 +96,10 @@ impl TierStore {
         bytes: Range<u64>,
     ) -> Result<Option<Bytes>, StoreError> {
         self.store.get_range(&self.path(shard, object), bytes).await
+    }
+
+    async fn get_whole(&self, shard: ShardKey, object: &TieredObject) -> Result<Option<Bytes>, StoreError> {
+        self.store.get(&self.path(shard, object)).await
     }
 
     /// Deletes an object, if it exists.

@@ -25,6 +25,7 @@ mod plain_records;
 mod queues;
 mod readers;
 mod sizes;
+mod tiering;
 mod triggers;
 
 use std::sync::Arc;
@@ -53,6 +54,7 @@ use front::Front;
 const FRONTS: &[fn(&FrontParts<'_>) -> Front] = &[
     native::front,
     sizes::front,
+    tiering::front,
     lease_tables::front,
     plain_records::front,
     consumer_groups::front,

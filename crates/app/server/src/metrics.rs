@@ -17,6 +17,7 @@ pub(crate) mod queues;
 pub(crate) mod readers;
 pub(crate) mod sizes;
 mod text;
+pub(crate) mod tiering;
 pub(crate) mod triggers;
 pub(crate) mod video;
 

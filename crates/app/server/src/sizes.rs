@@ -45,6 +45,8 @@ pub(crate) struct Sizes {
     client: Client,
     change: ChangeCatalog,
     clock: Arc<dyn Clock>,
+    /// How far the tiering of this node's shards is.
+    pub(crate) tiering: Arc<thalweg_tiering::Report>,
 }
 
 /// The answers of leaders. Around an election two nodes may answer for a shard, which counts once.
@@ -61,7 +63,10 @@ impl Measured {
         let bytes = self.shards(stream).flatten().map(|shard| shard.bytes).sum();
         let unknown_shards = self.shards(stream).filter(|shard| shard.is_none_or(|shard| shard.partial)).count() as u32;
         let full = stream.settings.size_limit.is_some_and(|limit| limit.refuses_at(bytes));
-        StreamSize { stream_id: stream.id.0, bytes, unknown_shards, full, ..StreamSize::default() }
+        let tiered_bytes = self.shards(stream).flatten().map(|shard| shard.tiered_bytes).sum();
+        let behind = self.shards(stream).flatten().map(|shard| shard.tiering_behind_seconds).max();
+        let tiering_behind_seconds = behind.unwrap_or(0);
+        StreamSize { stream_id: stream.id.0, bytes, unknown_shards, full, tiered_bytes, tiering_behind_seconds }
     }
 }
 
@@ -74,6 +79,7 @@ impl Sizes {
             client,
             change: Arc::new(core.controller().changer()),
             clock: core.clock(),
+            tiering: Arc::default(),
         }
     }
 
@@ -85,6 +91,12 @@ impl Sizes {
     pub(crate) fn led(&self, stream: &Stream) -> Vec<Arc<Replica>> {
         let here = stream.visible_shards().filter_map(|shard| self.host.replica(stream.id, shard.id));
         here.filter(|replica| replica.is_leading()).collect()
+    }
+
+    /// How long the oldest record of a shard has been waiting to be tiered.
+    fn tiering_behind(&self, replica: &Replica) -> Duration {
+        let spec = replica.spec();
+        self.tiering.behind((spec.stream_id, spec.shard), self.clock.now())
     }
 
     /// Asks the leaders of all shards of these streams. This node answers last, so that its part is the newest.
@@ -113,7 +125,9 @@ impl Sizes {
             let led = self.led(stream);
             let read_bytes = (READ_BYTES_MAX / (led.len() * request.groups.len()).max(1)).max(1);
             for replica in led {
-                let measuring = ShardMeasurement { stream, replica: &replica, request, deadline, read_bytes };
+                let tiering_behind = self.tiering_behind(&replica);
+                let measuring =
+                    ShardMeasurement { stream, replica: &replica, request, deadline, read_bytes, tiering_behind };
                 sizes.push(measuring.run().await);
             }
             if request.after_trim {
@@ -132,6 +146,7 @@ struct ShardMeasurement<'a> {
     deadline: Instant,
     /// How much is read for each group.
     read_bytes: usize,
+    tiering_behind: Duration,
 }
 
 impl ShardMeasurement<'_> {
@@ -159,7 +174,8 @@ impl ShardMeasurement<'_> {
             spans,
             unhandled,
             has_older,
-            ..ShardSize::default()
+            tiered_bytes: self.replica.extent().tiered_bytes(),
+            tiering_behind_seconds: self.tiering_behind.as_secs(),
         }
     }
 

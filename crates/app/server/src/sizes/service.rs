@@ -65,7 +65,7 @@ impl Sizes {
         let agreed = self.catalog().stream_by_id(id).and_then(|stream| stream.dropped_until).unwrap_or_default();
         let (size, pending_shards) = self.trimmed(&stream, before.min(agreed)).await;
         Ok(TrimStreamResponse {
-            trimmed_bytes: had.bytes.saturating_sub(size.bytes),
+            trimmed_bytes: (had.bytes + had.tiered_bytes).saturating_sub(size.bytes + size.tiered_bytes),
             size: Some(size),
             lost: lost.into_iter().map(wire::to_unhandled).collect(),
             pending_shards,

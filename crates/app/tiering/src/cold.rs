@@ -1,0 +1,165 @@
+//! Reads tiered records for the replicas of this node.
+//!
+//! ```text
+//!   log index ─► a page of names ─► the object's table ─► its block, and the next ones for a reader that goes on
+//! ```
+//! Each step is cached, and fetched once however many readers want it. A fetch goes on when its reader gives up, so a reader
+//! that tries again advances even if the storage is slower than its patience.
+//!
+//! Holds: a page begins with the first batch from the wanted index on. If no intact object has that index, the read fails.
+
+mod cache;
+mod objects;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use thalweg_backup::tiered::{BatchFacts, Block, ShardKey, TieredObject};
+use thalweg_memory::Share;
+use thalweg_shard::command::EntryFacts;
+use thalweg_shard::read::{ColdError, ColdRange, ColdRecords, DataEntry, DataPage};
+use thalweg_types::UnixMillis;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::report::{Report, Topic};
+use crate::storage::Storages;
+use objects::Objects;
+
+/// How long a call may take. GetRecords has to answer within seconds.
+const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+/// Blocks that are fetched for a reader that has read two in a row.
+const BLOCKS_AHEAD: usize = 8;
+const FORGET_INTERVAL: Duration = Duration::from_secs(5);
+/// How long damage is shown as a problem after a reader has met it.
+const DAMAGE_SHOWN: Duration = Duration::from_secs(600);
+
+/// The cold reads of one node.
+pub(crate) struct Cold {
+    objects: Arc<Objects>,
+    report: Arc<Report>,
+    /// Where a reader has met damage last, and when.
+    damage: Mutex<Option<(ShardKey, u64, Instant)>>,
+}
+
+fn entry_facts(BatchFacts { index, arrived, record_count }: BatchFacts) -> EntryFacts {
+    EntryFacts { index, arrived, record_count }
+}
+
+fn key_of(range: &ColdRange) -> ShardKey {
+    (range.stream, range.shard)
+}
+
+impl Cold {
+    pub(crate) fn new(storages: Storages, memory: Share, report: Arc<Report>) -> Cold {
+        Cold { objects: Arc::new(Objects::new(storages, memory, report.clone())), report, damage: Mutex::default() }
+    }
+
+    /// Returns the memory of what no reader has asked for lately.
+    pub(crate) async fn forget_idle(&self) {
+        loop {
+            sleep(FORGET_INTERVAL).await;
+            self.objects.forget_idle();
+            if self.damage.lock().take_if(|(.., at)| at.elapsed() >= DAMAGE_SHOWN).is_some() {
+                self.report.set_problem(Topic::Reads, None);
+            }
+        }
+    }
+
+    /// Limits the time of a call, and tells operators of damage.
+    async fn watched<T>(
+        &self,
+        range: &ColdRange,
+        call: impl Future<Output = Result<T, ColdError>>,
+    ) -> Result<T, ColdError> {
+        let result = timeout(CALL_TIMEOUT, call).await.unwrap_or_else(|_| Err(cache::too_slow()));
+        if let Err(error @ ColdError::Damaged { .. }) = &result {
+            *self.damage.lock() = Some((key_of(range), range.indexes.start, Instant::now()));
+            self.report.set_problem(Topic::Reads, Some(error.to_string()));
+        }
+        result
+    }
+
+    /// Interrupted uploads may have left further objects with the same batches, and one of them may be intact.
+    async fn read_any(&self, range: &ColdRange, max_bytes: usize) -> Result<DataPage, ColdError> {
+        let mut first_error = None;
+        for object in self.objects.containing(key_of(range), &range.indexes).await? {
+            match self.read_object(range, &object, max_bytes).await {
+                Err(error @ ColdError::Damaged { .. }) => first_error = first_error.or(Some(error)),
+                page => return page,
+            }
+        }
+        Err(first_error.expect("`containing` returns at least one object"))
+    }
+
+    /// Waits for the first block only, and adds those that are there already.
+    async fn read_object(
+        &self,
+        range: &ColdRange,
+        object: &TieredObject,
+        max_bytes: usize,
+    ) -> Result<DataPage, ColdError> {
+        let (shard, indexes) = (key_of(range), &range.indexes);
+        let table = self.objects.table(shard, object).await?;
+        let mut place = table.0.partition_point(|block| block.last.index < indexes.start);
+        let mut block = self.objects.block(shard, object, &table.0[place]).await?;
+        let (mut page, mut bytes) = (DataPage { entries: Vec::new(), next_index: indexes.start }, 0);
+        loop {
+            let first = block.batches.partition_point(|(facts, _)| facts.index < indexes.start);
+            for (facts, batch) in &block.batches[first..] {
+                bytes += batch.len();
+                if facts.index >= indexes.end || bytes > max_bytes && !page.entries.is_empty() {
+                    return Ok(page);
+                }
+                page.entries.push(DataEntry { facts: entry_facts(*facts), batch: batch.clone() });
+                page.next_index = facts.index + 1;
+            }
+            self.objects.mark_read(shard, object, &table.0[place]);
+            if page.next_index < indexes.end && max_bytes > 1 {
+                let blocks = if block.is_read_ahead { BLOCKS_AHEAD } else { 1 };
+                self.objects.read_ahead(shard, page.next_index..indexes.end, blocks);
+            }
+            place += 1;
+            match table.0.get(place).and_then(|next| self.objects.ready_block(shard, object, next)) {
+                Some(next) => block = next,
+                None => return Ok(page),
+            }
+        }
+    }
+
+    async fn search(&self, range: &ColdRange, time: UnixMillis) -> Result<Option<EntryFacts>, ColdError> {
+        let (shard, indexes) = (key_of(range), &range.indexes);
+        let object = self.objects.first_reaching(shard, indexes, time).await?;
+        let table = self.objects.table(shard, &object).await?;
+        let reaches = |block: &&Block| block.last.arrived >= time;
+        let block = table.0.iter().find(reaches).expect("the table ends with the arrival in the name");
+        if block.last.index >= indexes.start && block.before.arrived < time {
+            let batches = &self.objects.block(shard, &object, block).await?.batches;
+            let before = batches.iter().map(|(facts, _)| *facts).take_while(|facts| facts.arrived < time).last();
+            return Ok(Some(entry_facts(before.unwrap_or(block.before))).filter(|facts| facts.index >= indexes.start));
+        }
+        match object.first <= indexes.start {
+            true => Ok(None),
+            // The batch before this object is not older either, so the answer is in an object that the listing lacks.
+            false => Err(self.objects.missing(shard, object.first)),
+        }
+    }
+}
+
+#[tonic::async_trait]
+impl ColdRecords for Cold {
+    async fn read(&self, range: ColdRange, max_bytes: usize) -> Result<DataPage, ColdError> {
+        let page = self.watched(&range, self.read_any(&range, max_bytes)).await?;
+        let is_healed = |(shard, index, _): &mut (ShardKey, u64, Instant)| {
+            *shard == key_of(&range) && (range.indexes.start..page.next_index).contains(index)
+        };
+        if self.damage.lock().take_if(is_healed).is_some() {
+            self.report.set_problem(Topic::Reads, None);
+        }
+        Ok(page)
+    }
+
+    async fn last_before(&self, range: ColdRange, time: UnixMillis) -> Result<Option<EntryFacts>, ColdError> {
+        self.watched(&range, self.search(&range, time)).await
+    }
+}

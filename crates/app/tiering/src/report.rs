@@ -1,0 +1,93 @@
+//! What tiering on this node has done, how far it is behind, and what is wrong: for metrics, sizes and operators.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use thalweg_backup::tiered::ShardKey;
+use thalweg_types::UnixMillis;
+use tokio::sync::watch;
+
+/// Counters since the start of the node.
+#[derive(Debug, Default)]
+pub struct Counts {
+    /// Bytes of the objects that were written and read back.
+    pub written_bytes: AtomicU64,
+    /// Bytes that were fetched for readers.
+    pub read_bytes: AtomicU64,
+    /// Objects that were deleted.
+    pub deleted_objects: AtomicU64,
+    /// Attempts to tier records that failed.
+    pub write_errors: AtomicU64,
+    /// Fetches for readers that failed.
+    pub read_errors: AtomicU64,
+}
+
+/// What a problem is about. Each has one text at most.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Topic {
+    Claim,
+    Uploads,
+    Deletions,
+    /// Damage that the listing shows.
+    Listing,
+    /// Damage that a reader has met.
+    Reads,
+}
+
+/// The state of tiering on one node.
+#[derive(Debug, Default)]
+pub struct Report {
+    /// The counters.
+    pub counts: Counts,
+    /// For each shard with records that are due: since when the oldest of them should not be local.
+    due_since: Mutex<BTreeMap<ShardKey, UnixMillis>>,
+    problems: watch::Sender<BTreeMap<Topic, String>>,
+}
+
+impl Report {
+    /// How long the oldest record of a shard has been waiting to be tiered.
+    pub fn behind(&self, shard: ShardKey, now: UnixMillis) -> Duration {
+        let since = self.due_since.lock().get(&shard).copied();
+        Duration::from_millis(since.map_or(0, |since| now.0.saturating_sub(since.0)))
+    }
+
+    pub(crate) fn set_due(&self, due_since: BTreeMap<ShardKey, UnixMillis>) {
+        *self.due_since.lock() = due_since;
+    }
+
+    /// Texts for operators, with the remedies. They name no stream, because every access key may read them.
+    pub fn problems(&self) -> Vec<String> {
+        self.problems.borrow().values().cloned().collect()
+    }
+
+    /// Calls `show` with the problems whenever they have changed.
+    pub async fn follow_problems(&self, show: impl Fn(Vec<String>)) {
+        let mut changes = self.problems.subscribe();
+        while changes.changed().await.is_ok() {
+            show(self.problems());
+        }
+    }
+
+    /// Whether this node knows of an object that is missing or damaged.
+    pub fn has_damage(&self) -> bool {
+        self.has(Topic::Listing) || self.has(Topic::Reads)
+    }
+
+    /// Whether this node should delete expired objects and cannot.
+    pub fn are_deletions_stopped(&self) -> bool {
+        self.has(Topic::Claim) || self.has(Topic::Deletions)
+    }
+
+    fn has(&self, topic: Topic) -> bool {
+        self.problems.borrow().contains_key(&topic)
+    }
+
+    pub(crate) fn set_problem(&self, topic: Topic, text: Option<String>) {
+        self.problems.send_if_modified(|problems| match text {
+            Some(text) => problems.insert(topic, text.clone()) != Some(text),
+            None => problems.remove(&topic).is_some(),
+        });
+    }
+}

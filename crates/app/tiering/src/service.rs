@@ -1,0 +1,264 @@
+//! The TieringService: setting the storage, and what the nodes know of their tiered shards.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::TryStreamExt;
+use futures::future::join_all;
+use thalweg_backup::tiered::ShardKey;
+use thalweg_catalog::{CatalogOperation, FeatureLevel, Refusal, StorageAddress, TieringChange};
+use thalweg_proto::errors::{Reason, WireError, not_upgraded};
+use thalweg_proto::v1::tiering_service_server::TieringService;
+use thalweg_proto::v1::{
+    ClaimTieringRequest, ClaimTieringResponse, DescribeTieringRequest, DescribeTieringResponse,
+    ListTieredShardsRequest, ListTieredShardsResponse, ProbeTieringRequest, ProbeTieringResponse, RemoveTieringRequest,
+    RemoveTieringResponse, SetTieringRequest, SetTieringResponse, TieredShard, TieringStorage,
+};
+use thalweg_types::{NodeId, ShardId, StreamId, trim_invisible};
+use tokio::time::{Instant, timeout};
+use tonic::{Request, Response, Status};
+
+use crate::claim::{self, Marker, OWNER, RIVALS, Verdict};
+use crate::storage::{Storage, TierError};
+use crate::sweep::audit::Audit;
+use crate::{Tiering, upload};
+
+/// A node that takes longer is left out of a survey.
+const NODE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long storage may take for a probe. A wrong address must be refused before the caller gives up.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
+const PROBES: &str = "probes";
+const DELETE_AFTER_SECS: u64 = 24 * 3_600;
+
+type Answer<T> = Result<Response<T>, Status>;
+
+/// What the nodes that answer know.
+#[derive(Default)]
+pub(crate) struct Survey {
+    pub(crate) shards: BTreeMap<ShardKey, TieredShard>,
+    problems: BTreeSet<String>,
+}
+
+fn invalid(text: impl ToString) -> WireError {
+    WireError::new(Reason::InvalidArgument, text.to_string())
+}
+
+fn address(storage: &TieringStorage) -> StorageAddress {
+    let connection = Some(trim_invisible(&storage.connection).to_owned()).filter(|name| !name.is_empty());
+    StorageAddress { url: trim_invisible(&storage.url).trim_end_matches('/').to_owned(), connection }
+}
+
+async fn in_time<T>(call: impl Future<Output = Result<T, TierError>>) -> Result<T, String> {
+    match timeout(PROBE_TIMEOUT, call).await {
+        Ok(result) => result.map_err(|error| error.to_string()),
+        Err(_) => Err(format!("the storage gave no answer within {PROBE_TIMEOUT:?}; check the connection's address")),
+    }
+}
+
+impl Tiering {
+    /// The other nodes that this one reaches, with their public addresses.
+    fn peers(&self) -> Vec<(NodeId, String)> {
+        let catalog = self.storages.catalog();
+        let others = catalog.nodes().filter(|node| node.id != self.host.node_id() && self.host.reaches(node.id));
+        others.map(|node| (node.id, node.public_address.clone())).collect()
+    }
+
+    async fn shards_here(&self) -> ListTieredShardsResponse {
+        let now = self.node.clock.now();
+        let shards = self.host.led_logs().await.into_iter().map(|log| {
+            let ((stream, shard), extent) = (upload::key_of(&log), log.extent());
+            TieredShard {
+                stream_id: stream.0,
+                shard: shard.0,
+                horizon: extent.horizon(),
+                next_index: extent.tiered_next(),
+                tiered_bytes: extent.tiered_bytes(),
+                behind_seconds: self.report.behind((stream, shard), now).as_secs(),
+            }
+        });
+        ListTieredShardsResponse { shards: shards.collect(), problems: self.report.problems() }
+    }
+
+    /// Asks all nodes. Around an election two may answer for a shard; both say only what is committed.
+    pub(crate) async fn survey(&self) -> Survey {
+        let (calls, deadline, peers) = (self.node.client.tiering(), Instant::now() + NODE_TIMEOUT, self.peers());
+        let answers = join_all(peers.iter().map(|(_, address)| calls.shards_at(address, deadline))).await;
+        let mut survey = Survey::default();
+        for answer in answers.into_iter().flatten().chain([self.shards_here().await]) {
+            survey.problems.extend(answer.problems);
+            for shard in answer.shards {
+                let known = survey.shards.entry((StreamId(shard.stream_id), ShardId(shard.shard))).or_insert(shard);
+                if (known.horizon, known.next_index) < (shard.horizon, shard.next_index) {
+                    *known = shard;
+                }
+            }
+        }
+        survey
+    }
+
+    async fn change(&self, change: TieringChange) -> Result<(), WireError> {
+        if !self.node.has_level(FeatureLevel::MANAGED_JOBS).await {
+            return Err(not_upgraded(Reason::InUse, "tiered streams"));
+        }
+        (self.node.change)(CatalogOperation::ChangeTiering { change }).await.map(drop)
+    }
+
+    async fn set(&self, wanted: TieringStorage) -> Result<(), WireError> {
+        if !self.node.has_level(FeatureLevel::MANAGED_JOBS).await {
+            return Err(not_upgraded(Reason::InUse, "tiered streams"));
+        }
+        let storage = address(&wanted);
+        let has_place =
+            |catalog: &thalweg_catalog::Catalog| storage.place().is_none_or(|name| catalog.place(name).is_some());
+        let catalog = thalweg_node_handles::catalog_with(&self.node.catalog, has_place).await;
+        let current = catalog.tiering();
+        if current.is_none_or(|current| current.storage != storage) {
+            let refused = |why: String| invalid(format!("cannot use {storage} for tiered records: {why}"));
+            let opened = self.storages.at(&storage).map_err(|error| refused(error.to_string()))?;
+            self.probe_everywhere(&opened, &wanted).await.map_err(refused)?;
+            if current.is_some_and(|current| current.claim.is_used()) {
+                self.check_move(&opened).await.map_err(refused)?;
+            }
+        }
+        let kept = current.map_or(DELETE_AFTER_SECS, |current| current.delete_after_secs);
+        let delete_after_secs = Some(wanted.delete_after_seconds).filter(|secs| *secs > 0).unwrap_or(kept);
+        self.change(TieringChange::Store { storage, delete_after_secs }).await
+    }
+
+    /// Writes, lists and deletes a file, which all nodes have to find in between. That also refuses a folder of one node.
+    async fn probe_everywhere(&self, storage: &Storage, wanted: &TieringStorage) -> Result<(), String> {
+        let probe = self.draw_token();
+        let name = probe.to_string();
+        in_time(async { Ok(storage.objects.put_file(PROBES, &name, Bytes::from_static(b"probe\n")).await?) }).await?;
+        let (calls, deadline) = (self.node.client.tiering(), Instant::now() + PROBE_TIMEOUT + NODE_TIMEOUT);
+        let request = ProbeTieringRequest { storage: Some(wanted.clone()), probe };
+        let asked = self.peers().into_iter().map(async |(node, address)| {
+            let answer = calls.probe_at(&address, request.clone(), deadline).await;
+            answer.map_err(|error| format!("node {node}: {}", error.message))
+        });
+        let (here, there) = tokio::join!(find_probe(storage, probe), join_all(asked));
+        let deleted = in_time(async { Ok(storage.objects.delete_file(PROBES, &name).await?) }).await;
+        [here, deleted].into_iter().chain(there).collect()
+    }
+
+    /// Checks that another storage has all objects, and takes the cluster's token there.
+    async fn check_move(&self, storage: &Storage) -> Result<(), String> {
+        let (shards, catalog) = (self.survey().await.shards, self.storages.catalog());
+        let mut served = catalog.streams().filter(|stream| stream.serves());
+        if served.any(|stream| stream.visible_shards().any(|shard| !shards.contains_key(&(stream.id, shard.id)))) {
+            return Err("not all shards have a leader that says what they have tiered; try again".to_owned());
+        }
+        let checked = async {
+            let (mut audit, mut objects) = (Audit::new(&shards), pin!(storage.objects.all_objects()));
+            while let Some(listed) = objects.try_next().await? {
+                audit.add(&listed);
+            }
+            let markers = claim::markers(storage).await?;
+            let claim = self.storages.claim();
+            if claim::judge(&markers, claim) == Verdict::Rival {
+                return Err(TierError::Rival);
+            }
+            let damage = audit.finish().first(storage);
+            if damage.is_none() {
+                storage.objects.put_file(OWNER, &Marker::of(claim).name(), Bytes::new()).await?;
+            }
+            Ok(damage)
+        };
+        match checked.await.map_err(|error: TierError| error.to_string())? {
+            Some((object, what)) => Err(format!("{object} {what}; copy the folder {} there", storage.objects.root())),
+            None => Ok(()),
+        }
+    }
+
+    async fn describe(&self, settings_only: bool) -> DescribeTieringResponse {
+        let catalog = self.storages.catalog();
+        let Some(tiering) = catalog.tiering() else { return DescribeTieringResponse::default() };
+        let survey = if settings_only { Survey::default() } else { self.survey().await };
+        DescribeTieringResponse {
+            storage: Some(TieringStorage {
+                url: tiering.storage.url.clone(),
+                connection: tiering.storage.connection.clone().unwrap_or_default(),
+                delete_after_seconds: tiering.delete_after_secs,
+            }),
+            folder: format!("tiered/{}", tiering.folder),
+            tiered_bytes: survey.shards.values().map(|shard| shard.tiered_bytes).sum(),
+            behind_seconds: survey.shards.values().map(|shard| shard.behind_seconds).max().unwrap_or(0),
+            problems: survey.problems.into_iter().collect(),
+        }
+    }
+
+    async fn claim(&self) -> Result<bool, WireError> {
+        if self.storages.catalog().tiering().is_none() {
+            return Err(invalid(Refusal::NoTiering));
+        }
+        let unavailable = |why: String| WireError::new(Reason::Unavailable, why);
+        let storage = self.storages.current().map_err(invalid)?;
+        let (is_owner, rival_epoch) =
+            match in_time(async { Ok(claim::check(self, &storage).await) }).await.map_err(unavailable)? {
+                Ok(_) => (true, 0),
+                Err(TierError::Rival | TierError::Lost(_)) => {
+                    let markers = in_time(claim::markers(&storage)).await.map_err(unavailable)?;
+                    (false, markers.iter().map(|marker| marker.epoch).max().unwrap_or(0))
+                }
+                Err(error) => return Err(invalid(error)),
+            };
+        if !is_owner {
+            self.change(TieringChange::TakeOver { rival_epoch, token: self.draw_token() }).await?;
+        }
+        let forgotten = in_time(async {
+            let rivals = storage.objects.files(RIVALS).await?;
+            for rival in &rivals {
+                storage.objects.delete_file(RIVALS, rival).await?;
+            }
+            Ok(rivals.len())
+        });
+        Ok(forgotten.await.map_err(unavailable)? > 0 || !is_owner)
+    }
+}
+
+async fn find_probe(storage: &Storage, probe: u64) -> Result<(), String> {
+    let name = probe.to_string();
+    let found = in_time(async {
+        let is_listed = storage.objects.files(PROBES).await?.contains(&name);
+        Ok(is_listed && storage.objects.get_file(PROBES, &name).await?.is_some())
+    });
+    let unshared = "it does not find an object that was just written; all nodes need the same storage";
+    if found.await? { Ok(()) } else { Err(unshared.to_owned()) }
+}
+
+#[tonic::async_trait]
+impl TieringService for Tiering {
+    async fn set_tiering(&self, request: Request<SetTieringRequest>) -> Answer<SetTieringResponse> {
+        self.set(request.into_inner().storage.unwrap_or_default()).await?;
+        Ok(Response::new(SetTieringResponse {}))
+    }
+
+    async fn describe_tiering(&self, request: Request<DescribeTieringRequest>) -> Answer<DescribeTieringResponse> {
+        Ok(Response::new(self.describe(request.get_ref().settings_only).await))
+    }
+
+    async fn remove_tiering(&self, _: Request<RemoveTieringRequest>) -> Answer<RemoveTieringResponse> {
+        self.change(TieringChange::Remove).await?;
+        Ok(Response::new(RemoveTieringResponse {}))
+    }
+
+    async fn claim_tiering(&self, _: Request<ClaimTieringRequest>) -> Answer<ClaimTieringResponse> {
+        Ok(Response::new(ClaimTieringResponse { changed: self.claim().await? }))
+    }
+
+    async fn probe_tiering(&self, request: Request<ProbeTieringRequest>) -> Answer<ProbeTieringResponse> {
+        let ProbeTieringRequest { storage, probe } = request.into_inner();
+        let address = address(&storage.unwrap_or_default());
+        let has_place =
+            |catalog: &thalweg_catalog::Catalog| address.place().is_none_or(|name| catalog.place(name).is_some());
+        thalweg_node_handles::catalog_with(&self.node.catalog, has_place).await;
+        find_probe(&self.storages.at(&address).map_err(invalid)?, probe).await.map_err(invalid)?;
+        Ok(Response::new(ProbeTieringResponse {}))
+    }
+
+    async fn list_tiered_shards(&self, _: Request<ListTieredShardsRequest>) -> Answer<ListTieredShardsResponse> {
+        Ok(Response::new(self.shards_here().await))
+    }
+}

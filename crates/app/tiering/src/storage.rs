@@ -1,0 +1,103 @@
+//! The storage that the catalog names at the moment, and why work on it fails.
+
+use std::sync::Arc;
+
+use thalweg_backup::location::Store;
+use thalweg_backup::tiered::TierStore;
+use thalweg_backup::{BackupError, OpenStore, StoreError};
+use thalweg_catalog::{Catalog, Claim, StorageAddress};
+use thalweg_proto::errors::WireError;
+use thalweg_shard::ChangeError;
+use thalweg_shard::read::ReadError;
+use tokio::sync::watch;
+
+/// Why a step of tiering failed. It is tried again later.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TierError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error("a backup at the same location may need any object: {0}")]
+    Backup(#[from] BackupError),
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error(transparent)]
+    Change(#[from] ChangeError),
+    #[error("{}", .0.message)]
+    Catalog(#[from] WireError),
+    #[error("a batch on this node's disk is damaged: {0}")]
+    Batch(String),
+    #[error("the storage has acknowledged the object {0}, but does not return or list it as it was written")]
+    NotStored(String),
+    #[error(
+        "a copy of this cluster has used the storage, or the disks of this one were set back; if this is the cluster to \
+         keep, stop the other one and run `thalweg tiering claim`"
+    )]
+    Rival,
+    #[error(
+        "{0} lacks the objects of this cluster: correct the connection, or the address with `thalweg tiering change`; \
+         if they are lost for good, run `thalweg tiering claim`"
+    )]
+    Lost(String),
+    #[error("the cluster may be a copy; if it has moved and the original is gone, run `thalweg admin confirm-move`")]
+    Held,
+    #[error(
+        "a copy of this cluster has tried to use the storage within the last week, and may be the original; if it is not, \
+         stop it and run `thalweg tiering claim`"
+    )]
+    Contested,
+    #[error("the cluster is taking the objects over")]
+    TakingOver,
+    #[error("this node knows of no storage for tiered records")]
+    NoStorage,
+}
+
+/// Opens the storage. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Storages {
+    pub(crate) catalog: watch::Receiver<Arc<Catalog>>,
+    pub(crate) open: OpenStore,
+}
+
+/// The cluster's folder at an address.
+#[derive(Clone)]
+pub(crate) struct Storage {
+    /// The whole location, which may have backups too.
+    pub(crate) store: Store,
+    pub(crate) objects: TierStore,
+    /// The name of the cluster's folder.
+    pub(crate) folder: String,
+    url: String,
+}
+
+impl Storages {
+    pub(crate) fn catalog(&self) -> Arc<Catalog> {
+        self.catalog.borrow().clone()
+    }
+
+    pub(crate) fn claim(&self) -> Claim {
+        self.catalog().tiering().map(|tiering| tiering.claim).unwrap_or_default()
+    }
+
+    /// The storage in the catalog.
+    pub(crate) fn current(&self) -> Result<Storage, TierError> {
+        let catalog = self.catalog();
+        self.at(&catalog.tiering().ok_or(TierError::NoStorage)?.storage)
+    }
+
+    /// The storage as it would be at this address.
+    pub(crate) fn at(&self, address: &StorageAddress) -> Result<Storage, TierError> {
+        let catalog = self.catalog();
+        let folder = catalog.tiering().map(|tiering| &tiering.folder).or(catalog.cluster().map(|cluster| &cluster.id));
+        let store = (self.open)(address)?;
+        let folder = folder.ok_or(TierError::NoStorage)?.clone();
+        let objects = TierStore::new(store.clone(), &folder);
+        Ok(Storage { store, objects, folder, url: address.url.trim_end_matches('/').to_owned() })
+    }
+}
+
+impl Storage {
+    /// The address of an object or a folder, for people.
+    pub(crate) fn address(&self, name: &str) -> String {
+        format!("{}/{name}", self.url)
+    }
+}

@@ -1,0 +1,91 @@
+//! Which objects have expired, and the notes in which a sweep leaves that for a later one. Pure.
+//!
+//! A note is text: a line `STREAM_ID SHARD INDEX` for each shard, and the CRC-32C of those lines. A damaged one allows nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use thalweg_backup::tiered::{Listed, ShardKey};
+use thalweg_catalog::{Catalog, StreamStatus};
+use thalweg_types::{ShardId, StreamId, UnixMillis, crc32c};
+
+/// For each shard, the log index below which its records have expired.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Horizons(BTreeMap<ShardKey, u64>);
+
+/// Whether no reader of the cluster can get a record of the object. `horizon` is what the shard's leader has said.
+pub(super) fn has_expired(listed: &Listed, horizon: Option<u64>, catalog: &Catalog, now: UnixMillis) -> bool {
+    let (stream, shard) = listed.shard;
+    match catalog.stream_by_id(stream).filter(|stream| stream.status != StreamStatus::Deleting) {
+        None => true,
+        Some(stream) if stream.shards.get(shard).is_some() => {
+            horizon.is_some_and(|horizon| listed.object.next <= horizon)
+        }
+        // A recovery deletes a shard that has lost all replicas. Its objects are the last copy, and stay for their retention.
+        Some(stream) => listed.object.arrived <= stream.trim_horizon(now),
+    }
+}
+
+impl Horizons {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn streams(&self) -> BTreeSet<StreamId> {
+        self.0.keys().map(|(stream, _)| *stream).collect()
+    }
+
+    /// Whether all records of the object are below the horizon of its shard.
+    pub(super) fn covers(&self, listed: &Listed) -> bool {
+        self.0.get(&listed.shard).is_some_and(|horizon| listed.object.next <= *horizon)
+    }
+
+    pub(super) fn raise(&mut self, shard: ShardKey, index: u64) {
+        let horizon = self.0.entry(shard).or_default();
+        *horizon = index.max(*horizon);
+    }
+
+    pub(super) fn lower(&mut self, shard: ShardKey, index: u64) {
+        self.0.entry(shard).and_modify(|horizon| *horizon = index.min(*horizon));
+    }
+
+    pub(super) fn encode(&self) -> Bytes {
+        let line = |((stream, shard), index): (&ShardKey, &u64)| format!("{} {} {index}\n", stream.0, shard.0);
+        let lines: String = self.0.iter().map(line).collect();
+        format!("{lines}{:08x}", crc32c(lines.as_bytes())).into()
+    }
+
+    pub(super) fn decode(note: &[u8]) -> Horizons {
+        let parse = |line: &str| {
+            let mut fields = line.split(' ');
+            let shard = (StreamId(fields.next()?.parse().ok()?), ShardId(fields.next()?.parse().ok()?));
+            Some((shard, fields.next()?.parse().ok()?))
+        };
+        let checked =
+            note.split_last_chunk::<8>().filter(|(lines, crc)| format!("{:08x}", crc32c(lines)).as_bytes() == *crc);
+        let lines = checked.and_then(|(lines, _)| std::str::from_utf8(lines).ok()).unwrap_or_default();
+        Horizons(lines.lines().filter_map(parse).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn a_note_reads_back_and_a_damaged_one_allows_nothing(
+            shards in prop::collection::btree_map(any::<(u64, u32)>(), any::<u64>(), 0..5),
+            at: prop::sample::Index,
+        ) {
+            let horizons = Horizons(shards.into_iter().map(|((id, shard), index)| ((StreamId(id), ShardId(shard)), index)).collect());
+            let mut note = horizons.encode().to_vec();
+            prop_assert_eq!(Horizons::decode(&note), horizons);
+            let at = at.index(note.len());
+            note[at] ^= 1;
+            prop_assert!(Horizons::decode(&note).is_empty() && Horizons::decode(&note[..at]).is_empty());
+        }
+    }
+}

@@ -1,0 +1,194 @@
+//! `thalweg tiering`: the storage to which streams move their older records.
+
+use clap::{Args, Subcommand};
+use serde_json::json;
+use thalweg_cli::confirm;
+use thalweg_cli::connection::Connection;
+use thalweg_client::tiering::{TieringDescription, TieringStorage};
+
+use crate::cli::{ConnectArgs, Format, OutputArgs, UnaskedArgs};
+use crate::exit::{Exit, Failure};
+use crate::human::{self, parse_seconds};
+use crate::output::{print_facts, tell};
+
+/// The command that shows the storage, for error messages.
+const LOOK: &str = "thalweg tiering describe";
+
+/// What to do with the storage for tiered records.
+#[derive(Debug, Subcommand)]
+pub(crate) enum TieringCommand {
+    /// Give the cluster storage for tiered records
+    Create(CreateArgs),
+    /// Show the storage, how much it has, and its problems
+    #[command(visible_alias = "show", alias = "status")]
+    Describe(DescribeArgs),
+    /// Change its settings, or move to storage that has a copy of the objects
+    #[command(visible_alias = "set", alias = "update")]
+    Change(ChangeArgs),
+    /// Make this cluster the owner of the objects, after a copy of it has used them or its disks were set back
+    Claim(ClaimArgs),
+    /// Forget storage that no stream has used
+    #[command(visible_alias = "rm")]
+    Delete(DeleteArgs),
+}
+
+/// What `create` and `change` have in common.
+#[derive(Args, Debug)]
+struct Settings {
+    /// The connection with the endpoint and the key [default: default]
+    #[arg(long, value_name = "NAME")]
+    connection: Option<String>,
+    /// How long objects stay after their records have expired or their stream was deleted [default: 24h]
+    #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
+    delete_after: Option<u64>,
+    #[command(flatten)]
+    connect: ConnectArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// Arguments of `thalweg tiering create`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Example:
+  thalweg connection create default --url http://minio:9000 --key-id thalweg < secret.txt
+  thalweg tiering create s3://thalweg/site-a
+  thalweg stream change orders --retention 365d --keep-local 24h")]
+pub(crate) struct CreateArgs {
+    /// s3://BUCKET/PREFIX or az://CONTAINER/PREFIX; file:///FOLDER within `outgoing_dir`, if all nodes share that
+    location: String,
+    #[command(flatten)]
+    settings: Settings,
+}
+
+/// Arguments of `thalweg tiering change`.
+#[derive(Args, Debug)]
+#[command(group = clap::ArgGroup::new("change").required(true).multiple(true)
+    .args(["location", "connection", "delete_after"]))]
+pub(crate) struct ChangeArgs {
+    /// Another location, to which the folder `tiered` has been copied
+    location: Option<String>,
+    #[command(flatten)]
+    settings: Settings,
+}
+
+/// Arguments of `thalweg tiering describe`.
+#[derive(Args, Debug)]
+pub(crate) struct DescribeArgs {
+    #[command(flatten)]
+    connect: ConnectArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// Arguments of `thalweg tiering claim`.
+#[derive(Args, Debug)]
+pub(crate) struct ClaimArgs {
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+    #[command(flatten)]
+    connect: ConnectArgs,
+}
+
+/// Arguments of `thalweg tiering delete`.
+#[derive(Args, Debug)]
+pub(crate) struct DeleteArgs {
+    #[command(flatten)]
+    _unasked: UnaskedArgs,
+    #[command(flatten)]
+    connect: ConnectArgs,
+}
+
+/// Runs the command.
+pub(super) async fn run(command: TieringCommand) -> anyhow::Result<()> {
+    match command {
+        TieringCommand::Create(CreateArgs { location, settings }) => {
+            let cluster = settings.connect.open()?;
+            if let Some(existing) = storage(&cluster).await? {
+                let text =
+                    format!("the cluster tiers to {} already; `thalweg tiering change` changes that", existing.url);
+                return Err(Failure::new(Exit::Conflict, text).into());
+            }
+            set(&cluster, TieringStorage { url: location, ..TieringStorage::default() }, settings).await
+        }
+        TieringCommand::Change(ChangeArgs { location, settings }) => {
+            let cluster = settings.connect.open()?;
+            let wanted = match (storage(&cluster).await?, location) {
+                (current, Some(url)) => TieringStorage { url, ..current.unwrap_or_default() },
+                (current, None) => current.ok_or_else(no_storage)?,
+            };
+            set(&cluster, wanted, settings).await
+        }
+        TieringCommand::Describe(args) => describe(&args.connect.open()?, args.output.format()).await,
+        TieringCommand::Claim(args) => claim(args).await,
+        TieringCommand::Delete(args) => {
+            let cluster = args.connect.open()?;
+            let storage = storage(&cluster).await?.ok_or_else(no_storage)?;
+            cluster.change("forgetting the storage", LOOK, cluster.client().tiering().remove()).await?;
+            tell(&format!("the cluster does not tier to {} any more", storage.url));
+            Ok(())
+        }
+    }
+}
+
+fn no_storage() -> Failure {
+    let text =
+        "the cluster has no storage for tiered records: give it one with `thalweg tiering create s3://BUCKET/PREFIX`";
+    Failure::new(Exit::NotFound, text)
+}
+
+async fn storage(cluster: &Connection) -> anyhow::Result<Option<TieringStorage>> {
+    Ok(cluster.wait("asking for the storage", cluster.client().tiering().storage()).await?)
+}
+
+async fn set(cluster: &Connection, base: TieringStorage, settings: Settings) -> anyhow::Result<()> {
+    let wanted = TieringStorage {
+        url: base.url,
+        connection: settings.connection.unwrap_or(base.connection),
+        delete_after_seconds: settings.delete_after.unwrap_or(base.delete_after_seconds),
+    };
+    cluster.change("trying the storage", LOOK, cluster.client().tiering().set(&wanted)).await?;
+    describe(cluster, settings.output.format()).await
+}
+
+async fn describe(cluster: &Connection, format: Format) -> anyhow::Result<()> {
+    let described = cluster.wait("asking the nodes", cluster.client().tiering().describe()).await?;
+    let TieringDescription { storage, folder, tiered_bytes, behind_seconds, problems } = described;
+    let TieringStorage { url, connection, delete_after_seconds } = storage.ok_or_else(no_storage)?;
+    let connection = if connection.is_empty() { "default".to_owned() } else { connection };
+    let object = json!({
+        "location": url,
+        "connection": connection,
+        "folder": folder,
+        "delete_after_seconds": delete_after_seconds,
+        "tiered_bytes": tiered_bytes,
+        "behind_seconds": behind_seconds,
+        "problems": problems,
+    });
+    let mut facts = vec![
+        ("location", url),
+        ("connection", connection),
+        ("folder", folder),
+        ("delete after", human::seconds(delete_after_seconds)),
+        ("tiered", human::bytes(tiered_bytes)),
+        ("behind", human::seconds(behind_seconds)),
+    ];
+    facts.extend(problems.into_iter().map(|problem| ("problem", problem)));
+    Ok(print_facts(format, &facts, &object)?)
+}
+
+async fn claim(args: ClaimArgs) -> anyhow::Result<()> {
+    let cluster = args.connect.open()?;
+    let storage = storage(&cluster).await?.ok_or_else(no_storage)?;
+    let question = format!(
+        "Another cluster that uses {} loses what it has tiered since it was copied. Type `claim` to confirm: ",
+        storage.url
+    );
+    confirm::by_word("claim the objects", &question, "claim", args.yes)?;
+    match cluster.change("claiming the objects", LOOK, cluster.client().tiering().claim()).await? {
+        true => tell("this cluster owns the objects now; what another one has tiered moves to the folder `disowned`"),
+        false => tell("this cluster owns the objects already"),
+    }
+    Ok(())
+}
