@@ -19,8 +19,8 @@ use crate::revisions::summary::{ShardPlace, Summary};
 use crate::settings::fan_out::Retired;
 use crate::streams::index::Streams;
 use crate::{
-    AccessKey, AccountSettings, Demands, FeatureLevel, FormerSecret, Function, Node, Place, Reshard, ReshardId, Shard,
-    StorageAddress, Stream, TableSchema, Tiering,
+    AccessKey, AccountSettings, BackupSchedule, Demands, FeatureLevel, FormerSecret, Function, Node, Place, Reshard,
+    ReshardId, Shard, Standby, StandbyStream, StorageAddress, Stream, TableSchema, Tiering,
 };
 
 /// Default limit of open shards in all streams together.
@@ -57,6 +57,12 @@ pub struct Catalog {
     pub(crate) demands: Demands,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) tiering: Option<Arc<Tiering>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) backup_schedule: Option<Arc<BackupSchedule>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) standby: Option<Arc<Standby>>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub(crate) standby_streams: OrdMap<StreamId, Arc<StandbyStream>>,
     /// Derived from the other fields, never stored.
     #[serde(skip)]
     pub(crate) summary: Summary,
@@ -118,6 +124,9 @@ impl Default for Catalog {
             feature_level: FeatureLevel::FIRST,
             demands: Demands::default(),
             tiering: None,
+            backup_schedule: None,
+            standby: None,
+            standby_streams: OrdMap::new(),
             summary: Summary::default(),
         }
     }
@@ -196,7 +205,11 @@ impl Catalog {
 
     /// The storage that the cluster itself needs, and for what.
     pub fn storage_addresses(&self) -> Vec<(&'static str, &StorageAddress)> {
-        let uses = [("tiered records", self.tiering().map(|tiering| &tiering.storage))];
+        let uses = [
+            ("tiered records", self.tiering().map(|tiering| &tiering.storage)),
+            ("scheduled backups", self.backup_schedule().map(|schedule| &schedule.settings.to)),
+            ("the backups that this standby follows", self.closed_standby().map(|standby| &standby.from)),
+        ];
         uses.into_iter().filter_map(|(purpose, address)| Some((purpose, address?))).collect()
     }
 

@@ -17,8 +17,8 @@ use crate::groups::{GroupTrouble, HandledRecords};
 use crate::on_demand::ScalingReason;
 use crate::{
     AccessKey, AccountPatch, ConsumerPatch, ConsumerRef, Demands, Durability, FeatureLevel, Function, GroupStart,
-    Incident, JobChange, NodeChange, NodeRegistration, Place, ReshardId, Rules, Secret, SizeLimit, StreamDefinition,
-    StreamNote, StreamPatch, StreamSettings, TableSchema, TieringChange,
+    Incident, JobChange, NodeChange, NodeRegistration, Place, ReshardId, Rules, ScheduleChange, Secret, SizeLimit,
+    StandbyChange, StreamDefinition, StreamNote, StreamPatch, StreamSettings, TableSchema, TieringChange,
 };
 
 /// A change of the catalog. It is applied completely or refused.
@@ -125,6 +125,22 @@ pub enum Command {
         /// The incarnation that was loaded.
         id: StreamId,
         /// The nodes of each successor; the first is the preferred leader.
+        placement: Vec<Vec<NodeId>>,
+        /// The proposer's clock.
+        now: UnixMillis,
+    },
+    /// Changes the schedule of backups, or notes how they go.
+    ChangeBackupSchedule {
+        /// The change.
+        change: Box<ScheduleChange>,
+        /// The proposer's clock.
+        now: UnixMillis,
+    },
+    /// Changes the standby that this cluster is, or one of its streams.
+    ChangeStandby {
+        /// The change.
+        change: Box<StandbyChange>,
+        /// The nodes of each shard that it creates; the first is the preferred leader.
         placement: Vec<Vec<NodeId>>,
         /// The proposer's clock.
         now: UnixMillis,

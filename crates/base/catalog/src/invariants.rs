@@ -35,7 +35,10 @@ impl Catalog {
         for stream in self.streams() {
             let found = self.stream_by_id(stream.id).is_some_and(|found| found.name == stream.name);
             must(found, || format!("{:?} does not lead to `{}`", stream.id, stream.name))?;
-            must(stream.id < self.next_stream, || format!("{:?} is not below the next id", stream.id))?;
+            // The lease tables of a standby have an id that its source never gives.
+            must(stream.id < self.next_stream || stream.name.is_internal(), || {
+                format!("{:?} is not below the next id", stream.id)
+            })?;
             check_stream(stream)?;
             self.check_states(stream)?;
         }

@@ -26,6 +26,7 @@
 //! | [`streams`] | streams, their shards and lineage, and what each node has to run |
 //! | [`reshards`] | splits, merges and changes of the shard count, by users and by the cluster |
 //! | [`settings`] | settings of streams and of the account, consumers, tags and access keys |
+//! | [`sites`] | the schedule of backups, and the standby that loads them |
 //! | [`revisions`] | how a catalog is encoded, and how its changes travel |
 //! | [`events`] | the log of changes for operators |
 //!
@@ -50,6 +51,7 @@ mod reshards;
 mod revisions;
 mod saved_jobs;
 mod settings;
+mod sites;
 mod streams;
 
 pub use apply::{Applied, Losses, Outcome, Survivors};
@@ -98,6 +100,12 @@ pub(crate) use settings::tags;
 pub use settings::tags::is_reserved_tag;
 pub use settings::tiering::{Claim, Tiering, TieringChange};
 pub use settings::video::{VideoPatch, VideoSettings};
+pub use sites::BackupMark;
+pub use sites::event::SiteEvent;
+pub use sites::problem::SiteProblem;
+pub use sites::schedule::{BackupSchedule, ScheduleChange, ScheduleSettings};
+pub use sites::standby::{Standby, StandbyChange, StandbyPhase, StandbyStream};
+pub use sites::trouble::{BackupTrouble, TroubleCause};
 pub use streams::create;
 pub use streams::definition::{ShardClosing, ShardDefinition, StreamDefinition};
 pub use streams::desired::{ReplicaSpec, desired_changes, desired_replicas};

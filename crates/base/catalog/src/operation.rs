@@ -12,8 +12,8 @@ use thalweg_types::{HashKey, NodeId, SequenceNumber, ShardId, StreamId, StreamNa
 use crate::{
     AccessKey, AccountPatch, Catalog, Command, ConsumerPatch, ConsumerRef, Function, GroupStart, GroupTrouble,
     HandledRecords, Incident, JobChange, NewStream, NodeChange, Place, Refusal, ReshardCause, ReshardKind,
-    RetentionChange, Rules, Secret, SizeLimit, StreamDefinition, StreamNote, StreamPatch, TableSchema, TieringChange,
-    placement, scale,
+    RetentionChange, Rules, ScheduleChange, Secret, SizeLimit, StandbyChange, StreamDefinition, StreamNote,
+    StreamPatch, TableSchema, TieringChange, placement, scale,
 };
 
 /// A user's request, without time and placement.
@@ -26,6 +26,10 @@ pub enum CatalogOperation {
     RestoreStream { definition: Box<StreamDefinition>, source: String },
     /// Opens a restored stream, whose shards have all their records.
     EndLoading { stream: StreamName, id: StreamId },
+    /// Changes the schedule of backups, or notes how they go.
+    ChangeBackupSchedule { change: Box<ScheduleChange> },
+    /// Changes the standby that this cluster is, or one of its streams.
+    ChangeStandby { change: Box<StandbyChange> },
     /// Deletes a stream and its data.
     DeleteStream {
         stream: StreamName,
@@ -190,6 +194,8 @@ impl CatalogOperation {
             | CatalogOperation::ReplaceSecret { .. }
             | CatalogOperation::RestoreStream { .. }
             | CatalogOperation::EndLoading { .. }
+            | CatalogOperation::ChangeBackupSchedule { .. }
+            | CatalogOperation::ChangeStandby { .. }
             | CatalogOperation::UpdateAccount { .. } => true,
             CatalogOperation::UpdateStream { patch, .. } => patch.is_idempotent(),
             CatalogOperation::ChangeJob { change, .. } => !matches!(**change, JobChange::Define { .. }),
@@ -245,6 +251,10 @@ impl CatalogOperation {
                 let (count, replication) = restored.map_or((0, 1), |found| (found.leaves().len(), found.replication));
                 let placement = placement::place(catalog, count, replication, seed);
                 Command::EndLoading { stream, id, placement, now }
+            }
+            CatalogOperation::ChangeBackupSchedule { change } => Command::ChangeBackupSchedule { change, now },
+            CatalogOperation::ChangeStandby { change } => {
+                Command::ChangeStandby { placement: change.placement(catalog, seed), change, now }
             }
             CatalogOperation::DeleteStream { stream, with_consumers } => {
                 Command::DeleteStream { stream, with_consumers }

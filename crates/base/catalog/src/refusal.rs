@@ -25,7 +25,7 @@ use crate::settings::stream_settings::{
 };
 use crate::settings::tags::{TAG_KEY_CHARS_MAX, TAG_VALUE_CHARS_MAX, TAGS_MAX};
 use crate::settings::video::VIDEO_TEXT_CHARS_MAX;
-use crate::{NodeChange, NodeState, ReshardId, StreamStatus};
+use crate::{NodeChange, NodeState, ReshardId, SiteProblem, StreamStatus};
 
 /// Smallest value for the limit on the size of a record: 1 KiB.
 pub(crate) const RECORD_BYTES_MAX_LEAST: u32 = 1024;
@@ -67,6 +67,8 @@ pub enum Refusal {
     StreamUnknown { stream: StreamName },
     #[error("stream `{stream}` is {}, it has to be {wanted}", .status.as_str())]
     StreamStatus { stream: StreamName, status: StreamStatus, wanted: String },
+    #[error("{problem}")]
+    Site { problem: SiteProblem },
     #[error("stream `{stream}` is being restored; its shards do not have all their records yet")]
     StreamLoading { stream: StreamName },
     #[error("stream `{stream}` has the lease tables, and only its replicas can be changed; see `thalweg table`")]
@@ -379,6 +381,7 @@ impl Refusal {
     pub fn kind(&self) -> RefusalKind {
         use Refusal::*;
         match self {
+            Site { problem } => problem.kind(),
             NodeUnknown { .. } => RefusalKind::NotFound(Missing::Node),
             StreamUnknown { .. } | StreamIncarnation { .. } => RefusalKind::NotFound(Missing::Stream),
             ShardUnknown { .. } => RefusalKind::NotFound(Missing::Shard),

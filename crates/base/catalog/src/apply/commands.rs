@@ -9,8 +9,8 @@ use thalweg_types::limits::SHARDS_PER_STREAM_MAX;
 use crate::events::derive::{emptied, flipped, given_up, node_changed, open_shards, scaling_ended};
 use crate::revisions::encoding::SHARD_BYTES_MAX;
 use crate::{
-    Applied, Catalog, Command, EventKind, FeatureLevel, Outcome, ReplicasSeen, ReshardCause, StreamDefinition,
-    TieringChange, scale,
+    Applied, Catalog, Command, EventKind, FeatureLevel, Outcome, ReplicasSeen, ReshardCause, StandbyChange,
+    StreamDefinition, TieringChange, scale,
 };
 
 /// Most bytes that one command adds to an encoded catalog, apart from shards and from its own content.
@@ -64,6 +64,13 @@ impl Command {
                 (level.max(definition.settings.feature_level()), CatalogGrowth::Restore(definition))
             }
             Command::EndLoading { .. } => (NAMED_PEERS, CatalogGrowth::Nothing),
+            Command::ChangeBackupSchedule { .. } => (FeatureLevel::MANAGED_JOBS, CatalogGrowth::Nothing),
+            Command::ChangeStandby { change, .. } => match &**change {
+                StandbyChange::Define { definition, .. } => {
+                    (FeatureLevel::MANAGED_JOBS, CatalogGrowth::Restore(definition))
+                }
+                _ => (FeatureLevel::MANAGED_JOBS, CatalogGrowth::Nothing),
+            },
             Command::DeleteStream { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::FinishDelete { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::SetRetention { .. } => (FIRST, CatalogGrowth::Nothing),
@@ -199,6 +206,8 @@ impl Command {
                 shards: definition.leaves().count() as u32,
                 mode: definition.settings.mode,
             }),
+            Command::ChangeBackupSchedule { change, .. } => change.event(before),
+            Command::ChangeStandby { change, .. } => change.event(before),
             Command::DeleteStream { stream, .. } => Some(EventKind::StreamDeleted { stream: stream.clone() }),
             Command::TrimStream { stream, before, by_limit, .. } => Some(EventKind::StreamTrimmed {
                 stream: stream.clone(),
@@ -290,7 +299,12 @@ impl Catalog {
             Command::RestoreStream { definition, source, placement } => {
                 self.restore_stream(definition, source, placement)
             }
-            Command::EndLoading { stream, id, placement, now } => self.end_loading(stream, *id, placement, *now),
+            Command::EndLoading { stream, id, placement, now } => {
+                self.check_not_standby()?;
+                self.end_loading(stream, *id, placement, *now)
+            }
+            Command::ChangeBackupSchedule { change, now } => self.change_backup_schedule(change, *now),
+            Command::ChangeStandby { change, placement, now } => self.change_standby(change, placement, *now),
             Command::DeleteStream { stream, with_consumers } => self.delete_stream(stream, *with_consumers),
             Command::FinishDelete { stream, id } => self.finish_delete(stream, *id),
             Command::SetRetention { stream, hours, change, now } => self.set_retention(stream, *hours, *change, *now),

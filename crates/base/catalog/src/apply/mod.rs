@@ -8,6 +8,7 @@
 //! [`account`]. What a recovery changes without a command is in [`recovery`].
 
 mod account;
+mod backup_schedule;
 mod cluster;
 mod commands;
 mod consumers;
@@ -20,6 +21,8 @@ mod reshards;
 mod restores;
 mod scaling;
 mod settings;
+mod standby;
+mod standby_streams;
 mod streams;
 mod tiering;
 

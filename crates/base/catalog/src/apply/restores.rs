@@ -29,7 +29,7 @@ use crate::{
 /// Highest id of a restored shard, far from the end of the ids.
 const SHARD_IDS_END: u32 = 1 << 31;
 /// No cluster creates this many streams. A higher id in a damaged definition would leave no ids for other streams.
-const STREAM_IDS_END: StreamId = StreamId(1 << 40);
+pub(super) const STREAM_IDS_END: StreamId = StreamId(1 << 40);
 
 impl Catalog {
     pub(super) fn restore_stream(
@@ -38,6 +38,7 @@ impl Catalog {
         source: &str,
         placement: &[Vec<NodeId>],
     ) -> Outcome {
+        self.check_not_standby()?;
         if let Some(stream) = self.streams.get(&definition.name) {
             let continues = stream.loading.as_ref().is_some_and(|loading| loading.source == source);
             let exists = || Refusal::StreamExists { stream: definition.name.clone() };
@@ -51,38 +52,32 @@ impl Catalog {
         let is_free = (self.next_stream..STREAM_IDS_END).contains(&definition.id);
         let id = if is_free { definition.id } else { self.next_stream };
         check_definition(definition)?;
-        let stream = self.restored(id, definition, source, placement);
-        // The generations of the jobs are revisions that no other change has.
-        self.revision += definition.groups.iter().filter(|group| group.job.is_some()).count() as u64;
+        let groups = self.restored_groups(definition, |group| self.job_with_name(group).is_some());
+        let places = placement.iter().cloned().zip((self.next_group.0..).map(GroupId));
+        self.insert_loading(definition.loading(id, source, places, groups), definition, placement.len());
         self.next_stream = StreamId(id.0 + 1);
-        self.next_group = GroupId(self.next_group.0 + definition.shards.len() as u64);
-        self.streams.insert(stream);
         Ok(Applied::StreamCreated { id })
     }
 
-    fn restored(&self, id: StreamId, definition: &StreamDefinition, source: &str, placement: &[Vec<NodeId>]) -> Stream {
-        let shards = definition.shards.iter().zip(placement).zip(self.next_group.0..);
-        let shards = shards.map(|((shard, members), group)| loading_shard(shard, members, GroupId(group)));
-        let shards: Vec<Arc<Shard>> = shards.map(Arc::new).collect();
-        let closed = definition.shards.iter().filter_map(|shard| Some((shard.id, shard.closed?))).collect();
-        let consumers = definition.consumers.clone();
-        let loading =
-            Loading { source: source.to_owned(), consumers, groups: self.restored_groups(definition), closed };
-        let mut stream = definition.as_stream();
-        // The old cluster may have split shards after the backup.
-        stream.skip_shard_ids();
-        stream.shards.edit(|by_id| by_id.extend(shards.into_iter().map(|shard| (shard.id, shard))));
-        Stream { id, status: StreamStatus::Creating, consumers: BTreeMap::new(), loading: Some(loading), ..stream }
+    /// Adds or replaces a loading stream that has so many new shards.
+    pub(super) fn insert_loading(&mut self, stream: Stream, definition: &StreamDefinition, new_shards: usize) {
+        // The generations of the jobs are revisions that no other change has.
+        self.revision += definition.groups.iter().filter(|group| group.job.is_some()).count() as u64;
+        self.next_group = GroupId(self.next_group.0 + new_shards as u64);
+        self.streams.insert(stream);
     }
 
     /// The groups in a new generation, because generations are revisions of this catalog. Each job has one of its own,
     /// because nodes and shards tell queues apart by them. A job whose name is taken is left out.
-    fn restored_groups(&self, definition: &StreamDefinition) -> BTreeMap<String, ConsumerGroup> {
+    pub(super) fn restored_groups(
+        &self,
+        definition: &StreamDefinition,
+        is_taken: impl Fn(&str) -> bool,
+    ) -> BTreeMap<String, ConsumerGroup> {
         let generation = self.revision + 1;
         let group = |group: &ConsumerGroup| (group.name.clone(), group.in_generation(generation));
         let of_applications = definition.groups.iter().filter(|group| group.job.is_none()).map(group);
-        let jobs =
-            definition.groups.iter().filter(|group| group.job.is_some() && self.job_with_name(&group.name).is_none());
+        let jobs = definition.groups.iter().filter(|group| group.job.is_some() && !is_taken(&group.name));
         let jobs = jobs.zip(generation + 1..).map(|(group, generation)| {
             // A copy of the stream must not work in place of the original before an operator says so.
             let job = group.job.as_deref().map(|job| Arc::new(Job { is_paused: true, ..job.clone() }));
@@ -139,8 +134,29 @@ impl Catalog {
     }
 }
 
+impl StreamDefinition {
+    /// The stream while it waits for its records, with the node and the group of each shard.
+    pub(super) fn loading(
+        &self,
+        id: StreamId,
+        source: &str,
+        places: impl Iterator<Item = (Vec<NodeId>, GroupId)>,
+        groups: BTreeMap<String, ConsumerGroup>,
+    ) -> Stream {
+        let shards =
+            self.shards.iter().zip(places).map(|(shard, (members, group))| loading_shard(shard, members, group));
+        let closed = self.shards.iter().filter_map(|shard| Some((shard.id, shard.closed?))).collect();
+        let loading = Loading { source: source.to_owned(), consumers: self.consumers.clone(), groups, closed };
+        let mut stream = self.as_stream();
+        // The old cluster may have split shards after the backup.
+        stream.skip_shard_ids();
+        stream.shards.edit(|by_id| by_id.extend(shards.map(|shard| (shard.id, Arc::new(shard)))));
+        Stream { id, status: StreamStatus::Creating, consumers: BTreeMap::new(), loading: Some(loading), ..stream }
+    }
+}
+
 /// Checks what the catalog relies on: a definition comes from a file.
-fn check_definition(definition: &StreamDefinition) -> Result<(), Refusal> {
+pub(super) fn check_definition(definition: &StreamDefinition) -> Result<(), Refusal> {
     let refuse = |problem: &str| Err(Refusal::Definition { problem: problem.to_owned() });
     let ids: BTreeSet<ShardId> = definition.shards.iter().map(|shard| shard.id).collect();
     if ids.len() != definition.shards.len() || ids.last().is_some_and(|last| last.0 > SHARD_IDS_END) {
@@ -163,12 +179,6 @@ fn check_definition(definition: &StreamDefinition) -> Result<(), Refusal> {
 }
 
 /// A shard that waits for its records. Clients do not see it.
-fn loading_shard(shard: &ShardDefinition, members: &[NodeId], group: GroupId) -> Shard {
-    Shard {
-        group,
-        replicas: members.to_vec(),
-        initial_members: members.to_vec(),
-        state: ShardState::Opening,
-        ..shard.as_shard()
-    }
+fn loading_shard(shard: &ShardDefinition, members: Vec<NodeId>, group: GroupId) -> Shard {
+    Shard { group, replicas: members.clone(), initial_members: members, state: ShardState::Opening, ..shard.as_shard() }
 }

@@ -8,6 +8,7 @@ use thalweg_types::limits::{
 };
 use thalweg_types::{GroupId, HashRange, NodeId, ShardId, StreamId, StreamName, UnixMillis};
 
+use super::restores::STREAM_IDS_END;
 use super::{known_shard, wrong_status};
 use crate::refusal::RECORD_BYTES_MAX_LEAST;
 use crate::{
@@ -20,14 +21,18 @@ impl Catalog {
         if self.streams.get(&wanted.name).is_some() {
             return Err(Refusal::StreamExists { stream: wanted.name.clone() });
         }
+        if !wanted.name.is_internal() {
+            self.check_not_standby()?;
+        }
         check_settings(wanted)?;
         self.check_new_mode(None, wanted.settings.mode)?;
         self.check_new_keep_local(None, wanted.settings.keep_local_secs)?;
         self.check_shard_limit(wanted.shard_count)?;
         self.check_placement(placement, wanted.shard_count as usize, wanted.replication)?;
-        let id = self.next_stream;
+        // The next id of a standby belongs to the next stream of its source.
+        let id = if self.closed_standby().is_some() { STREAM_IDS_END } else { self.next_stream };
         let stream = self.new_stream(id, wanted, placement, now);
-        self.next_stream = StreamId(id.0 + 1);
+        self.next_stream = StreamId(self.next_stream.0 + u64::from(id == self.next_stream));
         self.next_group = GroupId(self.next_group.0 + u64::from(wanted.shard_count));
         self.streams.insert(stream);
         Ok(Applied::StreamCreated { id })

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use thalweg_types::{NodeId, ShardId, StreamName, UnixMillis};
 
 use super::stream_note::{StreamNote, at_limit};
-use crate::{Demand, FeatureLevel, GroupTrouble, Incident, ReshardCause, ReshardKind, StreamMode};
+use crate::{Demand, FeatureLevel, GroupTrouble, Incident, ReshardCause, ReshardKind, SiteEvent, StreamMode};
 
 /// The kinds of events.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,6 +84,8 @@ pub enum EventKind {
     AccountChanged,
     /// A node noticed something that operators should know.
     Incident { incident: Incident },
+    /// Something happened to the scheduled backups, or to the standby that this cluster is.
+    Site { event: SiteEvent },
 }
 
 /// What an event is about that may happen again and again.
@@ -142,6 +144,7 @@ impl EventKind {
             EventKind::SecretRetired => "secret_retired",
             EventKind::AccountChanged => "account_changed",
             EventKind::Incident { incident } => incident.kind.name(),
+            EventKind::Site { event } => event.name(),
         }
     }
 
@@ -268,6 +271,7 @@ impl EventKind {
             EventKind::SecretRetired => "the former secret of the cluster is not valid any more".to_owned(),
             EventKind::AccountChanged => "account settings changed".to_owned(),
             EventKind::Incident { incident } => incident.what.clone(),
+            EventKind::Site { event } => event.what(),
         }
     }
 
@@ -291,6 +295,7 @@ impl EventKind {
             EventKind::StreamTrimmed { limit_bytes: Some(limit_bytes), .. } => at_limit(*limit_bytes),
             EventKind::StreamNoted { note, .. } => note.why(),
             EventKind::Incident { incident } => incident.why.clone(),
+            EventKind::Site { event } => event.why(),
             EventKind::NodeDead { .. } => "out of contact for too long, or removed while out of contact".to_owned(),
             _ => String::new(),
         }

@@ -120,7 +120,7 @@ impl StandbyChange {
             | StandbyChange::Define { .. }
             | StandbyChange::Move { .. }
             | StandbyChange::Loaded { .. }
-            | StandbyChange::Seal
+            | StandbyChange::Seal { .. }
             | StandbyChange::OpenStream { .. }
             | StandbyChange::Put { .. } => return None,
         };

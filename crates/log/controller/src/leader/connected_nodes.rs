@@ -45,7 +45,9 @@ fn without(catalog: &Catalog, away: &[NodeId]) -> Catalog {
 /// The members of each group that a command creates.
 fn new_groups(command: &mut Command) -> &mut [Vec<NodeId>] {
     match command {
-        Command::CreateStream { placement, .. } | Command::PlanReshard { placement, .. } => placement,
+        Command::CreateStream { placement, .. }
+        | Command::PlanReshard { placement, .. }
+        | Command::ChangeStandby { placement, .. } => placement,
         Command::OfIncarnation { command, .. } => new_groups(command),
         _ => &mut [],
     }
