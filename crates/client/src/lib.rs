@@ -76,7 +76,7 @@ pub mod worker;
 // Applications name these modules without their folders.
 pub use admin::{
     access_keys, backup, cluster, deliveries, describe, events, fan_out, functions, groups, history, queues, readers,
-    sizes, streams, tiering, traffic, triggers,
+    sizes, standby, streams, tiering, traffic, triggers,
 };
 pub use fronts::{cursors, numbered, producers};
 pub use shard::{raw, read, tail};

@@ -19,6 +19,7 @@ mod problems;
 pub mod queues;
 pub mod readers;
 pub mod sizes;
+pub mod standby;
 pub mod streams;
 pub mod tiering;
 pub mod traffic;

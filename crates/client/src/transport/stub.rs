@@ -15,6 +15,7 @@ use thalweg_proto::v1::queue_shard_service_client::QueueShardServiceClient;
 use thalweg_proto::v1::reader_service_client::ReaderServiceClient;
 use thalweg_proto::v1::record_service_client::RecordServiceClient;
 use thalweg_proto::v1::size_service_client::SizeServiceClient;
+use thalweg_proto::v1::standby_service_client::StandbyServiceClient;
 use thalweg_proto::v1::stream_service_client::StreamServiceClient;
 use thalweg_proto::v1::table_service_client::TableServiceClient;
 use thalweg_proto::v1::tiering_service_client::TieringServiceClient;
@@ -39,6 +40,10 @@ pub(crate) fn backups(channel: CallChannel) -> BackupServiceClient<CallChannel> 
     BackupServiceClient::new(channel)
         .max_decoding_message_size(DEFINITION_BYTES_MAX)
         .max_encoding_message_size(DEFINITION_BYTES_MAX)
+}
+
+pub(crate) fn standby(channel: CallChannel) -> StandbyServiceClient<CallChannel> {
+    StandbyServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 pub(crate) fn loads(channel: CallChannel) -> LoadServiceClient<CallChannel> {
