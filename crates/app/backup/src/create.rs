@@ -25,24 +25,21 @@ use thalweg_client::{Client, Position, ReadError, Reason, RoutingError, ShardId,
 use tokio::time::Instant;
 
 use crate::deletion::DELAY;
-use crate::layout::{self, RecordObject};
+use crate::layout::{self, ObjectKind, RecordObject};
 use crate::location::Store;
 use crate::manifest::{self, Backup, FIRST_INDEX, Horizon, Made, ShardContent, StreamContent, StreamInBackup};
 use crate::outage::Outage;
-use crate::records::{OBJECT_BYTES, OBJECT_BYTES_MAX, ObjectWriter};
+use crate::records::{OBJECT_BYTES_MAX, ObjectWriter};
+use crate::scheduled::{Schedule, merge};
 use crate::source::{ShardSource, StreamSource};
 use crate::used::Used;
 use crate::written::{self, LARGE_GAP, Part, WrittenObjects};
-use crate::{BackupError, Progress, TableInBackup, jobs, set_aside, tables};
+use crate::{BackupError, Memory, Progress, TableInBackup, jobs, set_aside, tables};
 
-/// Shards that are copied at the same time. Each takes the memory of one record object and one page.
-const SHARDS_MAX: usize = 3;
 /// Shards whose leaders are asked for positions at the same time.
 pub(crate) const POSITIONS_MAX: usize = 32;
 /// How often a stream of dead letters is copied again. Triggers may pass their letters on, also in a circle.
 const REPEATS_MAX: u32 = 4;
-/// Bytes of one page of batches.
-const PAGE_BYTES: u32 = 8 * 1024 * 1024;
 /// The longest pause after a page, in units of the time that the page took.
 const PAUSES_MAX: f64 = 20.0;
 /// The longest pause, so that a copy goes on however busy the nodes are.
@@ -69,7 +66,8 @@ pub async fn create(
     now: UnixMillis,
     progress: &Progress,
 ) -> Result<Created, BackupError> {
-    create_from(client, store, streams, now, false, progress).await
+    let how = How { without_majority: false, schedule: None, memory: &Memory::of_command() };
+    create_from(client, store, streams, now, how, progress).await
 }
 
 /// As [`create`], when a majority of the nodes or of the replicas of a shard is lost: saves the records that the nodes
@@ -81,7 +79,28 @@ pub async fn create_without_majority(
     now: UnixMillis,
     progress: &Progress,
 ) -> Result<Created, BackupError> {
-    create_from(client, store, streams, now, true, progress).await
+    let how = How { without_majority: true, schedule: None, memory: &Memory::of_command() };
+    create_from(client, store, streams, now, how, progress).await
+}
+
+/// As [`create`] of all streams, for a node that carries out the [schedule](crate::scheduled) of its cluster.
+pub async fn create_scheduled(
+    client: &Client,
+    store: &Store,
+    schedule: &Schedule,
+    memory: &Memory,
+    now: UnixMillis,
+) -> Result<Created, BackupError> {
+    let how = How { without_majority: false, schedule: Some(schedule), memory };
+    create_from(client, store, &[], now, how, &Progress::default()).await
+}
+
+/// What differs between the kinds of backups.
+#[derive(Clone, Copy)]
+struct How<'a> {
+    without_majority: bool,
+    schedule: Option<&'a Schedule>,
+    memory: &'a Memory,
 }
 
 async fn create_from(
@@ -89,17 +108,18 @@ async fn create_from(
     store: &Store,
     streams: &[StreamName],
     now: UnixMillis,
-    without_majority: bool,
+    how: How<'_>,
     progress: &Progress,
 ) -> Result<Created, BackupError> {
+    let How { without_majority, schedule, .. } = how;
     let begun = Instant::now();
     let names: Vec<StreamName> = match streams.is_empty() {
         true => client.streams().list().await?.into_iter().map(|stream| stream.name).collect(),
         false => streams.to_vec(),
     };
-    let mut run = Run { client, store, without_majority, progress, outage: Outage::default(), saved: Saved::default() };
+    let mut run = Run { client, store, how, progress, outage: Outage::default(), saved: Saved::default() };
     if streams.is_empty() && !without_majority {
-        let tables = run.outage.tolerate(tables::save_all(client, store).await)?;
+        let tables = run.outage.tolerate(tables::save_all(client, store, schedule).await)?;
         run.saved.missing_tables = tables.is_none();
         run.saved.tables = tables.unwrap_or_default();
         run.saved.used.add_tables(&run.saved.tables);
@@ -137,8 +157,10 @@ async fn create_from(
         has_all_jobs,
         missing_streams,
         missing_tables,
+        schedule_secs: schedule.map(|schedule| schedule.every_secs),
     };
-    let cluster = saved.last().map(|(_, content)| content.cluster.clone()).unwrap_or_default();
+    let cluster = saved.last().map(|(_, content)| &content.cluster).or(schedule.map(|schedule| &schedule.cluster));
+    let cluster = cluster.cloned().unwrap_or_default();
     let saved = saved.into_iter().map(|(stream, _)| stream).collect();
     let backup = manifest::write_backup(store, now, cluster, made, saved, tables).await?;
     // The backup exists. If this fails, its readers look among what is set aside, and the next deletion brings it back.
@@ -150,7 +172,7 @@ async fn create_from(
 struct Run<'a> {
     client: &'a Client,
     store: &'a Store,
-    without_majority: bool,
+    how: How<'a>,
     progress: &'a Progress,
     outage: Outage,
     saved: Saved,
@@ -186,8 +208,8 @@ impl Saved {
 impl Run<'_> {
     async fn add_stream(&mut self, name: &StreamName) -> Result<(), BackupError> {
         // Without the controller, no other stream can be saved either.
-        let source = StreamSource::open(self.client, name, self.without_majority).await?;
-        let copied = stream(&source, self.store, &self.outage, self.progress).await;
+        let source = StreamSource::open(self.client, name, self.how.without_majority).await?;
+        let copied = stream(&source, self.store, self.how, &self.outage, self.progress).await;
         match self.outage.tolerate(copied)?.flatten() {
             Some((stream, content)) => {
                 self.saved.used.add(&stream, &content);
@@ -204,7 +226,8 @@ impl Run<'_> {
         set_aside::bring_back(self.store, &self.saved.used).await?;
         while looked.elapsed() >= DELAY / 2 {
             looked = Instant::now();
-            self.saved.tables = tables::save_missing(self.client, self.store, take(&mut self.saved.tables)).await?;
+            self.saved.tables =
+                tables::save_missing(self.client, self.store, take(&mut self.saved.tables), self.how.schedule).await?;
             self.saved.used.add_tables(&self.saved.tables);
             for (stream, content) in take(&mut self.saved.streams) {
                 match is_whole(self.store, &stream, &content).await? {
@@ -239,37 +262,42 @@ fn is_not_open(error: &BackupError) -> bool {
 async fn stream(
     source: &StreamSource<'_>,
     store: &Store,
+    how: How<'_>,
     outage: &Outage,
     progress: &Progress,
 ) -> Result<Option<(StreamInBackup, StreamContent)>, BackupError> {
     let (shards, stream_id) = (&source.definition().shards, source.stream_id());
-    let copies = futures::stream::iter(shards).map(async |shard| ShardCopy {
-        store,
-        source: source.shard(shard.id).await,
-        shard: shard.id,
-        is_closed: shard.closed.is_some(),
-        folder: layout::shard_folder(source.cluster(), stream_id, shard.id),
-        progress,
+    let copies = shards.iter().map(|shard| async move {
+        ShardCopy {
+            store,
+            how,
+            source: source.shard(shard.id).await,
+            shard: shard.id,
+            is_closed: shard.closed.is_some(),
+            folder: layout::shard_folder(source.cluster(), stream_id, shard.id),
+            progress,
+        }
     });
-    let mut copies: Vec<ShardCopy<'_>> = copies.buffered(POSITIONS_MAX).collect().await;
+    let mut copies: Vec<ShardCopy<'_>> =
+        futures::stream::iter(Vec::from_iter(copies)).buffered(POSITIONS_MAX).collect().await;
     // All ends are found first. Otherwise the last shards would grow for as long as the others are copied.
-    let ends = futures::stream::iter(copies.iter().map(|copy| outage.probe(copy.end()))).buffered(POSITIONS_MAX);
-    let ends: Vec<_> = ends.try_collect().await?;
+    let ends = Vec::from_iter(copies.iter().map(|copy| outage.probe(copy.end())));
+    let ends: Vec<_> = futures::stream::iter(ends).buffered(POSITIONS_MAX).try_collect().await?;
     copies.iter_mut().zip(&ends).for_each(|(copy, answer)| copy.source.is_silent = answer.is_none());
     if copies.iter().all(|copy| copy.source.is_silent) {
         return Ok(None);
     }
     let missing = copies.iter().filter(|copy| copy.source.is_lost()).map(|copy| copy.shard).collect();
-    let copied = copies.iter().zip(ends).map(|(copy, end)| copy.run(end.flatten()));
-    let mut shards: Vec<ShardContent> = futures::stream::iter(copied).buffered(SHARDS_MAX).try_collect().await?;
+    let copied: Vec<_> = copies.iter().zip(ends).map(|(copy, end)| copy.run(end.flatten())).collect();
+    let mut shards: Vec<ShardContent> =
+        futures::stream::iter(copied).buffered(how.memory.shards_max).try_collect().await?;
     let mut definition = source.definition().clone();
     definition.groups = source.groups().await?;
-    let positions = shards.iter_mut().zip(&copies).map(async |(shard, copy)| {
-        shard.positions = copy.source.positions(&definition.groups).await?;
-        Ok::<_, BackupError>(())
-    });
-    futures::stream::iter(positions).buffer_unordered(POSITIONS_MAX).try_collect::<()>().await?;
+    let positions: Vec<_> = copies.iter().map(|copy| copy.source.positions(&definition.groups)).collect();
+    let positions: Vec<_> = futures::stream::iter(positions).buffered(POSITIONS_MAX).try_collect().await?;
+    shards.iter_mut().zip(positions).for_each(|(shard, positions)| shard.positions = positions);
     let mut content = StreamContent::new(source.cluster().to_owned(), stream_id, definition, shards);
+    content.scheduled = how.schedule.is_some();
     let sources: Vec<_> = copies.iter().map(|copy| &copy.source).collect();
     if let Some(saved) = source.jobs().await?
         && let Some(positions) = jobs::positions(&sources, &saved).await?
@@ -283,6 +311,7 @@ async fn stream(
 /// Copies one shard.
 struct ShardCopy<'a> {
     store: &'a Store,
+    how: How<'a>,
     source: ShardSource<'a>,
     shard: ShardId,
     is_closed: bool,
@@ -354,24 +383,32 @@ impl ShardCopy<'_> {
 
     /// Writes what earlier backups have not written. `None` if records have expired that were copied before.
     async fn complete(&self, horizon: u64, end: u64) -> Result<Option<Vec<RecordObject>>, BackupError> {
-        let written = WrittenObjects::list(self.store, &self.folder).await?;
+        let How { schedule, memory, .. } = self.how;
+        let written = WrittenObjects::list(self.store, &self.folder, schedule.is_some()).await?;
+        let mut parts = written.parts(horizon, end);
+        if schedule.is_some() {
+            parts = merge::merged(parts, horizon, memory.small_bytes(), self.is_closed);
+        }
         let mut objects = Vec::new();
-        for part in written.parts(horizon, end) {
+        for part in parts {
             let (from, to, object_bytes) = match part {
                 Part::Written(object) => {
                     objects.push(object);
                     continue;
                 }
-                Part::Missing(from, to) => (from, to, OBJECT_BYTES),
+                Part::Missing(from, to) => (from, to, memory.object_bytes),
                 Part::Damaged(from, to) => (from, to, OBJECT_BYTES_MAX),
             };
+            // The last page may exceed the size of an object, and arrives as a message that is as large.
+            let mut reserved = memory.reserve(object_bytes + 2 * memory.page_bytes).await;
             let mut writer = ObjectWriter::new(from);
             let part_end = self.copy(&mut objects, &mut writer, to, object_bytes, &written).await?;
             if matches!(part_end, PartEnd::Expired) {
                 return Ok(None);
             }
+            reserved.resize(writer.bytes());
             // Without records, an object is only needed for another one to follow it.
-            let is_last = to == end || matches!(part_end, PartEnd::OfReplicas);
+            let is_last = to >= end || matches!(part_end, PartEnd::OfReplicas);
             if !(writer.is_empty() && is_last) && writer.next() > writer.first() {
                 objects.push(self.write(writer, &written).await?);
             }
@@ -391,13 +428,13 @@ impl ShardCopy<'_> {
     ) -> Result<(), BackupError> {
         let mut next = objects.last().map_or(horizon, |last| last.next);
         while next < end
-            && let Some(page) = self.source.read_unconfirmed(next, PAGE_BYTES).await
+            && let Some(page) = self.source.read_unconfirmed(next, self.how.memory.page_bytes as u32).await
         {
             let mut writer = ObjectWriter::new(next);
             self.add(&mut writer, page, end)?;
             next = writer.next();
             let (object, content) = writer.finish();
-            objects.push(self.put(RecordObject { is_committed: false, ..object }, content).await?);
+            objects.push(self.put(RecordObject { kind: ObjectKind::Unconfirmed, ..object }, content).await?);
         }
         Ok(())
     }
@@ -413,7 +450,7 @@ impl ShardCopy<'_> {
     ) -> Result<PartEnd, BackupError> {
         while writer.next() < to {
             let (next, begun) = (writer.next(), Instant::now());
-            let page = self.source.read(Position::Index(next), PAGE_BYTES).await?;
+            let page = self.source.read(Position::Index(next), self.how.memory.page_bytes as u32).await?;
             let pause = pause(begun.elapsed(), page.write_load);
             if page.next_index <= next {
                 if self.source.is_confirmed() {
@@ -449,7 +486,10 @@ impl ShardCopy<'_> {
     }
 
     async fn write(&self, writer: ObjectWriter, written: &WrittenObjects) -> Result<RecordObject, BackupError> {
-        let (object, content) = writer.finish();
+        let (mut object, content) = writer.finish();
+        if self.how.schedule.is_some() && object.bytes < self.how.memory.small_bytes() {
+            object.kind = ObjectKind::Recent;
+        }
         let object = self.put(object, content).await?;
         if written.is_marked(&object) {
             written::remove_mark(self.store, &self.path(&object)).await?;

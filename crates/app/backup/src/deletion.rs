@@ -84,10 +84,15 @@ pub async fn delete(store: &Store, ids: &[String], free: Free, now: UnixMillis) 
 /// The backups that `--keep-last` deletes, oldest first: those with at least `keep` newer ones of the same cluster and the
 /// same streams. `of` limits them to those that are like this one.
 ///
-/// Backups that were made without a majority or are partial lack records: they do not count, and stay.
+/// Backups that were made without a majority or are partial lack records: they do not count, and stay. So do those of a
+/// schedule, which deletes them itself.
 pub fn superseded<'b>(backups: &'b [Backup], keep: usize, of: Option<&Backup>) -> Vec<&'b Backup> {
-    let counts =
-        |backup: &&Backup| !backup.without_majority && !backup.is_partial() && of.is_none_or(|of| is_alike(of, backup));
+    let counts = |backup: &&Backup| {
+        backup.schedule_secs.is_none()
+            && !backup.without_majority
+            && !backup.is_partial()
+            && of.is_none_or(|of| is_alike(of, backup))
+    };
     let by_age: Vec<&Backup> = backups.iter().filter(counts).collect();
     let newer = |at: usize| by_age[at + 1..].iter().filter(|newer| is_alike(newer, by_age[at])).count();
     (0..by_age.len()).filter(|at| newer(*at) >= keep).map(|at| by_age[at]).collect()
@@ -129,11 +134,14 @@ async fn sweep(store: &Store, delay: Duration, free: Free, now: UnixMillis) -> R
     let (old_bytes, young_bytes) = (bytes(&old), bytes(&young));
     swept.waiting_bytes += young_bytes;
     if free == Free::Now {
-        each(old, async |found| store.delete(&found.name).await).await?;
+        delete_each(store, names(old)).await?;
         swept.freed_bytes += old_bytes;
     } else if !old.is_empty() {
-        let aside = |name: &Path| folder.parts().chain(name.parts()).collect::<Path>();
-        each(old, async |found| store.rename(&found.name, &aside(&found.name)).await.map(drop)).await?;
+        each(names(old), |name| {
+            let aside: Path = folder.parts().chain(name.parts()).collect();
+            async move { store.rename(&name, &aside).await.map(drop) }
+        })
+        .await?;
         swept.waiting_bytes += old_bytes;
         // The objects of a backup that was finished meanwhile get their names back. Later ones look for themselves.
         used.add_new(store).await?;
@@ -169,9 +177,9 @@ async fn delete_old(
     let found = |entries: Vec<SetAside>| entries.into_iter().map(|entry| entry.found).collect::<Vec<Found>>();
     let (gone, waiting) = (found(gone), found(waiting));
     let swept = Deleted { freed_bytes: bytes(&gone), waiting_bytes: bytes(&waiting), ..Deleted::default() };
-    each(gone, async |found| store.delete(&found.name).await).await?;
+    delete_each(store, names(gone)).await?;
     // The times go last, so that an interrupted deletion knows the age of the rest.
-    each(found(old), async |found| store.delete(&found.name).await).await?;
+    delete_each(store, names(found(old))).await?;
     Ok(swept)
 }
 
@@ -204,8 +212,20 @@ fn bytes(found: &[Found]) -> u64 {
     found.iter().map(|found| found.bytes).sum()
 }
 
-async fn each(found: Vec<Found>, change: impl AsyncFn(Found) -> Result<(), StoreError>) -> Result<(), StoreError> {
-    futures::stream::iter(found).map(|found| change(found)).buffer_unordered(CHANGES_MAX).try_collect().await
+fn names(found: Vec<Found>) -> Vec<Path> {
+    found.into_iter().map(|found| found.name).collect()
+}
+
+/// Deletes objects at once.
+pub(crate) async fn delete_each(store: &Store, names: Vec<Path>) -> Result<(), StoreError> {
+    each(names, |name| async move { store.delete(&name).await }).await
+}
+
+async fn each<F>(names: Vec<Path>, change: impl Fn(Path) -> F) -> Result<(), StoreError>
+where
+    F: Future<Output = Result<(), StoreError>>,
+{
+    futures::stream::iter(names).map(change).buffer_unordered(CHANGES_MAX).try_collect().await
 }
 
 #[cfg(test)]

@@ -22,9 +22,9 @@ type ByShard = Vec<Vec<JobPosition>>;
 
 /// `None` if a node of an earlier version leads one of the shards.
 pub(crate) async fn positions(shards: &[&ShardSource<'_>], jobs: &[SavedJob]) -> Result<Option<ByShard>, BackupError> {
-    let read = async || {
-        let calls = futures::stream::iter(shards).map(|shard| shard.job_positions(jobs));
-        let answers: Vec<_> = calls.buffered(POSITIONS_MAX).try_collect().await?;
+    let read = || async move {
+        let calls: Vec<_> = shards.iter().map(|shard| shard.job_positions(jobs)).collect();
+        let answers: Vec<_> = futures::stream::iter(calls).buffered(POSITIONS_MAX).try_collect().await?;
         Ok::<Option<ByShard>, BackupError>(answers.into_iter().collect())
     };
     let Some(first) = read().await? else { return Ok(None) };

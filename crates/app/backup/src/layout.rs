@@ -5,7 +5,7 @@
 //! streams/<stream>/<sha256>.json                              one stream of a backup, and its record objects
 //! tables/<table>/<sha256>.json                                one lease table of a backup
 //! records/<cluster>/<stream id>/<shard>/<first>-<next>-<records>-<bytes>-<sha256>.records
-//! records/…                                                   …-<sha256>.unconfirmed
+//! records/…                                                   …-<sha256>.unconfirmed or .recent
 //! removed/<time of a deletion>/records/… and streams/…        objects that no backup needs any more
 //! ```
 //! `<first>` and `<next>` are log indexes: the object has every batch from the first one on, and the next
@@ -19,10 +19,28 @@ use std::str::FromStr;
 use object_store::path::Path;
 use thalweg_types::{ShardId, StreamId, StreamName, UnixMillis};
 
-/// The ending of record objects.
-const RECORDS: &str = ".records";
-/// The ending of those that may have records which the cluster has replaced by others.
-const UNCONFIRMED: &str = ".unconfirmed";
+/// Which backups may use a record object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ObjectKind {
+    /// All.
+    Shared,
+    /// The one that has copied it, because the cluster may have replaced its records by others.
+    Unconfirmed,
+    /// Those of the cluster's schedule. It is small, and is deleted soon after it was merged.
+    Recent,
+}
+
+impl ObjectKind {
+    const ALL: [ObjectKind; 3] = [ObjectKind::Shared, ObjectKind::Unconfirmed, ObjectKind::Recent];
+
+    fn ending(self) -> &'static str {
+        match self {
+            ObjectKind::Shared => ".records",
+            ObjectKind::Unconfirmed => ".unconfirmed",
+            ObjectKind::Recent => ".recent",
+        }
+    }
+}
 
 /// One record object of a shard.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,14 +55,13 @@ pub(crate) struct RecordObject {
     pub(crate) bytes: u64,
     /// The SHA-256 of its content in hexadecimal digits.
     pub(crate) sha256: String,
-    /// Whether its batches are committed. Otherwise they belong to the backup only that has copied them.
-    pub(crate) is_committed: bool,
+    pub(crate) kind: ObjectKind,
 }
 
 impl fmt::Display for RecordObject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let RecordObject { first, next, records, bytes, sha256, is_committed } = self;
-        let ending = if *is_committed { RECORDS } else { UNCONFIRMED };
+        let RecordObject { first, next, records, bytes, sha256, kind } = self;
+        let ending = kind.ending();
         write!(f, "{first:014}-{next:014}-{records}-{bytes}-{sha256}{ending}")
     }
 }
@@ -53,9 +70,9 @@ impl FromStr for RecordObject {
     type Err = ();
 
     fn from_str(name: &str) -> Result<RecordObject, ()> {
-        let is_committed = name.ends_with(RECORDS);
-        let name_only = name.strip_suffix(if is_committed { RECORDS } else { UNCONFIRMED });
-        let fields: Vec<&str> = name_only.ok_or(())?.split('-').collect();
+        let without_ending = |kind: ObjectKind| Some((name.strip_suffix(kind.ending())?, kind));
+        let (name_only, kind) = ObjectKind::ALL.into_iter().find_map(without_ending).ok_or(())?;
+        let fields: Vec<&str> = name_only.split('-').collect();
         let [first, next, records, bytes, sha256] = fields[..] else { return Err(()) };
         let number = |text: &str| text.parse::<u64>().map_err(|_| ());
         let object = RecordObject {
@@ -64,7 +81,7 @@ impl FromStr for RecordObject {
             records: number(records)?,
             bytes: number(bytes)?,
             sha256: sha256.to_owned(),
-            is_committed,
+            kind,
         };
         // A name that was changed by hand does not lead to its object.
         let is_sound = object.first < object.next && object.sha256.len() == 64 && object.to_string() == name;
@@ -162,9 +179,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn names_of_record_objects_read_back(first in 2u64..1 << 43, length in 1u64..1 << 20, records: u64, bytes: u64, is_committed: bool) {
+        fn names_of_record_objects_read_back(first in 2u64..1 << 43, length in 1u64..1 << 20, records: u64, bytes: u64, kind in proptest::sample::select(&ObjectKind::ALL[..])) {
             let object =
-                RecordObject { first, next: first + length, records, bytes, sha256: "0f".repeat(32), is_committed };
+                RecordObject { first, next: first + length, records, bytes, sha256: "0f".repeat(32), kind };
             prop_assert_eq!(object.to_string().parse(), Ok(object));
         }
 
@@ -177,7 +194,8 @@ mod tests {
     #[test]
     fn files_that_people_and_tools_leave_are_no_record_objects() {
         let sha256 = "0f".repeat(32);
-        let good = RecordObject { first: 7, next: 9, records: 3, bytes: 400, sha256, is_committed: true }.to_string();
+        let good =
+            RecordObject { first: 7, next: 9, records: 3, bytes: 400, sha256, kind: ObjectKind::Shared }.to_string();
         assert!(good.parse::<RecordObject>().is_ok());
         for left in [format!("{good}.part"), format!("{good}#1"), format!("Copy of {good}"), good.replace("14-", "-")] {
             assert!(left == good || left.parse::<RecordObject>().is_err(), "{left}");

@@ -17,20 +17,28 @@
 //! `source`, [`verify`](mod@verify) and [`restore`](mod@restore). [`deletion`] says how objects that backups share are
 //! deleted, with `used` (what backups need) and `set_aside`. [`tables`] copies the lease tables, and [`jobs`] the
 //! positions of jobs. `outage` leaves out what does not answer, and `choice` finds the backup to restore.
+//! `shard_batches` reads the records of a backup, and `shard_writer` loads them. For a second site, [`scheduled`] keeps
+//! frequent backups small, [`follow`] loads them into a standby, and [`remainder`] adds what no backup had.
 
 mod choice;
 pub mod create;
 pub mod deletion;
+pub mod follow;
 pub mod jobs;
 mod layout;
 pub mod location;
 pub mod manifest;
+mod memory;
 mod missing;
 mod outage;
 pub mod progress;
 mod records;
+pub mod remainder;
 pub mod restore;
+pub mod scheduled;
 mod set_aside;
+mod shard_batches;
+mod shard_writer;
 mod source;
 mod store;
 pub mod tables;
@@ -39,10 +47,11 @@ mod used;
 pub mod verify;
 mod written;
 
-pub use create::{Created, create, create_without_majority};
+pub use create::{Created, create, create_scheduled, create_without_majority};
 pub use deletion::{Deleted, Free, delete, superseded};
 pub use location::{Location, LocationError, OpenStore, S3Access, StoreError};
 pub use manifest::{Backup, Listed, ManifestError, StreamInBackup, list};
+pub use memory::Memory;
 pub use progress::Progress;
 pub use restore::{LeftOut, Restore, Restored, begun, restore, restore_with_jobs};
 pub use tables::TableInBackup;

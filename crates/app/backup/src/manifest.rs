@@ -3,8 +3,10 @@
 //! Both are text: a line of JSON, and a line with the SHA-256 of the first in hexadecimal digits. Files that
 //! an editor has saved with other line ends or a byte order mark read alike.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
-use futures::TryStreamExt;
+use futures::{StreamExt, TryStreamExt};
 use object_store::path::Path;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -20,6 +22,10 @@ use crate::{BackupError, TableInBackup, set_aside};
 
 /// The version of the format.
 pub(crate) const FORMAT: u32 = 1;
+/// That of backups which earlier versions would misread: those of a schedule.
+pub(crate) const NEWEST_FORMAT: u32 = 2;
+/// Backup objects that are read at the same time.
+const READS_MAX: usize = 16;
 
 /// A backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,6 +66,9 @@ pub struct Backup {
     /// Whether it should have the lease tables, and they did not answer.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub missing_tables: bool,
+    /// The interval of the schedule, if the cluster has made it by itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schedule_secs: Option<u32>,
 }
 
 /// One stream of a backup.
@@ -99,6 +108,8 @@ pub struct Made {
     pub missing_streams: Vec<StreamName>,
     /// See [`Backup::missing_tables`].
     pub missing_tables: bool,
+    /// See [`Backup::schedule_secs`].
+    pub schedule_secs: Option<u32>,
 }
 
 /// Everything that a backup knows of one stream.
@@ -112,6 +123,9 @@ pub(crate) struct StreamContent {
     /// `None` if they were not saved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) jobs: Option<Vec<SavedJob>>,
+    /// Whether it is of a scheduled backup. That gives it a name which no other backup uses.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) scheduled: bool,
 }
 
 /// The records of one shard: every batch with a log index from `first_index` on and below `next_index`.
@@ -199,7 +213,7 @@ pub enum ManifestError {
         what: String,
     },
     /// Written by a later version.
-    #[error("{object} has format {found}; this program reads format {FORMAT}: use a newer one")]
+    #[error("{object} has format {found}; this program reads formats up to {NEWEST_FORMAT}: use a newer one")]
     Format {
         /// The object.
         object: String,
@@ -232,6 +246,13 @@ impl Backup {
     /// What it has of a stream.
     pub fn stream(&self, name: &StreamName) -> Option<&StreamInBackup> {
         self.streams.iter().find(|stream| stream.name == *name)
+    }
+}
+
+impl StreamInBackup {
+    /// The object that describes it.
+    pub(crate) fn object(&self) -> Path {
+        layout::stream_object(&self.name, &self.sha256)
     }
 }
 
@@ -290,7 +311,7 @@ pub(crate) fn decode<T: DeserializeOwned>(
     }
     let error = |error: serde_json::Error| damaged(&error.to_string());
     let Format { format } = serde_json::from_str(json).map_err(error)?;
-    if format != FORMAT {
+    if !(FORMAT..=NEWEST_FORMAT).contains(&format) {
         return Err(ManifestError::Format { object: object.to_owned(), found: format });
     }
     serde_json::from_str(json).map_err(error)
@@ -299,10 +320,13 @@ pub(crate) fn decode<T: DeserializeOwned>(
 /// Lists the backups at a location.
 pub async fn list(store: &Store) -> Result<Listed, BackupError> {
     let mut listed = Listed::default();
-    for found in store.list(&layout::backups_folder()).await? {
-        // People and tools leave other files here.
-        let Some(id) = layout::backup_id(&found.name) else { continue };
-        match read_backup(store, id).await {
+    let found = store.list(&layout::backups_folder()).await?;
+    // People and tools leave other files here.
+    let ids = found.iter().filter_map(|found| layout::backup_id(&found.name));
+    let reads: Vec<_> = ids.map(|id| async move { (id, read_backup(store, id).await) }).collect();
+    let mut reads = futures::stream::iter(reads).buffered(READS_MAX);
+    while let Some((id, read)) = reads.next().await {
+        match read {
             Ok(backup) => listed.backups.push(backup),
             // It was deleted meanwhile.
             Err(BackupError::Manifest(ManifestError::Unknown { .. })) => {}
@@ -312,6 +336,13 @@ pub async fn list(store: &Store) -> Result<Listed, BackupError> {
     }
     listed.backups.sort_by(|a, b| (a.created_ms, &a.id).cmp(&(b.created_ms, &b.id)));
     Ok(listed)
+}
+
+/// The ids of the backups at a location, readable or not. Their order is that of their times.
+pub(crate) async fn ids(store: &Store) -> Result<BTreeSet<String>, BackupError> {
+    let found = store.list(&layout::backups_folder()).await?;
+    let ids = found.iter().filter_map(|found| layout::backup_id(&found.name));
+    Ok(ids.filter(|id| layout::time_of_backup(id).is_some()).map(str::to_owned).collect())
 }
 
 /// Whether there is any backup at a location, readable or not.
@@ -364,10 +395,18 @@ pub(crate) async fn write_stream(
 
 /// Everything that the backup knows of a stream.
 pub(crate) async fn read_stream(store: &Store, stream: &StreamInBackup) -> Result<StreamContent, BackupError> {
-    let object = layout::stream_object(&stream.name, &stream.sha256);
+    read_stream_object(store, &stream.name, &stream.sha256).await
+}
+
+pub(crate) async fn read_stream_object(
+    store: &Store,
+    name: &StreamName,
+    sha256: &str,
+) -> Result<StreamContent, BackupError> {
+    let object = layout::stream_object(name, sha256);
     let missing = || ManifestError::Damaged { object: object.to_string(), what: "it is missing".to_owned() };
     let content = set_aside::get(store, &object).await?.ok_or_else(missing)?;
-    Ok(decode(object.as_ref(), &content, Some(&stream.sha256))?)
+    Ok(decode(object.as_ref(), &content, Some(sha256))?)
 }
 
 /// The deliveries, triggers and queues that a backup has of a stream.
@@ -386,9 +425,18 @@ pub async fn write_backup(
 ) -> Result<Backup, BackupError> {
     let (_, sha256) = encode(&(created, &streams));
     let id = format!("{}-{}", layout::time(created), &sha256[..8]);
-    let Made { without_majority, all_streams, jobs, resources, has_all_jobs, missing_streams, missing_tables } = made;
+    let Made {
+        without_majority,
+        all_streams,
+        jobs,
+        resources,
+        has_all_jobs,
+        missing_streams,
+        missing_tables,
+        schedule_secs,
+    } = made;
     let backup = Backup {
-        format: FORMAT,
+        format: if schedule_secs.is_some() { NEWEST_FORMAT } else { FORMAT },
         id,
         created_ms: created.0,
         cluster,
@@ -401,6 +449,7 @@ pub async fn write_backup(
         has_all_jobs,
         missing_streams,
         missing_tables,
+        schedule_secs,
     };
     store.put(&layout::backup_object(&backup.id), vec![encode(&backup).0]).await?;
     Ok(backup)
@@ -410,6 +459,11 @@ pub async fn write_backup(
 pub(crate) const FIRST_INDEX: u64 = 2;
 
 impl ShardContent {
+    /// Where a restored log begins. What was trimmed when the backup was made stays deleted, also under a longer retention.
+    pub(crate) fn first_readable(&self) -> u64 {
+        self.horizon.map_or(0, |horizon| horizon.index).max(self.first_index)
+    }
+
     /// A shard without records.
     pub(crate) fn empty(shard: ShardId) -> ShardContent {
         let (objects, positions) = (Vec::new(), Vec::new());
@@ -434,7 +488,7 @@ impl StreamContent {
         definition: StreamDefinition,
         shards: Vec<ShardContent>,
     ) -> StreamContent {
-        StreamContent { format: FORMAT, cluster, stream_id, definition, shards, jobs: None }
+        StreamContent { format: FORMAT, cluster, stream_id, definition, shards, jobs: None, scheduled: false }
     }
 
     /// The names of its record objects.

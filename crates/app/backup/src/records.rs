@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 use thalweg_client::backup::StoredBatch;
 use thalweg_types::{RecordBatch, UnixMillis, crc32c};
 
-use crate::layout::RecordObject;
+use crate::layout::{ObjectKind, RecordObject};
 
 const MAGIC: &[u8] = b"TWBACKR1";
 const FRAME_BYTES: usize = 24;
@@ -89,7 +89,7 @@ impl ObjectWriter {
     pub(crate) fn finish(self) -> (RecordObject, Vec<Bytes>) {
         let ObjectWriter { first, next, records, .. } = self;
         let sha256 = base16ct::lower::encode_string(&self.hash.finalize());
-        (RecordObject { first, next, records, bytes: self.bytes as u64, sha256, is_committed: true }, self.parts)
+        (RecordObject { first, next, records, bytes: self.bytes as u64, sha256, kind: ObjectKind::Shared }, self.parts)
     }
 }
 

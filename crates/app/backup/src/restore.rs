@@ -7,20 +7,14 @@
 use std::collections::BTreeMap;
 
 use futures::{StreamExt, TryStreamExt};
-use thalweg_client::backup::{
-    JobPosition, LOAD_BYTES_MAX, LoadBatches, LoadingShard, RestoringStream, SavedJob, StoredBatch,
-};
+use thalweg_client::backup::{LoadingShard, RestoringStream, SavedJob, StoredBatch};
 use thalweg_client::{CallError, Client, StreamDefinition, StreamName, StreamStatus, UnixMillis};
-use thalweg_types::compression::uncompressed_len;
 
-use crate::layout::{self, RecordObject};
 use crate::location::Store;
 use crate::manifest::{self, Backup, ShardContent, StreamContent, StreamInBackup};
-use crate::verify::objects;
-use crate::{BackupError, Progress, jobs, records, set_aside};
-
-/// Shards that are written at the same time. Each takes the memory of one record object.
-const SHARDS_MAX: usize = 3;
+use crate::shard_batches::{Reading, batches_from};
+use crate::shard_writer::{ShardTarget, ShardWriter};
+use crate::{BackupError, Memory, Progress, jobs};
 
 /// What to restore.
 #[derive(Clone, Debug)]
@@ -149,24 +143,24 @@ pub async fn restore_with_jobs(
     let source = source(restore.backup, restore.stream);
     let (stream, jobs) = client.backups().begin_restore_with_jobs(&definition, &source).await?;
     let horizon = definition.expired_until(restore.now);
-    let (skip_damaged, now) = (restore.skip_damaged, restore.now);
+    let memory = Memory::of_command();
+    let reading = Reading { store, memory: &memory, skip_damaged: restore.skip_damaged };
     let loads = content.shards.iter().map(|shard| {
         let to = stream.shards.iter().find(|place| place.shard == shard.shard);
         ShardLoad {
             client,
-            store,
+            reading,
             content: &content,
             stream: &stream,
             jobs: &jobs,
             shard,
             horizon,
-            now,
-            skip_damaged,
+            now: restore.now,
             progress,
         }
         .run(to)
     });
-    let loaded: Vec<Loaded> = futures::stream::iter(loads).buffered(SHARDS_MAX).try_collect().await?;
+    let loaded: Vec<Loaded> = futures::stream::iter(loads).buffered(memory.shards_max).try_collect().await?;
     client.backups().end_restore(&restore.name, stream.id).await?;
     Ok(Restored {
         name: restore.name,
@@ -195,7 +189,7 @@ async fn readable_since(store: &Store, backup: &Backup, content: &StreamContent)
 /// Writes the records of one shard.
 struct ShardLoad<'a> {
     client: &'a Client,
-    store: &'a Store,
+    reading: Reading<'a>,
     content: &'a StreamContent,
     stream: &'a RestoringStream,
     /// The generations of the jobs that the stream gets, by group.
@@ -203,7 +197,6 @@ struct ShardLoad<'a> {
     shard: &'a ShardContent,
     horizon: UnixMillis,
     now: UnixMillis,
-    skip_damaged: bool,
     progress: &'a Progress,
 }
 
@@ -217,45 +210,29 @@ struct Loaded {
 
 impl ShardLoad<'_> {
     async fn run(self, to: Option<&LoadingShard>) -> Result<Loaded, BackupError> {
-        let damaged = |what: &str| BackupError::Damaged { object: self.shard.shard.to_string(), what: what.to_owned() };
         let mut loaded = Loaded::default();
         // If the records were complete before, the restore only has to be ended.
         let Some(to) = to else { return Ok(loaded) };
-        let objects = objects(self.shard).ok_or_else(|| damaged("its record objects leave a gap"))?;
-        let mut next = self.load(to, LoadBatches::default()).await?;
+        let mut objects = batches_from(self.reading, self.content, self.shard, 0)?;
+        let target = ShardTarget { client: self.client, stream: self.stream, jobs: self.jobs, to };
+        let writer = ShardWriter { target, first_index: self.shard.first_readable() };
+        let mut next = writer.next_index().await?;
         let mut lacking = jobs::open_batches(&self.shard.jobs);
-        for object in objects {
-            let batches = self.read(&object, &mut loaded.left_out).await?;
-            for (stored, _) in batches.iter().filter(|(stored, _)| stored.index >= self.first_index()) {
+        while let Some(mut object) = objects.try_next().await? {
+            for (stored, _) in object.batches.iter().filter(|(stored, _)| stored.index >= writer.first_index) {
                 lacking.remove(&stored.index);
             }
-            let records = batches.iter().filter(|(stored, _)| self.has_expired(stored));
+            let records = object.batches.iter().filter(|(stored, _)| self.has_expired(stored));
             loaded.expired_records += records.map(|(_, records)| *records as u64).sum::<u64>();
-            let new = batches.into_iter().map(|(stored, _)| stored).filter(|stored| stored.index >= next);
-            for batches in pages(new.collect()) {
-                if let Some(first) = batches.first() {
-                    self.pass_over(to, next, first.index).await?;
-                }
-                next = self.load(to, LoadBatches { batches, ..LoadBatches::default() }).await?;
-            }
+            loaded.left_out.extend(object.left_out.take());
+            next = writer.write(next, std::mem::take(&mut object.batches)).await?;
             self.progress.add(object.records, object.bytes);
         }
         let closed = self.content.definition.shards.iter().find(|shard| shard.id == self.shard.shard);
-        let closed = Some(closed.and_then(|shard| shard.closed).map_or(self.now, |closing| closing.at));
-        let positions = self.shard.positions.clone();
-        let last = LoadBatches { first_index: self.first_index(), closed, positions, ..LoadBatches::default() };
-        let restored = |job: &JobPosition| {
-            Some((*self.jobs.get(&job.cursor.group)?, jobs::without_batches(job.clone(), &lacking)))
-        };
-        let jobs = self.shard.jobs.iter().filter_map(restored).collect();
-        self.client.backups().load_with_jobs(self.stream, to, last, jobs).await?;
+        let closed = closed.and_then(|shard| shard.closed).map_or(self.now, |closing| closing.at);
+        writer.seal(closed, &self.shard.positions, &self.shard.jobs, &lacking).await?;
         self.progress.add_shard();
         Ok(loaded)
-    }
-
-    /// What was trimmed when the backup was made stays deleted, also under a longer retention.
-    fn first_index(&self) -> u64 {
-        self.shard.horizon.map_or(0, |horizon| horizon.index).max(self.shard.first_index)
     }
 
     /// Whether a batch was trimmed, or is past retention and no restored job holds it.
@@ -267,73 +244,6 @@ impl ShardLoad<'_> {
             batch.arrived >= self.horizon.minus_ms(hold_ms) && done.is_none_or(|done| done.raft_index() < batch.index)
         };
         let mut restored = self.content.jobs.iter().flatten().filter(|saved| self.jobs.contains_key(&saved.group.name));
-        batch.index < self.first_index() || batch.arrived < self.horizon && !restored.any(holds)
-    }
-
-    async fn load(&self, to: &LoadingShard, load: LoadBatches) -> Result<u64, BackupError> {
-        let load = LoadBatches { first_index: self.first_index(), ..load };
-        Ok(self.client.backups().load(self.stream, to, load).await?)
-    }
-
-    /// Continues at `index`, however many batches are missing before it.
-    async fn pass_over(&self, to: &LoadingShard, mut next: u64, index: u64) -> Result<(), BackupError> {
-        while index - next > GAP_MAX {
-            let passed = self.load(to, LoadBatches { continue_at: Some(index), ..LoadBatches::default() }).await?;
-            if passed <= next {
-                break;
-            }
-            next = passed;
-        }
-        Ok(())
-    }
-
-    /// The batches of an object. Adds what it lacks to `left_out`, or fails.
-    async fn read(
-        &self,
-        object: &RecordObject,
-        left_out: &mut Vec<LeftOut>,
-    ) -> Result<Vec<(StoredBatch, usize)>, BackupError> {
-        let folder = layout::shard_folder(&self.content.cluster, self.content.stream_id, self.shard.shard);
-        let path = folder.join(object.to_string());
-        let content = set_aside::get(self.store, &path).await?;
-        let batches = match &content {
-            Some(content) => records::read(object, content),
-            None => Err("it is missing".to_owned()),
-        };
-        let what = match batches {
-            Ok(batches) => return Ok(batches),
-            Err(what) if self.skip_damaged => what,
-            Err(what) => return Err(BackupError::Damaged { object: path.to_string(), what }),
-        };
-        let intact = content.map(|content| records::salvage(object.first..object.next, &content)).unwrap_or_default();
-        let records = object.records.saturating_sub(intact.iter().map(|(_, records)| *records as u64).sum());
-        left_out.push(LeftOut { object: path.to_string(), what, records });
-        Ok(intact)
+        batch.index < self.shard.first_readable() || batch.arrived < self.horizon && !restored.any(holds)
     }
 }
-
-/// Divides batches into pages that fit into a message, with at least one batch each. Their length without compression
-/// counts, because the node decompresses a page to check it. A large gap between indexes ends a page.
-fn pages(batches: Vec<StoredBatch>) -> Vec<Vec<StoredBatch>> {
-    let (mut pages, mut bytes, mut next): (Vec<Vec<StoredBatch>>, usize, u64) = (Vec::new(), 0, 0);
-    for batch in batches {
-        let batch_bytes = uncompressed_len(&batch.batch) + BATCH_FRAME_BYTES;
-        bytes += batch_bytes;
-        let follows = batch.index - next <= GAP_MAX;
-        next = batch.index + 1;
-        match pages.last_mut() {
-            Some(page) if bytes <= LOAD_BYTES_MAX && follows => page.push(batch),
-            _ => {
-                bytes = batch_bytes;
-                pages.push(vec![batch]);
-            }
-        }
-    }
-    pages
-}
-
-/// Most indexes without a batch before a batch of a page. All gaps of a page must stay below what a node accepts.
-const GAP_MAX: u64 = 1 << 10;
-
-/// More than a message needs for a batch beside its bytes.
-const BATCH_FRAME_BYTES: usize = 64;

@@ -54,7 +54,9 @@ pub(crate) async fn get(store: &Store, name: &Path) -> Result<Option<Bytes>, Sto
     if let Some(content) = store.get(name).await? {
         return Ok(Some(content));
     }
-    for entry in list(store).await?.into_iter().filter(|entry| entry.name == *name) {
+    let mut entries = list(store).await?;
+    entries.retain(|entry| entry.name == *name);
+    for entry in entries {
         if let Some(content) = store.get(&entry.found.name).await? {
             return Ok(Some(content));
         }
@@ -65,7 +67,9 @@ pub(crate) async fn get(store: &Store, name: &Path) -> Result<Option<Bytes>, Sto
 
 /// Gives objects that backups use their old names.
 pub(crate) async fn bring_back(store: &Store, used: &Used) -> Result<(), StoreError> {
-    for SetAside { name, found, .. } in list(store).await?.into_iter().filter(|entry| used.contains(&entry.name)) {
+    let mut entries = list(store).await?;
+    entries.retain(|entry| used.contains(&entry.name));
+    for SetAside { name, found, .. } in entries {
         if !store.has(&name).await? {
             store.rename(&found.name, &name).await?;
         }

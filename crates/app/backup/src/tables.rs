@@ -7,11 +7,12 @@ use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use thalweg_client::readers::{SCHEDULE_PAUSED, SCHEDULES_TABLE};
-use thalweg_client::tables::{RefusalKind, TableError, Tables};
+use thalweg_client::tables::{Operation, RefusalKind, TableError, Tables};
 use thalweg_client::{CallError, Client};
 
 use crate::location::Store;
 use crate::manifest::{self, FORMAT};
+use crate::scheduled::Schedule;
 use crate::{BackupError, ManifestError, layout, set_aside};
 
 /// Tables that are copied at the same time.
@@ -33,6 +34,9 @@ struct TableContent {
     format: u32,
     /// As [`Tables::save`] returns it.
     saved: Json,
+    /// The cluster, in a scheduled backup. That gives the object a name which no other backup uses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    scheduled_by: Option<String>,
 }
 
 impl TableInBackup {
@@ -42,22 +46,32 @@ impl TableInBackup {
 }
 
 /// Copies all tables of a cluster.
-pub(crate) async fn save_all(client: &Client, store: &Store) -> Result<Vec<TableInBackup>, BackupError> {
+pub(crate) async fn save_all(
+    client: &Client,
+    store: &Store,
+    schedule: Option<&Schedule>,
+) -> Result<Vec<TableInBackup>, BackupError> {
     let tables = client.tables();
-    let saves = tables.names().await?.into_iter().map(|name| save(&tables, store, name));
+    let saves: Vec<_> = tables.names().await?.into_iter().map(|name| save(&tables, store, name, schedule)).collect();
     let saved: Vec<Option<TableInBackup>> = futures::stream::iter(saves).buffered(TABLES_MAX).try_collect().await?;
     Ok(saved.into_iter().flatten().collect())
 }
 
 /// `None` if the table was deleted meanwhile.
-async fn save(tables: &Tables, store: &Store, name: String) -> Result<Option<TableInBackup>, BackupError> {
+async fn save(
+    tables: &Tables,
+    store: &Store,
+    name: String,
+    schedule: Option<&Schedule>,
+) -> Result<Option<TableInBackup>, BackupError> {
     let saved = match tables.save(&name).await {
         Err(error) if error.kind() == Some(RefusalKind::ResourceNotFound) => return Ok(None),
         saved => saved?,
     };
     let saved: Json = serde_json::from_slice(&saved).map_err(|error| CallError::BadAnswer(error.to_string()))?;
     let items = saved["Items"].as_array().map_or(0, Vec::len) as u64;
-    let (text, sha256) = manifest::encode(&TableContent { format: FORMAT, saved });
+    let scheduled_by = schedule.map(|schedule| schedule.cluster.clone());
+    let (text, sha256) = manifest::encode(&TableContent { format: FORMAT, saved, scheduled_by });
     let table = TableInBackup { name, sha256, items };
     store.put(&table.object(), vec![text]).await?;
     Ok(Some(table))
@@ -68,12 +82,13 @@ pub(crate) async fn save_missing(
     client: &Client,
     store: &Store,
     saved: Vec<TableInBackup>,
+    schedule: Option<&Schedule>,
 ) -> Result<Vec<TableInBackup>, BackupError> {
     let mut present = Vec::new();
     for table in saved {
         match store.has(&table.object()).await? {
             true => present.push(table),
-            false => present.extend(save(&client.tables(), store, table.name).await?),
+            false => present.extend(save(&client.tables(), store, table.name, schedule).await?),
         }
     }
     Ok(present)
@@ -104,6 +119,15 @@ pub async fn restore(
     table: &TableInBackup,
     pauses_schedules: bool,
 ) -> Result<bool, BackupError> {
+    let saved = to_load(store, table, pauses_schedules).await?;
+    match client.tables().load(&table.name, &saved, false).await {
+        Err(error) if error.kind() == Some(RefusalKind::ResourceInUse) => Ok(false),
+        loaded => Ok(loaded.map(|_| true)?),
+    }
+}
+
+/// A table as the cluster takes it.
+pub async fn to_load(store: &Store, table: &TableInBackup, pauses_schedules: bool) -> Result<Json, BackupError> {
     let mut saved = read(store, table).await?;
     if pauses_schedules && table.name == SCHEDULES_TABLE {
         let items = saved.get_mut("Items").and_then(Json::as_array_mut).into_iter().flatten();
@@ -111,9 +135,14 @@ pub async fn restore(
             item.insert(SCHEDULE_PAUSED.to_owned(), json!({"BOOL": true}));
         }
     }
-    match client.tables().load(&table.name, &saved, false).await {
-        Err(error) if error.kind() == Some(RefusalKind::ResourceInUse) => Ok(false),
-        loaded => Ok(loaded.map(|_| true)?),
+    Ok(saved)
+}
+
+/// Deletes a table of the cluster, if it exists.
+pub async fn delete(client: &Client, name: &str) -> Result<(), BackupError> {
+    match client.tables().call_json(Operation::DeleteTable, &json!({ "TableName": name })).await {
+        Err(error) if error.kind() == Some(RefusalKind::ResourceNotFound) => Ok(()),
+        deleted => Ok(deleted.map(drop)?),
     }
 }
 

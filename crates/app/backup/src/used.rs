@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use futures::{StreamExt, TryStreamExt};
+use futures::StreamExt;
 use object_store::path::Path;
 
 use crate::location::Store;
@@ -51,19 +51,19 @@ impl Used {
         self.backups.insert(backup.id.clone());
         self.add_tables(&backup.tables);
         // Most streams that did not change are in several backups.
-        let new = backup.streams.iter().filter(|stream| !self.objects.contains(&object(stream)));
-        let reads = new.map(async |stream| match manifest::read_stream(store, stream).await {
-            Err(BackupError::Manifest(_)) => Ok((stream, None)),
-            read => Ok::<_, BackupError>((stream, Some(read?))),
-        });
-        let read: Vec<_> = futures::stream::iter(reads).buffer_unordered(READS_MAX).try_collect().await?;
-        for (stream, content) in read {
-            match content {
-                Some(content) => self.add(stream, &content),
-                None => {
-                    self.objects.insert(object(stream));
+        let new = backup.streams.iter().filter(|stream| !self.objects.contains(&stream.object()));
+        let reads: Vec<_> =
+            new.map(|stream| async move { (stream, manifest::read_stream(store, stream).await) }).collect();
+        let mut reads = futures::stream::iter(reads).buffer_unordered(READS_MAX);
+        while let Some((stream, read)) = reads.next().await {
+            match read {
+                // A schedule has deleted the backup meanwhile, with this object.
+                Err(BackupError::Manifest(_)) if !store.has(&layout::backup_object(&backup.id)).await? => {}
+                Err(BackupError::Manifest(_)) => {
+                    self.objects.insert(stream.object());
                     self.unknown.insert(layout::stream_folder(&backup.cluster, stream.stream_id));
                 }
+                read => self.add(stream, &read?),
             }
         }
         Ok(())
@@ -71,7 +71,7 @@ impl Used {
 
     /// Adds one stream of a backup.
     pub(crate) fn add(&mut self, stream: &StreamInBackup, content: &StreamContent) {
-        self.objects.insert(object(stream));
+        self.objects.insert(stream.object());
         self.objects.extend(content.record_objects());
     }
 
@@ -86,8 +86,4 @@ impl Used {
         let name = marked.as_ref().unwrap_or(name);
         self.objects.contains(name) || self.unknown.iter().any(|folder| name.prefix_matches(folder))
     }
-}
-
-fn object(stream: &StreamInBackup) -> Path {
-    layout::stream_object(&stream.name, &stream.sha256)
 }

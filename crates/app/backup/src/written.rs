@@ -10,12 +10,13 @@
 //! the damaged one and takes its place, which mends all backups that share it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use bytes::Bytes;
 use futures::TryStreamExt;
 use object_store::path::Path;
 
-use crate::layout::RecordObject;
+use crate::layout::{ObjectKind, RecordObject};
 use crate::location::{Store, StoreError};
 use crate::store::Found;
 
@@ -45,19 +46,32 @@ pub(crate) enum Part {
     Damaged(u64, u64),
 }
 
+impl Part {
+    /// Its log indexes.
+    pub(crate) fn range(&self) -> Range<u64> {
+        match self {
+            Part::Written(object) => object.first..object.next,
+            Part::Missing(first, next) | Part::Damaged(first, next) => *first..*next,
+        }
+    }
+}
+
 impl WrittenObjects {
     /// Reads the names in the folder of a shard.
-    pub(crate) async fn list(store: &Store, folder: &Path) -> Result<WrittenObjects, StoreError> {
-        Ok(WrittenObjects::of(store.list(folder).await?))
+    pub(crate) async fn list(store: &Store, folder: &Path, is_scheduled: bool) -> Result<WrittenObjects, StoreError> {
+        Ok(WrittenObjects::of(store.list(folder).await?, is_scheduled))
     }
 
-    fn of(found: Vec<Found>) -> WrittenObjects {
+    fn of(found: Vec<Found>, is_scheduled: bool) -> WrittenObjects {
+        let is_usable = |object: &RecordObject| {
+            object.kind == ObjectKind::Shared || is_scheduled && object.kind == ObjectKind::Recent
+        };
         let (mut whole, mut damaged, mut marked) = (Vec::new(), Vec::new(), BTreeSet::new());
         for Found { name, bytes, .. } in found {
             let name = name.filename().unwrap_or_default();
             if let Some(object) = name.strip_suffix(MARK) {
-                marked.extend(object.parse::<RecordObject>().ok().filter(|object| object.is_committed));
-            } else if let Some(object) = name.parse::<RecordObject>().ok().filter(|object| object.is_committed) {
+                marked.extend(object.parse::<RecordObject>().ok().filter(is_usable));
+            } else if let Some(object) = name.parse::<RecordObject>().ok().filter(is_usable) {
                 // A copy of the folder that broke off leaves short files.
                 let is_whole = object.bytes == bytes;
                 if is_whole { whole.push(object) } else { damaged.push(object) }
@@ -88,10 +102,7 @@ impl WrittenObjects {
                 (None, None) if next < end => Part::Missing(next, self.next_beginning(next).unwrap_or(end).min(end)),
                 (None, None) => return parts,
             };
-            next = match &part {
-                Part::Written(object) => object.next,
-                Part::Missing(_, part_end) | Part::Damaged(_, part_end) => *part_end,
-            };
+            next = part.range().end;
             parts.push(part);
         }
     }
@@ -157,14 +168,14 @@ mod tests {
     use super::*;
 
     fn object(first: u64, next: u64) -> RecordObject {
-        RecordObject { first, next, records: 1, bytes: 1, sha256: "0f".repeat(32), is_committed: true }
+        RecordObject { first, next, records: 1, bytes: 1, sha256: "0f".repeat(32), kind: ObjectKind::Shared }
     }
 
     fn written(intact: &[(u64, u64)], damaged: &[(u64, u64)]) -> WrittenObjects {
         let found = |name: String| Found { name: Path::from(name), bytes: 1, written: UnixMillis(0) };
         let intact = intact.iter().map(|(first, next)| found(object(*first, *next).to_string()));
         let marks = damaged.iter().map(|(first, next)| found(format!("{}{MARK}", object(*first, *next))));
-        WrittenObjects::of(intact.chain(marks).collect())
+        WrittenObjects::of(intact.chain(marks).collect(), false)
     }
 
     /// The parts as text: `2-10` is written, `+10-20` is missing, `!10-20` is damaged.
@@ -202,7 +213,11 @@ mod tests {
         let replaced = RecordObject { sha256: "aa".repeat(32), ..object(10, 20) };
         let names = [object(2, 10).to_string(), replaced.to_string(), format!("{}{MARK}", object(10, 20))];
         let found = names.map(|name| Found { name: Path::from(name), bytes: 1, written: UnixMillis(0) });
-        assert_eq!(parts(&WrittenObjects::of(found.into()), 2, 20), "2-10 10-20", "some of its records had expired");
+        assert_eq!(
+            parts(&WrittenObjects::of(found.into(), false), 2, 20),
+            "2-10 10-20",
+            "some of its records had expired"
+        );
     }
 
     #[test]
@@ -220,8 +235,10 @@ mod tests {
             found(object(10, 20).to_string(), 0),
             found("notes.txt".to_owned(), 7),
             found("notes.txt.damaged".to_owned(), 7),
-            found(RecordObject { is_committed: false, ..object(10, 30) }.to_string(), 1),
+            found(RecordObject { kind: ObjectKind::Unconfirmed, ..object(10, 30) }.to_string(), 1),
+            found(RecordObject { kind: ObjectKind::Recent, ..object(10, 20) }.to_string(), 1),
         ];
-        assert_eq!(parts(&WrittenObjects::of(files), 2, 20), "2-10 !10-20");
+        assert_eq!(parts(&WrittenObjects::of(files.clone(), false), 2, 20), "2-10 !10-20");
+        assert_eq!(parts(&WrittenObjects::of(files, true), 2, 20), "2-10 10-20", "a schedule uses its recent objects");
     }
 }

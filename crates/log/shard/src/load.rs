@@ -171,7 +171,8 @@ impl Load {
             None => self.begin(spec, &page).await?,
         };
         if self.state.with(|state| state.sealed().is_some()) {
-            return Ok(next);
+            // Not the end of the log, which has the positions and the seal.
+            return Ok(self.state.with(ReplicatedState::last).map_or(page.first_index, |last| last.index + 1));
         }
         let new: Vec<LoadedBatch> = page.batches.into_iter().filter(|batch| batch.index >= next).collect();
         let checked = check(spec, next, self.state.with(ReplicatedState::last), new, level)?;
@@ -183,6 +184,8 @@ impl Load {
             next = self.pass_over(next, last, level).await?;
         }
         if let Some(at) = page.closed {
+            // The clock of the old cluster may have been ahead.
+            let at = self.state.with(ReplicatedState::last).map_or(at, |last| last.arrived.max(at));
             let cursors = codec::entries(page.cursors).into_iter().map(|changes| ShardCommand::Cursors { changes, at });
             let queues = page.queues.into_iter().map(|change| ShardCommand::Queues { change, at });
             let commands = cursors.chain(queues).chain([ShardCommand::Seal { reshard: 0, at }]);

@@ -1,0 +1,104 @@
+//! What a standby needs of backups: the newest one, and its streams shard by shard, from where the standby is.
+//!
+//! [`Finder`] watches a location. A [`SavedStream`] writes its new batches into loading shards, and its [`Positions`] seal
+//! them without the storage.
+
+mod finder;
+mod positions;
+
+use std::collections::BTreeMap;
+
+pub use finder::{Finder, Newest, clusters};
+use futures::TryStreamExt;
+pub use positions::Positions;
+use thalweg_client::{ShardId, StreamDefinition, StreamName};
+
+use crate::location::Store;
+use crate::manifest::{self, StreamContent};
+use crate::shard_batches::{Reading, batches_from};
+pub use crate::shard_writer::ShardTarget;
+use crate::shard_writer::ShardWriter;
+use crate::{BackupError, Memory};
+
+/// One stream as a backup has it.
+#[derive(Clone, Debug)]
+pub struct SavedStream {
+    content: StreamContent,
+}
+
+/// How far a shard was loaded. An object may end with indexes that have no batch, and is not read again for those.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LoadedUntil {
+    /// The next index of the shard's log.
+    log: u64,
+    /// Where the objects end that were read.
+    objects: u64,
+}
+
+impl SavedStream {
+    /// Reads the object of a stream.
+    pub async fn read(store: &Store, name: &StreamName, sha256: &str) -> Result<SavedStream, BackupError> {
+        Ok(SavedStream { content: manifest::read_stream_object(store, name, sha256).await? })
+    }
+
+    /// Its definition, with its jobs.
+    pub fn definition(&self) -> StreamDefinition {
+        let mut definition = self.content.definition.clone();
+        definition.groups.extend(self.content.jobs.iter().flatten().map(|job| job.group.clone()));
+        definition
+    }
+
+    /// The positions of its groups and jobs.
+    pub fn positions(&self) -> Positions {
+        Positions::of(&self.content)
+    }
+
+    /// Its shards, in [generations].
+    pub fn generations(&self) -> Vec<Vec<ShardId>> {
+        generations(&self.content.definition)
+    }
+
+    /// Writes the batches that a shard lacks. `known` is what the last call for its log returned.
+    pub async fn load(
+        &self,
+        store: &Store,
+        memory: &Memory,
+        target: ShardTarget<'_>,
+        known: LoadedUntil,
+    ) -> Result<LoadedUntil, BackupError> {
+        let id = target.to.shard;
+        let damaged = |what: String| BackupError::Damaged {
+            object: format!("{id} of stream {}", self.content.definition.name),
+            what,
+        };
+        let shard = self.content.shards.iter().find(|shard| shard.shard == id);
+        let shard = shard.ok_or_else(|| damaged("the backup does not describe it".to_owned()))?;
+        let writer = ShardWriter { target, first_index: shard.first_readable() };
+        let mut next = writer.next_index().await?;
+        let from = if known.log == next { next.max(known.objects) } else { next };
+        let mut objects = batches_from(Reading { store, memory, skip_damaged: false }, &self.content, shard, from)?;
+        while let Some(mut object) = objects.try_next().await? {
+            let last = object.batches.last().map(|(stored, _)| stored.index);
+            next = writer.write(next, std::mem::take(&mut object.batches)).await?;
+            if last.is_some_and(|last| last >= next) {
+                return Err(damaged(format!("its log is sealed before index {next}")));
+            }
+        }
+        Ok(LoadedUntil { log: next, objects: from.max(shard.next_index) })
+    }
+}
+
+/// The shards of a stream in sets, each after those with its parents. If one set is copied after the other, a copy that
+/// breaks off has no record of a key without the earlier ones.
+pub fn generations(definition: &StreamDefinition) -> Vec<Vec<ShardId>> {
+    let mut depths = BTreeMap::<ShardId, usize>::new();
+    let mut generations: Vec<Vec<ShardId>> = Vec::new();
+    // Children have higher ids than their parents.
+    for shard in &definition.shards {
+        let depth = shard.parents.iter().filter_map(|parent| depths.get(parent)).max().map_or(0, |depth| depth + 1);
+        depths.insert(shard.id, depth);
+        generations.resize_with(generations.len().max(depth + 1), Vec::new);
+        generations[depth].push(shard.id);
+    }
+    generations
+}

@@ -1,0 +1,121 @@
+//! Finds the newest backup that a standby can load: a complete one of all streams of its source.
+//!
+//! Holds: a look costs one listing, and one read for each new backup that is not older than the one that it finds.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use thalweg_types::UnixMillis;
+
+use crate::location::Store;
+use crate::manifest::{self, Backup};
+use crate::{BackupError, ManifestError, layout};
+
+/// How far the clock of the source may be ahead. A standby loads no older backup after a newer one, so a backup from a
+/// clock that is far ahead would stop it.
+const AHEAD_MS_MAX: u64 = 5 * 60_000;
+
+/// Watches the backups at one location.
+#[derive(Debug, Default)]
+pub struct Finder {
+    /// Backups that cannot be loaded, with their cluster if it is another one.
+    passed_over: BTreeMap<String, Option<String>>,
+    found: Option<Arc<Backup>>,
+}
+
+/// The result of a look.
+#[derive(Debug, Default)]
+pub struct Newest {
+    /// The backup.
+    pub backup: Option<Arc<Backup>>,
+    /// Why a newer one cannot be read.
+    pub unreadable: Option<ManifestError>,
+    /// Another cluster that has made a newer one.
+    pub other_cluster: Option<String>,
+}
+
+fn is_loadable(backup: &Backup) -> bool {
+    // A backup by hand names no cluster if it has no streams.
+    backup.all_streams && !backup.without_majority && !backup.is_partial() && !backup.cluster.is_empty()
+}
+
+/// The clusters that have backups at a location which a standby can load.
+pub async fn clusters(store: &Store) -> Result<BTreeSet<String>, BackupError> {
+    Ok(manifest::list(store).await?.backups.into_iter().filter(is_loadable).map(|backup| backup.cluster).collect())
+}
+
+impl Finder {
+    /// Looks for the newest backup of a cluster, which is the same in all calls.
+    pub async fn newest(&mut self, store: &Store, cluster: &str, now: UnixMillis) -> Result<Newest, BackupError> {
+        let ids = manifest::ids(store).await?;
+        self.passed_over.retain(|id, _| ids.contains(id));
+        let latest = layout::time(UnixMillis(now.0.saturating_add(AHEAD_MS_MAX)));
+        let mut newest = Newest::default();
+        for id in ids.iter().rev() {
+            let time = layout::time_of_backup(id);
+            // Ids tell the time in whole seconds.
+            if newest.backup.as_ref().is_some_and(|found| time < layout::time_of_backup(&found.id)) {
+                break;
+            }
+            if time > Some(latest.as_str()) {
+                continue;
+            }
+            match self.loadable(store, id, cluster).await {
+                Ok(Some(backup)) if newest.backup.as_ref().is_none_or(|found| found.created_ms < backup.created_ms) => {
+                    newest.backup = Some(backup);
+                }
+                Ok(_) => newest.other_cluster = newest.other_cluster.or_else(|| self.passed_over.get(id)?.clone()),
+                Err(BackupError::Manifest(ManifestError::Unknown { .. })) => {}
+                Err(BackupError::Manifest(error)) => newest.unreadable = newest.unreadable.or(Some(error)),
+                Err(error) => return Err(error),
+            }
+        }
+        self.found.clone_from(&newest.backup);
+        Ok(newest)
+    }
+
+    async fn loadable(&mut self, store: &Store, id: &str, cluster: &str) -> Result<Option<Arc<Backup>>, BackupError> {
+        if self.passed_over.contains_key(id) {
+            return Ok(None);
+        }
+        if let Some(found) = self.found.as_ref().filter(|found| found.id == id) {
+            return Ok(Some(found.clone()));
+        }
+        let backup = manifest::read_backup(store, id).await?;
+        if is_loadable(&backup) && backup.cluster == cluster {
+            return Ok(Some(Arc::new(backup)));
+        }
+        self.passed_over.insert(id.to_owned(), is_loadable(&backup).then_some(backup.cluster));
+        Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::manifest::Made;
+
+    async fn write(store: &Store, ms: u64, cluster: &str, made: Made) {
+        manifest::write_backup(store, UnixMillis(ms), cluster.to_owned(), made, Vec::new(), Vec::new()).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn only_a_complete_backup_of_the_source_from_a_plausible_time_is_found() {
+        let (store, mut finder) = (Store::in_memory(), Finder::default());
+        let whole = Made { all_streams: true, ..Made::default() };
+        for ms in [1_000, 2_100, 2_900, 2_500, 9_000_000] {
+            write(&store, ms, "a", whole.clone()).await;
+        }
+        write(&store, 3_000, "a", Made::default()).await;
+        write(&store, 4_000, "a", Made { missing_tables: true, ..whole.clone() }).await;
+        write(&store, 5_000, "a", Made { without_majority: true, ..whole.clone() }).await;
+        write(&store, 6_000, "b", whole).await;
+        store.put(&layout::backup_object("19700101T000007Z-00000000"), vec!["cut".into()]).await.unwrap();
+        for _ in 0..2 {
+            let newest = finder.newest(&store, "a", UnixMillis(8_000)).await.unwrap();
+            assert_eq!((newest.backup.unwrap().created_ms, newest.other_cluster.as_deref()), (2_900, Some("b")));
+            assert!(newest.unreadable.is_some());
+        }
+        assert_eq!(clusters(&store).await.unwrap(), ["a".to_owned(), "b".to_owned()].into());
+    }
+}

@@ -1,0 +1,36 @@
+//! Backups that a cluster makes by itself, perhaps thousands a day.
+//!
+//! Each adds a small record object for each shard with new records. [`merge`] lets a later backup write them as one,
+//! [`keep`] thins the backups out, and the [`Ledger`] deletes them with their small objects.
+//!
+//! Holds: the small record objects of a schedule (`.recent`), and its objects of streams and tables, are never part of
+//! another backup. So they can be deleted as soon as no backup of the schedule uses them. Its large record objects are
+//! shared with other backups, and are left to [`crate::deletion`].
+
+mod keep;
+mod ledger;
+pub(crate) mod merge;
+
+use bytes::Bytes;
+pub use ledger::Ledger;
+use object_store::path::Path;
+
+use crate::BackupError;
+use crate::location::Store;
+
+/// The schedule that a backup belongs to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Schedule {
+    /// The id of the cluster.
+    pub cluster: String,
+    /// Its interval.
+    pub every_secs: u32,
+}
+
+/// Fails unless objects can be listed, written and deleted at a location.
+pub async fn check_access(store: &Store) -> Result<(), BackupError> {
+    let probe = Path::from("access-check");
+    crate::manifest::exist(store).await?;
+    store.put(&probe, vec![Bytes::from_static(b"A node has checked that it may write here.\n")]).await?;
+    Ok(store.delete(&probe).await?)
+}
