@@ -40,7 +40,12 @@ pub(crate) const TABLE: &[Row] = &[
     Row { name: "schedules", floor: 2, uses: &["types", "client"] },
     Row { name: "video", floor: 2, uses: &["types", "memory", "media", "client"] },
     Row { name: "definitions", floor: 3, uses: &["types", "input", "formats", "sql-filter", "client", "schedules"] },
-    Row { name: "backup", floor: 3, uses: &["types", "catalog", "egress", "client"] },
+    Row { name: "backup", floor: 3, uses: &["types", "memory", "catalog", "proto", "egress", "client"] },
+    Row {
+        name: "standby",
+        floor: 3,
+        uses: &["types", "memory", "catalog", "proto", "client", "node-handles", "backup"],
+    },
     Row { name: "shard", floor: 3, uses: &["types", "memory", "catalog", "proto", "lease-tables", "raft"] },
     Row {
         name: "tiering",
@@ -185,6 +190,7 @@ const SERVER_BUILDS: &[&str] = &[
     "record-api",
     "console",
     "backup",
+    "standby",
     "tiering",
 ];
 
@@ -253,6 +259,7 @@ pub(crate) const FENCES: &[Fence] = &[
             "health",
             "history",
             "record-api",
+            "standby",
             "tiering",
             "server",
             "thalweg",
@@ -278,6 +285,7 @@ pub(crate) const FENCES: &[Fence] = &[
             "client",
             "node-handles",
             "backup",
+            "standby",
             "tiering",
             "definitions",
             "sql",

@@ -7,8 +7,8 @@ pub(crate) use thalweg_cli::args::{ConnectArgs, Format, OutputArgs, UnaskedArgs}
 
 use crate::commands::{
     admin, apply, backup, bench, certs, completions, connection, console, context, dead_letters, deliver, dev, doctor,
-    export, function, group, put, queue, schema, server, sql, status, stream, table, tail, tiering, trigger, video,
-    work,
+    export, function, group, put, queue, schema, server, sql, standby, status, stream, table, tail, tiering, trigger,
+    video, work,
 };
 
 const ABOUT: &str = "A durable, replicated stream service: the Kinesis you run yourself";
@@ -114,6 +114,9 @@ pub(crate) enum Command {
     /// Back up streams to a folder or to S3-compatible storage, and restore them
     #[command(subcommand)]
     Backup(backup::BackupCommand),
+    /// Follow the backups of another site, and take over when it is lost
+    #[command(subcommand)]
+    Standby(standby::StandbyCommand),
     /// Measure a cluster, and the limits of this host for comparison
     #[command(subcommand)]
     Bench(bench::BenchCommand),

@@ -24,6 +24,7 @@ pub(crate) mod schema;
 pub(crate) mod secret;
 pub(crate) mod server;
 pub(crate) mod sql;
+pub(crate) mod standby;
 pub(crate) mod status;
 pub(crate) mod storing;
 pub(crate) mod stream;
@@ -51,6 +52,7 @@ pub(crate) async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Certs(command) => certs::run(command).map(|()| ExitCode::SUCCESS),
         Command::Completions(args) => completions::run(&args).map(|()| ExitCode::SUCCESS),
         Command::Doctor(args) => doctor::run(args).await,
+        Command::Standby(command) => interruptible(standby::run(command)).await,
         Command::Backup(command) => interruptible(backup::run(command)).await,
         Command::Status(args) => interruptible(status::run(args)).await,
         Command::Apply(args) => interruptible(apply::run(args)).await,

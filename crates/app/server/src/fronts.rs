@@ -25,6 +25,7 @@ mod plain_records;
 mod queues;
 mod readers;
 mod sizes;
+mod standby;
 mod tiering;
 mod triggers;
 
@@ -55,6 +56,7 @@ const FRONTS: &[fn(&FrontParts<'_>) -> Front] = &[
     native::front,
     sizes::front,
     tiering::front,
+    standby::front,
     lease_tables::front,
     plain_records::front,
     consumer_groups::front,

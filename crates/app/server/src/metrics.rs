@@ -16,6 +16,7 @@ mod process;
 pub(crate) mod queues;
 pub(crate) mod readers;
 pub(crate) mod sizes;
+pub(crate) mod standby;
 mod text;
 pub(crate) mod tiering;
 pub(crate) mod triggers;

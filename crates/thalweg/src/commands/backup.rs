@@ -4,6 +4,7 @@ mod delete;
 mod restore;
 mod restore_jobs;
 mod restore_tables;
+pub(crate) mod schedule;
 
 use std::time::Duration;
 
@@ -21,6 +22,7 @@ use crate::exit::{Exit, Failure};
 use crate::names::StreamArg;
 use crate::output::{Listing, print_facts, tell};
 use crate::{human, progress};
+pub(crate) use restore_jobs::tell_what_jobs_need;
 
 /// The time limit of each call if `--timeout` is not given: opening thousands of shards takes longer than other calls.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -44,6 +46,9 @@ pub(crate) enum BackupCommand {
     /// Delete backups, and free the space that no other backup needs
     #[command(visible_alias = "rm")]
     Delete(delete::DeleteArgs),
+    /// Let the cluster make backups by itself, for example for a standby
+    #[command(subcommand)]
+    Schedule(schedule::ScheduleCommand),
 }
 
 /// Arguments of `thalweg backup create`.
@@ -107,6 +112,7 @@ pub(crate) async fn run(command: BackupCommand) -> anyhow::Result<()> {
         BackupCommand::Verify(args) => verify(args).await,
         BackupCommand::Restore(args) => restore::run(args).await,
         BackupCommand::Delete(args) => delete::run(args).await,
+        BackupCommand::Schedule(command) => schedule::run(command).await,
     }
 }
 
@@ -115,7 +121,12 @@ fn client(connect: &ConnectArgs) -> Result<Client, Failure> {
 }
 
 /// Shows how far the work is while the command waits for it and, if no node can be reached, why.
-async fn watched<T>(client: Option<&Client>, doing: &str, done: &Progress, work: impl Future<Output = T>) -> T {
+pub(crate) async fn watched<T>(
+    client: Option<&Client>,
+    doing: &str,
+    done: &Progress,
+    work: impl Future<Output = T>,
+) -> T {
     let text = || match client.and_then(Client::connection_trouble) {
         Some(trouble) => format!("{doing}: {trouble}; trying again"),
         None => format!("{doing}: {} records, {}", done.records(), human::bytes(done.bytes())),
@@ -246,6 +257,7 @@ fn described(backup: &Backup) -> serde_json::Value {
         "streams": streams,
         "tables": backup.tables.iter().map(|table| table.name.as_str()).collect::<Vec<_>>(),
         "without_majority": backup.without_majority,
+        "scheduled": backup.schedule_secs.is_some(),
         "jobs": backup.jobs,
         "partial": backup.is_partial(),
         "missing_streams": missing,
@@ -264,6 +276,7 @@ async fn ls(args: LsArgs) -> anyhow::Result<()> {
         let made = match (backup.is_partial(), backup.without_majority) {
             (true, _) => "partial",
             (false, true) => "without majority",
+            (false, false) if backup.schedule_secs.is_some() => "scheduled",
             (false, false) => "complete",
         };
         listing.push(

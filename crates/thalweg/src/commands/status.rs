@@ -2,19 +2,26 @@
 //!
 //! Holds: the exit code is 0 only if everything that the access key may see was measured, and is well.
 
+use std::time::Duration;
+
 use clap::Args;
 use serde_json::{Value, json};
 use thalweg_cli::health;
 use thalweg_client::readers::{ReaderHealth, ReaderState};
+use thalweg_client::standby::{BackupScheduleDescription, StandbyDescription, StandbyState};
 use thalweg_client::{ClusterDescription, NodeDescription, NodeState};
 use thalweg_types::visible;
 
+use super::backup::schedule;
+use super::standby;
 use crate::cli::{ConnectArgs, Format, OutputArgs};
 use crate::exit::{Exit, Failure};
 use crate::output::{Listing, print_facts, print_text};
 
 /// Most readers in the table.
 const READERS_SHOWN: usize = 20;
+/// How long to wait for the schedule and the standby. No node answers while the controller has no leader.
+const SITES_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Arguments of `thalweg status`.
 #[derive(Args, Debug)]
@@ -42,7 +49,12 @@ pub(crate) async fn run(args: StatusArgs) -> anyhow::Result<()> {
     problems.extend(report.problems);
     let mut readers = report.readers;
     readers.sort_by_key(|reader| (is_well(reader), std::cmp::Reverse(reader.state)));
-    let status = Status { cluster, problems, readers };
+    // Only administrators may ask. The problems of both are among those of the cluster.
+    let sites = connection.client().standby();
+    let asked = futures::future::join(sites.schedule(), sites.describe());
+    let (schedule, standby) = tokio::time::timeout(SITES_TIMEOUT, asked).await.unwrap_or((Ok(None), Ok(None)));
+    let standby = standby.ok().flatten().filter(|standby| standby.state() != StandbyState::Open);
+    let status = Status { cluster, problems, readers, schedule: schedule.ok().flatten(), standby };
     status.print(args.all, args.output.format())?;
     match status.problems.len() + status.troubled().len() {
         0 => Ok(()),
@@ -60,6 +72,8 @@ struct Status {
     problems: Vec<String>,
     /// The worst first.
     readers: Vec<ReaderHealth>,
+    schedule: Option<BackupScheduleDescription>,
+    standby: Option<StandbyDescription>,
 }
 
 impl Status {
@@ -78,7 +92,7 @@ impl Status {
         let connected = self.nodes().filter(|node| node.connected).count();
         let active = self.readers.len() - self.troubled().len();
         let reader = |reader: &ReaderHealth| json!({"kind": reader.kind().name(), "name": reader.name, "stream": reader.stream_name, "health": health::object(reader)});
-        let object = json!({
+        let mut object = json!({
             "ok": is_ok,
             "cluster": self.cluster.cluster_id,
             "nodes": nodes,
@@ -97,6 +111,14 @@ impl Status {
             ("nodes", format!("{connected} of {nodes} in contact")),
             ("readers", readers),
         ];
+        if let Some(described) = &self.schedule {
+            facts.push(("last backup", schedule::summary(described)));
+            object["backup_schedule"] = schedule::object(described);
+        }
+        if let Some(described) = &self.standby {
+            facts.push(("standby", standby::summary(described)));
+            object["standby"] = standby::object(described);
+        }
         facts.extend(self.problems.iter().map(|problem| ("problem", visible(problem).to_string())));
         print_facts(format, &facts, &object)?;
         if format == Format::Json || listed.is_empty() {

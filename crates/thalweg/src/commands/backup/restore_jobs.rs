@@ -139,6 +139,37 @@ impl Jobs {
     }
 }
 
+/// Names each paused job of a cluster that has taken over, with what is left to do until it works.
+pub(crate) async fn tell_what_jobs_need(client: &Client) -> anyhow::Result<()> {
+    let resources = client.backups().job_resources(false).await?.unwrap_or_default();
+    let mut all = Vec::new();
+    for stream in client.streams().list().await? {
+        let jobs = client.backups().jobs(&stream.name, false).await?.unwrap_or_default();
+        all.extend(jobs.into_iter().filter(|saved| saved.group.job.as_ref().is_some_and(|job| job.is_paused)));
+    }
+    for used in jobs::used_by(&resources, all.iter()) {
+        if let Some(command) =
+            put_command(&used, used.lacks_secret()).filter(|_| used.lacks_secret() || used.masked_address().is_some())
+        {
+            tell(&format!(
+                "left to do for {} `{}`: set what no backup has: {}",
+                used.noun(),
+                used.name(),
+                visible(&command)
+            ));
+        }
+    }
+    for saved in &all {
+        let Some(job) = &saved.group.job else { continue };
+        let mut to_do = secrets_to_set(job.kind, name(saved), &job.settings(), job.masked_address(), saved.had_secret);
+        to_do.push(format!("when the original has stopped: thalweg {} resume {}", job.kind, name(saved)));
+        to_do
+            .iter()
+            .for_each(|step| tell(&format!("left to do for {} `{}`: {}", noun(saved), name(saved), visible(step))));
+    }
+    Ok(())
+}
+
 const MISSING: &str = "missing";
 
 /// The command that replaces a place or a function, and keeps its other settings.
@@ -196,12 +227,8 @@ async fn job_row(
     if !job.is_paused {
         return row("exists", Vec::new());
     }
-    let settings = job.settings();
-    let set_address = |masked| format!("set what is *** in {masked}: {}", address_command(job.kind, name, &settings));
-    let mut to_do: Vec<String> = job.masked_address().map(set_address).into_iter().collect();
-    if settings["protocol"] == "webhook" && present.is_some_and(|present| !present.had_secret) {
-        to_do.push(format!("set its secret: thalweg trigger change {name} --secret-file FILE (or --new-secret), with each --header that it had"));
-    }
+    let has_secret = present.is_some_and(|present| present.had_secret);
+    let mut to_do = secrets_to_set(job.kind, name, &job.settings(), job.masked_address(), has_secret);
     if let Some(letters) = jobs::dead_letters(saved)
         && client.streams().describe(&letters).await.is_err_and(|error| error.reason() == Some(Reason::StreamNotFound))
     {
@@ -212,6 +239,22 @@ async fn job_row(
         false => format!("when the original has stopped: thalweg {} resume {name}", job.kind),
     });
     row("paused", to_do)
+}
+
+/// The steps that give a job what a backup has left out.
+fn secrets_to_set(
+    kind: JobKind,
+    name: &str,
+    settings: &Value,
+    masked: Option<String>,
+    has_secret: bool,
+) -> Vec<String> {
+    let set_address = |masked| format!("set what is *** in {masked}: {}", address_command(kind, name, settings));
+    let mut to_do: Vec<String> = masked.map(set_address).into_iter().collect();
+    if settings["protocol"] == "webhook" && !has_secret {
+        to_do.push(format!("set its secret: thalweg trigger change {name} --secret-file FILE (or --new-secret), with each --header that it had"));
+    }
+    to_do
 }
 
 fn address_command(kind: JobKind, name: &str, settings: &Value) -> String {

@@ -1,0 +1,245 @@
+//! Carries out the phases of a standby: loads each new backup, and opens it when an operator says so.
+//!
+//! [`backup`] loads one backup, [`stream`] one of its streams, and [`sealing`] ends the logs.
+//!
+//! Holds: shards give up their records with their node only while the backups can be read, or if an operator forces it.
+
+mod backup;
+mod sealing;
+mod stream;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use thalweg_backup::Backup;
+use thalweg_backup::follow::{Finder, LoadedUntil, Newest, clusters};
+use thalweg_backup::location::Store;
+use thalweg_catalog::{Catalog, Standby, StandbyChange, StandbyPhase, StorageAddress, TroubleCause};
+use thalweg_types::{GroupId, UnixMillis};
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+
+use crate::report::is_overdue;
+use crate::{FAILURES_TO_REPORT, Failure, PAUSES, Site};
+
+/// The bounds of the time between two looks at the storage, which is a tenth of the interval of the backups.
+const POLL_MIN: Duration = Duration::from_millis(200);
+const POLL_MAX: Duration = Duration::from_secs(5);
+/// The time between two looks while there is no backup.
+const POLL_FIRST: Duration = Duration::from_secs(1);
+/// How long the storage may be silent when the standby is being opened. It may be lost with the source.
+const OPENING_PATIENCE: Duration = Duration::from_secs(4);
+
+/// How far this node has loaded the log of each group.
+type Loaded = Mutex<BTreeMap<GroupId, LoadedUntil>>;
+
+/// What a follower works for. It begins again when this changes.
+#[derive(Clone, PartialEq)]
+struct Task {
+    from: StorageAddress,
+    since: UnixMillis,
+    phase: StandbyPhase,
+    is_forced: bool,
+}
+
+impl Site {
+    /// Carries out the standby, if the cluster is one. Ends with the node.
+    pub async fn follow_backups(self) {
+        let due = |catalog: &Catalog| {
+            let Standby { from, since, phase, is_forced, .. } = catalog.closed_standby()?;
+            Some(Task { from: from.clone(), since: *since, phase: *phase, is_forced: *is_forced })
+        };
+        let loaded = Loaded::default();
+        let work = |task| {
+            let (finder, tables) = (Finder::default(), BTreeMap::new());
+            Follower { site: &self, task, loaded: &loaded, finder, tables, poll: POLL_FIRST }.run()
+        };
+        self.while_leading(due, work).await;
+    }
+}
+
+struct Follower<'a> {
+    site: &'a Site,
+    task: Task,
+    loaded: &'a Loaded,
+    finder: Finder,
+    /// The SHA-256 of each lease table that it has loaded.
+    tables: BTreeMap<String, String>,
+    poll: Duration,
+}
+
+impl Follower<'_> {
+    async fn run(mut self) {
+        let mut failures = 0;
+        loop {
+            let done = match self.task.phase {
+                StandbyPhase::Following => self.follow().await,
+                StandbyPhase::Opening => self.load_last().await.map(|()| None),
+                StandbyPhase::Sealing | StandbyPhase::Open => self.seal().await.map(|()| None),
+            };
+            let pause = match done {
+                Ok(remark) => {
+                    failures = 0;
+                    self.note(remark).await;
+                    self.poll
+                }
+                Err(failure) => {
+                    warn!(why = failure.0.text, "the standby cannot go on; trying again");
+                    failures += 1;
+                    // An operator waits for the opening.
+                    if failures >= FAILURES_TO_REPORT || self.task.phase != StandbyPhase::Following {
+                        self.note(Some(failure)).await;
+                    }
+                    PAUSES.pause(failures - 1).min(POLL_MAX)
+                }
+            };
+            sleep(pause).await;
+        }
+    }
+
+    async fn note(&self, failure: Option<Failure>) {
+        let trouble = failure.map(|failure| failure.0);
+        if self.standby().is_ok_and(|standby| standby.trouble != trouble)
+            && let Err(error) = self.site.change_standby(StandbyChange::Note { trouble }).await
+        {
+            warn!(%error, "cannot note how the standby is");
+        }
+    }
+
+    fn standby(&self) -> Result<Standby, Failure> {
+        let standby = self.site.catalog().closed_standby().cloned();
+        standby.ok_or_else(|| Failure::new(TroubleCause::Cluster, "the cluster is no standby any more"))
+    }
+
+    /// Loads the newest backup. Returns what is wrong with the backups if that was possible.
+    async fn follow(&mut self) -> Result<Option<Failure>, Failure> {
+        let store = self.site.store(&self.task.from)?;
+        let newest = self.look(&store).await?;
+        if let Some(backup) = &newest.backup {
+            self.poll = backup
+                .schedule_secs
+                .map_or(POLL_MAX, |secs| Duration::from_secs(secs.into()) / 10)
+                .clamp(POLL_MIN, POLL_MAX);
+            self.load_if_needed(&store, backup).await?;
+        }
+        Ok(remark(&newest, self.site.node.clock.now()))
+    }
+
+    async fn look(&mut self, store: &Store) -> Result<Newest, Failure> {
+        let source = match self.standby()?.cluster {
+            Some(source) => Some(source),
+            None => self.site.only_source(store).await?,
+        };
+        match source {
+            Some(source) => Ok(self.finder.newest(store, &source, self.site.node.clock.now()).await?),
+            None => Ok(Newest::default()),
+        }
+    }
+
+    async fn load_if_needed(&mut self, store: &Store, backup: &Arc<Backup>) -> Result<(), Failure> {
+        let (catalog, standby) = (self.site.catalog(), self.standby()?);
+        let is_in_place =
+            |source| catalog.followed_stream(source).is_some() && catalog.stranded_shards(source).next().is_none();
+        let is_whole = standby.is_complete() && catalog.standby_streams().all(|(source, _)| is_in_place(source));
+        let is_loaded = standby.loaded.as_ref().is_some_and(|loaded| loaded.created_at.0 >= backup.created_ms);
+        if is_whole && is_loaded {
+            return Ok(());
+        }
+        if backup.created_ms < standby.begun.0 {
+            let text = format!("backup {} is the newest, and a newer one that was being loaded is gone", backup.id);
+            return Err(Failure::new(TroubleCause::NoBackup, text));
+        }
+        self.load(store, backup).await
+    }
+
+    /// Loads what is new for the last time, as far as the storage allows.
+    async fn load_last(&mut self) -> Result<(), Failure> {
+        let unread = self.load_newest_in_time().await.err();
+        let is_complete = self.standby()?.is_complete();
+        match unread {
+            _ if self.task.is_forced => {}
+            Some(failure) if failure.0.cause == TroubleCause::Cluster => return Err(failure),
+            Some(failure) if !is_complete => return Err(incomplete(&failure)),
+            _ => {}
+        }
+        Ok(self.site.change_standby(StandbyChange::Seal { unread: unread.map(|failure| failure.0) }).await?)
+    }
+
+    async fn load_newest_in_time(&mut self) -> Result<(), Failure> {
+        let store = self.site.store(&self.task.from)?;
+        let newest = in_opening_time(self.look(&store)).await?;
+        self.load_if_needed(&store, newest.backup.as_ref().ok_or_else(no_backup)?).await?;
+        newest.unreadable.map_or(Ok(()), |error| Err(Failure::new(TroubleCause::Damaged, error.to_string())))
+    }
+}
+
+impl Site {
+    /// The one other cluster that has backups at a location; `None` if there is none.
+    pub(crate) async fn only_source(&self, store: &Store) -> Result<Option<String>, Failure> {
+        let mut clusters = clusters(store).await?;
+        clusters.remove(self.catalog().cluster().map_or("", |cluster| &cluster.id));
+        if clusters.len() > 1 {
+            let ids = Vec::from_iter(clusters).join(", ");
+            let text = format!("the backups there are of several clusters: name one of {ids} with --source-cluster");
+            return Err(Failure::new(TroubleCause::OtherCluster, text));
+        }
+        Ok(clusters.pop_first())
+    }
+}
+
+async fn in_opening_time<T>(read: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    let silent =
+        |_| Failure::new(TroubleCause::Storage, format!("the storage gives no answer within {OPENING_PATIENCE:?}"));
+    timeout(OPENING_PATIENCE, read).await.map_err(silent)?
+}
+
+fn incomplete(failure: &Failure) -> Failure {
+    Failure::new(
+        TroubleCause::Incomplete,
+        format!("the standby lacks records, and cannot load them: {}", failure.0.text),
+    )
+}
+
+fn no_backup() -> Failure {
+    Failure::new(TroubleCause::NoBackup, "the location has no complete backup of all streams of the source")
+}
+
+/// What keeps a standby behind although it has loaded the newest backup.
+fn remark(newest: &Newest, now: UnixMillis) -> Option<Failure> {
+    if let Some(error) = &newest.unreadable {
+        return Some(Failure::new(TroubleCause::Damaged, error.to_string()));
+    }
+    let is_stale =
+        |backup: &Backup| backup.schedule_secs.is_some_and(|secs| is_overdue(UnixMillis(backup.created_ms), secs, now));
+    match (&newest.backup, &newest.other_cluster) {
+        (Some(backup), _) if !is_stale(backup) => None,
+        (_, Some(other)) => {
+            Some(Failure::new(TroubleCause::OtherCluster, format!("the newest backups are of cluster {other}")))
+        }
+        (Some(backup), None) => {
+            Some(Failure::new(TroubleCause::NoBackup, format!("no complete backup has followed {}", backup.id)))
+        }
+        (None, None) => Some(no_backup()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_source_that_has_stopped_or_changed_its_id_is_named() {
+        let cause = |schedule_secs, other: Option<&str>, now_secs: u64| {
+            let backup = Some(Arc::new(Backup { schedule_secs, ..Backup::default() }));
+            let newest = Newest { backup, unreadable: None, other_cluster: other.map(str::to_owned) };
+            remark(&newest, UnixMillis(now_secs * 1000)).map(|failure| failure.0.cause)
+        };
+        assert_eq!(cause(Some(30), Some("b"), 60), None, "two clusters may share a location");
+        assert_eq!(cause(Some(30), None, 600), Some(TroubleCause::NoBackup));
+        assert_eq!(cause(Some(30), Some("b"), 600), Some(TroubleCause::OtherCluster));
+        assert_eq!(cause(None, None, 600), None, "backups by hand have no interval");
+        assert_eq!(remark(&Newest::default(), UnixMillis(0)), Some(no_backup()));
+    }
+}

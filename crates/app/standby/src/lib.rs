@@ -1,0 +1,118 @@
+//! What nodes do for a second site: scheduled backups, and the standby that loads them.
+//!
+//! ```text
+//!   site A: scheduler ──backups──► storage ──► site B: follower ──► loading shards ──open──► streams
+//! ```
+//! The catalog has the schedule and the standby, and `service` changes them. The node that leads the controller does the
+//! work, as a client of its own cluster: `scheduler` at one site, `follower` at the other. `duty` starts and stops both,
+//! and `report` says how they are.
+//!
+//! Holds: all that must outlast a leader is in the catalog, in the logs of shards, or in the storage. Work may be dropped at
+//! any point, and the next leader repeats it.
+
+mod duty;
+mod follower;
+mod report;
+mod scheduler;
+mod service;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use thalweg_backup::location::Store;
+use thalweg_backup::{BackupError, Memory, OpenStore};
+use thalweg_catalog::{
+    BackupTrouble, Catalog, CatalogOperation, ScheduleChange, StandbyChange, StorageAddress, TroubleCause,
+};
+use thalweg_client::Client;
+use thalweg_memory::Share;
+use thalweg_node_handles::NodeHandles;
+use thalweg_proto::errors::WireError;
+use thalweg_types::{Backoff, NodeId};
+use tokio::sync::watch;
+
+/// The time limit of each call to the cluster.
+const CALL_TIMEOUT: Duration = Duration::from_secs(15);
+/// The pauses after failures in a row.
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(15));
+/// Failures in a row from which on they are reported. A single one is usual when a leader changes.
+const FAILURES_TO_REPORT: u32 = 2;
+
+/// The work of one node. Cheap to clone.
+#[derive(Clone)]
+pub struct Site {
+    /// Its client, catalog and clock.
+    pub node: NodeHandles,
+    /// Opens storage.
+    pub stores: OpenStore,
+    /// The memory for records on their way to and from the storage.
+    pub memory: Share,
+    /// Whether this node leads the controller.
+    pub leads: watch::Receiver<bool>,
+    /// Whether this node is in contact with a node, which may be itself.
+    pub reaches: Arc<dyn Fn(NodeId) -> bool + Send + Sync>,
+}
+
+impl Site {
+    fn catalog(&self) -> Arc<Catalog> {
+        self.node.catalog.borrow().clone()
+    }
+
+    /// A catalog with every change that was made before the call.
+    async fn confirmed_catalog(&self) -> Result<Arc<Catalog>, WireError> {
+        (self.node.change)(CatalogOperation::UpdateAccount { patch: Default::default() }).await?;
+        Ok(self.catalog())
+    }
+
+    fn client(&self) -> Client {
+        self.node.client.with_request_timeout(CALL_TIMEOUT)
+    }
+
+    fn store(&self, address: &StorageAddress) -> Result<Store, BackupError> {
+        Ok((self.stores)(address)?)
+    }
+
+    fn memory(&self) -> Memory {
+        Memory::within(self.memory.clone())
+    }
+
+    async fn change_schedule(&self, change: ScheduleChange) -> Result<(), WireError> {
+        (self.node.change)(CatalogOperation::ChangeBackupSchedule { change: Box::new(change) }).await.map(drop)
+    }
+
+    async fn change_standby(&self, change: StandbyChange) -> Result<(), WireError> {
+        (self.node.change)(CatalogOperation::ChangeStandby { change: Box::new(change) }).await.map(drop)
+    }
+}
+
+/// Why an attempt has failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Failure(BackupTrouble);
+
+impl Failure {
+    fn new(cause: TroubleCause, text: impl AsRef<str>) -> Failure {
+        Failure(BackupTrouble::new(cause, text.as_ref()))
+    }
+
+    /// The same failure, which has happened to `what`.
+    fn of(self, what: impl std::fmt::Display) -> Failure {
+        Failure::new(self.0.cause, format!("{what}: {}", self.0.text))
+    }
+}
+
+impl From<BackupError> for Failure {
+    fn from(error: BackupError) -> Failure {
+        let cause = match error {
+            BackupError::Store(_) => TroubleCause::Storage,
+            BackupError::Manifest(_) | BackupError::Damaged { .. } => TroubleCause::Damaged,
+            BackupError::Call(_) | BackupError::Table(_) | BackupError::Read(_) => TroubleCause::Cluster,
+        };
+        Failure::new(cause, error.to_string())
+    }
+}
+
+impl From<WireError> for Failure {
+    fn from(error: WireError) -> Failure {
+        Failure::new(TroubleCause::Cluster, error.message)
+    }
+}

@@ -1,0 +1,186 @@
+//! How the schedule and the standby are, for callers and among the problems of the node that leads. The rules are pure.
+//!
+//! Holds: a problem names no stream and no object, because every access key may read it.
+
+use std::time::Duration;
+
+use thalweg_catalog::{BackupTrouble, Catalog, JOBS_HELD, StandbyPhase, StorageAddress, TroubleCause};
+use thalweg_proto::v1::{
+    BackupFailure, BackupLocation, BackupScheduleDescription, SourceStream, StandbyDescription, StandbyState,
+};
+use thalweg_types::UnixMillis;
+
+use crate::Site;
+
+/// Time between two looks at the problems.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+impl Site {
+    /// Tells `problems` what needs attention, while this node leads. Ends with the node.
+    pub async fn report(self, set: impl Fn(Vec<String>) + Send + Sync) {
+        /// Takes the problems back when another node reports them.
+        struct Reported<'a, F: Fn(Vec<String>)>(&'a F);
+        impl<F: Fn(Vec<String>)> Drop for Reported<'_, F> {
+            fn drop(&mut self) {
+                (self.0)(Vec::new());
+            }
+        }
+        let due = |catalog: &Catalog| {
+            (catalog.backup_schedule().is_some() || catalog.closed_standby().is_some()).then_some(())
+        };
+        let work = |()| async {
+            let reported = Reported(&set);
+            loop {
+                (reported.0)(problems(&self.catalog(), self.node.holds_jobs(), self.node.clock.now()));
+                tokio::time::sleep(INTERVAL).await;
+            }
+        };
+        self.while_leading(due, work).await;
+    }
+}
+
+/// Whether the backup after the one of this time should have been there long ago.
+pub(crate) fn is_overdue(last: UnixMillis, every_secs: u32, now: UnixMillis) -> bool {
+    now.0.saturating_sub(last.0) > (2 * u64::from(every_secs) + 120) * 1000
+}
+
+fn problems(catalog: &Catalog, is_held: bool, now: UnixMillis) -> Vec<String> {
+    let told = |what: &str, trouble: &BackupTrouble, command: &str| {
+        let (cause, remedy) = explained(trouble.cause);
+        format!("{what}, because {cause}: {remedy}; `thalweg {command}` has the error")
+    };
+    if let Some(standby) = catalog.closed_standby() {
+        let reloads =
+            "the standby loads the shards of a lost or draining node again, and cannot be opened before it has: wait";
+        let trouble =
+            standby.trouble.as_ref().map(|trouble| told("the standby does not get on", trouble, "standby status"));
+        return trouble.into_iter().chain(standby.reloading_from.map(|_| reloads.to_owned())).collect();
+    }
+    let (Some(schedule), Some(until)) = (catalog.backup_schedule(), catalog.backed_up_until()) else {
+        return Vec::new();
+    };
+    let slow = "the scheduled backups are overdue, because one takes longer than their interval: wait if it is the first, or \
+        give the storage a faster connection";
+    Vec::from_iter(match &schedule.trouble {
+        _ if is_held => Some(format!("no scheduled backups are made while {JOBS_HELD}")),
+        Some(trouble) => Some(told("scheduled backups or their deletion fail", trouble, "backup schedule describe")),
+        None => is_overdue(until, schedule.settings.every_secs, now).then(|| slow.to_owned()),
+    })
+}
+
+/// The cause and the remedy.
+fn explained(cause: TroubleCause) -> (&'static str, &'static str) {
+    match cause {
+        TroubleCause::Storage => (
+            "the storage refuses or does not answer",
+            "check the bucket, the rights of its connection, and `outgoing_hosts`",
+        ),
+        TroubleCause::Damaged => (
+            "an object of a backup is damaged or missing",
+            "run `thalweg backup verify`, after which the next backup writes records again, and delete a backup that cannot be read",
+        ),
+        TroubleCause::Cluster => (
+            "nodes or shards refuse or do not answer",
+            "start the nodes that `thalweg admin nodes` misses, or remove them if they are lost",
+        ),
+        TroubleCause::NoBackup => (
+            "no new backup arrives",
+            "look at `thalweg backup schedule describe` at the other site, or run `thalweg standby open` if that is lost",
+        ),
+        TroubleCause::OtherCluster => (
+            "the backups are of another cluster",
+            "name the source with --source-cluster; if it was recovered or replaced, stop the standby and follow again",
+        ),
+        TroubleCause::Incomplete => (
+            "it lacks records of the backups and cannot load them",
+            "make the backups readable, or accept the loss with `thalweg standby open --force`",
+        ),
+    }
+}
+
+fn failure(trouble: &BackupTrouble) -> BackupFailure {
+    let remedy = explained(trouble.cause).1.to_owned();
+    BackupFailure { cause: trouble.cause.name().to_owned(), text: trouble.text.clone(), remedy }
+}
+
+fn location(address: &StorageAddress) -> Option<BackupLocation> {
+    Some(BackupLocation { url: address.url.clone(), connection: address.connection.clone().unwrap_or_default() })
+}
+
+pub(crate) fn schedule(catalog: &Catalog, is_held: bool, now: UnixMillis) -> Option<BackupScheduleDescription> {
+    let schedule = catalog.backup_schedule()?;
+    let suspended = match (catalog.closed_standby(), is_held) {
+        (Some(_), _) => "this cluster is a standby, and makes backups once it is open",
+        (None, true) => JOBS_HELD,
+        (None, false) => "",
+    };
+    Some(BackupScheduleDescription {
+        location: location(&schedule.settings.to),
+        every_secs: schedule.settings.every_secs,
+        keep_secs: schedule.settings.keep_secs,
+        last_backup: schedule.last.as_ref().map(|last| last.id.clone()).unwrap_or_default(),
+        last_backup_ms: schedule.last.as_ref().map_or(0, |last| last.created_at.0),
+        age_ms: catalog.backed_up_until().map_or(0, |until| now.0.saturating_sub(until.0)),
+        suspended: suspended.to_owned(),
+        failure: schedule.trouble.as_ref().map(failure),
+    })
+}
+
+pub(crate) fn standby(catalog: &Catalog, now: UnixMillis) -> Option<StandbyDescription> {
+    let standby = catalog.standby()?;
+    let state = match standby.phase {
+        StandbyPhase::Following => StandbyState::Following,
+        StandbyPhase::Opening | StandbyPhase::Sealing => StandbyState::Opening,
+        StandbyPhase::Open => StandbyState::Open,
+    };
+    Some(StandbyDescription {
+        location: location(&standby.from),
+        source_cluster: standby.cluster.clone().unwrap_or_default(),
+        state: state.into(),
+        loaded_backup: standby.loaded.as_ref().map(|loaded| loaded.id.clone()).unwrap_or_default(),
+        loaded_backup_ms: standby.loaded.as_ref().map_or(0, |loaded| loaded.created_at.0),
+        behind_ms: standby.opened_at.unwrap_or(now).0.saturating_sub(standby.loaded_until().0),
+        // Without force, it opens only when it has loaded such shards again.
+        complete: standby.is_complete() || standby.phase == StandbyPhase::Open && !standby.is_forced,
+        streams: catalog.standby_streams().count() as u32,
+        tables: standby.tables.iter().cloned().collect(),
+        opened_ms: standby.opened_at.unwrap_or_default().0,
+        failure: standby.trouble.as_ref().map(failure),
+        unread: standby.unread.as_ref().map(|unread| unread.text.clone()).unwrap_or_default(),
+    })
+}
+
+pub(crate) fn source_streams(catalog: &Catalog) -> Vec<SourceStream> {
+    let streams = catalog.standby_streams().map(|(source, stream)| SourceStream {
+        source_stream_id: source.0,
+        name: stream.name.to_string(),
+        stream_id: stream.id.0,
+        ends: stream.ends.iter().map(|(shard, end)| (shard.0, *end)).collect(),
+        first_own_shard: stream.first_own_shard.0,
+    });
+    streams.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use thalweg_catalog::{Command, ScheduleChange, ScheduleSettings};
+
+    use super::*;
+
+    #[test]
+    fn a_schedule_that_fails_is_late_or_is_held_is_a_problem_that_names_no_object() {
+        let (mut catalog, to) = (Catalog::new(), StorageAddress { url: "s3://b/a".to_owned(), connection: None });
+        let mut change = |change| {
+            catalog.apply(&Command::ChangeBackupSchedule { change: Box::new(change), now: UnixMillis(0) }).unwrap();
+            catalog.clone()
+        };
+        let told = |catalog: &Catalog, is_held, secs: u64| problems(catalog, is_held, UnixMillis(secs * 1000)).concat();
+        let set = change(ScheduleChange::Set(ScheduleSettings { to: to.clone(), every_secs: 30, keep_secs: 60 }));
+        assert_eq!(told(&set, false, 100), "");
+        assert!(told(&set, false, 200).contains("overdue"));
+        assert!(told(&set, true, 0).contains("confirm-move"));
+        let trouble = Some(BackupTrouble::new(TroubleCause::Storage, "streams/secret-plans: 403"));
+        let failing = told(&change(ScheduleChange::Note { to, made: None, trouble }), false, 0);
+        assert!(failing.contains("the rights of its connection") && !failing.contains("secret-plans"), "{failing}");
+    }
+}

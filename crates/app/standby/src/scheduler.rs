@@ -1,0 +1,143 @@
+//! Makes the backups of the schedule, and deletes those that are not kept.
+//!
+//! Holds: a cluster that may be a copy, and a standby that is not open, make and delete no backup. Old backups are deleted
+//! only after a new one was made.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use thalweg_backup::scheduled::{Ledger, Schedule};
+use thalweg_backup::{Free, create_scheduled};
+use thalweg_catalog::{BackupMark, Catalog, ScheduleChange, ScheduleSettings, TroubleCause};
+use thalweg_types::UnixMillis;
+use tokio::time::{Instant, sleep, sleep_until};
+use tracing::warn;
+
+use crate::{FAILURES_TO_REPORT, Failure, PAUSES, Site};
+
+/// When a new leader first frees the objects that backups share, and when it tries again after a failure.
+const SWEEP_SOON: Duration = Duration::from_secs(600);
+/// The time between two of these sweeps, each of which reads all backups.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(6 * 3600);
+/// The longest time for deleting after a backup.
+const TIDY_MAX: Duration = Duration::from_secs(60);
+
+impl Site {
+    /// Carries out the schedule of backups. Ends with the node.
+    pub async fn make_backups(self) {
+        let due = |catalog: &Catalog| {
+            let schedule =
+                catalog.backup_schedule().filter(|_| catalog.closed_standby().is_none() && !self.node.holds_jobs())?;
+            Some((schedule.settings.clone(), catalog.cluster()?.id.clone()))
+        };
+        let site = &self;
+        let work = |(settings, cluster): (ScheduleSettings, String)| async move {
+            let schedule = Schedule { cluster, every_secs: settings.every_secs };
+            let scheduler = Scheduler { site, settings, schedule, sweep_failure: Mutex::new(None) };
+            futures::future::join(scheduler.back_up(), scheduler.sweep()).await;
+        };
+        self.while_leading(due, work).await;
+    }
+}
+
+struct Scheduler<'a> {
+    site: &'a Site,
+    settings: ScheduleSettings,
+    schedule: Schedule,
+    sweep_failure: Mutex<Option<Failure>>,
+}
+
+impl Scheduler<'_> {
+    async fn back_up(&self) {
+        let every = Duration::from_secs(self.settings.every_secs.into());
+        let last = self.site.catalog().backup_schedule().and_then(|schedule| schedule.last.clone());
+        sleep(first_pause(last.map(|last| last.created_at), every, self.site.node.clock.now())).await;
+        let mut ledger = Ledger::new(self.schedule.cluster.clone());
+        let (mut failures, mut tidy_failure) = (0, None);
+        loop {
+            let began = Instant::now();
+            let made = self.make().await;
+            let is_written = made.is_ok();
+            let pause = match made.and_then(|made| made) {
+                Ok(mark) => {
+                    failures = 0;
+                    let failure = tidy_failure.clone().or_else(|| self.sweep_failure.lock().clone());
+                    self.note(Some(mark), failure.map(|failure: Failure| failure.of("old backups cannot be deleted")))
+                        .await;
+                    every
+                }
+                Err(failure) => {
+                    warn!(why = failure.0.text, "a scheduled backup has failed; trying again");
+                    failures += 1;
+                    if failures >= FAILURES_TO_REPORT {
+                        self.note(None, Some(failure)).await;
+                    }
+                    (began.elapsed() + PAUSES.pause(failures)).min(every)
+                }
+            };
+            if is_written {
+                tidy_failure = self.tidy(&mut ledger, Instant::now() + TIDY_MAX.min(every / 2)).await.err();
+            }
+            sleep_until(began + pause).await;
+        }
+    }
+
+    /// Makes a backup. The inner failure is that of one which was written, and is partial.
+    async fn make(&self) -> Result<Result<BackupMark, Failure>, Failure> {
+        let (site, now) = (self.site, self.site.node.clock.now());
+        let store = site.store(&self.settings.to)?;
+        let created = create_scheduled(&site.client(), &store, &self.schedule, &site.memory(), now).await?;
+        Ok(match created.outage {
+            None => Ok(BackupMark { id: created.backup.id, created_at: now }),
+            Some(cause) => Err(Failure::new(TroubleCause::Cluster, cause).of("the backups are partial")),
+        })
+    }
+
+    async fn note(&self, made: Option<BackupMark>, failure: Option<Failure>) {
+        let note =
+            ScheduleChange::Note { to: self.settings.to.clone(), made, trouble: failure.map(|failure| failure.0) };
+        if let Err(error) = self.site.change_schedule(note).await {
+            warn!(%error, "cannot note the outcome of a scheduled backup");
+        }
+    }
+
+    async fn tidy(&self, ledger: &mut Ledger, deadline: Instant) -> Result<(), Failure> {
+        let keep = Duration::from_secs(self.settings.keep_secs.into());
+        Ok(ledger.tidy(&self.site.store(&self.settings.to)?, keep, self.site.node.clock.now(), deadline).await?)
+    }
+
+    /// Frees large record objects, and what interrupted work has left, as `backup delete` does. Backups go on meanwhile.
+    async fn sweep(&self) {
+        let mut pause = SWEEP_SOON;
+        loop {
+            sleep(pause).await;
+            let failure = self.sweep_once().await.err();
+            pause = if failure.is_some() { SWEEP_SOON } else { SWEEP_INTERVAL };
+            *self.sweep_failure.lock() = failure;
+        }
+    }
+
+    async fn sweep_once(&self) -> Result<(), Failure> {
+        let store = self.site.store(&self.settings.to)?;
+        let swept = thalweg_backup::delete(&store, &[], Free::Later, self.site.node.clock.now()).await?;
+        swept.unreadable.map_or(Ok(()), |why| Err(Failure::new(TroubleCause::Damaged, why)))
+    }
+}
+
+/// How long a new leader waits. The last backup may be from a clock that was ahead.
+fn first_pause(last: Option<UnixMillis>, every: Duration, now: UnixMillis) -> Duration {
+    last.map_or(Duration::ZERO, |last| every.saturating_sub(Duration::from_millis(now.0.saturating_sub(last.0))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_leader_keeps_the_interval_and_never_waits_longer() {
+        let pause = |last: Option<u64>| {
+            first_pause(last.map(UnixMillis), Duration::from_secs(30), UnixMillis(100_000)).as_secs()
+        };
+        assert_eq!([None, Some(90_000), Some(1), Some(999_999)].map(pause), [0, 20, 0, 30]);
+    }
+}

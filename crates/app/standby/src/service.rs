@@ -1,0 +1,160 @@
+//! StandbyService: changes and describes the schedule of backups and the standby.
+//!
+//! Holds: a location that this node cannot use is refused before the catalog has it.
+
+use std::time::Duration;
+
+use thalweg_backup::{BackupError, scheduled, tables};
+use thalweg_catalog::{
+    FeatureLevel, ScheduleChange, ScheduleSettings, StandbyChange, StandbyPhase, StorageAddress, TroubleCause,
+};
+use thalweg_proto::convert::stream_name;
+use thalweg_proto::errors::{Reason, WireError, not_upgraded};
+use thalweg_proto::v1::standby_service_server::StandbyService;
+use thalweg_proto::v1::*;
+use thalweg_types::{ShardId, StreamId};
+use tonic::{Request, Response, Status};
+
+use crate::{Failure, Site, report};
+
+/// How long the check of a location may take. A caller usually waits for ten seconds.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(6);
+
+type Answer<T> = Result<Response<T>, Status>;
+
+fn address(location: Option<BackupLocation>) -> StorageAddress {
+    let BackupLocation { url, connection } = location.unwrap_or_default();
+    StorageAddress { url, connection: Some(connection).filter(|name| !name.is_empty()) }
+}
+
+fn invalid(text: String) -> WireError {
+    WireError::new(Reason::InvalidArgument, text)
+}
+
+/// The outcome of a check of a location.
+async fn checked<T>(at: &StorageAddress, check: impl Future<Output = Result<T, Failure>>) -> Result<T, WireError> {
+    let silent = || Failure::new(TroubleCause::Storage, "it gives no answer: check the address of its connection");
+    let checked = tokio::time::timeout(CHECK_TIMEOUT, check).await.unwrap_or_else(|_| Err(silent()));
+    checked.map_err(|failure| invalid(format!("the nodes cannot use `{}`: {}", at.url.escape_debug(), failure.0.text)))
+}
+
+impl Site {
+    async fn must_be_upgraded(&self) -> Result<(), WireError> {
+        let is_upgraded = self.node.has_level(FeatureLevel::MANAGED_JOBS).await;
+        if is_upgraded { Ok(()) } else { Err(not_upgraded(Reason::InUse, "scheduled backups and standbys")) }
+    }
+
+    async fn described_schedule(&self) -> Result<Option<BackupScheduleDescription>, WireError> {
+        let catalog = self.confirmed_catalog().await?;
+        Ok(report::schedule(&catalog, self.node.holds_jobs(), self.node.clock.now()))
+    }
+
+    fn described_standby(&self) -> Option<StandbyDescription> {
+        report::standby(&self.catalog(), self.node.clock.now())
+    }
+
+    async fn delete_tables(&self, names: &[String]) -> Result<(), WireError> {
+        let failed =
+            |error: BackupError| WireError::new(Reason::Unavailable, format!("a lease table is not deleted: {error}"));
+        for name in names {
+            tables::delete(&self.client(), name).await.map_err(failed)?;
+        }
+        Ok(())
+    }
+}
+
+#[tonic::async_trait]
+impl StandbyService for Site {
+    async fn set_backup_schedule(
+        &self,
+        request: Request<SetBackupScheduleRequest>,
+    ) -> Answer<SetBackupScheduleResponse> {
+        let SetBackupScheduleRequest { location, every_secs, keep_secs } = request.into_inner();
+        let or = |given, default| if given == 0 { default } else { given };
+        let settings = ScheduleSettings {
+            to: address(location),
+            every_secs: or(every_secs, ScheduleSettings::EVERY_SECS_DEFAULT),
+            keep_secs: or(keep_secs, ScheduleSettings::KEEP_SECS_DEFAULT),
+        };
+        settings.check().map_err(|refusal| invalid(refusal.to_string()))?;
+        self.must_be_upgraded().await?;
+        // Its connection may have been created at another node a moment ago.
+        self.confirmed_catalog().await?;
+        checked(&settings.to, async { Ok(scheduled::check_access(&self.store(&settings.to)?).await?) }).await?;
+        self.change_schedule(ScheduleChange::Set(settings)).await?;
+        Ok(Response::new(SetBackupScheduleResponse { schedule: self.described_schedule().await? }))
+    }
+
+    async fn delete_backup_schedule(
+        &self,
+        _: Request<DeleteBackupScheduleRequest>,
+    ) -> Answer<DeleteBackupScheduleResponse> {
+        self.must_be_upgraded().await?;
+        self.change_schedule(ScheduleChange::Delete).await?;
+        Ok(Response::new(DeleteBackupScheduleResponse {}))
+    }
+
+    async fn describe_backup_schedule(
+        &self,
+        _: Request<DescribeBackupScheduleRequest>,
+    ) -> Answer<DescribeBackupScheduleResponse> {
+        Ok(Response::new(DescribeBackupScheduleResponse { schedule: self.described_schedule().await? }))
+    }
+
+    async fn follow_backups(&self, request: Request<FollowBackupsRequest>) -> Answer<FollowBackupsResponse> {
+        let FollowBackupsRequest { location, source_cluster } = request.into_inner();
+        let from = address(location);
+        self.must_be_upgraded().await?;
+        let catalog = self.confirmed_catalog().await?;
+        if catalog.cluster().is_some_and(|own| own.id == source_cluster) {
+            return Err(invalid(format!("this is cluster {source_cluster}: run the command at the other site")).into());
+        }
+        let named = Some(source_cluster).filter(|id| !id.is_empty());
+        let known = named.or_else(|| catalog.closed_standby()?.cluster.clone());
+        let source = async {
+            let store = self.store(&from)?;
+            match known {
+                Some(known) => Ok(thalweg_backup::manifest::exist(&store).await.map(|_| Some(known))?),
+                None => self.only_source(&store).await,
+            }
+        };
+        let cluster = checked(&from, source).await?;
+        self.change_standby(StandbyChange::Follow { from, cluster }).await?;
+        Ok(Response::new(FollowBackupsResponse { standby: self.described_standby() }))
+    }
+
+    async fn stop_standby(&self, _: Request<StopStandbyRequest>) -> Answer<StopStandbyResponse> {
+        self.must_be_upgraded().await?;
+        let catalog = self.confirmed_catalog().await?;
+        let loading = catalog.standby().filter(|standby| standby.phase < StandbyPhase::Sealing);
+        let tables = Vec::from_iter(loading.into_iter().flat_map(|standby| standby.tables.iter().cloned()));
+        // Before, so that a repeated call still knows them. After, because the follower may have loaded them again.
+        self.delete_tables(&tables).await?;
+        self.change_standby(StandbyChange::Stop).await?;
+        self.delete_tables(&tables).await?;
+        Ok(Response::new(StopStandbyResponse {}))
+    }
+
+    async fn open_standby(&self, request: Request<OpenStandbyRequest>) -> Answer<OpenStandbyResponse> {
+        self.must_be_upgraded().await?;
+        self.change_standby(StandbyChange::Open { force: request.get_ref().force }).await?;
+        Ok(Response::new(OpenStandbyResponse { standby: self.described_standby() }))
+    }
+
+    async fn describe_standby(&self, request: Request<DescribeStandbyRequest>) -> Answer<DescribeStandbyResponse> {
+        let catalog = self.confirmed_catalog().await?;
+        let streams = if request.get_ref().with_streams { report::source_streams(&catalog) } else { Vec::new() };
+        Ok(Response::new(DescribeStandbyResponse {
+            standby: report::standby(&catalog, self.node.clock.now()),
+            streams,
+        }))
+    }
+
+    async fn note_remainder(&self, request: Request<NoteRemainderRequest>) -> Answer<NoteRemainderResponse> {
+        let NoteRemainderRequest { source_stream_id, name, shard, end } = request.into_inner();
+        self.must_be_upgraded().await?;
+        let (source, name, shard) = (StreamId(source_stream_id), stream_name(&name)?, ShardId(shard));
+        self.change_standby(StandbyChange::Put { source, name, shard, end }).await?;
+        Ok(Response::new(NoteRemainderResponse {}))
+    }
+}

@@ -1,0 +1,200 @@
+//! `thalweg backup schedule`: the backups that the cluster makes by itself.
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+use thalweg_cli::connection::Connection;
+use thalweg_client::UnixMillis;
+use thalweg_client::standby::{BackupLocation, BackupScheduleDescription};
+use thalweg_input::duration;
+
+use crate::cli::{ConnectArgs, Format, OutputArgs, UnaskedArgs};
+use crate::commands::standby::{LOCATION_HELP, failure_facts, failure_object, location_facts};
+use crate::exit::{Exit, Failure};
+use crate::output::{print_facts, tell};
+use crate::{human, names};
+
+/// The command that shows the schedule, for error messages.
+const LOOK: &str = "thalweg backup schedule describe";
+
+/// What to do with the schedule.
+#[derive(Debug, Subcommand)]
+pub(crate) enum ScheduleCommand {
+    /// Let the cluster back up all streams, jobs and lease tables again and again
+    Create(PutArgs),
+    /// Create the schedule, or replace all its settings
+    Put(PutArgs),
+    /// Show the schedule, its last backup, and why backups fail
+    #[command(visible_alias = "show", alias = "status")]
+    Describe(DescribeArgs),
+    /// Change the settings that are given; with a location, it also creates the schedule
+    #[command(visible_alias = "set", alias = "update")]
+    Change(ChangeArgs),
+    /// End the scheduled backups; those that were made stay
+    #[command(visible_alias = "rm")]
+    Delete(DeleteArgs),
+}
+
+#[derive(Args, Debug)]
+struct Settings {
+    /// The time from one backup to the next, 1s to 24h [default: 30s]
+    #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
+    every: Option<Duration>,
+    /// How far back backups are kept: all of the last hour, then one an hour, and after two days one a day [default: 24h]
+    #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
+    keep: Option<Duration>,
+    /// The connection with the address and the key of the storage: see `thalweg connection` [default: default]
+    #[arg(long, value_name = "NAME", value_parser = names::plain)]
+    connection: Option<String>,
+    #[command(flatten)]
+    connect: ConnectArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// Arguments of `thalweg backup schedule create` and `put`.
+#[derive(Args, Debug)]
+pub(crate) struct PutArgs {
+    #[arg(help = LOCATION_HELP)]
+    location: String,
+    #[command(flatten)]
+    settings: Settings,
+}
+
+/// Arguments of `thalweg backup schedule change`.
+#[derive(Args, Debug)]
+#[command(group = clap::ArgGroup::new("change").required(true).multiple(true).args(["location", "every", "keep", "connection"]))]
+pub(crate) struct ChangeArgs {
+    #[arg(help = LOCATION_HELP)]
+    location: Option<String>,
+    #[command(flatten)]
+    settings: Settings,
+}
+
+/// Arguments of `thalweg backup schedule describe`.
+#[derive(Args, Debug)]
+pub(crate) struct DescribeArgs {
+    #[command(flatten)]
+    connect: ConnectArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// Arguments of `thalweg backup schedule delete`.
+#[derive(Args, Debug)]
+pub(crate) struct DeleteArgs {
+    #[command(flatten)]
+    unasked: UnaskedArgs,
+    #[command(flatten)]
+    connect: ConnectArgs,
+}
+
+/// A count such as `--keep 14` would be taken for seconds, and delete nearly all backups.
+fn whole_seconds(given: &str) -> Result<Duration, String> {
+    if given.trim().bytes().all(|byte| byte.is_ascii_digit()) {
+        return Err("give a time with its unit, such as 30s, 12h or 7d".to_owned());
+    }
+    match duration::parse(given).map_err(|error| error.to_string())? {
+        time if time.is_zero() || time.subsec_nanos() > 0 => Err("give whole seconds, at least 1s".to_owned()),
+        time => Ok(time),
+    }
+}
+
+pub(super) async fn run(command: ScheduleCommand) -> anyhow::Result<()> {
+    match command {
+        ScheduleCommand::Create(PutArgs { location, settings }) => {
+            let connection = settings.connect.open()?;
+            if existing(&connection).await?.is_some() {
+                let text = "the cluster has a schedule of backups already: `thalweg backup schedule change` changes it";
+                return Err(Failure::new(Exit::Conflict, text).into());
+            }
+            put(&connection, location, settings).await
+        }
+        ScheduleCommand::Put(PutArgs { location, settings }) => {
+            put(&settings.connect.open()?, location, settings).await
+        }
+        ScheduleCommand::Describe(args) => {
+            let schedule = existing(&args.connect.open()?).await?.ok_or_else(no_schedule)?;
+            Ok(print(&schedule, args.output.format())?)
+        }
+        ScheduleCommand::Change(args) => change(args).await,
+        ScheduleCommand::Delete(args) => {
+            let connection = args.connect.open()?;
+            existing(&connection).await?.ok_or_else(no_schedule)?;
+            connection.change("deleting the schedule", LOOK, connection.client().standby().delete_schedule()).await?;
+            tell("the cluster makes no more backups; those that it has made stay until `thalweg backup delete`");
+            Ok(())
+        }
+    }
+}
+
+fn no_schedule() -> Failure {
+    Failure::new(
+        Exit::NotFound,
+        "the cluster has no schedule of backups: `thalweg backup schedule create LOCATION` makes one",
+    )
+}
+
+async fn existing(connection: &Connection) -> anyhow::Result<Option<BackupScheduleDescription>> {
+    Ok(connection.wait("asking for the schedule", connection.client().standby().schedule()).await?)
+}
+
+async fn change(ChangeArgs { location, mut settings }: ChangeArgs) -> anyhow::Result<()> {
+    let connection = settings.connect.open()?;
+    let Some(known) = existing(&connection).await? else {
+        return put(&connection, location.ok_or_else(no_schedule)?, settings).await;
+    };
+    let to = known.location.unwrap_or_default();
+    settings.every.get_or_insert(Duration::from_secs(known.every_secs.into()));
+    settings.keep.get_or_insert(Duration::from_secs(known.keep_secs.into()));
+    settings.connection.get_or_insert(to.connection);
+    put(&connection, location.unwrap_or(to.url), settings).await
+}
+
+async fn put(connection: &Connection, url: String, settings: Settings) -> anyhow::Result<()> {
+    let to = BackupLocation { url, connection: settings.connection.unwrap_or_default() };
+    let standby = connection.client().standby();
+    let set = connection
+        .change("setting the schedule", LOOK, standby.set_schedule(to, settings.every, settings.keep))
+        .await?;
+    Ok(print(&set, settings.output.format())?)
+}
+
+/// One line about the last backup.
+pub(crate) fn summary(schedule: &BackupScheduleDescription) -> String {
+    let age = duration::about(Duration::from_millis(schedule.age_ms));
+    match (schedule.suspended.as_str(), schedule.last_backup.as_str()) {
+        ("", "") => "none yet".to_owned(),
+        ("", id) => format!("{id}, begun {age} ago"),
+        (why, _) => format!("none is made now: {why}"),
+    }
+}
+
+pub(crate) fn object(schedule: &BackupScheduleDescription) -> Value {
+    let to = schedule.location.clone().unwrap_or_default();
+    let has_backup = !schedule.last_backup.is_empty();
+    json!({
+        "location": to.url,
+        "connection": Some(to.connection).filter(|name| !name.is_empty()),
+        "every_seconds": schedule.every_secs,
+        "keep_seconds": schedule.keep_secs,
+        "last_backup": has_backup.then_some(&schedule.last_backup),
+        "last_backup_created": has_backup.then(|| human::instant(UnixMillis(schedule.last_backup_ms))),
+        "age_seconds": schedule.age_ms / 1000,
+        "suspended": Some(&schedule.suspended).filter(|why| !why.is_empty()),
+        "failure": schedule.failure.as_ref().map(failure_object),
+    })
+}
+
+fn print(schedule: &BackupScheduleDescription, format: Format) -> std::io::Result<()> {
+    let time = |secs: u32| duration::format(Duration::from_secs(secs.into()));
+    let mut facts = location_facts(schedule.location.as_ref());
+    facts.extend([
+        ("every", time(schedule.every_secs)),
+        ("keep", time(schedule.keep_secs)),
+        ("last backup", summary(schedule)),
+    ]);
+    facts.extend(schedule.failure.iter().flat_map(failure_facts));
+    print_facts(format, &facts, &object(schedule))
+}

@@ -1,0 +1,210 @@
+//! `thalweg standby`: a cluster that loads the backups of another site, and takes over when that is lost.
+
+mod open;
+mod remainder;
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+use thalweg_cli::confirm;
+use thalweg_cli::connection::Connection;
+use thalweg_client::UnixMillis;
+use thalweg_client::standby::{BackupFailure, BackupLocation, StandbyDescription, StandbyState};
+use thalweg_input::duration;
+use thalweg_types::visible;
+
+use crate::cli::{ConnectArgs, Format, OutputArgs};
+use crate::exit::{Exit, Failure};
+use crate::output::{print_facts, tell};
+use crate::{human, names};
+
+/// The command that shows the standby, for error messages.
+const LOOK: &str = "thalweg standby status";
+pub(crate) const LOCATION_HELP: &str =
+    "s3://BUCKET/PREFIX or az://CONTAINER/PREFIX; file:///FOLDER within `outgoing_dir`, if all nodes share that";
+
+/// What to do with a standby.
+#[derive(Debug, Subcommand)]
+pub(crate) enum StandbyCommand {
+    /// Make this cluster load each new backup of another one
+    Follow(FollowArgs),
+    /// Show how far the standby is behind, and why it does not get on
+    #[command(alias = "describe", alias = "show")]
+    Status(StatusArgs),
+    /// Take over: load the last backup, and let the streams take records; repeat it after an interruption
+    Open(open::OpenArgs),
+    /// List the records that the other site has and this one never got, and put them into the streams
+    Remainder(remainder::RemainderArgs),
+    /// Stop following, and delete what was loaded
+    Stop(StopArgs),
+}
+
+/// Arguments of `thalweg standby follow`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Example:
+  thalweg backup schedule create s3://backups/site-a --context site-a
+  thalweg standby follow s3://backups/site-a --context site-b")]
+pub(crate) struct FollowArgs {
+    #[arg(help = LOCATION_HELP)]
+    location: String,
+    /// The connection with the address and the key of the storage: see `thalweg connection` [default: default]
+    #[arg(long, value_name = "NAME", value_parser = names::plain)]
+    connection: Option<String>,
+    /// The id of the cluster to follow, as its `thalweg status` shows it [default: the only one with backups there]
+    #[arg(long, value_name = "ID", value_parser = names::plain)]
+    source_cluster: Option<String>,
+    /// Do nothing in a standby that was opened; for scripts that run at each deployment
+    #[arg(long)]
+    unless_open: bool,
+    #[command(flatten)]
+    connect: ConnectArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// Arguments of `thalweg standby status`.
+#[derive(Args, Debug)]
+pub(crate) struct StatusArgs {
+    #[command(flatten)]
+    connect: ConnectArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// Arguments of `thalweg standby stop`.
+#[derive(Args, Debug)]
+#[command(after_help = "A standby that is open keeps its streams. It forgets the other site, and so its remainder.")]
+pub(crate) struct StopArgs {
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+    #[command(flatten)]
+    connect: ConnectArgs,
+}
+
+/// Runs the command.
+pub(crate) async fn run(command: StandbyCommand) -> anyhow::Result<()> {
+    match command {
+        StandbyCommand::Follow(args) => follow(args).await,
+        StandbyCommand::Status(args) => Ok(print(&existing(&args.connect.open()?).await?, args.output.format())?),
+        StandbyCommand::Open(args) => open::run(args).await,
+        StandbyCommand::Remainder(args) => remainder::run(args).await,
+        StandbyCommand::Stop(args) => stop(args).await,
+    }
+}
+
+async fn existing(connection: &Connection) -> anyhow::Result<StandbyDescription> {
+    let standby = connection.wait("asking for the standby", connection.client().standby().describe()).await?;
+    let none =
+        || Failure::new(Exit::NotFound, "this cluster is no standby: `thalweg standby follow LOCATION` makes it one");
+    Ok(standby.ok_or_else(none)?)
+}
+
+async fn follow(args: FollowArgs) -> anyhow::Result<()> {
+    let connection = args.connect.open()?;
+    let from = BackupLocation { url: args.location, connection: args.connection.unwrap_or_default() };
+    let calls = connection.client().standby();
+    if args.unless_open
+        && let Some(standby) = connection.wait("asking for the standby", calls.describe()).await?
+        && standby.state() != StandbyState::Following
+    {
+        return Ok(print(&standby, args.output.format())?);
+    }
+    let standby =
+        connection.change("looking at the backups", LOOK, calls.follow(from, args.source_cluster.as_deref())).await?;
+    print(&standby, args.output.format())?;
+    tell(match standby.source_cluster.is_empty() {
+        true => "there is no backup of all streams at this location yet; the nodes wait for one",
+        false => "the nodes load the backups; `thalweg standby status` shows how far they are",
+    });
+    Ok(())
+}
+
+async fn stop(args: StopArgs) -> anyhow::Result<()> {
+    let standby = existing(&args.connect.open()?).await?;
+    let effect = match standby.state() {
+        StandbyState::Open => "forget the other site, whose remainder can then no longer be found".to_owned(),
+        _ => format!(
+            "delete the {} streams and {} lease tables that the standby has loaded",
+            standby.streams,
+            standby.tables.len()
+        ),
+    };
+    confirm::by_word("stop the standby", &format!("This will {effect}. Type `stop` to confirm: "), "stop", args.yes)?;
+    let connection = args.connect.open()?;
+    connection.change("stopping the standby", LOOK, connection.client().standby().stop()).await?;
+    tell("this cluster is no standby any more");
+    Ok(())
+}
+
+fn state(standby: &StandbyDescription) -> &'static str {
+    match standby.state() {
+        StandbyState::Following => "following",
+        StandbyState::Opening => "opening",
+        StandbyState::Open => "open",
+        StandbyState::Unspecified => "unknown",
+    }
+}
+
+/// One line about its state.
+pub(crate) fn summary(standby: &StandbyDescription) -> String {
+    let behind = duration::about(Duration::from_millis(standby.behind_ms));
+    let how = match standby.state() {
+        _ if standby.loaded_backup.is_empty() => "no backup is loaded as a whole".to_owned(),
+        StandbyState::Open => format!("since {}", human::instant(UnixMillis(standby.opened_ms))),
+        _ if standby.complete => format!("{behind} behind"),
+        _ => format!("{behind} behind, and loads shards of a lost node again"),
+    };
+    format!("{}, {how}", state(standby))
+}
+
+pub(crate) fn object(standby: &StandbyDescription) -> Value {
+    let from = standby.location.clone().unwrap_or_default();
+    let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+    let time = |ms: u64| (ms > 0).then(|| human::instant(UnixMillis(ms)));
+    json!({
+        "state": state(standby),
+        "location": from.url,
+        "connection": text(&from.connection),
+        "source_cluster": text(&standby.source_cluster),
+        "loaded_backup": text(&standby.loaded_backup),
+        "loaded_backup_created": time(standby.loaded_backup_ms),
+        "behind_seconds": standby.behind_ms / 1000,
+        "complete": standby.complete,
+        "streams": standby.streams,
+        "tables": standby.tables,
+        "opened": time(standby.opened_ms),
+        "unread": text(&standby.unread),
+        "failure": standby.failure.as_ref().map(failure_object),
+    })
+}
+
+fn print(standby: &StandbyDescription, format: Format) -> std::io::Result<()> {
+    let mut facts = vec![("state", summary(standby))];
+    facts.extend(location_facts(standby.location.as_ref()));
+    facts.extend(
+        (!standby.source_cluster.is_empty()).then(|| ("source cluster", visible(&standby.source_cluster).to_string())),
+    );
+    if !standby.loaded_backup.is_empty() {
+        let begun = human::instant(UnixMillis(standby.loaded_backup_ms));
+        facts.push(("loaded backup", format!("{}, with all records before {begun}", visible(&standby.loaded_backup))));
+    }
+    facts.extend([("streams", standby.streams.to_string()), ("lease tables", standby.tables.len().to_string())]);
+    facts.extend(standby.failure.iter().flat_map(failure_facts));
+    print_facts(format, &facts, &object(standby))
+}
+
+pub(crate) fn location_facts(location: Option<&BackupLocation>) -> Vec<(&'static str, String)> {
+    let facts = location.into_iter().flat_map(|at| [("location", &at.url), ("connection", &at.connection)]);
+    facts.filter(|(_, text)| !text.is_empty()).map(|(name, text)| (name, visible(text).to_string())).collect()
+}
+
+pub(crate) fn failure_facts(failure: &BackupFailure) -> [(&'static str, String); 2] {
+    [("problem", visible(&failure.text).to_string()), ("next", failure.remedy.clone())]
+}
+
+pub(crate) fn failure_object(failure: &BackupFailure) -> Value {
+    json!({ "cause": failure.cause, "text": failure.text, "remedy": failure.remedy })
+}

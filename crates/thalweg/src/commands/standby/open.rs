@@ -1,0 +1,98 @@
+//! `thalweg standby open`: lets a standby take over, waits until it has, and says what is left to do.
+
+use std::cell::RefCell;
+use std::time::Duration;
+
+use clap::Args;
+use thalweg_client::standby::{StandbyDescription, StandbyState};
+use thalweg_client::{Client, UnixMillis};
+use thalweg_types::visible;
+use tokio::time::{Instant, sleep};
+
+use super::{LOOK, existing, print};
+use crate::cli::{ConnectArgs, OutputArgs};
+use crate::commands::backup::tell_what_jobs_need;
+use crate::exit::{Exit, Failure};
+use crate::human;
+use crate::output::tell;
+
+/// How long the command waits if `--timeout` is not given.
+const PATIENCE: Duration = Duration::from_secs(120);
+const POLL: Duration = Duration::from_millis(100);
+
+/// Arguments of `thalweg standby open`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+It cannot be taken back: the cluster loads no backup afterwards. Deliveries, triggers, queues and schedules of SQL come up
+paused. The nodes go on opening if the command is interrupted, or has waited for --timeout [default: 2m].")]
+pub(crate) struct OpenArgs {
+    /// Open even if the standby lacks records of the backups, and cannot load them
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    connect: ConnectArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+pub(super) async fn run(args: OpenArgs) -> anyhow::Result<()> {
+    let deadline = Instant::now() + args.connect.timeout.unwrap_or(PATIENCE);
+    let connection = args.connect.open()?;
+    existing(&connection).await?;
+    let begun =
+        connection.change("opening the standby", LOOK, connection.client().standby().begin_open(args.force)).await?;
+    let seen = RefCell::new(begun);
+    let doing = || match &seen.borrow().failure {
+        Some(failure) => format!("opening the standby: {}; trying again", visible(&failure.text)),
+        None => "opening the standby".to_owned(),
+    };
+    connection.watch(doing, until_open(connection.watcher(), &seen, deadline)).await?;
+    let standby = seen.into_inner();
+    print(&standby, args.output.format())?;
+    if !standby.unread.is_empty() {
+        tell(&format!("newer backups may exist, and were not loaded: {}", visible(&standby.unread)));
+    }
+    let lacking = match standby.complete {
+        true => {
+            format!("records that the other site took after {}", human::instant(UnixMillis(standby.loaded_backup_ms)))
+        }
+        false => "records of any age".to_owned(),
+    };
+    tell(&format!("{lacking} may be missing; when that site returns, `thalweg standby remainder` finds them"));
+    // The standby is open, whatever becomes of this.
+    if let Err(error) = tell_what_jobs_need(connection.watcher()).await {
+        tell(&format!("jobs are paused, and cannot be listed: {error}"));
+    }
+    Ok(())
+}
+
+async fn until_open(client: &Client, seen: &RefCell<StandbyDescription>, deadline: Instant) -> Result<(), Failure> {
+    let mut silence = None;
+    loop {
+        let standby = seen.borrow().clone();
+        let why =
+            standby.failure.as_ref().map(|failure| format!("{}\n next: {}", visible(&failure.text), failure.remedy));
+        if standby.state() == StandbyState::Open {
+            return Ok(());
+        }
+        if standby.failure.as_ref().is_some_and(|failure| failure.cause == "incomplete") {
+            return Err(Failure::new(Exit::Conflict, why.unwrap_or_default()));
+        }
+        if Instant::now() >= deadline {
+            let why = silence.or(why).unwrap_or_else(|| "it is still loading".to_owned());
+            let text = format!("the standby is not open yet; the nodes go on, and the same command waits again: {why}");
+            return Err(Failure::new(Exit::Unavailable, text));
+        }
+        sleep(POLL).await;
+        // The controller may be electing a leader.
+        let described = client
+            .with_request_timeout(deadline.duration_since(Instant::now()).max(POLL * 10))
+            .standby()
+            .describe()
+            .await;
+        silence = described.as_ref().err().map(ToString::to_string);
+        if let Ok(described) = described {
+            seen.replace(described.ok_or_else(|| Failure::new(Exit::Conflict, "the standby was stopped meanwhile"))?);
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! `thalweg standby remainder`: the records that the other site has and an open standby never got.
+
+use std::time::Duration;
+
+use clap::Args;
+use serde_json::json;
+use thalweg_backup::remainder::{Remainder, ShardRemainder};
+use thalweg_backup::{BackupError, Progress};
+use thalweg_client::standby::{SourceStream, StandbyDescription, StandbyState};
+use thalweg_client::{Client, StreamName, UnixMillis};
+use thalweg_types::{Clock, SystemClock};
+
+use super::existing;
+use crate::cli::{ConnectArgs, OutputArgs};
+use crate::commands::backup::watched;
+use crate::exit::{Exit, Failure};
+use crate::names::StreamArg;
+use crate::output::{Listing, tell};
+use crate::{human, names};
+
+/// The time limit of each call if `--timeout` is not given.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Arguments of `thalweg standby remainder`.
+#[derive(Args, Debug)]
+#[command(group = clap::ArgGroup::new("source").required(true).multiple(true).args(["source_context", "source_endpoint"]))]
+#[command(after_help = "\
+Run it for the standby, after it was opened. Records that are put get new sequence numbers, and follow those that the
+standby has taken meanwhile. Each is put once, also if the command is interrupted or repeated.
+
+Example:
+  thalweg standby remainder --context site-b --source-context site-a
+  thalweg standby remainder --context site-b --source-context site-a --put")]
+pub(crate) struct RemainderArgs {
+    /// The other site, by its name in `thalweg context ls`
+    #[arg(long, value_name = "NAME", value_parser = names::plain)]
+    source_context: Option<String>,
+    /// Addresses of nodes of the other site
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
+    source_endpoint: Vec<String>,
+    /// File with the access key for the other site
+    #[arg(long, value_name = "FILE")]
+    source_credentials: Option<std::path::PathBuf>,
+    /// Only this stream
+    #[arg(long, value_name = "NAME")]
+    stream: Option<StreamArg>,
+    /// Append the records to the streams of this cluster, and create those that it lacks
+    #[arg(long)]
+    put: bool,
+    #[command(flatten)]
+    connect: ConnectArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// Both clusters, and what the standby knows.
+struct Sites {
+    source: Client,
+    standby: Client,
+    described: StandbyDescription,
+    known: Vec<SourceStream>,
+}
+
+pub(super) async fn run(args: RemainderArgs) -> anyhow::Result<()> {
+    let sites = Sites::open(&args).await?;
+    let names = match &args.stream {
+        Some(stream) => vec![(**stream).clone()],
+        None => sites.source.streams().list().await?.into_iter().map(|stream| stream.name).collect(),
+    };
+    let mut listing = Listing::new(&["STREAM", "SHARD", "RECORDS", "SIZE", "FIRST", "LAST"]);
+    let (mut records, mut failed) = (0, None);
+    for name in &names {
+        match sites.remainder(name, args.put).await {
+            Ok(shards) => {
+                records += shards.iter().map(|shard| shard.records).sum::<u64>();
+                shards.iter().for_each(|shard| push(&mut listing, name, shard, args.put));
+            }
+            // The other streams go on.
+            Err(error) => {
+                tell(&format!("stream {name}: {error}"));
+                failed.get_or_insert(error);
+            }
+        }
+    }
+    listing.print(args.output.format())?;
+    if let Some(error) = failed {
+        return Err(error.context("not all streams are done; the same command goes on with them"));
+    }
+    tell(&match (records, args.put) {
+        (0, _) => "this cluster lacks no record that the other site has".to_owned(),
+        (_, true) => format!("{records} records are put"),
+        (_, false) => format!("{records} records are only at the other site; --put appends them to the streams here"),
+    });
+    Ok(())
+}
+
+impl Sites {
+    async fn open(args: &RemainderArgs) -> anyhow::Result<Sites> {
+        let described = existing(&args.connect.open()?).await?;
+        if described.state() != StandbyState::Open {
+            return Err(Failure::new(
+                Exit::Conflict,
+                "the standby is not open, so it still loads what the other site has",
+            )
+            .into());
+        }
+        let timeout = args.connect.timeout.unwrap_or(CALL_TIMEOUT);
+        let other = ConnectArgs {
+            context: args.source_context.clone(),
+            endpoint: args.source_endpoint.clone(),
+            credentials: args.source_credentials.clone(),
+            timeout: args.connect.timeout,
+            ..ConnectArgs::default()
+        };
+        let connection = other.open()?;
+        let found = connection.wait("asking the other site", connection.cluster().describe()).await?.cluster_id;
+        if found != described.source_cluster {
+            let text =
+                format!("that is cluster {found}, and this standby has followed cluster {}", described.source_cluster);
+            return Err(Failure::new(Exit::Conflict, text).into());
+        }
+        let standby = args.connect.client()?.with_request_timeout(timeout);
+        let known = standby.standby().source_streams().await?;
+        Ok(Sites { source: connection.watcher().with_request_timeout(timeout), standby, described, known })
+    }
+
+    async fn remainder(&self, name: &StreamName, put: bool) -> anyhow::Result<Vec<ShardRemainder>> {
+        let remainder = Remainder::of(&self.source, &self.standby, name, &self.known).await?;
+        let definition = remainder.definition();
+        let expired_until = definition.expired_until(SystemClock.now());
+        if expired_until > UnixMillis(self.described.loaded_backup_ms).max(definition.created_at) {
+            tell(&format!("records of {name} before {} have expired at the other site", human::instant(expired_until)));
+        }
+        let (done, is_video) = (Progress::default(), definition.settings.video.is_some());
+        let work = async {
+            match put && !is_video {
+                true => remainder.put(&done).await,
+                false => remainder.list(&done).await,
+            }
+        };
+        let shards: Result<_, BackupError> = watched(Some(&self.source), &format!("reading {name}"), &done, work).await;
+        match shards? {
+            shards if put && is_video && !shards.is_empty() => {
+                let text = "older video cannot follow newer video: save it at the other site with `thalweg video clip`";
+                Err(Failure::new(Exit::Conflict, text).into())
+            }
+            shards => Ok(shards),
+        }
+    }
+}
+
+fn push(listing: &mut Listing, name: &StreamName, remainder: &ShardRemainder, is_put: bool) {
+    let ShardRemainder { shard, records, bytes, first, last } = remainder;
+    let (first_arrived, last_arrived) = (human::instant(first.1), human::instant(last.1));
+    let object = json!({
+        "stream": name.as_str(), "shard": shard.to_string(), "records": records, "bytes": bytes, "put": is_put,
+        "first_sequence_number": first.0.to_string(), "first_arrived": first_arrived,
+        "last_sequence_number": last.0.to_string(), "last_arrived": last_arrived,
+    });
+    let cells = vec![
+        name.to_string(),
+        shard.to_string(),
+        records.to_string(),
+        human::bytes(*bytes),
+        first_arrived,
+        last_arrived,
+    ];
+    listing.push(cells, object);
+}
