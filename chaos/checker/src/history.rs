@@ -236,6 +236,15 @@ pub struct Trim {
     pub log_ms: u64,
 }
 
+/// An operator has asked to delete records before their retention ends. The request may take effect at any later time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TrimRequest {
+    /// Time of the request.
+    pub call: u64,
+    /// It covers the records that arrived before this log time, in milliseconds.
+    pub before_ms: u64,
+}
+
 /// Everything that one run recorded about one stream. The order within the lists does not matter, except
 /// for [`Image`]s and for reads of one reader with the same time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -252,4 +261,6 @@ pub struct History {
     pub retention: Vec<RetentionChange>,
     /// Moves of trim horizons.
     pub trims: Vec<Trim>,
+    /// Trims that operators have asked for.
+    pub trim_requests: Vec<TrimRequest>,
 }

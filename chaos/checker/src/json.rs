@@ -8,7 +8,7 @@
 //! {"write":{…,"outcome":"definite"}}   {"write":{…,"outcome":"indefinite"}}
 //! {"read":{"reader":1,"shard":"shardId-000000000000","start":"horizon","call":30,"done":31,
 //!          "records":[["1048576","9ae1…",1700000000000]],"fresh":true}}
-//! {"reshard":…}  {"image":…}  {"retention":…}  {"trim":…}
+//! {"reshard":…}  {"image":…}  {"retention":…}  {"trim":…}  {"trim_request":…}
 //! ```
 //! A position is a decimal number as text, or an unchanged Kinesis sequence number. A hash has up to 16
 //! hexadecimal digits. A record consists of position, hash, and arrival time in milliseconds (0 or absent
@@ -22,7 +22,7 @@ use serde::ser::SerializeTuple;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use thalweg_types::SequenceNumber;
 
-use crate::history::{Hash, History, Image, Position, Read, Reshard, RetentionChange, Seen, Trim, Write};
+use crate::history::{Hash, History, Image, Position, Read, Reshard, RetentionChange, Seen, Trim, TrimRequest, Write};
 
 /// One line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +40,9 @@ pub enum Event {
     Retention(RetentionChange),
     /// A move of a trim horizon.
     Trim(Trim),
+    /// A trim that an operator has asked for.
+    #[serde(rename = "trim_request")]
+    TrimRequest(TrimRequest),
 }
 
 /// Why a file is not a valid history.
@@ -73,6 +76,7 @@ impl History {
             Event::Image(image) => self.images.push(image),
             Event::Retention(change) => self.retention.push(change),
             Event::Trim(trim) => self.trims.push(trim),
+            Event::TrimRequest(request) => self.trim_requests.push(request),
         }
     }
 }
@@ -106,6 +110,7 @@ pub fn write(history: &History, to: impl std::io::Write) -> std::io::Result<()> 
         .chain(history.retention.iter().copied().map(Event::Retention))
         .chain(history.reshards.iter().cloned().map(Event::Reshard))
         .chain(history.trims.iter().copied().map(Event::Trim))
+        .chain(history.trim_requests.iter().copied().map(Event::TrimRequest))
         .chain(history.writes.iter().cloned().map(Event::Write))
         .chain(history.reads.iter().cloned().map(Event::Read));
     for event in events {

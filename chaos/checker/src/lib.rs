@@ -16,6 +16,7 @@
 //! - A check of records takes O(n log n) in the number of operations.
 //!
 //! [`check_calls`] judges the calls and the dead letters of a trigger, and [`check_queue`] what the workers of a queue saw.
+//! [`check_tiering`] judges cuts and objects, and [`check_failover`] an opened standby.
 //!
 //! Read the modules in this order: [`history`] (what is recorded), `log` (the log of a shard, from all
 //! observers). Then one file for each question: `records` (is each record there, once?), `order` (in which
@@ -27,6 +28,7 @@
 mod anomaly;
 mod calls;
 mod contents;
+mod failover;
 pub mod history;
 mod images;
 mod items;
@@ -40,18 +42,21 @@ mod readers;
 mod records;
 mod retention;
 mod sessions;
+mod tiering;
 mod validity;
 
 pub use anomaly::{Anomaly, AnomalyKind, Figures, Report};
 pub use calls::{Call, CalledRecord, check_calls};
 pub use contents::RecordPlace;
+pub use failover::check_failover;
 pub use history::{
     Hash, History, Image, ImageShard, Outcome, Parent, Place, Position, Producer, Read, Reshard, RetentionChange, Seen,
-    Start, Trim, Write,
+    Start, Trim, TrimRequest, Write,
 };
 pub use items::{Content, ItemAccess, ItemAnomaly, ItemOperation, WriteOutcome, check_items};
 pub use objects::{DeliveredObject, check_objects};
 pub use queues::{Census, QueueHistory, Receipt, Settle, Settlement, check_queue};
+pub use tiering::{ObjectState, ShardPart, TierEvent, check_expired_objects, check_tiering};
 pub use validity::Malformed;
 
 use anomaly::Findings;

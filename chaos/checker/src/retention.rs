@@ -1,5 +1,5 @@
 //! Checks retention: no record is removed before its time, measured in log time, and none stays
-//! readable long after it.
+//! readable long after it. Only a request of an operator removes records earlier.
 //!
 //! While a change of the retention may be in progress, the shortest possible retention is used to judge a
 //! trim, and the longest to judge a read.
@@ -72,6 +72,7 @@ fn trims(history: &History, log: &ShardLog, findings: &mut Findings) {
         if let (Some(youngest), Some(shortest)) = (below.checked_sub(1).map(|at| oldest_to_newest[at]), shortest)
             && youngest.arrived_ms.saturating_add(shortest) > trim.log_ms
             && youngest.position >= sure
+            && !history.trim_requests.iter().any(|it| it.call <= trim.done && youngest.arrived_ms < it.before_ms)
         {
             findings.add(AnomalyKind::Retention, log.id, youngest.at(), || {
                 let (arrived, now) = (youngest.arrived_ms, trim.log_ms);

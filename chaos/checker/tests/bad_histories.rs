@@ -5,8 +5,8 @@ mod support;
 use AnomalyKind::*;
 use support::*;
 use thalweg_checker::{
-    AnomalyKind, Hash, History, Image, Options, Outcome, Position, Producer, Read, RetentionChange, Start, Trim, Write,
-    check,
+    AnomalyKind, Hash, History, Image, Options, Outcome, Position, Producer, Read, RetentionChange, Start, Trim,
+    TrimRequest, Write, check,
 };
 
 /// A name, the expected anomaly, and a function that creates the history.
@@ -395,6 +395,18 @@ fn a_copy_that_expired_before_its_retry_is_no_duplicate() {
     let report = check(&trimmed_at(2000), &Options::default()).unwrap();
     assert!(report.is_clean(), "{report:#?}");
     assert_eq!(check(&trimmed_at(3001), &Options::default()).unwrap().kinds(), [Duplicated]);
+}
+
+#[test]
+fn only_an_earlier_request_that_covers_a_record_allows_its_early_trim() {
+    let kinds = |call, before_ms| {
+        let history = time_and(|h| {
+            h.trims.push(trim(2000, 40, 7999));
+            h.trim_requests.push(TrimRequest { call, before_ms });
+        });
+        check(&history, &Options::default()).unwrap().kinds()
+    };
+    assert_eq!([kinds(1900, 7999), kinds(1900, 1), kinds(2100, 7999)], [vec![], vec![Retention], vec![Retention]]);
 }
 
 #[test]
