@@ -312,7 +312,7 @@ pub(crate) const FENCES: &[Fence] = &[
     Fence {
         what: "object storage",
         packages: &["object_store"],
-        only: &["egress", "backup", "tiering", "delivery", "sql"],
+        only: &["egress", "backup", "tiering", "delivery", "sql", "simulation"],
         tests_too: true,
     },
     Fence {

@@ -53,7 +53,7 @@ impl Bucket {
             Some(_) if existing == Existing::Keep => return world.cover("object kept"),
             Some(before) if *before == content => world.cover("object written again"),
             // An upload from before records expired may arrive after one without them.
-            Some(before) if world.time.was_moved() && content.len() > before.len() => {}
+            Some(before) if (world.time.was_moved() || world.recorder.has_trims()) && content.len() > before.len() => {}
             Some(_) => world.violated("objects", format!("{} was written again with other bytes", object.name)),
             None => world.cover("object written"),
         }

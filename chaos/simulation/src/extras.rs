@@ -12,6 +12,7 @@ use crate::plan::Plan;
 use crate::workload::delivery::DeliveryPlan;
 use crate::workload::queue::QueuePlan;
 use crate::workload::tables::TablesPlan;
+use crate::workload::tiering::TieringPlan;
 use crate::workload::trigger::TriggerPlan;
 
 /// Seeds from here on have the first additions.
@@ -38,6 +39,8 @@ pub const WORK_SEEDS: std::ops::Range<u64> = 7_000_000..8_000_000;
 pub const TABLES_SEED: u64 = 8_000_000;
 /// Seeds from here on have a trigger and a queue as well, and an operator who backs up, restores and copies the cluster.
 pub const BACKUP_SEED: u64 = 9_000_000;
+/// Seeds from here on also tier their streams to storage that fails and lies.
+pub const TIERING_SEED: u64 = 10_000_000;
 /// First event numbers of the additions, so that all other events keep their numbers.
 const FIRST_EVENT: u32 = 10_000;
 const LATER_EVENT: u32 = 20_000;
@@ -45,6 +48,7 @@ const IDENTITY_EVENT: u32 = 30_000;
 const OPERATOR_EVENT: u32 = 40_000;
 /// The copy of the cluster that runs in a network of its own.
 pub(crate) const APART_EVENT: u32 = 50_000;
+const TIERING_EVENT: u32 = 60_000;
 
 /// Additional clients of a seed.
 #[derive(Clone, Copy, Debug, Default)]
@@ -67,6 +71,8 @@ pub struct Extras {
     pub delivery: Option<DeliveryPlan>,
     /// An operator makes backups and restores one, and confirms the moves of copies.
     pub backs_up: bool,
+    /// Tiering, and its storage.
+    pub tiering: Option<TieringPlan>,
 }
 
 /// Adds the additional events and clients of a plan's seed. If `only` is not empty, only these kinds are added.
@@ -131,6 +137,9 @@ pub(crate) fn add(plan: &mut Plan, only: &[FaultKind]) {
     }
     if plan.seed >= DELIVERY_SEED {
         plan.extras.delivery = Some(draw_delivery(plan));
+    }
+    if plan.seed >= TIERING_SEED {
+        drawing.events.extend(add_tiering(plan));
     }
     let wanted = |event: &Event| event.at_ms < plan.load_ms && (only.is_empty() || only.contains(&event.kind));
     plan.events.extend(drawing.events.into_iter().filter(wanted));
@@ -217,6 +226,24 @@ fn long_copy(plan: &Plan) -> Vec<Event> {
     let at_ms = random.random_range(5_000..20_000);
     drawing.event(&mut random, FaultKind::CopiedCluster, at_ms, 40_000);
     drawing.events
+}
+
+/// Adds tiering. Returns events that meet shards with records on both sides of the cut.
+fn add_tiering(plan: &mut Plan) -> Vec<Event> {
+    let mut random = StdRng::seed_from_u64(plan.seed ^ 0x6578_7472_6173_7469);
+    plan.extras.tiering = Some(TieringPlan::draw(&mut random));
+    let mut drawing = Drawing { events: Vec::new(), nodes: plan.nodes, first: TIERING_EVENT };
+    let kinds = [
+        (FaultKind::Split, 0.6),
+        (FaultKind::Merge, 0.6),
+        (FaultKind::Transfer, 0.6),
+        (FaultKind::IsolateLeader, 0.4),
+        (FaultKind::IsolateController, 0.3),
+        (FaultKind::Retention, 0.4),
+        (FaultKind::ReplaceNode, 0.3),
+    ];
+    drawing.at_most_once(&mut random, &kinds);
+    drawing.events.into_iter().map(|event| Event { at_ms: event.at_ms + 10_000, ..event }).collect()
 }
 
 struct Drawing {

@@ -12,6 +12,7 @@ pub mod lineage;
 pub mod members;
 pub mod nodes;
 pub mod positions;
+pub mod tiered;
 pub mod tiling;
 pub mod trims;
 pub mod votes;
@@ -38,6 +39,7 @@ pub struct Invariants {
     members: members::Members,
     nodes: nodes::Nodes,
     trims: trims::Trims,
+    tiered: tiered::Tiered,
 }
 
 /// A running node as the invariants see it.
@@ -70,6 +72,7 @@ impl Invariants {
         self.fences.check(world, &seen);
         self.members.check(world, &seen);
         self.nodes.check(world, &seen, faults);
+        self.tiered.check(world, &seen);
     }
 
     /// Compares all entries of all replicas again, because a repair may have changed entries that

@@ -34,6 +34,7 @@ pub mod plan;
 pub mod seed_result;
 pub mod shrink;
 pub mod storage;
+pub mod store;
 pub mod sweep;
 pub mod trace;
 pub mod workload;

@@ -21,6 +21,7 @@ use crate::machine::{Machine, View};
 use crate::network::{Dialler, PEER_PORT, PUBLIC_PORT, listen};
 use crate::plan::Tuning;
 use crate::storage;
+use crate::store::{self, User};
 use crate::workload::trigger;
 use crate::world::World;
 
@@ -95,11 +96,15 @@ async fn start(world: &Arc<World>, machine: &Arc<Machine>) -> Result<Core, Strin
         seed: u64::from_le_bytes(entropy[8..16].try_into().expect("eight bytes")),
         outside: outside(world, machine),
         triggers: trigger::node_options(world, machine),
-        stores: None,
+        stores: Some(store::opener(world, user(world, machine))),
     };
     let services = core.public_services(&calling);
     if world.plan.extras.delivery.is_some() {
         core.add_task(tokio::spawn(services.jobs.run()));
+    }
+    // Lower seeds keep the runs that they had without these tasks.
+    if world.plan.extras.tiering.is_some() {
+        services.tasks.into_iter().for_each(|task| core.add_task(tokio::spawn(task)));
     }
     let public_routes = without_access_control(services.routes);
     let peer_routes = core.peer_routes();
@@ -117,6 +122,15 @@ fn outside(world: &Arc<World>, machine: &Arc<Machine>) -> Outside {
         false => Arc::new(Elsewhere::of(world, machine)),
     };
     Outside { placeless: PlacelessBuckets::Given(bucket), outgoing: trigger::outgoing(), ..Outside::default() }
+}
+
+/// All clusters reach the same storage for tiered records and backups.
+fn user(world: &World, machine: &Arc<Machine>) -> User {
+    match world.is_original(machine) {
+        true => User::Original,
+        false if Arc::ptr_eq(machine, &world.standby) => User::Other,
+        false => User::Copy,
+    }
 }
 
 /// Calls the other nodes for the clients of this one.

@@ -16,6 +16,7 @@ pub mod queue;
 pub mod readers;
 pub mod recorder;
 pub mod tables;
+pub mod tiering;
 pub mod trigger;
 pub mod workers;
 
@@ -103,6 +104,9 @@ pub async fn run(world: Arc<World>) -> turmoil::Result {
     }
     if let Some(plan) = world.plan.extras.tables {
         producing.push(tokio::spawn(tables::contend(world.clone(), plan)));
+    }
+    if let Some(plan) = world.plan.extras.tiering {
+        tokio::spawn(tiering::operate(world.clone(), plan));
     }
     tokio::spawn(readers::observe(world.clone()));
     tokio::spawn(operations::operate(world.clone(), ops.clone()));

@@ -14,9 +14,11 @@ use tokio::sync::{mpsc, watch};
 use crate::bucket::Bucket;
 use crate::clock::{SimClock, SimTime};
 use crate::elsewhere::Output;
+use crate::invariants::tiered::TierHistory;
 use crate::machine::Machine;
 use crate::network::{Connections, PEER_PORT};
 use crate::plan::Plan;
+use crate::store::ObjectStorage;
 use crate::trace::Trace;
 use crate::workload::operations::Operation;
 use crate::workload::recorder::Recorder;
@@ -73,6 +75,10 @@ pub struct World {
     pub queue_is_left: watch::Sender<bool>,
     /// What the nodes have delivered.
     pub bucket: Bucket,
+    /// The storage for tiered records and backups.
+    pub store: ObjectStorage,
+    /// The cuts of shards, and the changes of their objects.
+    pub tiered: TierHistory,
     /// The only machine of the cluster into which a backup is restored.
     pub standby: Arc<Machine>,
     /// What the jobs of that cluster and of copies have done. A cluster is here once its jobs are released.
@@ -116,6 +122,8 @@ impl World {
             queue: Mutex::default(),
             queue_is_left: watch::Sender::new(false),
             bucket: Bucket::new(plan.seed),
+            store: ObjectStorage::new(plan.seed),
+            tiered: TierHistory::default(),
             standby: Arc::new(standby),
             elsewhere: Mutex::default(),
             phase: watch::Sender::new(Phase::Forming),

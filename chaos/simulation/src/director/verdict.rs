@@ -3,7 +3,7 @@
 use super::Director;
 use crate::plan::Request;
 use crate::seed_result::{SeedResult, cpu_ms};
-use crate::workload::delivery;
+use crate::workload::{delivery, tiering};
 
 impl Director {
     /// Checks the invariants for the last time.
@@ -17,6 +17,7 @@ impl Director {
         let world = self.world;
         let simulated_ms = world.time.now_ms();
         delivery::judge(&world);
+        tiering::judge(&world);
         let history = world.recorder.take();
         if let Some(path) = &request.history {
             let mut bytes = Vec::new();

@@ -79,6 +79,8 @@ impl Shard {
             ShardCommand::Cursors { .. } => None,
             // So may a turn of a queue.
             ShardCommand::Queues { .. } => None,
+            // So may the cut of an earlier leader. The shard remembers the producers of tiered records.
+            ShardCommand::Tier { .. } => None,
             ShardCommand::Trim { last, .. } => {
                 // A shard forgets a producer when it has none of its records left. The producer may then start again.
                 self.producers.retain(|_, (_, index)| *index > last.index);

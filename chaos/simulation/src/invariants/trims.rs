@@ -47,13 +47,15 @@ impl Trims {
 /// Handles that the entries of a shard up to `last` were trimmed.
 pub(crate) fn trimmed(world: &World, group: GroupId, last: EntryFacts) {
     let Some((shard, created)) = world.shards.lock().get(&group).copied() else { return };
-    if !world.time.was_moved() {
-        // No time has passed, so only the stamps of a wrong clock can have caused this.
+    let requested = world.recorder.first_trim_request(last.arrived.0);
+    if !world.time.was_moved() && requested.is_none() {
+        // No time has passed and no operator has asked, so only the stamps of a wrong clock can have caused this.
         world.violated("trims", format!("{shard}: {last:?} was trimmed, but nothing in this run is a day old"));
     }
     let next = SequenceNumber::new(created, shard, last.index + 1, 0, last.arrived);
     world.cover("trim");
-    world.recorder.trimmed(shard, next.into(), since_ns(world), may_be_ms(world));
+    let since_ns = since_ns(world).min(requested.unwrap_or(u64::MAX));
+    world.recorder.trimmed(shard, next.into(), since_ns, may_be_ms(world));
 }
 
 /// The earliest time of a trim: nothing expires before time has passed.

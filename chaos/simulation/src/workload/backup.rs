@@ -13,7 +13,7 @@ use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use thalweg_backup::location::Store;
-use thalweg_backup::{Backup, Progress, Restore, manifest};
+use thalweg_backup::{Backup, Free, Progress, Restore, manifest};
 use thalweg_checker::{DeliveredObject, Hash, RecordPlace, Settle};
 use thalweg_client::{Client, ListShards, Position, ReadOptions, Record, SequenceNumber};
 use thalweg_types::Clock;
@@ -21,6 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{APP, client, client_of, delivery, now_ns, queue, stream, trigger};
 use crate::elsewhere::Elsewhere;
+use crate::store::{self, User};
 use crate::world::{Phase, World};
 
 /// Longer than all the time that passes in a run.
@@ -47,7 +48,8 @@ pub async fn drill(world: &Arc<World>) {
     if !world.plan.extras.backs_up {
         return;
     }
-    let store = Store::in_memory();
+    let is_shared = world.plan.extras.tiering.is_some_and(|tiering| tiering.has_backups);
+    let store = if is_shared { store::open(world, User::Other) } else { Store::in_memory() };
     let mut last = None;
     let mut phase = world.phase.subscribe();
     // The end of the load interrupts a backup, as the loss of a cluster would.
@@ -76,8 +78,12 @@ async fn back_up_repeatedly(world: &World, store: &Store, last: &mut Option<Save
     let mut random = StdRng::seed_from_u64(world.plan.seed ^ 760);
     loop {
         sleep(Duration::from_millis(random.random_range(3_000..20_000))).await;
-        if let Some(saved) = back_up(world, &client, store).await {
-            *last = Some(saved);
+        let Some(saved) = back_up(world, &client, store).await else { continue };
+        let earlier = last.replace(saved).filter(|_| world.plan.extras.tiering.is_some());
+        // Otherwise the tiered objects that it names would stay until the end.
+        if let Some(Saved { backup, .. }) = earlier {
+            let deleted = thalweg_backup::delete(store, &[backup.id], Free::Later, world.standby.clock.now()).await;
+            world.trace(format_args!("app: the earlier backup is deleted: {deleted:?}"));
         }
     }
 }
@@ -127,11 +133,15 @@ async fn restore_and_check(world: &Arc<World>, store: &Store, saved: &Saved) -> 
     client.deliveries().flush(delivery::NAME).await?;
     client.triggers().pause(trigger::NAME, false).await?;
     client.queues().pause(queue::NAME, false).await?;
-    // If time has leapt, records may have expired unhandled while they were copied.
-    let owed: BTreeSet<RecordPlace> =
-        records.into_keys().filter(|_| !world.time.was_moved()).chain([place(new[0].sequence_number)]).collect();
+    // Records may have expired unhandled while they were copied.
+    let kept = records.into_keys().filter(|place| !may_have_expired(world, *place));
+    let owed: BTreeSet<RecordPlace> = kept.chain([place(new[0].sequence_number)]).collect();
     check_queue(world, &client, saved, &owed).await?;
     check_output(world, &client, saved, &owed).await
+}
+
+fn may_have_expired(world: &World, place: RecordPlace) -> bool {
+    world.time.was_moved() || world.recorder.is_trimmed(place)
 }
 
 fn place(number: SequenceNumber) -> RecordPlace {
@@ -161,7 +171,8 @@ fn check_records(world: &World, saved: &Saved, records: &BTreeMap<RecordPlace, H
         match records.get(&receipt.place) {
             Some(hash) => ensure!(*hash == receipt.hash, "{:?} is restored with other bytes", receipt.place),
             None => {
-                ensure!(receipt.done >= saved.began_ns || world.time.was_moved(), "{:?} is not restored", receipt.place)
+                let may_lack = receipt.done >= saved.began_ns || may_have_expired(world, receipt.place);
+                ensure!(may_lack, "{:?} is not restored", receipt.place);
             }
         }
     }

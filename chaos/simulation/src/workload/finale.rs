@@ -8,7 +8,7 @@ use thalweg_client::{Client, ListShards, Record, ShardDescription};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::recorder::Sent;
-use super::{delivery, now_ns, open_shards, producers, queue, readers, stream, trigger, workers};
+use super::{delivery, now_ns, open_shards, producers, queue, readers, stream, tiering, trigger, workers};
 use crate::world::World;
 
 /// Maximum time from the end of the last fault until every open shard has accepted a new record.
@@ -55,6 +55,7 @@ pub async fn read(world: &Arc<World>, client: &Client) {
             workers::wait_handled(world).await;
             world.trace(format_args!("app: everything is handled"));
             delivery::wait_delivered(world).await;
+            tiering::finish(world).await;
         }
     }
 }

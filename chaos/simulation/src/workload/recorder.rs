@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use parking_lot::Mutex;
 use thalweg_checker::{
     Hash, History, Image, ImageShard, Outcome, Parent, Place, Position, Producer, Read, Report, Reshard,
-    RetentionChange, Seen, Start, Trim, Write,
+    RetentionChange, Seen, Start, Trim, TrimRequest, Write,
 };
 use thalweg_client::{ConsumedRecord, ShardDescription, ShardId};
 use thalweg_types::{HashKey, HashRange};
@@ -153,6 +153,27 @@ impl Recorder {
     /// replica has trimmed.
     pub fn trimmed(&self, shard: ShardId, before: Position, call: u64, log_ms: u64) {
         self.history.lock().trims.push(Trim { shard, call, done: u64::MAX, before, log_ms });
+    }
+
+    /// Records that an operator asks to delete the records that arrived before a time.
+    pub fn trim_requested(&self, call: u64, before_ms: u64) {
+        self.history.lock().trim_requests.push(TrimRequest { call, before_ms });
+    }
+
+    /// When an operator first asked to delete the records with this arrival time.
+    pub fn first_trim_request(&self, arrived_ms: u64) -> Option<u64> {
+        let history = self.history.lock();
+        history.trim_requests.iter().find(|request| arrived_ms < request.before_ms).map(|request| request.call)
+    }
+
+    /// Whether a record has been trimmed.
+    pub fn is_trimmed(&self, (shard, position): (ShardId, Position)) -> bool {
+        self.history.lock().trims.iter().any(|trim| trim.shard == shard && position < trim.before)
+    }
+
+    /// Whether any record has been trimmed.
+    pub fn has_trims(&self) -> bool {
+        !self.history.lock().trims.is_empty()
     }
 
     /// Records a change of the retention.
