@@ -11,6 +11,7 @@
 mod cache;
 mod objects;
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,6 +31,8 @@ use objects::Objects;
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Blocks that are fetched for a reader that has read two in a row.
 const BLOCKS_AHEAD: usize = 8;
+/// More readers at a time than the memory for cold reads can read ahead for.
+const READERS_MAX: usize = 256;
 const FORGET_INTERVAL: Duration = Duration::from_secs(5);
 /// How long damage is shown as a problem after a reader has met it.
 const DAMAGE_SHOWN: Duration = Duration::from_secs(600);
@@ -40,6 +43,8 @@ pub(crate) struct Cold {
     report: Arc<Report>,
     /// Where a reader has met damage last, and when.
     damage: Mutex<Option<(ShardKey, u64, Instant)>>,
+    /// The last indexes of the blocks that readers have just passed.
+    passed: Mutex<VecDeque<(ShardKey, u64)>>,
 }
 
 fn entry_facts(BatchFacts { index, arrived, record_count }: BatchFacts) -> EntryFacts {
@@ -52,7 +57,12 @@ fn key_of(range: &ColdRange) -> ShardKey {
 
 impl Cold {
     pub(crate) fn new(storages: Storages, memory: Share, report: Arc<Report>) -> Cold {
-        Cold { objects: Arc::new(Objects::new(storages, memory, report.clone())), report, damage: Mutex::default() }
+        Cold {
+            objects: Arc::new(Objects::new(storages, memory, report.clone())),
+            report,
+            damage: Mutex::default(),
+            passed: Mutex::default(),
+        }
     }
 
     /// Returns the memory of what no reader has asked for lately.
@@ -105,8 +115,8 @@ impl Cold {
         let mut block = self.objects.block(shard, object, &table.0[place]).await?;
         let (mut page, mut bytes) = (DataPage { entries: Vec::new(), next_index: indexes.start }, 0);
         loop {
-            let first = block.batches.partition_point(|(facts, _)| facts.index < indexes.start);
-            for (facts, batch) in &block.batches[first..] {
+            let first = block.partition_point(|(facts, _)| facts.index < indexes.start);
+            for (facts, batch) in &block[first..] {
                 bytes += batch.len();
                 if facts.index >= indexes.end || bytes > max_bytes && !page.entries.is_empty() {
                     return Ok(page);
@@ -116,7 +126,7 @@ impl Cold {
             }
             self.objects.mark_read(shard, object, &table.0[place]);
             if page.next_index < indexes.end && max_bytes > 1 {
-                let blocks = if block.is_read_ahead { BLOCKS_AHEAD } else { 1 };
+                let blocks = if self.note_passed(shard, &table.0[place]) { BLOCKS_AHEAD } else { 1 };
                 self.objects.read_ahead(shard, page.next_index..indexes.end, blocks);
             }
             place += 1;
@@ -127,6 +137,16 @@ impl Cold {
         }
     }
 
+    /// Notes that a reader has passed the end of a block. Returns whether one has passed the block before it.
+    fn note_passed(&self, shard: ShardKey, block: &Block) -> bool {
+        let mut passed = self.passed.lock();
+        let before = passed.iter().position(|end| *end == (shard, block.before.index));
+        let goes_on = before.and_then(|place| passed.remove(place)).is_some();
+        passed.truncate(READERS_MAX - 1);
+        passed.push_front((shard, block.last.index));
+        goes_on
+    }
+
     async fn search(&self, range: &ColdRange, time: UnixMillis) -> Result<Option<EntryFacts>, ColdError> {
         let (shard, indexes) = (key_of(range), &range.indexes);
         let object = self.objects.first_reaching(shard, indexes, time).await?;
@@ -134,7 +154,7 @@ impl Cold {
         let reaches = |block: &&Block| block.last.arrived >= time;
         let block = table.0.iter().find(reaches).expect("the table ends with the arrival in the name");
         if block.last.index >= indexes.start && block.before.arrived < time {
-            let batches = &self.objects.block(shard, &object, block).await?.batches;
+            let batches = self.objects.block(shard, &object, block).await?;
             let before = batches.iter().map(|(facts, _)| *facts).take_while(|facts| facts.arrived < time).last();
             return Ok(Some(entry_facts(before.unwrap_or(block.before))).filter(|facts| facts.index >= indexes.start));
         }
@@ -163,3 +183,6 @@ impl ColdRecords for Cold {
         self.watched(&range, self.search(&range, time)).await
     }
 }
+
+#[cfg(test)]
+mod cold_test;

@@ -35,15 +35,17 @@ pub(crate) fn cutoff(keep_local: Duration, now: UnixMillis) -> UnixMillis {
     now.minus_ms(keep_local.as_millis() as u64)
 }
 
-/// Whether an object is due.
-pub(crate) fn is_due(local: Local<'_>, keep_local: Duration, object_bytes: usize, now: UnixMillis) -> bool {
-    let cutoff = cutoff(keep_local, now);
-    let has_waited = local.oldest < cutoff.minus_ms((keep_local / 4).min(WAIT_MAX).as_millis() as u64);
-    let is_complete = local.sealed_after.is_some_and(|newest| newest < cutoff);
-    // A span is older than the cutoff as a whole only if the next one has begun before it.
-    let old_spans = local.spans.windows(2).take_while(|pair| pair[1].since < cutoff);
-    let is_full = old_spans.map(|pair| pair[0].bytes).sum::<u64>() >= object_bytes as u64;
-    local.oldest < cutoff && (has_waited || is_complete || is_full)
+/// The time after which the next object is due.
+pub(crate) fn due_at(local: Local<'_>, keep_local: Duration, object_bytes: usize) -> UnixMillis {
+    let waited = UnixMillis(local.oldest.0 + (keep_local / 4).min(WAIT_MAX).as_millis() as u64);
+    let mut bytes = 0;
+    // A span has arrived as a whole when the next one begins.
+    let full = local.spans.windows(2).find_map(|pair| {
+        bytes += pair[0].bytes;
+        (bytes >= object_bytes as u64).then_some(pair[1].since)
+    });
+    let complete = [full, local.sealed_after].into_iter().flatten().fold(waited, UnixMillis::min);
+    UnixMillis(complete.max(local.oldest).0 + keep_local.as_millis() as u64)
 }
 
 #[cfg(test)]
@@ -57,7 +59,7 @@ mod tests {
         let spans: Vec<ByteSpan> =
             spans.iter().map(|(hour, bytes)| ByteSpan { since: UnixMillis(hour * HOUR), bytes: *bytes }).collect();
         let sealed_after = sealed_hour.map(|hour| UnixMillis(hour * HOUR));
-        is_due(Local { oldest: spans[0].since, sealed_after, spans: &spans }, DAY, 1_000, UnixMillis(hour * HOUR))
+        due_at(Local { oldest: spans[0].since, sealed_after, spans: &spans }, DAY, 1_000) < UnixMillis(hour * HOUR)
     }
 
     #[test]

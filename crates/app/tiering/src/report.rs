@@ -41,7 +41,7 @@ pub(crate) enum Topic {
 pub struct Report {
     /// The counters.
     pub counts: Counts,
-    /// For each shard with records that are due: since when the oldest of them should not be local.
+    /// For each shard with records that are due: since when.
     due_since: Mutex<BTreeMap<ShardKey, UnixMillis>>,
     problems: watch::Sender<BTreeMap<Topic, String>>,
 }

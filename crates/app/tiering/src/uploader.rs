@@ -164,7 +164,7 @@ impl Watched {
     }
 }
 
-/// What a shard needs, and since when its oldest record should have left the disks.
+/// What a shard needs, and since when its next object is due.
 async fn next_work(
     tiering: &Tiering,
     catalog: &Catalog,
@@ -185,13 +185,14 @@ async fn next_work(
     let local = Local { oldest, sealed_after: extent.is_sealed.then_some(newest.arrived), spans: &spans };
     let object_bytes = due::object_bytes(tiering.host.memory().share(Purpose::Tiering).limit_bytes());
     let now = tiering.node.clock.now();
-    if !due::is_due(local, keep_local, object_bytes, now) {
+    let due_at = due::due_at(local, keep_local, object_bytes);
+    if now <= due_at {
         return Ok(count);
     }
     // Counting comes first, because a busy shard may always be due. It must not keep records on the disks if it fails.
     let counts_first = is_uncounted && watched.failures == 0;
     let work = if counts_first { Work::Count } else { Work::Tier(due::cutoff(keep_local, now)) };
-    Ok(Some((work, Some(UnixMillis(oldest.0 + keep_local.as_millis() as u64)))))
+    Ok(Some((work, Some(due_at))))
 }
 
 async fn perform(tiering: &Tiering, log: &LedLog, work: Work) -> Result<Done, TierError> {

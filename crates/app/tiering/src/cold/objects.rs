@@ -33,11 +33,7 @@ const BLOCK_IDLE_MAX: Duration = Duration::from_secs(30);
 const BLOCK_BYTES_MIN: usize = 64 * 1024;
 
 /// The batches of a block.
-pub(super) struct Batches {
-    pub(super) batches: Vec<(BatchFacts, Bytes)>,
-    /// Whether it was fetched before a reader asked for it.
-    pub(super) is_read_ahead: bool,
-}
+pub(super) type Batches = Vec<(BatchFacts, Bytes)>;
 
 pub(super) struct Objects {
     requests: Requests,
@@ -152,7 +148,7 @@ impl Objects {
         object: &TieredObject,
         block: &Block,
     ) -> Result<Arc<Batches>, ColdError> {
-        let fetch = || self.requests.clone().block(shard, object.clone(), block.clone(), false);
+        let fetch = || self.requests.clone().block(shard, object.clone(), block.clone());
         self.doubting(shard, self.blocks.get(&block_key(shard, object, block), block_bytes(block), fetch).await)
     }
 
@@ -187,7 +183,7 @@ impl Objects {
             }
             let table = self.table(shard, object).await.ok()?;
             for block in table.0.iter().filter(|block| block.last.index >= indexes.start).take(blocks) {
-                let fetch = || self.requests.clone().block(shard, object.clone(), block.clone(), true);
+                let fetch = || self.requests.clone().block(shard, object.clone(), block.clone());
                 self.blocks.fetch_ahead(&block_key(shard, object, block), block_bytes(block), fetch).then_some(())?;
                 blocks -= 1;
             }
@@ -223,15 +219,8 @@ impl Requests {
         self.decoded(shard, &object, Table::place(&object), |end| Table::decode(&object, end)).await
     }
 
-    async fn block(
-        self,
-        shard: ShardKey,
-        object: TieredObject,
-        block: Block,
-        is_read_ahead: bool,
-    ) -> Result<Batches, ColdError> {
-        let batches = self.decoded(shard, &object, block.bytes.clone(), |content| block.decode(content)).await?;
-        Ok(Batches { batches, is_read_ahead })
+    async fn block(self, shard: ShardKey, object: TieredObject, block: Block) -> Result<Batches, ColdError> {
+        self.decoded(shard, &object, block.bytes.clone(), |content| block.decode(content)).await
     }
 
     /// Damage ends readers, so one bad answer is not taken for it.
