@@ -23,6 +23,8 @@ pub const META_LEADER_ADDRESS: &str = "leader_address";
 pub const META_LEADER: &str = "leader";
 /// Metadata key: the catalog's refusal, whole, as JSON.
 pub const META_REFUSAL: &str = "refusal";
+/// Metadata key: the error is about tiered records, so every replica would return it.
+pub const META_TIERED: &str = "tiered";
 const META_APPLIED: &str = "applied";
 /// Metadata key: the id of the request, which finds it in the logs of the nodes.
 const META_REQUEST_ID: &str = "request_id";

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_proto::convert::to_shard_ref;
-use thalweg_proto::errors::{Reason, WireError};
+use thalweg_proto::errors::{META_TIERED, Reason, WireError};
 use thalweg_proto::v1::record_service_client::RecordServiceClient;
 use thalweg_proto::v1::{self, position::At};
 use thalweg_types::compression::uncompressed_len;
@@ -225,8 +225,16 @@ impl Client {
         options: ReadOptions,
     ) -> Result<(ReadPage, f64), ReadError> {
         let (routing, limit) = (self.routing(stream), MESSAGE_BYTES_MAX);
-        let wanted =
-            PageRequest { client: self, routing: &routing, shard, position, options, limit, skips_leader: true };
+        let wanted = PageRequest {
+            client: self,
+            routing: &routing,
+            shard,
+            position,
+            options,
+            limit,
+            skips_leader: true,
+            has_reserved: false,
+        };
         let wire = wanted.fetch_whole().await?;
         let write_load = f64::from(wire.write_load_percent.min(100)) / 100.0;
         Ok((decode(shard, wire, 0).map_err(|what| ReadError::BadAnswer { shard, what })?, write_load))
@@ -246,8 +254,16 @@ impl Client {
         records_max: usize,
     ) -> Result<Option<ReadPage>, ReadError> {
         let (routing, limit) = (self.routing(stream), message_bytes(options.max_bytes));
-        let wanted =
-            PageRequest { client: self, routing: &routing, shard, position, options, limit, skips_leader: false };
+        let wanted = PageRequest {
+            client: self,
+            routing: &routing,
+            shard,
+            position,
+            options,
+            limit,
+            skips_leader: false,
+            has_reserved: true,
+        };
         let Some(wire) = wanted.fetch().await? else { return Ok(None) };
         if wire.batches.first().is_some_and(|first| uncompressed_len(&first.batch) > options.max_bytes as usize) {
             return Ok(None);
@@ -285,7 +301,9 @@ pub(crate) async fn fetch_page(
     options: ReadOptions,
 ) -> Result<v1::ReadResponse, ReadError> {
     let limit = MESSAGE_BYTES_MAX;
-    PageRequest { client, routing, shard, position, options, limit, skips_leader: false }.fetch_whole().await
+    PageRequest { client, routing, shard, position, options, limit, skips_leader: false, has_reserved: false }
+        .fetch_whole()
+        .await
 }
 
 /// A page of the replica at this address.
@@ -312,6 +330,8 @@ struct PageRequest<'a> {
     limit: usize,
     /// Whether the first attempt goes to a follower, if there is one.
     skips_leader: bool,
+    /// Whether the caller holds memory for the answer while it waits.
+    has_reserved: bool,
 }
 
 impl PageRequest<'_> {
@@ -357,6 +377,10 @@ impl PageRequest<'_> {
                     routing.note_leader(shard, &leader);
                     hint = Some(leader);
                     deadline
+                }
+                // A caller that has reserved memory must not keep it from readers of recent records.
+                RetryDecision::TryElsewhere if self.has_reserved && error.metadata.contains_key(META_TIERED) => {
+                    return Err(ReadError::Refused { shard, error });
                 }
                 RetryDecision::TryElsewhere => {
                     routing.note_stale();

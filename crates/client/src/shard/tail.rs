@@ -23,7 +23,7 @@ mod route;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use thalweg_proto::errors::{Reason, WireError};
+use thalweg_proto::errors::{META_TIERED, Reason, WireError};
 use thalweg_proto::v1;
 use thalweg_types::compression::uncompressed_len;
 use thalweg_types::{ShardId, StreamId, StreamName};
@@ -357,6 +357,12 @@ impl Tail {
                 if since.elapsed() >= CATALOG_DELAY_MAX {
                     return Err(TailError::ShardNotFound { shard });
                 }
+            }
+            // A damaged log is repaired from another replica, but all of them read the same objects.
+            TailFailure::Failed { address, error }
+                if error.reason == Reason::CorruptData && error.metadata.contains_key(META_TIERED) =>
+            {
+                return self.note(TailFailure::Damaged { address, what: error.message });
             }
             TailFailure::Failed { address, error } => {
                 tracing::debug!(%shard, address, %error, "tail broke");

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use thalweg_catalog::ReplicaSpec;
-use thalweg_proto::errors::{META_LEADER, META_LEADER_ADDRESS, Reason, WireError, not_upgraded};
+use thalweg_proto::errors::{META_LEADER, META_LEADER_ADDRESS, META_TIERED, Reason, WireError, not_upgraded};
 use thalweg_types::{BatchError, NodeId, ShardId, StreamId};
 
 use super::{Directory, Located};
@@ -45,6 +45,7 @@ impl ErrorMapper<'_> {
         match error {
             ReadError::NotLeader { leader } => self.not_leader(leader),
             ReadError::Gone => self.not_leader(None),
+            ReadError::Cold(_) => WireError::new(read_reason(&error), error.to_string()).with(META_TIERED, "yes"),
             error => WireError::new(read_reason(&error), error.to_string()),
         }
     }
