@@ -3,7 +3,7 @@
 //! For each shard, the backup contains every record up to a position that its leader confirmed before the first record
 //! of the stream was copied. Batches that an earlier backup has already written are not read again: the names of
 //! the record objects tell where to continue, also after an interruption. Objects that `verify` has marked as damaged are
-//! written again.
+//! written again. Records that the cluster has tiered to the same location are named, not copied.
 //!
 //! Without a majority, no position can be confirmed. [`create_without_majority`] saves what the nodes have that answer, and
 //! says so in the backup. If only some shards have no majority, [`create`] saves the others in a partial backup.
@@ -20,8 +20,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use object_store::path::Path;
-use thalweg_client::backup::{BatchPage, StoredBatch};
+use thalweg_client::backup::{BatchPage, StoredBatch, TieredRecords};
 use thalweg_client::{Client, Position, ReadError, Reason, RoutingError, ShardId, StreamName, UnixMillis};
+use thalweg_types::StreamId;
 use tokio::time::Instant;
 
 use crate::deletion::DELAY;
@@ -31,7 +32,8 @@ use crate::manifest::{self, Backup, FIRST_INDEX, Horizon, Made, ShardContent, St
 use crate::outage::Outage;
 use crate::records::{OBJECT_BYTES_MAX, ObjectWriter};
 use crate::scheduled::{Schedule, merge};
-use crate::source::{ShardSource, StreamSource};
+use crate::source::{ShardEnd, ShardSource, StreamSource};
+use crate::tiered::TieredPart;
 use crate::used::Used;
 use crate::written::{self, LARGE_GAP, Part, WrittenObjects};
 use crate::{BackupError, Memory, Progress, TableInBackup, jobs, set_aside, tables};
@@ -66,7 +68,7 @@ pub async fn create(
     now: UnixMillis,
     progress: &Progress,
 ) -> Result<Created, BackupError> {
-    let how = How { without_majority: false, schedule: None, memory: &Memory::of_command() };
+    let how = How { without_majority: false, schedule: None, all: None, memory: &Memory::of_command() };
     create_from(client, store, streams, now, how, progress).await
 }
 
@@ -79,19 +81,21 @@ pub async fn create_without_majority(
     now: UnixMillis,
     progress: &Progress,
 ) -> Result<Created, BackupError> {
-    let how = How { without_majority: true, schedule: None, memory: &Memory::of_command() };
+    let how = How { without_majority: true, schedule: None, all: None, memory: &Memory::of_command() };
     create_from(client, store, streams, now, how, progress).await
 }
 
-/// As [`create`] of all streams, for a node that carries out the [schedule](crate::scheduled) of its cluster.
+/// As [`create`] of all streams, for a node that carries out the [schedule](crate::scheduled) of its cluster. The node
+/// names `all` from a confirmed catalog, because a standby deletes a stream that a backup lacks.
 pub async fn create_scheduled(
     client: &Client,
     store: &Store,
     schedule: &Schedule,
+    all: &[StreamName],
     memory: &Memory,
     now: UnixMillis,
 ) -> Result<Created, BackupError> {
-    let how = How { without_majority: false, schedule: Some(schedule), memory };
+    let how = How { without_majority: false, schedule: Some(schedule), all: Some(all), memory };
     create_from(client, store, &[], now, how, &Progress::default()).await
 }
 
@@ -100,6 +104,8 @@ pub async fn create_scheduled(
 struct How<'a> {
     without_majority: bool,
     schedule: Option<&'a Schedule>,
+    /// All streams, if the caller knows them.
+    all: Option<&'a [StreamName]>,
     memory: &'a Memory,
 }
 
@@ -113,9 +119,10 @@ async fn create_from(
 ) -> Result<Created, BackupError> {
     let How { without_majority, schedule, .. } = how;
     let begun = Instant::now();
-    let names: Vec<StreamName> = match streams.is_empty() {
-        true => client.streams().list().await?.into_iter().map(|stream| stream.name).collect(),
-        false => streams.to_vec(),
+    let names: Vec<StreamName> = match (streams, how.all) {
+        ([], Some(all)) => all.to_vec(),
+        ([], None) => client.streams().list().await?.into_iter().map(|stream| stream.name).collect(),
+        (named, _) => named.to_vec(),
     };
     let mut run = Run { client, store, how, progress, outage: Outage::default(), saved: Saved::default() };
     if streams.is_empty() && !without_majority {
@@ -140,6 +147,7 @@ async fn create_from(
     // They are read after the jobs, so that no job names one that the backup lacks.
     let resources = client.backups().job_resources(without_majority).await?;
     run.secure_objects(begun).await?;
+    run.secure_tiered().await?;
 
     let Saved { streams: saved, tables, used, missing_streams, missing_tables, .. } = run.saved;
     let outage = match run.outage.into_cause() {
@@ -239,6 +247,20 @@ impl Run<'_> {
         }
         Ok(())
     }
+
+    /// Until the backup exists, the cluster deletes tiered objects that expire. Streams that lost some are saved again.
+    async fn secure_tiered(&mut self) -> Result<(), BackupError> {
+        for (stream, content) in take(&mut self.saved.streams) {
+            let parts = content.shards.iter().filter_map(|shard| Some((shard.shard, shard.tiered.as_ref()?)));
+            let checks =
+                Vec::from_iter(parts.map(|(shard, part)| part.has_oldest(self.store, (content.stream_id, shard))));
+            match futures::stream::iter(checks).buffered(POSITIONS_MAX).try_all(async |exists| exists).await? {
+                true => self.saved.streams.push((stream, content)),
+                false => self.add_stream(&stream.name).await?,
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Whether the objects of a stream still exist.
@@ -272,6 +294,7 @@ async fn stream(
             store,
             how,
             source: source.shard(shard.id).await,
+            stream: stream_id,
             shard: shard.id,
             is_closed: shard.closed.is_some(),
             folder: layout::shard_folder(source.cluster(), stream_id, shard.id),
@@ -313,6 +336,7 @@ struct ShardCopy<'a> {
     store: &'a Store,
     how: How<'a>,
     source: ShardSource<'a>,
+    stream: StreamId,
     shard: ShardId,
     is_closed: bool,
     folder: Path,
@@ -330,8 +354,8 @@ enum PartEnd {
 }
 
 impl ShardCopy<'_> {
-    /// The index after the last record; `None` if the shard has been deleted.
-    async fn end(&self) -> Result<Option<u64>, BackupError> {
+    /// `None` if the shard has been deleted.
+    async fn end(&self) -> Result<Option<ShardEnd>, BackupError> {
         self.unless_deleted(self.source.end().await)
     }
 
@@ -347,27 +371,42 @@ impl ShardCopy<'_> {
         }
     }
 
-    async fn run(&self, end: Option<u64>) -> Result<ShardContent, BackupError> {
+    async fn run(&self, end: Option<ShardEnd>) -> Result<ShardContent, BackupError> {
         let Some(end) = end.filter(|_| !self.source.is_lost()) else { return Ok(ShardContent::empty(self.shard)) };
         let copied = self.unless_deleted(self.copy_up_to(end).await)?;
         Ok(copied.unwrap_or_else(|| ShardContent::empty(self.shard)))
     }
 
-    async fn copy_up_to(&self, end: u64) -> Result<ShardContent, BackupError> {
-        let (horizon, arrived, mut objects) = loop {
-            let Horizon { index, arrived } = self.horizon().await?;
-            let horizon = index.clamp(FIRST_INDEX, end.max(FIRST_INDEX));
-            if let Some(objects) = self.complete(horizon, end).await? {
-                break (horizon, arrived, objects);
+    async fn copy_up_to(&self, ShardEnd { index: end, mut tiered }: ShardEnd) -> Result<ShardContent, BackupError> {
+        let (horizon, named, from, mut objects) = loop {
+            let mut horizon = match &tiered {
+                // A read would need the storage of the tiered records, even if earlier backups have them all.
+                Some(tiered) => Horizon { index: tiered.first_index, arrived: Some(UnixMillis(0)) },
+                None => self.horizon().await?,
+            };
+            horizon.index = horizon.index.clamp(FIRST_INDEX, end.max(FIRST_INDEX));
+            let named = match tiered.as_ref().filter(|tiered| tiered.next_index <= end) {
+                Some(TieredRecords { folder, next_index, .. }) => {
+                    TieredPart::find(self.store, folder, (self.stream, self.shard), horizon.index..*next_index).await?
+                }
+                None => None,
+            };
+            let from = named.as_ref().map_or(horizon.index, |named| named.next_index);
+            if let Some(objects) = self.complete(from, end, named.is_some()).await? {
+                break (horizon, named, from, objects);
+            }
+            if tiered.is_some() {
+                tiered = self.source.end().await?.tiered;
             }
         };
-        self.copy_unconfirmed(&mut objects, horizon, end).await?;
+        self.copy_unconfirmed(&mut objects, from, end).await?;
         self.progress.add_shard();
         Ok(ShardContent {
-            first_index: objects.first().map_or(horizon, |first| first.first),
-            next_index: objects.last().map_or(horizon, |last| last.next),
+            first_index: objects.first().map_or(from, |first| first.first),
+            next_index: objects.last().map_or(from, |last| last.next),
             objects: objects.iter().map(ToString::to_string).collect(),
-            horizon: Some(Horizon { index: horizon, arrived }),
+            horizon: Some(horizon),
+            tiered: named,
             ..ShardContent::empty(self.shard)
         })
     }
@@ -382,9 +421,18 @@ impl ShardCopy<'_> {
     }
 
     /// Writes what earlier backups have not written. `None` if records have expired that were copied before.
-    async fn complete(&self, horizon: u64, end: u64) -> Result<Option<Vec<RecordObject>>, BackupError> {
+    /// After tiered objects, the first object begins exactly at `horizon`, so that no record is counted twice.
+    async fn complete(
+        &self,
+        horizon: u64,
+        end: u64,
+        is_border: bool,
+    ) -> Result<Option<Vec<RecordObject>>, BackupError> {
         let How { schedule, memory, .. } = self.how;
-        let written = WrittenObjects::list(self.store, &self.folder, schedule.is_some()).await?;
+        let mut written = WrittenObjects::list(self.store, &self.folder, schedule.is_some()).await?;
+        if is_border {
+            written.forget_before(horizon);
+        }
         let mut parts = written.parts(horizon, end);
         if schedule.is_some() {
             parts = merge::merged(parts, horizon, memory.small_bytes(), self.is_closed);

@@ -22,7 +22,7 @@ use crate::{BackupError, TableInBackup, set_aside};
 
 /// The version of the format.
 pub(crate) const FORMAT: u32 = 1;
-/// That of backups which earlier versions would misread: those of a schedule.
+/// That of backups which earlier versions would misread: those of a schedule, and streams that name tiered objects.
 pub(crate) const NEWEST_FORMAT: u32 = 2;
 /// Backup objects that are read at the same time.
 const READS_MAX: usize = 16;
@@ -155,6 +155,7 @@ pub(crate) struct ShardContent {
 pub(crate) struct Horizon {
     /// Its index, or that of the next batch if there is none.
     pub(crate) index: u64,
+    /// Its arrival, or an earlier time if it is tiered.
     pub(crate) arrived: Option<UnixMillis>,
 }
 
@@ -382,13 +383,14 @@ pub(crate) async fn write_stream(
     store.put(&layout::stream_object(&name, &sha256), vec![text]).await?;
     let objects = || content.shards.iter().flat_map(|shard| &shard.objects);
     let objects = || objects().filter_map(|name| name.parse::<RecordObject>().ok());
+    let tiered = || content.shards.iter().filter_map(|shard| shard.tiered.as_ref());
     Ok(StreamInBackup {
         name,
         stream_id: content.stream_id,
         sha256,
         shards: content.shards.len() as u32,
-        records: objects().map(|object| object.records).sum(),
-        bytes: objects().map(|object| object.bytes).sum(),
+        records: objects().map(|object| object.records).chain(tiered().map(|part| part.records)).sum(),
+        bytes: objects().map(|object| object.bytes).chain(tiered().map(|part| part.bytes)).sum(),
         missing_shards,
     })
 }
@@ -461,7 +463,8 @@ pub(crate) const FIRST_INDEX: u64 = 2;
 impl ShardContent {
     /// Where a restored log begins. What was trimmed when the backup was made stays deleted, also under a longer retention.
     pub(crate) fn first_readable(&self) -> u64 {
-        self.horizon.map_or(0, |horizon| horizon.index).max(self.first_index)
+        let first = self.tiered.as_ref().map_or(self.first_index, |part| part.first_index);
+        self.horizon.map_or(0, |horizon| horizon.index).max(first)
     }
 
     /// A shard without records.
@@ -481,14 +484,15 @@ impl ShardContent {
 }
 
 impl StreamContent {
-    /// The content of a stream in this version of the format.
+    /// The content of a stream, in the oldest format that can say it.
     pub(crate) fn new(
         cluster: String,
         stream_id: StreamId,
         definition: StreamDefinition,
         shards: Vec<ShardContent>,
     ) -> StreamContent {
-        StreamContent { format: FORMAT, cluster, stream_id, definition, shards, jobs: None, scheduled: false }
+        let format = if shards.iter().any(|shard| shard.tiered.is_some()) { NEWEST_FORMAT } else { FORMAT };
+        StreamContent { format, cluster, stream_id, definition, shards, jobs: None, scheduled: false }
     }
 
     /// The names of its record objects.

@@ -109,7 +109,7 @@ impl<'a> Remainder<'a> {
         let origin = format!("{}/{}/{id}", self.source.cluster(), stream_id.0);
         let mut appender = put.map(|first_shard| Appender::new(self.standby, name, origin, first_shard));
         let mut next = self.known.and_then(|known| known.ends.get(&id.0).copied());
-        let (end, mut found) = (shard.end().await?, None);
+        let (end, mut found) = (shard.end().await?.index, None);
         while next.is_none_or(|next| next < end) {
             let page = shard.read(next.map_or(Position::TrimHorizon, Position::Index), PAGE_BYTES).await?;
             if next.replace(page.next_index).is_some_and(|before| before >= page.next_index) {

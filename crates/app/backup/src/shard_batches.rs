@@ -11,6 +11,7 @@ use thalweg_memory::Reservation;
 use crate::layout::{self, RecordObject};
 use crate::location::Store;
 use crate::manifest::{ShardContent, StreamContent};
+use crate::tiered::TieredRead;
 use crate::verify::objects;
 use crate::{BackupError, LeftOut, Memory, records, set_aside};
 
@@ -47,7 +48,24 @@ pub(crate) fn batches_from<'a>(
     objects.retain(|object| object.next > from);
     let folder = layout::shard_folder(&content.cluster, content.stream_id, shard.shard);
     let read = move |object: RecordObject| read(reading, folder.clone().join(object.to_string()), object, from);
-    Ok(futures::stream::iter(objects).then(read).boxed())
+    let key = (content.stream_id, shard.shard);
+    let tiered = shard.tiered.as_ref().map(|part| part.read_from(reading.store, reading.memory, key, from));
+    let tiered = futures::stream::iter(tiered).flatten().map(move |read| of_tiered(read?, reading.skip_damaged));
+    Ok(tiered.chain(futures::stream::iter(objects).then(read)).boxed())
+}
+
+fn of_tiered(read: TieredRead, skip_damaged: bool) -> Result<ObjectBatches, BackupError> {
+    let TieredRead { name: object, records, bytes, batches, damage, memory, .. } = read;
+    let left_out = match damage {
+        Some(what) if skip_damaged => Some(LeftOut { object, what, records: lacking(records, &batches) }),
+        Some(what) => return Err(BackupError::Damaged { object, what }),
+        None => None,
+    };
+    Ok(ObjectBatches { batches, left_out, records, bytes, _memory: memory })
+}
+
+fn lacking(records: u64, intact: &[(StoredBatch, usize)]) -> u64 {
+    records.saturating_sub(intact.iter().map(|(_, records)| *records as u64).sum())
 }
 
 async fn read(reading: Reading<'_>, path: Path, object: RecordObject, from: u64) -> Result<ObjectBatches, BackupError> {
@@ -64,7 +82,7 @@ async fn read(reading: Reading<'_>, path: Path, object: RecordObject, from: u64)
         Err(what) if reading.skip_damaged => {
             let intact =
                 content.map(|content| records::salvage(object.first..object.next, &content)).unwrap_or_default();
-            let records = object.records.saturating_sub(intact.iter().map(|(_, records)| *records as u64).sum());
+            let records = lacking(object.records, &intact);
             (intact, Some(LeftOut { object: path.to_string(), what, records }))
         }
         Err(what) => return Err(BackupError::Damaged { object: path.to_string(), what }),

@@ -4,7 +4,7 @@
 use std::fmt;
 
 use thalweg_client::backup::{
-    BackupSource, BatchPage, GroupPosition, JobPosition, SavedJob, ShardSurvivors, Survivors,
+    BackupSource, BatchPage, GroupPosition, JobPosition, SavedJob, ShardSurvivors, Survivors, TieredRecords,
 };
 use thalweg_client::{
     Client, ConsumerGroup, Position, ReadOptions, Reason, ShardId, StreamDefinition, StreamId, StreamName,
@@ -81,6 +81,15 @@ impl<'a> StreamSource<'a> {
     }
 }
 
+/// Where a shard ends.
+pub(crate) struct ShardEnd {
+    /// The index after the last record that was acknowledged before it was asked. Without a majority, it is where the most
+    /// complete log ends.
+    pub(crate) index: u64,
+    /// Which of the records before it are tiered.
+    pub(crate) tiered: Option<TieredRecords>,
+}
+
 impl ShardSource<'_> {
     /// Whether a majority confirms the end of the shard.
     pub(crate) fn is_confirmed(&self) -> bool {
@@ -92,13 +101,12 @@ impl ShardSource<'_> {
         self.is_silent || self.survivors.as_ref().is_some_and(ShardSurvivors::is_empty)
     }
 
-    /// The index after the last record that was acknowledged before the call. Without a majority, it is where the most
-    /// complete log ends.
-    pub(crate) async fn end(&self) -> Result<u64, BackupError> {
-        match &self.survivors {
-            Some(survivors) => Ok(survivors.end().await.unwrap_or(u64::MAX)),
-            None => Ok(self.read(Position::Latest, 0).await?.next_index),
+    pub(crate) async fn end(&self) -> Result<ShardEnd, BackupError> {
+        if let Some(survivors) = &self.survivors {
+            return Ok(ShardEnd { index: survivors.end().await.unwrap_or(u64::MAX), tiered: None });
         }
+        let page = self.read(Position::Latest, 0).await?;
+        Ok(ShardEnd { index: page.next_index, tiered: page.tiered })
     }
 
     pub(crate) async fn read(&self, position: Position, max_bytes: u32) -> Result<BatchPage, BackupError> {

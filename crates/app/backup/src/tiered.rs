@@ -23,8 +23,8 @@ use crate::location::{Store, StoreError};
 use crate::store::Found;
 pub use format::{BLOCK_BYTES, BatchFacts, Block, TABLE_BYTES_MAX, Table, TieredWriter};
 pub use name::TieredObject;
-pub(crate) use part::TieredPart;
 pub use part::named_by_backups;
+pub(crate) use part::{TieredPart, TieredRead};
 
 /// A shard of one incarnation of a stream.
 pub type ShardKey = (StreamId, ShardId);

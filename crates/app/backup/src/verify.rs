@@ -1,13 +1,14 @@
 //! Reads a whole backup, and names what is missing or damaged. Marks such record objects, so that the next backup writes
 //! them again.
 
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt};
 use object_store::path::Path;
 
 use crate::layout::{self, RecordObject};
 use crate::location::Store;
 use crate::manifest::{self, Backup, ShardContent, StreamContent};
-use crate::{BackupError, ManifestError, Progress, StoreError, records, set_aside, tables, written};
+use crate::tiered::TieredRead;
+use crate::{BackupError, ManifestError, Memory, Progress, StoreError, records, set_aside, tables, written};
 
 /// Record objects that are read at the same time.
 const OBJECTS_MAX: usize = 3;
@@ -73,10 +74,37 @@ pub async fn verify(store: &Store, backup: &Backup, progress: &Progress) -> Resu
                 }
             }
         }
+        check_tiered(store, &content, &mut verified, progress).await?;
         content.shards.iter().for_each(|_| progress.add_shard());
     }
     verified.damage.extend(damaged_tables(store, backup).await?);
     Ok(verified)
+}
+
+/// These get no marks: no backup can write them again.
+async fn check_tiered(
+    store: &Store,
+    content: &StreamContent,
+    verified: &mut Verified,
+    progress: &Progress,
+) -> Result<(), BackupError> {
+    let memory = Memory::of_command();
+    for (shard, part) in content.shards.iter().filter_map(|shard| Some((shard.shard, shard.tiered.as_ref()?))) {
+        let mut objects = std::pin::pin!(part.read_from(store, &memory, (content.stream_id, shard), 0));
+        while let Some(TieredRead { name: object, records, bytes, damage, .. }) = objects.try_next().await? {
+            match damage {
+                Some(what) => {
+                    verified.damage.push(Damage { stream: content.definition.name.to_string(), object, what })
+                }
+                None => {
+                    progress.add(records, bytes);
+                    verified.records += records;
+                    verified.bytes += bytes;
+                }
+            }
+        }
+    }
+    Ok(())
 }
 
 async fn damaged_tables(store: &Store, backup: &Backup) -> Result<Vec<Damage>, BackupError> {
@@ -126,5 +154,6 @@ fn gaps(content: &StreamContent) -> Vec<(String, String)> {
 pub(crate) fn objects(shard: &ShardContent) -> Option<Vec<RecordObject>> {
     let objects: Vec<RecordObject> = shard.objects.iter().map(|name| name.parse().ok()).collect::<Option<_>>()?;
     let end = objects.iter().try_fold(shard.first_index, |at, object| (object.first == at).then_some(object.next));
-    (end == Some(shard.next_index)).then_some(objects)
+    let follows_tiered = shard.tiered.as_ref().is_none_or(|part| part.next_index == shard.first_index);
+    (follows_tiered && end == Some(shard.next_index)).then_some(objects)
 }

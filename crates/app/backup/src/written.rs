@@ -87,6 +87,12 @@ impl WrittenObjects {
         self.marked.contains(object)
     }
 
+    /// Leaves out the objects that begin before `index`.
+    pub(crate) fn forget_before(&mut self, index: u64) {
+        self.intact = self.intact.split_off(&index);
+        self.damaged = self.damaged.split_off(&index);
+    }
+
     /// Divides the log from `horizon`, its oldest record, to `end`. Parts that earlier backups have are used also beyond
     /// the end.
     pub(crate) fn parts(&self, horizon: u64, end: u64) -> Vec<Part> {

@@ -31,6 +31,7 @@ use crate::transport::{stub, version};
 pub use jobs::{JobPosition, OpenRecord, QueuePosition};
 pub use survivors::{ShardSurvivors, Survivors};
 pub use thalweg_catalog::{JobKind, JobResource, SavedJob};
+pub use thalweg_proto::v1::TieredRecords;
 
 /// The time within which every node that works knows a new stream.
 const CATALOG_DELAY_MAX: Duration = Duration::from_secs(10);
@@ -73,7 +74,7 @@ pub struct BatchPage {
     /// The share of its time that the node has spent on new records lately, from 0 to 1.
     pub write_load: f64,
     /// With [`Position::Latest`]: which records of the shard are tiered, if any.
-    pub tiered: Option<v1::TieredRecords>,
+    pub tiered: Option<TieredRecords>,
 }
 
 /// Up to where a consumer group has handled a shard.

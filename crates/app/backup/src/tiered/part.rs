@@ -7,15 +7,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
-use futures::TryStreamExt;
+use futures::{Stream, TryStreamExt};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use thalweg_client::backup::StoredBatch;
+use thalweg_client::backup::{LOAD_BYTES_MAX, StoredBatch};
+use thalweg_memory::Reservation;
 use thalweg_types::StreamId;
 
 use super::{Listed, ShardKey, Table, TierStore, TieredObject};
 use crate::location::{Store, StoreError};
-use crate::{BackupError, ManifestError, layout, manifest};
+use crate::{BackupError, ManifestError, Memory, layout, manifest};
 
 /// More objects than interrupted uploads leave at one index.
 const PAGE_NAMES: usize = 64;
@@ -30,15 +31,16 @@ pub(crate) struct TieredPart {
     /// Of the objects. The first one may have older records too.
     pub(crate) records: u64,
     pub(crate) bytes: u64,
+    /// What the name of the first object says. It tells how many records a missing object had.
+    records_before: u64,
 }
 
 /// One object of a part, or a gap.
-#[derive(Debug)]
 pub(crate) struct TieredRead {
     /// Its name within the location.
     pub(crate) name: String,
-    /// The index at which the next one continues.
-    pub(crate) next: u64,
+    /// Where the next one continues.
+    next: Progress,
     /// The records and the bytes that it should have.
     pub(crate) records: u64,
     pub(crate) bytes: u64,
@@ -46,6 +48,14 @@ pub(crate) struct TieredRead {
     pub(crate) batches: Vec<(StoredBatch, usize)>,
     /// What is wrong with it.
     pub(crate) damage: Option<String>,
+    pub(crate) memory: Reservation,
+}
+
+/// How far a part has been read.
+#[derive(Clone, Copy)]
+struct Progress {
+    index: u64,
+    records_before: u64,
 }
 
 fn is_whole(listed: &Listed, index: u64) -> bool {
@@ -74,39 +84,84 @@ impl TieredPart {
             next_index: indexes.end,
             records: (last.records_before + last.records).saturating_sub(first.object.records_before),
             bytes: (last.bytes_before + last.bytes).saturating_sub(first.object.bytes_before),
+            records_before: first.object.records_before,
         }))
     }
 
-    /// The object that has `index`; `None` after the last one.
-    pub(crate) async fn read(
+    /// Whether the object that is deleted first still exists.
+    pub(crate) async fn has_oldest(&self, store: &Store, shard: ShardKey) -> Result<bool, StoreError> {
+        let first = TierStore::new(store.clone(), &self.folder).page_after(shard, self.first_index, PAGE_NAMES).await?;
+        Ok(first.iter().any(|listed| is_whole(listed, self.first_index)))
+    }
+
+    /// Its objects and gaps from the log index `from` on. Drop each before the next one is read.
+    pub(crate) fn read_from<'a>(
         &self,
         store: &Store,
+        memory: &'a Memory,
         shard: ShardKey,
-        index: u64,
-    ) -> Result<Option<TieredRead>, StoreError> {
-        if index >= self.next_index {
-            return Ok(None);
-        }
-        let objects = TierStore::new(store.clone(), &self.folder);
-        let after = objects.page_after(shard, index, PAGE_NAMES).await?;
-        let (mut having, later): (Vec<Listed>, Vec<Listed>) =
-            after.into_iter().partition(|it| it.object.first <= index);
-        // Those that reach further are what the shard has used. One that ends beyond the part is the last choice.
-        having.sort_by_key(|it| (it.object.next > self.next_index, std::cmp::Reverse(it.object.next)));
-        let mut damaged = None;
-        for Listed { object, .. } in having {
-            let (mut batches, damage) = batches(&object, objects.get_whole(shard, &object).await?);
-            batches.retain(|(stored, _)| (index..self.next_index).contains(&stored.index));
-            let TieredObject { next, records, bytes, .. } = object;
-            let read = TieredRead { name: objects.name(shard, &object), next, records, bytes, batches, damage };
-            if read.damage.is_none() {
-                return Ok(Some(read));
+        from: u64,
+    ) -> impl Stream<Item = Result<TieredRead, StoreError>> + Send + use<'a> {
+        let start = Progress { index: from.max(self.first_index), records_before: self.records_before };
+        let reader = (self.clone(), TierStore::new(store.clone(), &self.folder));
+        futures::stream::try_unfold((reader, start), move |(reader, at)| async move {
+            if at.index >= reader.0.next_index {
+                return Ok(None);
             }
-            damaged.get_or_insert(read);
+            let read = reader.0.read(&reader.1, memory, shard, at).await?;
+            let next = read.next;
+            Ok(Some((read, (reader, next))))
+        })
+    }
+
+    async fn read(
+        &self,
+        objects: &TierStore,
+        memory: &Memory,
+        shard: ShardKey,
+        at: Progress,
+    ) -> Result<TieredRead, StoreError> {
+        let after = objects.page_after(shard, at.index, PAGE_NAMES).await?.into_iter().map(|listed| listed.object);
+        let (mut having, later): (Vec<TieredObject>, Vec<TieredObject>) = after.partition(|it| it.first <= at.index);
+        // Those that reach further are what the shard has used. One that ends beyond the part is the last choice.
+        having.sort_by_key(|it| (it.next > self.next_index, std::cmp::Reverse(it.next)));
+        let bytes = having.iter().map(|object| object.bytes as usize).max().unwrap_or(0);
+        let memory = memory.reserve(bytes.saturating_add(bytes.min(LOAD_BYTES_MAX))).await;
+        let mut best = None;
+        for object in having {
+            let (batches, damage) = batches(&object, objects.get_whole(shard, &object).await?);
+            if damage.is_none() {
+                best = Some((object, batches, None));
+                break;
+            }
+            best.get_or_insert((object, batches, damage));
         }
-        let next = later.iter().map(|listed| listed.object.first).fold(self.next_index, u64::min);
-        let (name, damage) = (objects.name_ending_at(shard, next), Some("it is missing".to_owned()));
-        Ok(damaged.or(Some(TieredRead { name, next, records: 0, bytes: 0, batches: Vec::new(), damage })))
+        if let Some((object, mut batches, damage)) = best {
+            batches.retain(|(stored, _)| (at.index..self.next_index).contains(&stored.index));
+            let TieredObject { records, bytes, .. } = object;
+            let next = Progress { index: object.next, records_before: object.records_before + records };
+            return Ok(TieredRead {
+                name: objects.name(shard, &object),
+                next,
+                records,
+                bytes,
+                batches,
+                damage,
+                memory,
+            });
+        }
+        let end = Progress { index: self.next_index, records_before: self.records_before + self.records };
+        let later = later.iter().map(|it| Progress { index: it.first, records_before: it.records_before });
+        let next = later.chain([end]).min_by_key(|next| next.index).unwrap_or(end);
+        Ok(TieredRead {
+            name: objects.name_ending_at(shard, next.index),
+            next,
+            records: next.records_before.saturating_sub(at.records_before),
+            bytes: 0,
+            batches: Vec::new(),
+            damage: Some("it is missing".to_owned()),
+            memory,
+        })
     }
 }
 

@@ -186,7 +186,8 @@ impl RecordApi {
 
 fn tiered_records(replica: &Replica) -> Option<TieredRecords> {
     let cold = Some(replica.extent().cold()).filter(|cold| !cold.is_empty())?;
-    Some(TieredRecords { folder: replica.node().catalog()?.tiering()?.folder.clone(), next_index: cold.end })
+    let folder = replica.node().catalog()?.tiering()?.folder.clone();
+    Some(TieredRecords { folder, first_index: cold.start, next_index: cold.end })
 }
 
 fn producer_tag(tag: &thalweg_proto::v1::ProducerTag) -> Result<ProducerTag, WireError> {
