@@ -15,6 +15,10 @@ use crate::transport::retry::{CallChannel, CallError, Idempotency};
 use crate::transport::stub;
 use crate::{Client, Streams};
 
+/// From this `tiering_behind_seconds` on, a stream is behind by more than its normal course explains: records wait up to
+/// two minutes for the cluster to renew its claim to the storage.
+pub const TIERING_BEHIND_SECS_MIN: u64 = 120;
+
 /// The outcome of a trim.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]

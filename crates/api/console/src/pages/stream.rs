@@ -40,6 +40,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
         dl.figures {
             @if let Ok(measured) = &measured { (traffic::figures(measured.total)) }
             (parts::figure("Size", streams::size_text(size.as_ref())))
+            @if let Some(tiered) = streams::tiered_text(&stream, size.as_ref()) { (parts::figure("Tiered", tiered)) }
             @if !is_video { (parts::figure("Open shards", units::number(stream.open_shard_count.into()))) }
             (parts::figure("State", streams::state(&stream, size.as_ref()).unwrap_or_else(|| html! { "active" })))
         }
@@ -126,6 +127,7 @@ fn settings(stream: &StreamDescription) -> Markup {
                 @if settings.size_limit.is_none() { (fact("Size limit", "none")) }
             }
             (fact("Retention", units::duration(u64::from(stream.retention_hours) * 3_600_000)))
+            @if let Some(secs) = settings.keep_local_secs { (fact("Kept on the disks", units::duration(secs * 1_000))) }
             @if let Some(limit) = settings.size_limit {
                 (fact("Size limit", units::bytes(limit.bytes)))
                 (fact("When full", if limit.when_full == WhenFull::Refuse { "refuses writes" } else { "drops its oldest records" }))

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 use thalweg_client::readers::ReaderState;
-use thalweg_client::sizes::StreamSize;
+use thalweg_client::sizes::{StreamSize, TIERING_BEHIND_SECS_MIN};
 use thalweg_client::traffic::{Traffic, TrafficSummary};
 use thalweg_client::{ShardId, StreamDescription, StreamStatus};
 
@@ -101,6 +101,13 @@ pub(super) fn size_text(size: Option<&StreamSize>) -> String {
     }
 }
 
+/// `None` for a stream that neither has tiered records nor asks for that.
+pub(super) fn tiered_text(stream: &StreamDescription, size: Option<&StreamSize>) -> Option<String> {
+    let bytes = size.map(|size| size.tiered_bytes);
+    (stream.settings.keep_local_secs.is_some() || bytes > Some(0))
+        .then(|| bytes.map_or_else(|| "unknown".to_owned(), units::bytes))
+}
+
 /// Labels for all that is unusual about a stream.
 pub(super) fn state(stream: &StreamDescription, size: Option<&StreamSize>) -> Option<Markup> {
     let status = match stream.status {
@@ -110,8 +117,10 @@ pub(super) fn state(stream: &StreamDescription, size: Option<&StreamSize>) -> Op
         StreamStatus::Active | StreamStatus::Unspecified => None,
     };
     let lacking = Some(lacking_shards(stream)).filter(|shards| *shards > 0);
-    (status.is_some() || lacking.is_some() || is_full(size)).then(|| html! {
+    let behind = size.map(|size| size.tiering_behind_seconds).filter(|secs| *secs >= TIERING_BEHIND_SECS_MIN);
+    (status.is_some() || lacking.is_some() || behind.is_some() || is_full(size)).then(|| html! {
         @if is_full(size) { (Tone::Bad.label("full: refuses writes")) " " }
+        @if let Some(secs) = behind { (Tone::Bad.label(&format!("tiering {} behind", units::duration(secs * 1_000)))) " " }
         @if let Some(status) = status { (Tone::Plain.label(status)) " " }
         @if let Some(shards) = lacking { (Tone::Bad.label(&format!("replicas missing in {}", units::count(shards, "shard")))) " " }
     })
@@ -138,7 +147,7 @@ fn row(
             }
             td.n data-label="records/s" { (units::records_rate(total)) }
             td.n data-label="written" { (units::bytes_rate(total)) }
-            td.n data-label="size" { (size_text(size)) @if let Some(limit) = stream.settings.size_limit { span.faint { " of " (units::bytes(limit.bytes)) } } }
+            td.n data-label="size" { (size_text(size)) @if let Some(limit) = stream.settings.size_limit { span.faint { " of " (units::bytes(limit.bytes)) } } @if let Some(tiered) = tiered_text(stream, size) { span.faint { " + " (tiered) " tiered" } } }
             td.n data-label="shards" { (units::number(stream.open_shard_count.into())) }
             td.n data-label="retention" { (units::duration(u64::from(stream.retention_hours) * 3_600_000)) }
             td { @if is_video { a href=(link("video")) { "Video" } } @else { a href=(link("records")) { "Records" } } }

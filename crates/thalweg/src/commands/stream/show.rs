@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use thalweg_client::sizes::{SizeLimit, StreamSize};
+use thalweg_client::sizes::{SizeLimit, StreamSize, TIERING_BEHIND_SECS_MIN};
 use thalweg_client::{
     Distribution, Durability, FanOutConsumer, HashKey, HashRange, ReplicaCounts, ShardDescription, ShardId,
     StreamDescription, StreamId, StreamMode, StreamSettings, StreamStatus,
@@ -14,9 +14,6 @@ use super::set::said_limits;
 use crate::cli::Format;
 use crate::human;
 use crate::output::{Listing, print_facts};
-
-/// Tiering is this far behind in its normal course.
-const TIERING_BEHIND_SECS_MIN: u64 = 10;
 
 /// Prints a list of streams.
 pub(super) fn streams(
