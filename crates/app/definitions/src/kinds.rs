@@ -12,6 +12,7 @@ mod queue;
 mod schedule;
 mod schema;
 mod stream;
+mod tiering;
 mod trigger;
 
 use std::fmt;
@@ -28,6 +29,8 @@ use crate::{ApplyError, Cluster, Step};
 pub enum Kind {
     /// Storage or a service, with its credentials.
     Connection,
+    /// The storage for tiered records.
+    Tiering,
     /// The columns of a table.
     Schema,
     /// A Lambda function.
@@ -101,8 +104,9 @@ fn refuse(mistakes: &[(bool, &'static str, &'static str)]) -> Settled {
 }
 
 impl Kind {
-    pub(crate) const ALL: [Kind; 10] = [
+    pub(crate) const ALL: [Kind; 11] = [
         Kind::Connection,
+        Kind::Tiering,
         Kind::Schema,
         Kind::Function,
         Kind::Stream,
@@ -122,6 +126,7 @@ impl Kind {
     pub(crate) fn table(self) -> &'static Table {
         match self {
             Kind::Connection => &connection::TABLE,
+            Kind::Tiering => &tiering::TABLE,
             Kind::Schema => &schema::TABLE,
             Kind::Function => &function::TABLE,
             Kind::Stream => &stream::TABLE,
@@ -137,6 +142,7 @@ impl Kind {
     pub(crate) async fn list(self, client: &Client, streams: &[StreamDescription]) -> Result<Listed, ApplyError> {
         match self {
             Kind::Connection => connection::list(client).await,
+            Kind::Tiering => tiering::list(client).await,
             Kind::Schema => schema::list(client).await,
             Kind::Function => function::list(client).await,
             Kind::Stream => Ok(stream::list(streams)),
@@ -152,6 +158,7 @@ impl Kind {
     pub(crate) async fn apply(self, cluster: &Cluster, step: &Step) -> Result<(), ApplyError> {
         match self {
             Kind::Connection => connection::apply(cluster, step).await,
+            Kind::Tiering => tiering::apply(cluster, step).await,
             Kind::Schema => schema::apply(cluster, step).await,
             Kind::Function => function::apply(cluster, step).await,
             Kind::Stream => stream::apply(cluster, step).await,

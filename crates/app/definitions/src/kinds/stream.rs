@@ -11,7 +11,7 @@ use thalweg_client::{
 use thalweg_types::limits::{RECORD_BYTES_DEFAULT_MAX, RETENTION_HOURS_MAX, RETENTION_HOURS_MIN};
 
 use super::forms::{self, TAGS, edit};
-use super::{Listed, Settled, Table, refuse};
+use super::{Kind, Listed, Needed, Settled, Table, refuse, tiering};
 use crate::setting::{Form, Rule, Setting, setting};
 use crate::values::{Typed, Values, removed};
 use crate::{Action, ApplyError, Cluster, Step};
@@ -55,6 +55,7 @@ pub(super) const TABLE: Table = Table {
     name: |given| forms::stream(given).map(|name| name.to_string()).map_err(|error| error.to_string()),
     defaults,
     settle,
+    implied,
     lost_with_it: "all its records",
     ..Table::new("stream", "streams", SETTINGS)
 };
@@ -102,7 +103,7 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
         ),
         (!is_retention, "retention", "`retention` may be 24h to 365d, in whole hours"),
         (
-            after["keep_local"].as_u64().is_some_and(|millis| !is_keep_local(millis)),
+            after["keep_local"].as_u64().is_some_and(|millis| !tiering::is_duration(millis)),
             "keep_local",
             "`keep_local` may be 1s to 365d, in whole seconds",
         ),
@@ -121,8 +122,8 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
     ])
 }
 
-fn is_keep_local(millis: u64) -> bool {
-    millis.is_multiple_of(1_000) && (1..=u64::from(RETENTION_HOURS_MAX) * HOUR_MS).contains(&millis)
+fn implied(_: &str, values: &Values) -> Needed {
+    values["keep_local"].as_u64().map(|_| ("keep_local", Kind::Tiering, tiering::NAME.to_owned())).into_iter().collect()
 }
 
 fn hours(values: &Values) -> Option<u32> {
