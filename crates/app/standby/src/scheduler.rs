@@ -86,7 +86,10 @@ impl Scheduler<'_> {
     async fn make(&self) -> Result<Result<BackupMark, Failure>, Failure> {
         let (site, now) = (self.site, self.site.node.clock.now());
         let store = site.store(&self.settings.to)?;
-        let created = create_scheduled(&site.client(), &store, &self.schedule, &site.memory(), now).await?;
+        let catalog = site.confirmed_catalog().await?;
+        let all =
+            Vec::from_iter(catalog.streams().map(|stream| stream.name.clone()).filter(|name| !name.is_internal()));
+        let created = create_scheduled(&site.client(), &store, &self.schedule, &all, &site.memory(), now).await?;
         Ok(match created.outage {
             None => Ok(BackupMark { id: created.backup.id, created_at: now }),
             Some(cause) => Err(Failure::new(TroubleCause::Cluster, cause).of("the backups are partial")),

@@ -5,9 +5,7 @@
 use std::time::Duration;
 
 use thalweg_backup::{BackupError, scheduled, tables};
-use thalweg_catalog::{
-    FeatureLevel, ScheduleChange, ScheduleSettings, StandbyChange, StandbyPhase, StorageAddress, TroubleCause,
-};
+use thalweg_catalog::{FeatureLevel, ScheduleChange, ScheduleSettings, StandbyChange, StandbyPhase, StorageAddress};
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_proto::v1::standby_service_server::StandbyService;
@@ -31,11 +29,12 @@ fn invalid(text: String) -> WireError {
     WireError::new(Reason::InvalidArgument, text)
 }
 
-/// The outcome of a check of a location.
+/// The outcome of a check of a location. If the storage is silent, a caller that has the time asks again.
 async fn checked<T>(at: &StorageAddress, check: impl Future<Output = Result<T, Failure>>) -> Result<T, WireError> {
-    let silent = || Failure::new(TroubleCause::Storage, "it gives no answer: check the address of its connection");
-    let checked = tokio::time::timeout(CHECK_TIMEOUT, check).await.unwrap_or_else(|_| Err(silent()));
-    checked.map_err(|failure| invalid(format!("the nodes cannot use `{}`: {}", at.url.escape_debug(), failure.0.text)))
+    let told = |why: &str| format!("the nodes cannot use `{}`: {why}", at.url.escape_debug());
+    let silent =
+        |_| WireError::new(Reason::Unavailable, told("it gives no answer; check the address of its connection"));
+    tokio::time::timeout(CHECK_TIMEOUT, check).await.map_err(silent)?.map_err(|failure| invalid(told(&failure.0.text)))
 }
 
 impl Site {
