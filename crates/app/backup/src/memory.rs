@@ -8,6 +8,9 @@ const MIB: usize = 1024 * 1024;
 /// Bytes of one page of batches, where memory is plenty.
 const PAGE_BYTES: usize = 8 * MIB;
 
+/// A merge delays its backup, and shards with like traffic merge at the same time. So it is limited to about this size.
+const SMALL_BYTES_MAX: usize = 4 * MIB;
+
 /// The sizes of objects and pages, and the share from which they are reserved. Cheap to clone.
 #[derive(Clone)]
 pub struct Memory {
@@ -34,7 +37,7 @@ impl Memory {
 
     /// Objects below this size are worth merging.
     pub(crate) fn small_bytes(&self) -> u64 {
-        self.object_bytes as u64 / 2
+        (self.object_bytes / 2).min(SMALL_BYTES_MAX) as u64
     }
 
     /// Waits until the bytes are free. More than the whole share is granted when nothing else is reserved.

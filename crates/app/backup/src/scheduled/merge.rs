@@ -2,7 +2,7 @@
 //! Pure.
 //!
 //! Holds: a backup names at most [`SMALL_MAX`] small objects at the end of a shard. Small objects are merged with those of
-//! a like size, so a record is written a few times, not once for each backup.
+//! a like size, so how often a record is written grows only with the logarithm of their number.
 
 use crate::written::Part;
 
@@ -26,7 +26,8 @@ pub(crate) fn merged(parts: Vec<Part>, horizon: u64, small_bytes: u64, is_closed
         }
         let length = sizes.len() + usize::from(matches!(rest.get(sizes.len()), Some(Part::Missing(..))));
         let (run, after) = rest.split_at(length);
-        match first_to_merge(&sizes, after.is_empty() && !is_closed) {
+        let grows = after.is_empty() && !is_closed && sizes.iter().sum::<u64>() < small_bytes;
+        match first_to_merge(&sizes, grows) {
             Some(at) => {
                 merged.extend_from_slice(&run[..at]);
                 merged.push(Part::Missing(run[at].range().start.max(horizon), run[length - 1].range().end));
@@ -38,7 +39,7 @@ pub(crate) fn merged(parts: Vec<Part>, horizon: u64, small_bytes: u64, is_closed
     merged
 }
 
-/// From which one on small objects of these sizes are merged. More will follow them if the run `grows`.
+/// From which one on small objects of these sizes are merged. If the run `grows`, more are to become one object with them.
 fn first_to_merge(sizes: &[u64], grows: bool) -> Option<usize> {
     if !grows {
         return (sizes.len() > 1).then_some(0);
@@ -81,10 +82,10 @@ mod tests {
 
     #[test]
     fn a_week_of_backups_leaves_few_objects_and_writes_each_record_a_few_times() {
-        let backups = 7 * 2_880;
+        let backups: u64 = 7 * 2_880;
         let (objects, bytes) = after_backups((0..backups).map(|_| 100));
         assert!(objects.len() <= SMALL_MAX + 2, "{}", objects.len());
-        assert!(bytes <= 8 * backups * 100, "{}", bytes / backups / 100);
+        assert!(bytes <= u64::from(backups.ilog2()) * backups * 100, "{}", bytes / backups / 100);
     }
 
     proptest! {
