@@ -140,6 +140,23 @@ backup:
   # A volume claim, mounted at /backups.
   claimName: ""
 
+# Backups that the nodes make by themselves, often enough for a standby. See docs/operating/standby.md.
+backupSchedule:
+  # Where to, for example s3://backups/site-a. Empty: the chart leaves the cluster's schedule as it is.
+  to: ""
+  every: 30s
+  # How far back they are kept.
+  keep: 24h
+  # The connection with the address and the key, from `apply.definitions`. Empty: the one named `default`.
+  connection: ""
+
+standby:
+  # The `backupSchedule.to` of the other site. This cluster loads its backups until `thalweg standby open`.
+  follow: ""
+  connection: ""
+  # The id of the other cluster, if several have backups there.
+  sourceCluster: ""
+
 sql:
   # Pods that compute scheduled queries (`thalweg sql worker`), with the cluster's first access key.
   workers: 0

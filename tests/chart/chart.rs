@@ -38,7 +38,7 @@ async fn the_project_can_be_published_under_other_names() {
 
 #[tokio::test]
 async fn pods_lose_no_record_through_the_life_of_a_cluster() {
-    succeeds(HELM, "exec pytest -s test_pods.py").await;
+    succeeds(HELM, "exec pytest -s test_pods.py test_sites.py").await;
 }
 
 #[tokio::test]

@@ -252,6 +252,30 @@ groups:
           summary: "The stream {{ $labels.stream }} has reached its limit in bytes, and refuses writes"
           description: Raise its `--max-size`, or trim it.
           runbook_url: docs/operations.md#thalwegstreamfull
+      - alert: ThalwegTieringBehind
+        expr: max by (stream) (thalweg_tiering_behind_seconds) > 300
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Records of {{ $labels.stream }} have been due to be tiered for {{ $value | humanizeDuration }}"
+          description: They stay on the disks, which fill up. `thalweg tiering describe` shows the cause.
+          runbook_url: docs/operations.md#thalwegtieringbehind
+      - alert: ThalwegTieredObjectDamaged
+        expr: max(thalweg_tiering_damaged) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: An object with tiered records is missing or damaged
+          description: Readers cannot pass it. `thalweg tiering describe` names it.
+          runbook_url: docs/operations.md#thalwegtieredobjectdamaged
+      - alert: ThalwegTieringDeletesNothing
+        expr: max(thalweg_tiering_deletions_stopped) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: Objects with expired records are not deleted
+          description: The bucket grows. `thalweg tiering describe` shows the cause.
+          runbook_url: docs/operations.md#thalwegtieringdeletesnothing
       - alert: ThalwegMemoryTakenByState
         expr: thalweg_memory_replicated_bytes > thalweg_memory_limit_bytes / 4
         for: 15m
@@ -268,6 +292,23 @@ groups:
           summary: "{{ $labels.instance }} closes new connections"
           description: Raise the limit of open files, or let clients keep their connections.
           runbook_url: docs/operations.md#thalwegconnectionsrefused
+      - alert: ThalwegBackupsLate
+        expr: max(thalweg_backup_age_seconds) > 2 * max(thalweg_backup_interval_seconds) + 120
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last scheduled backup began {{ $value | humanizeDuration }} ago"
+          description: "`thalweg backup schedule describe` has the error."
+          runbook_url: docs/operations.md#thalwegbackupslate
+      # For backups every 30 seconds. It also fires when the other site is lost.
+      - alert: ThalwegStandbyBehind
+        expr: max(thalweg_standby_behind_seconds) > 120
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "The standby is {{ $value | humanizeDuration }} behind: so much would be lost with the other site"
+          description: "`thalweg standby status` says why."
+          runbook_url: docs/operations.md#thalwegstandbybehind
       # Single failures come with elections, and producers send again.
       - alert: ThalwegVideoUploadsFail
         expr: increase(thalweg_video_upload_errors_total[5m]) > 2

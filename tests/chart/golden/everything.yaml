@@ -401,6 +401,38 @@ spec:
           for: 1m
           labels:
             severity: critical
+        - alert: ThalwegTieringBehind
+          annotations:
+            description: They stay on the disks, which fill up. `thalweg tiering describe`
+              shows the cause.
+            runbook_url: https://handbook.example/thalweg#thalwegtieringbehind
+            summary: Records of {{ $labels.stream }} have been due to be tiered for {{ $value
+              | humanizeDuration }}
+          expr: max by (stream) (thalweg_tiering_behind_seconds{namespace="default",job="streams-thalweg-nodes"})
+            > 300
+          for: 10m
+          labels:
+            severity: warning
+        - alert: ThalwegTieredObjectDamaged
+          annotations:
+            description: Readers cannot pass it. `thalweg tiering describe` names it.
+            runbook_url: https://handbook.example/thalweg#thalwegtieredobjectdamaged
+            summary: An object with tiered records is missing or damaged
+          expr: max(thalweg_tiering_damaged{namespace="default",job="streams-thalweg-nodes"})
+            == 1
+          for: 1m
+          labels:
+            severity: critical
+        - alert: ThalwegTieringDeletesNothing
+          annotations:
+            description: The bucket grows. `thalweg tiering describe` shows the cause.
+            runbook_url: https://handbook.example/thalweg#thalwegtieringdeletesnothing
+            summary: Objects with expired records are not deleted
+          expr: max(thalweg_tiering_deletions_stopped{namespace="default",job="streams-thalweg-nodes"})
+            == 1
+          for: 1h
+          labels:
+            severity: warning
         - alert: ThalwegMemoryTakenByState
           annotations:
             description: Drop dead letters and unused tables, or give the node more memory.
@@ -423,6 +455,28 @@ spec:
           for: 5m
           labels:
             severity: warning
+        - alert: ThalwegBackupsLate
+          annotations:
+            description: '`thalweg backup schedule describe` has the error.'
+            runbook_url: https://handbook.example/thalweg#thalwegbackupslate
+            summary: The last scheduled backup began {{ $value | humanizeDuration }} ago
+          expr: max(thalweg_backup_age_seconds{namespace="default",job="streams-thalweg-nodes"})
+            > 2 * max(thalweg_backup_interval_seconds{namespace="default",job="streams-thalweg-nodes"})
+            + 120
+          for: 2m
+          labels:
+            severity: warning
+        - alert: ThalwegStandbyBehind
+          annotations:
+            description: '`thalweg standby status` says why.'
+            runbook_url: https://handbook.example/thalweg#thalwegstandbybehind
+            summary: 'The standby is {{ $value | humanizeDuration }} behind: so much would
+              be lost with the other site'
+          expr: max(thalweg_standby_behind_seconds{namespace="default",job="streams-thalweg-nodes"})
+            > 120
+          for: 3m
+          labels:
+            severity: critical
         - alert: ThalwegVideoUploadsFail
           annotations:
             description: Read the stream and the reason in the node's log.
@@ -1535,6 +1589,98 @@ spec:
             matchLabels:
               app.kubernetes.io/name: thalweg
               app.kubernetes.io/instance: streams
+--- # second-site.yaml
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  # A job cannot change. Helm deletes the last one first; `kubectl apply` needs another name for another job.
+  name: streams-thalweg-schedule
+  labels:
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/instance: streams
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: thalweg-0.1.0
+    owner: data
+  annotations:
+    helm.sh/hook: post-install,post-upgrade
+    # After `apply`, which creates the connection.
+    helm.sh/hook-weight: "2"
+    # After a failure the job stays, with the reason in its log.
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  # Nodes may still be starting. A wrong value, or a cluster that cannot be a standby, is not tried again.
+  backoffLimit: 5
+  podFailurePolicy:
+    rules:
+      - {action: FailJob, onExitCodes: {operator: In, values: [2, 4]}, onPodConditions: []}
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/component: schedule
+        app.kubernetes.io/part-of: streams-thalweg
+        owner: data
+    spec:
+      restartPolicy: Never
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      imagePullSecrets:
+        - name: registry
+      nodeSelector:
+        disk: ssd
+      tolerations:
+        - effect: NoSchedule
+          key: dedicated
+          operator: Equal
+          value: streams
+      securityContext:
+        runAsNonRoot: true
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: thalweg
+          image: registry.example/streams/thalweg@sha256:(made at the installation)
+          imagePullPolicy: Always
+          command: [thalweg]
+          args:
+            - backup
+            - schedule
+            - put
+            - s3://backups/site-b
+            - --every
+            - 10s
+            - --keep
+            - 7d
+            - --output
+            - table
+            - --timeout
+            - 2min
+            - --connection
+            - lake
+          env:
+            - {name: THALWEG_ENDPOINT, value: "streams-thalweg.default.svc:4567"}
+            - {name: THALWEG_INNER_DOMAIN, value: streams-thalweg-nodes.default.svc}
+            - {name: THALWEG_CREDENTIALS, value: /etc/thalweg-access-key/credentials}
+            - {name: THALWEG_TLS_AUTHORITY, value: /etc/thalweg-tls/ca.crt}
+            - {name: THALWEG_TLS_CERTIFICATE, value: /etc/thalweg-tls/tls.crt}
+            - {name: THALWEG_TLS_KEY, value: /etc/thalweg-tls/tls.key}
+          # The reason of a failure is shown with the pod.
+          terminationMessagePolicy: FallbackToLogsOnError
+          resources:
+            requests: {cpu: 50m, memory: 64Mi}
+            limits: {memory: 512Mi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: access-key, mountPath: /etc/thalweg-access-key, readOnly: true}
+            - {name: tls, mountPath: /etc/thalweg-tls, readOnly: true}
+      volumes:
+        - name: access-key
+          secret: {secretName: streams-key}
+        - name: tls
+          secret: {secretName: streams-tls}
 --- # service-account.yaml
 apiVersion: v1
 kind: ServiceAccount

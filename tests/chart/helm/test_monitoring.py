@@ -44,6 +44,9 @@ HEALTHY = {
     "thalweg_queue_dead_letters": "0x90",
     "thalweg_queue_full_shards": "0x90",
     "thalweg_stream_full": "0x90",
+    "thalweg_backup_age_seconds": "35x90",
+    "thalweg_backup_interval_seconds": "30x90",
+    "thalweg_standby_behind_seconds": "45x90",
     "thalweg_memory_limit_bytes": "1000x90",
     "thalweg_memory_replicated_bytes": "200x90",
     "thalweg_connections_refused_total": "7x90",
@@ -103,7 +106,12 @@ TROUBLE = {
     "ThalwegDeliveryFails": ("thalweg_delivery_failures_total", "0+10x90", 11),
     "ThalwegQueueHasDeadLetters": ("thalweg_queue_dead_letters", "3x90", 5),
     "ThalwegQueueFull": ("thalweg_queue_full_shards", "1x90", 5),
+    "ThalwegBackupsLate": ("thalweg_backup_age_seconds", "200x90", 2),
+    "ThalwegStandbyBehind": ("thalweg_standby_behind_seconds", "130x90", 3),
     "ThalwegStreamFull": ("thalweg_stream_full", "1x90", 1),
+    "ThalwegTieringBehind": ("thalweg_tiering_behind_seconds", "400x90", 10),
+    "ThalwegTieredObjectDamaged": ("thalweg_tiering_damaged", "1x90", 1),
+    "ThalwegTieringDeletesNothing": ("thalweg_tiering_deletions_stopped", "1x90", 60),
     "ThalwegMemoryTakenByState": ("thalweg_memory_replicated_bytes", "300x90", 15),
     "ThalwegConnectionsRefused": ("thalweg_connections_refused_total", "0+5x90", 6),
     "ThalwegRequestsFail": ("thalweg_kinesis_errors_total", "0+30x90", 11),
@@ -157,6 +165,7 @@ def use_every_part(node: Pod) -> Any:
         wait_until("the trigger runs", lambda: "trigger_calls_total{" in node.metrics())
     node.run("queue", "create", "crm", "--stream", "orders")
     wait_until("the readers are assessed", lambda: "reader_state{" in node.metrics())
+    node.run("backup", "schedule", "create", "file:///backups")
     report_as_the_kcl(node)
     create_a_lease_table(node)
     place = {"ConsumerARN": arn, "ShardId": "shardId-000000000000", "StartingPosition": {"Type": "TRIM_HORIZON"}}
@@ -203,9 +212,13 @@ def table(exposition: str) -> str:
 
 def test_the_page_lists_the_metrics_of_a_running_node(node: Pod) -> None:
     """docs/reference/metrics.md says what /metrics says."""
+    # A standby has no streams, so no node has all metrics at one moment.
+    node.run("standby", "follow", "file:///other-site")
+    (behind,) = re.findall(r"^thalweg_standby_behind_seconds.*\n", node.metrics(), re.MULTILINE)
+    node.run("standby", "stop", "--yes")
     subscription = use_every_part(node)
     introduction, written = PAGE.read_text().split(TABLE)
-    rows = table(node.metrics())
+    rows = table(node.metrics() + behind)
     subscription.close()
     if "UPDATE_GOLDEN" in os.environ:
         PAGE.write_text(introduction + TABLE + rows)

@@ -44,6 +44,7 @@ metricsToken: {secretName: streams-metrics}
 external: {domain: streams.example, type: LoadBalancer, annotations: {example.org/note: outside}, loadBalancerSourceRanges: [192.0.2.0/24]}
 tls: {secretName: streams-tls, hosts: [10.0.0.7], nodes: optional, clients: certificate}
 backup: {schedule: "0 3 * * *", to: /backups/nightly, secretName: storage, claimName: backups}
+backupSchedule: {to: "s3://backups/site-b", every: 10s, keep: 7d, connection: lake}
 sql: {workers: 2}
 networkPolicy: {clients: [{podSelector: {matchLabels: {streams: "yes"}}}]}
 admissionPolicy: {enabled: true}
