@@ -873,8 +873,10 @@ type ReadResponse struct {
 	// The share of its time that the node has spent on new records lately, in percent. A reader that can wait, such as a
 	// backup, should pause the longer the higher it is. Pages of Tail have 0.
 	WriteLoadPercent uint32 `protobuf:"varint,6,opt,name=write_load_percent,json=writeLoadPercent,proto3" json:"write_load_percent,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// For backups. Only Read sets it, at the position `latest` of a shard that has tiered records.
+	Tiered        *TieredRecords `protobuf:"bytes,7,opt,name=tiered,proto3" json:"tiered,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadResponse) Reset() {
@@ -949,6 +951,77 @@ func (x *ReadResponse) GetWriteLoadPercent() uint32 {
 	return 0
 }
 
+func (x *ReadResponse) GetTiered() *TieredRecords {
+	if x != nil {
+		return x.Tiered
+	}
+	return nil
+}
+
+// Where the tiered records of a shard are, in the storage of TieringService.
+type TieredRecords struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The cluster's folder.
+	Folder string `protobuf:"bytes,1,opt,name=folder,proto3" json:"folder,omitempty"`
+	// The log index below which all records are tiered or have expired.
+	NextIndex uint64 `protobuf:"varint,2,opt,name=next_index,json=nextIndex,proto3" json:"next_index,omitempty"`
+	// The log index below which all records have expired.
+	FirstIndex    uint64 `protobuf:"varint,3,opt,name=first_index,json=firstIndex,proto3" json:"first_index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TieredRecords) Reset() {
+	*x = TieredRecords{}
+	mi := &file_thalweg_v1_record_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TieredRecords) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TieredRecords) ProtoMessage() {}
+
+func (x *TieredRecords) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_record_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TieredRecords.ProtoReflect.Descriptor instead.
+func (*TieredRecords) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *TieredRecords) GetFolder() string {
+	if x != nil {
+		return x.Folder
+	}
+	return ""
+}
+
+func (x *TieredRecords) GetNextIndex() uint64 {
+	if x != nil {
+		return x.NextIndex
+	}
+	return 0
+}
+
+func (x *TieredRecords) GetFirstIndex() uint64 {
+	if x != nil {
+		return x.FirstIndex
+	}
+	return 0
+}
+
 type ChargeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Shard *ShardRef              `protobuf:"bytes,1,opt,name=shard,proto3" json:"shard,omitempty"`
@@ -966,7 +1039,7 @@ type ChargeRequest struct {
 
 func (x *ChargeRequest) Reset() {
 	*x = ChargeRequest{}
-	mi := &file_thalweg_v1_record_proto_msgTypes[11]
+	mi := &file_thalweg_v1_record_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -978,7 +1051,7 @@ func (x *ChargeRequest) String() string {
 func (*ChargeRequest) ProtoMessage() {}
 
 func (x *ChargeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_record_proto_msgTypes[11]
+	mi := &file_thalweg_v1_record_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -991,7 +1064,7 @@ func (x *ChargeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChargeRequest.ProtoReflect.Descriptor instead.
 func (*ChargeRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{11}
+	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ChargeRequest) GetShard() *ShardRef {
@@ -1040,7 +1113,7 @@ type ChargeResponse struct {
 
 func (x *ChargeResponse) Reset() {
 	*x = ChargeResponse{}
-	mi := &file_thalweg_v1_record_proto_msgTypes[12]
+	mi := &file_thalweg_v1_record_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1052,7 +1125,7 @@ func (x *ChargeResponse) String() string {
 func (*ChargeResponse) ProtoMessage() {}
 
 func (x *ChargeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_record_proto_msgTypes[12]
+	mi := &file_thalweg_v1_record_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1065,7 +1138,7 @@ func (x *ChargeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChargeResponse.ProtoReflect.Descriptor instead.
 func (*ChargeResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{12}
+	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ChargeResponse) GetRefusedRecords() []uint32 {
@@ -1092,7 +1165,7 @@ type ShardEnd struct {
 
 func (x *ShardEnd) Reset() {
 	*x = ShardEnd{}
-	mi := &file_thalweg_v1_record_proto_msgTypes[13]
+	mi := &file_thalweg_v1_record_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1104,7 +1177,7 @@ func (x *ShardEnd) String() string {
 func (*ShardEnd) ProtoMessage() {}
 
 func (x *ShardEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_record_proto_msgTypes[13]
+	mi := &file_thalweg_v1_record_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1117,7 +1190,7 @@ func (x *ShardEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardEnd.ProtoReflect.Descriptor instead.
 func (*ShardEnd) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{13}
+	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ShardEnd) GetChildShards() []uint32 {
@@ -1150,7 +1223,7 @@ type TailRequest struct {
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_thalweg_v1_record_proto_msgTypes[14]
+	mi := &file_thalweg_v1_record_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1162,7 +1235,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_record_proto_msgTypes[14]
+	mi := &file_thalweg_v1_record_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1175,7 +1248,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{14}
+	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TailRequest) GetShard() *ShardRef {
@@ -1231,7 +1304,7 @@ type TailResponse struct {
 
 func (x *TailResponse) Reset() {
 	*x = TailResponse{}
-	mi := &file_thalweg_v1_record_proto_msgTypes[15]
+	mi := &file_thalweg_v1_record_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1243,7 +1316,7 @@ func (x *TailResponse) String() string {
 func (*TailResponse) ProtoMessage() {}
 
 func (x *TailResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_record_proto_msgTypes[15]
+	mi := &file_thalweg_v1_record_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1256,7 +1329,7 @@ func (x *TailResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailResponse.ProtoReflect.Descriptor instead.
 func (*TailResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{15}
+	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TailResponse) GetPage() *ReadResponse {
@@ -1333,7 +1406,7 @@ const file_thalweg_v1_record_proto_rawDesc = "" +
 	"\n" +
 	"arrived_ms\x18\x02 \x01(\x04R\tarrivedMs\x12!\n" +
 	"\fskip_records\x18\x03 \x01(\rR\vskipRecords\x12\x14\n" +
-	"\x05batch\x18\x04 \x01(\fR\x05batch\"\x92\x02\n" +
+	"\x05batch\x18\x04 \x01(\fR\x05batch\"\xc5\x02\n" +
 	"\fReadResponse\x121\n" +
 	"\abatches\x18\x01 \x03(\v2\x17.thalweg.v1.StoredBatchR\abatches\x12\x1d\n" +
 	"\n" +
@@ -1341,7 +1414,14 @@ const file_thalweg_v1_record_proto_rawDesc = "" +
 	"\x14millis_behind_latest\x18\x03 \x01(\x04R\x12millisBehindLatest\x12&\n" +
 	"\x03end\x18\x04 \x01(\v2\x14.thalweg.v1.ShardEndR\x03end\x12(\n" +
 	"\x10shard_created_ms\x18\x05 \x01(\x04R\x0eshardCreatedMs\x12,\n" +
-	"\x12write_load_percent\x18\x06 \x01(\rR\x10writeLoadPercent\"\xc4\x01\n" +
+	"\x12write_load_percent\x18\x06 \x01(\rR\x10writeLoadPercent\x121\n" +
+	"\x06tiered\x18\a \x01(\v2\x19.thalweg.v1.TieredRecordsR\x06tiered\"g\n" +
+	"\rTieredRecords\x12\x16\n" +
+	"\x06folder\x18\x01 \x01(\tR\x06folder\x12\x1d\n" +
+	"\n" +
+	"next_index\x18\x02 \x01(\x04R\tnextIndex\x12\x1f\n" +
+	"\vfirst_index\x18\x03 \x01(\x04R\n" +
+	"firstIndex\"\xc4\x01\n" +
 	"\rChargeRequest\x12*\n" +
 	"\x05shard\x18\x01 \x01(\v2\x14.thalweg.v1.ShardRefR\x05shard\x12/\n" +
 	"\x06limits\x18\x02 \x01(\v2\x17.thalweg.v1.ShardLimitsR\x06limits\x12!\n" +
@@ -1385,7 +1465,7 @@ func file_thalweg_v1_record_proto_rawDescGZIP() []byte {
 	return file_thalweg_v1_record_proto_rawDescData
 }
 
-var file_thalweg_v1_record_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_thalweg_v1_record_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_thalweg_v1_record_proto_goTypes = []any{
 	(*ShardRef)(nil),             // 0: thalweg.v1.ShardRef
 	(*ProducerTag)(nil),          // 1: thalweg.v1.ProducerTag
@@ -1398,13 +1478,14 @@ var file_thalweg_v1_record_proto_goTypes = []any{
 	(*ReadRequest)(nil),          // 8: thalweg.v1.ReadRequest
 	(*StoredBatch)(nil),          // 9: thalweg.v1.StoredBatch
 	(*ReadResponse)(nil),         // 10: thalweg.v1.ReadResponse
-	(*ChargeRequest)(nil),        // 11: thalweg.v1.ChargeRequest
-	(*ChargeResponse)(nil),       // 12: thalweg.v1.ChargeResponse
-	(*ShardEnd)(nil),             // 13: thalweg.v1.ShardEnd
-	(*TailRequest)(nil),          // 14: thalweg.v1.TailRequest
-	(*TailResponse)(nil),         // 15: thalweg.v1.TailResponse
-	nil,                          // 16: thalweg.v1.AppendFailure.MetadataEntry
-	(*ShardLimits)(nil),          // 17: thalweg.v1.ShardLimits
+	(*TieredRecords)(nil),        // 11: thalweg.v1.TieredRecords
+	(*ChargeRequest)(nil),        // 12: thalweg.v1.ChargeRequest
+	(*ChargeResponse)(nil),       // 13: thalweg.v1.ChargeResponse
+	(*ShardEnd)(nil),             // 14: thalweg.v1.ShardEnd
+	(*TailRequest)(nil),          // 15: thalweg.v1.TailRequest
+	(*TailResponse)(nil),         // 16: thalweg.v1.TailResponse
+	nil,                          // 17: thalweg.v1.AppendFailure.MetadataEntry
+	(*ShardLimits)(nil),          // 18: thalweg.v1.ShardLimits
 }
 var file_thalweg_v1_record_proto_depIdxs = []int32{
 	0,  // 0: thalweg.v1.AppendRequest.shard:type_name -> thalweg.v1.ShardRef
@@ -1412,31 +1493,32 @@ var file_thalweg_v1_record_proto_depIdxs = []int32{
 	2,  // 2: thalweg.v1.AppendStreamRequest.append:type_name -> thalweg.v1.AppendRequest
 	3,  // 3: thalweg.v1.AppendStreamResponse.appended:type_name -> thalweg.v1.AppendResponse
 	6,  // 4: thalweg.v1.AppendStreamResponse.failed:type_name -> thalweg.v1.AppendFailure
-	16, // 5: thalweg.v1.AppendFailure.metadata:type_name -> thalweg.v1.AppendFailure.MetadataEntry
+	17, // 5: thalweg.v1.AppendFailure.metadata:type_name -> thalweg.v1.AppendFailure.MetadataEntry
 	0,  // 6: thalweg.v1.ReadRequest.shard:type_name -> thalweg.v1.ShardRef
 	7,  // 7: thalweg.v1.ReadRequest.position:type_name -> thalweg.v1.Position
 	9,  // 8: thalweg.v1.ReadResponse.batches:type_name -> thalweg.v1.StoredBatch
-	13, // 9: thalweg.v1.ReadResponse.end:type_name -> thalweg.v1.ShardEnd
-	0,  // 10: thalweg.v1.ChargeRequest.shard:type_name -> thalweg.v1.ShardRef
-	17, // 11: thalweg.v1.ChargeRequest.limits:type_name -> thalweg.v1.ShardLimits
-	0,  // 12: thalweg.v1.TailRequest.shard:type_name -> thalweg.v1.ShardRef
-	7,  // 13: thalweg.v1.TailRequest.position:type_name -> thalweg.v1.Position
-	10, // 14: thalweg.v1.TailResponse.page:type_name -> thalweg.v1.ReadResponse
-	2,  // 15: thalweg.v1.RecordService.Append:input_type -> thalweg.v1.AppendRequest
-	4,  // 16: thalweg.v1.RecordService.AppendStream:input_type -> thalweg.v1.AppendStreamRequest
-	8,  // 17: thalweg.v1.RecordService.Read:input_type -> thalweg.v1.ReadRequest
-	14, // 18: thalweg.v1.RecordService.Tail:input_type -> thalweg.v1.TailRequest
-	11, // 19: thalweg.v1.RecordService.Charge:input_type -> thalweg.v1.ChargeRequest
-	3,  // 20: thalweg.v1.RecordService.Append:output_type -> thalweg.v1.AppendResponse
-	5,  // 21: thalweg.v1.RecordService.AppendStream:output_type -> thalweg.v1.AppendStreamResponse
-	10, // 22: thalweg.v1.RecordService.Read:output_type -> thalweg.v1.ReadResponse
-	15, // 23: thalweg.v1.RecordService.Tail:output_type -> thalweg.v1.TailResponse
-	12, // 24: thalweg.v1.RecordService.Charge:output_type -> thalweg.v1.ChargeResponse
-	20, // [20:25] is the sub-list for method output_type
-	15, // [15:20] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	14, // 9: thalweg.v1.ReadResponse.end:type_name -> thalweg.v1.ShardEnd
+	11, // 10: thalweg.v1.ReadResponse.tiered:type_name -> thalweg.v1.TieredRecords
+	0,  // 11: thalweg.v1.ChargeRequest.shard:type_name -> thalweg.v1.ShardRef
+	18, // 12: thalweg.v1.ChargeRequest.limits:type_name -> thalweg.v1.ShardLimits
+	0,  // 13: thalweg.v1.TailRequest.shard:type_name -> thalweg.v1.ShardRef
+	7,  // 14: thalweg.v1.TailRequest.position:type_name -> thalweg.v1.Position
+	10, // 15: thalweg.v1.TailResponse.page:type_name -> thalweg.v1.ReadResponse
+	2,  // 16: thalweg.v1.RecordService.Append:input_type -> thalweg.v1.AppendRequest
+	4,  // 17: thalweg.v1.RecordService.AppendStream:input_type -> thalweg.v1.AppendStreamRequest
+	8,  // 18: thalweg.v1.RecordService.Read:input_type -> thalweg.v1.ReadRequest
+	15, // 19: thalweg.v1.RecordService.Tail:input_type -> thalweg.v1.TailRequest
+	12, // 20: thalweg.v1.RecordService.Charge:input_type -> thalweg.v1.ChargeRequest
+	3,  // 21: thalweg.v1.RecordService.Append:output_type -> thalweg.v1.AppendResponse
+	5,  // 22: thalweg.v1.RecordService.AppendStream:output_type -> thalweg.v1.AppendStreamResponse
+	10, // 23: thalweg.v1.RecordService.Read:output_type -> thalweg.v1.ReadResponse
+	16, // 24: thalweg.v1.RecordService.Tail:output_type -> thalweg.v1.TailResponse
+	13, // 25: thalweg.v1.RecordService.Charge:output_type -> thalweg.v1.ChargeResponse
+	21, // [21:26] is the sub-list for method output_type
+	16, // [16:21] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_record_proto_init() }
@@ -1463,7 +1545,7 @@ func file_thalweg_v1_record_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_record_proto_rawDesc), len(file_thalweg_v1_record_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   17,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

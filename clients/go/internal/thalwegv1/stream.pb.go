@@ -867,9 +867,11 @@ type StreamSettings struct {
 	ModeChangesMs []uint64   `protobuf:"varint,9,rep,packed,name=mode_changes_ms,json=modeChangesMs,proto3" json:"mode_changes_ms,omitempty"`
 	SizeLimit     *SizeLimit `protobuf:"bytes,10,opt,name=size_limit,json=sizeLimit,proto3" json:"size_limit,omitempty"`
 	// Present for a video stream. A stream cannot become one later.
-	Video         *VideoSettings `protobuf:"bytes,11,opt,name=video,proto3" json:"video,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Video *VideoSettings `protobuf:"bytes,11,opt,name=video,proto3" json:"video,omitempty"`
+	// Older records are tiered: they leave the disks for the storage of TieringService. 0 keeps all on the disks.
+	KeepLocalSeconds uint64 `protobuf:"varint,12,opt,name=keep_local_seconds,json=keepLocalSeconds,proto3" json:"keep_local_seconds,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *StreamSettings) Reset() {
@@ -979,6 +981,13 @@ func (x *StreamSettings) GetVideo() *VideoSettings {
 	return nil
 }
 
+func (x *StreamSettings) GetKeepLocalSeconds() uint64 {
+	if x != nil {
+		return x.KeepLocalSeconds
+	}
+	return 0
+}
+
 // Changes to the settings of a stream. Absent fields are not changed.
 type StreamPatch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1002,9 +1011,11 @@ type StreamPatch struct {
 	// 0 bytes remove the limit.
 	SizeLimit *SizeLimit `protobuf:"bytes,11,opt,name=size_limit,json=sizeLimit,proto3" json:"size_limit,omitempty"`
 	// Only for a video stream.
-	Video         *VideoPatch `protobuf:"bytes,12,opt,name=video,proto3" json:"video,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Video *VideoPatch `protobuf:"bytes,12,opt,name=video,proto3" json:"video,omitempty"`
+	// 0 keeps new records on the disks; those that are tiered stay readable.
+	KeepLocalSeconds *uint64 `protobuf:"varint,13,opt,name=keep_local_seconds,json=keepLocalSeconds,proto3,oneof" json:"keep_local_seconds,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *StreamPatch) Reset() {
@@ -1119,6 +1130,13 @@ func (x *StreamPatch) GetVideo() *VideoPatch {
 		return x.Video
 	}
 	return nil
+}
+
+func (x *StreamPatch) GetKeepLocalSeconds() uint64 {
+	if x != nil && x.KeepLocalSeconds != nil {
+		return *x.KeepLocalSeconds
+	}
+	return 0
 }
 
 // A registered consumer of enhanced fan-out, to which records are pushed.
@@ -3325,7 +3343,7 @@ const file_thalweg_v1_stream_proto_rawDesc = "" +
 	"\x11_expected_versionB\x0e\n" +
 	"\f_device_nameB\r\n" +
 	"\v_media_typeB\x12\n" +
-	"\x10_retention_hours\"\xb9\x04\n" +
+	"\x10_retention_hours\"\xe7\x04\n" +
 	"\x0eStreamSettings\x12*\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\x16.thalweg.v1.StreamModeR\x04mode\x128\n" +
 	"\x04tags\x18\x02 \x03(\v2$.thalweg.v1.StreamSettings.TagsEntryR\x04tags\x12%\n" +
@@ -3340,10 +3358,11 @@ const file_thalweg_v1_stream_proto_rawDesc = "" +
 	"\n" +
 	"size_limit\x18\n" +
 	" \x01(\v2\x15.thalweg.v1.SizeLimitR\tsizeLimit\x12/\n" +
-	"\x05video\x18\v \x01(\v2\x19.thalweg.v1.VideoSettingsR\x05video\x1a7\n" +
+	"\x05video\x18\v \x01(\v2\x19.thalweg.v1.VideoSettingsR\x05video\x12,\n" +
+	"\x12keep_local_seconds\x18\f \x01(\x04R\x10keepLocalSeconds\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9e\x05\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe8\x05\n" +
 	"\vStreamPatch\x12*\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\x16.thalweg.v1.StreamModeR\x04mode\x12*\n" +
 	"\x0eencryption_key\x18\x02 \x01(\tH\x00R\rencryptionKey\x88\x01\x01\x12>\n" +
@@ -3359,12 +3378,14 @@ const file_thalweg_v1_stream_proto_rawDesc = "" +
 	" \x01(\rH\x04R\vreplication\x88\x01\x01\x124\n" +
 	"\n" +
 	"size_limit\x18\v \x01(\v2\x15.thalweg.v1.SizeLimitR\tsizeLimit\x12,\n" +
-	"\x05video\x18\f \x01(\v2\x16.thalweg.v1.VideoPatchR\x05videoB\x11\n" +
+	"\x05video\x18\f \x01(\v2\x16.thalweg.v1.VideoPatchR\x05video\x121\n" +
+	"\x12keep_local_seconds\x18\r \x01(\x04H\x05R\x10keepLocalSeconds\x88\x01\x01B\x11\n" +
 	"\x0f_encryption_keyB\r\n" +
 	"\v_warm_mibpsB\t\n" +
 	"\a_policyB\x13\n" +
 	"\x11_record_bytes_maxB\x0e\n" +
-	"\f_replication\"\xce\x01\n" +
+	"\f_replicationB\x15\n" +
+	"\x13_keep_local_seconds\"\xce\x01\n" +
 	"\x0eFanOutConsumer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +

@@ -134,20 +134,32 @@ class StoredBatch(_message.Message):
     def __init__(self, index: _Optional[int] = ..., arrived_ms: _Optional[int] = ..., skip_records: _Optional[int] = ..., batch: _Optional[bytes] = ...) -> None: ...
 
 class ReadResponse(_message.Message):
-    __slots__ = ("batches", "next_index", "millis_behind_latest", "end", "shard_created_ms", "write_load_percent")
+    __slots__ = ("batches", "next_index", "millis_behind_latest", "end", "shard_created_ms", "write_load_percent", "tiered")
     BATCHES_FIELD_NUMBER: _ClassVar[int]
     NEXT_INDEX_FIELD_NUMBER: _ClassVar[int]
     MILLIS_BEHIND_LATEST_FIELD_NUMBER: _ClassVar[int]
     END_FIELD_NUMBER: _ClassVar[int]
     SHARD_CREATED_MS_FIELD_NUMBER: _ClassVar[int]
     WRITE_LOAD_PERCENT_FIELD_NUMBER: _ClassVar[int]
+    TIERED_FIELD_NUMBER: _ClassVar[int]
     batches: _containers.RepeatedCompositeFieldContainer[StoredBatch]
     next_index: int
     millis_behind_latest: int
     end: ShardEnd
     shard_created_ms: int
     write_load_percent: int
-    def __init__(self, batches: _Optional[_Iterable[_Union[StoredBatch, _Mapping]]] = ..., next_index: _Optional[int] = ..., millis_behind_latest: _Optional[int] = ..., end: _Optional[_Union[ShardEnd, _Mapping]] = ..., shard_created_ms: _Optional[int] = ..., write_load_percent: _Optional[int] = ...) -> None: ...
+    tiered: TieredRecords
+    def __init__(self, batches: _Optional[_Iterable[_Union[StoredBatch, _Mapping]]] = ..., next_index: _Optional[int] = ..., millis_behind_latest: _Optional[int] = ..., end: _Optional[_Union[ShardEnd, _Mapping]] = ..., shard_created_ms: _Optional[int] = ..., write_load_percent: _Optional[int] = ..., tiered: _Optional[_Union[TieredRecords, _Mapping]] = ...) -> None: ...
+
+class TieredRecords(_message.Message):
+    __slots__ = ("folder", "next_index", "first_index")
+    FOLDER_FIELD_NUMBER: _ClassVar[int]
+    NEXT_INDEX_FIELD_NUMBER: _ClassVar[int]
+    FIRST_INDEX_FIELD_NUMBER: _ClassVar[int]
+    folder: str
+    next_index: int
+    first_index: int
+    def __init__(self, folder: _Optional[str] = ..., next_index: _Optional[int] = ..., first_index: _Optional[int] = ...) -> None: ...
 
 class ChargeRequest(_message.Message):
     __slots__ = ("shard", "limits", "record_bytes", "reads", "bytes_read")

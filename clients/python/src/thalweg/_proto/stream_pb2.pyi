@@ -162,7 +162,7 @@ class VideoPatch(_message.Message):
     def __init__(self, expected_version: _Optional[int] = ..., device_name: _Optional[str] = ..., media_type: _Optional[str] = ..., retention_hours: _Optional[int] = ...) -> None: ...
 
 class StreamSettings(_message.Message):
-    __slots__ = ("mode", "tags", "encryption_key", "metrics", "warm_mibps", "distribution", "policy", "limits", "mode_changes_ms", "size_limit", "video")
+    __slots__ = ("mode", "tags", "encryption_key", "metrics", "warm_mibps", "distribution", "policy", "limits", "mode_changes_ms", "size_limit", "video", "keep_local_seconds")
     class TagsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -181,6 +181,7 @@ class StreamSettings(_message.Message):
     MODE_CHANGES_MS_FIELD_NUMBER: _ClassVar[int]
     SIZE_LIMIT_FIELD_NUMBER: _ClassVar[int]
     VIDEO_FIELD_NUMBER: _ClassVar[int]
+    KEEP_LOCAL_SECONDS_FIELD_NUMBER: _ClassVar[int]
     mode: StreamMode
     tags: _containers.ScalarMap[str, str]
     encryption_key: str
@@ -192,10 +193,11 @@ class StreamSettings(_message.Message):
     mode_changes_ms: _containers.RepeatedScalarFieldContainer[int]
     size_limit: SizeLimit
     video: VideoSettings
-    def __init__(self, mode: _Optional[_Union[StreamMode, str]] = ..., tags: _Optional[_Mapping[str, str]] = ..., encryption_key: _Optional[str] = ..., metrics: _Optional[_Iterable[_Union[ShardMetric, str]]] = ..., warm_mibps: _Optional[int] = ..., distribution: _Optional[_Union[Distribution, str]] = ..., policy: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., mode_changes_ms: _Optional[_Iterable[int]] = ..., size_limit: _Optional[_Union[SizeLimit, _Mapping]] = ..., video: _Optional[_Union[VideoSettings, _Mapping]] = ...) -> None: ...
+    keep_local_seconds: int
+    def __init__(self, mode: _Optional[_Union[StreamMode, str]] = ..., tags: _Optional[_Mapping[str, str]] = ..., encryption_key: _Optional[str] = ..., metrics: _Optional[_Iterable[_Union[ShardMetric, str]]] = ..., warm_mibps: _Optional[int] = ..., distribution: _Optional[_Union[Distribution, str]] = ..., policy: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., mode_changes_ms: _Optional[_Iterable[int]] = ..., size_limit: _Optional[_Union[SizeLimit, _Mapping]] = ..., video: _Optional[_Union[VideoSettings, _Mapping]] = ..., keep_local_seconds: _Optional[int] = ...) -> None: ...
 
 class StreamPatch(_message.Message):
-    __slots__ = ("mode", "encryption_key", "enable_metrics", "disable_metrics", "warm_mibps", "distribution", "policy", "limits", "record_bytes_max", "replication", "size_limit", "video")
+    __slots__ = ("mode", "encryption_key", "enable_metrics", "disable_metrics", "warm_mibps", "distribution", "policy", "limits", "record_bytes_max", "replication", "size_limit", "video", "keep_local_seconds")
     MODE_FIELD_NUMBER: _ClassVar[int]
     ENCRYPTION_KEY_FIELD_NUMBER: _ClassVar[int]
     ENABLE_METRICS_FIELD_NUMBER: _ClassVar[int]
@@ -208,6 +210,7 @@ class StreamPatch(_message.Message):
     REPLICATION_FIELD_NUMBER: _ClassVar[int]
     SIZE_LIMIT_FIELD_NUMBER: _ClassVar[int]
     VIDEO_FIELD_NUMBER: _ClassVar[int]
+    KEEP_LOCAL_SECONDS_FIELD_NUMBER: _ClassVar[int]
     mode: StreamMode
     encryption_key: str
     enable_metrics: _containers.RepeatedScalarFieldContainer[ShardMetric]
@@ -220,7 +223,8 @@ class StreamPatch(_message.Message):
     replication: int
     size_limit: SizeLimit
     video: VideoPatch
-    def __init__(self, mode: _Optional[_Union[StreamMode, str]] = ..., encryption_key: _Optional[str] = ..., enable_metrics: _Optional[_Iterable[_Union[ShardMetric, str]]] = ..., disable_metrics: _Optional[_Iterable[_Union[ShardMetric, str]]] = ..., warm_mibps: _Optional[int] = ..., distribution: _Optional[_Union[Distribution, str]] = ..., policy: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., record_bytes_max: _Optional[int] = ..., replication: _Optional[int] = ..., size_limit: _Optional[_Union[SizeLimit, _Mapping]] = ..., video: _Optional[_Union[VideoPatch, _Mapping]] = ...) -> None: ...
+    keep_local_seconds: int
+    def __init__(self, mode: _Optional[_Union[StreamMode, str]] = ..., encryption_key: _Optional[str] = ..., enable_metrics: _Optional[_Iterable[_Union[ShardMetric, str]]] = ..., disable_metrics: _Optional[_Iterable[_Union[ShardMetric, str]]] = ..., warm_mibps: _Optional[int] = ..., distribution: _Optional[_Union[Distribution, str]] = ..., policy: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., record_bytes_max: _Optional[int] = ..., replication: _Optional[int] = ..., size_limit: _Optional[_Union[SizeLimit, _Mapping]] = ..., video: _Optional[_Union[VideoPatch, _Mapping]] = ..., keep_local_seconds: _Optional[int] = ...) -> None: ...
 
 class FanOutConsumer(_message.Message):
     __slots__ = ("name", "created_ms", "tags", "policy")

@@ -109,6 +109,7 @@ export interface StreamSettings {
   modeChangesMs: bigint[];
   sizeLimit: SizeLimit | undefined;
   video: VideoSettings | undefined;
+  keepLocalSeconds: bigint;
 }
 
 export interface StreamSettings_TagsEntry {
@@ -543,6 +544,7 @@ function createBaseStreamSettings(): StreamSettings {
     modeChangesMs: [],
     sizeLimit: undefined,
     video: undefined,
+    keepLocalSeconds: 0n,
   };
 }
 
@@ -591,6 +593,12 @@ export const StreamSettings: MessageFns<StreamSettings> = {
     }
     if (message.video !== undefined) {
       VideoSettings.encode(message.video, writer.uint32(90).fork()).join();
+    }
+    if (message.keepLocalSeconds !== 0n) {
+      if (BigInt.asUintN(64, message.keepLocalSeconds) !== message.keepLocalSeconds) {
+        throw new globalThis.Error("value provided for field message.keepLocalSeconds of type uint64 too large");
+      }
+      writer.uint32(96).uint64(message.keepLocalSeconds);
     }
     return writer;
   },
@@ -719,6 +727,14 @@ export const StreamSettings: MessageFns<StreamSettings> = {
             message.video = VideoSettings.decode(reader, reader.uint32());
             continue;
           }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.keepLocalSeconds = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -761,6 +777,9 @@ export const StreamSettings: MessageFns<StreamSettings> = {
     message.video = (object.video !== undefined && object.video !== null)
       ? VideoSettings.fromPartial(object.video)
       : undefined;
+    message.keepLocalSeconds = (object.keepLocalSeconds !== undefined && object.keepLocalSeconds !== null)
+      ? BigInt(object.keepLocalSeconds)
+      : 0n;
     return message;
   },
 };
