@@ -166,6 +166,9 @@ def use_every_part(node: Pod) -> Any:
     node.run("queue", "create", "crm", "--stream", "orders")
     wait_until("the readers are assessed", lambda: "reader_state{" in node.metrics())
     node.run("backup", "schedule", "create", "file:///backups")
+    node.run("tiering", "create", "file:///cold")
+    node.run("stream", "change", "orders", "--keep-local", "1h")
+    wait_until("tiering is measured", lambda: "tiering_behind_seconds{" in node.metrics())
     report_as_the_kcl(node)
     create_a_lease_table(node)
     place = {"ConsumerARN": arn, "ShardId": "shardId-000000000000", "StartingPosition": {"Type": "TRIM_HORIZON"}}
@@ -214,11 +217,11 @@ def test_the_page_lists_the_metrics_of_a_running_node(node: Pod) -> None:
     """docs/reference/metrics.md says what /metrics says."""
     # A standby has no streams, so no node has all metrics at one moment.
     node.run("standby", "follow", "file:///other-site")
-    (behind,) = re.findall(r"^thalweg_standby_behind_seconds.*\n", node.metrics(), re.MULTILINE)
+    of_standby = "".join(line for line in node.metrics().splitlines(keepends=True) if "thalweg_standby_" in line)
     node.run("standby", "stop", "--yes")
     subscription = use_every_part(node)
     introduction, written = PAGE.read_text().split(TABLE)
-    rows = table(node.metrics() + behind)
+    rows = table(node.metrics() + of_standby)
     subscription.close()
     if "UPDATE_GOLDEN" in os.environ:
         PAGE.write_text(introduction + TABLE + rows)

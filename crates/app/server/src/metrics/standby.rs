@@ -9,7 +9,7 @@ use thalweg_catalog::Catalog;
 use thalweg_types::{Clock, UnixMillis};
 use tokio::sync::watch;
 
-use super::encode::{Encoded, gauges};
+use super::encode::{Encoded, gauge};
 
 pub(crate) struct StandbyMetrics {
     pub(crate) catalog: watch::Receiver<Arc<Catalog>>,
@@ -27,7 +27,7 @@ impl Collector for StandbyMetrics {
         let (catalog, now) = (self.catalog.borrow().clone(), self.clock.now());
         let since = |time: UnixMillis| (now.0.saturating_sub(time.0) / 1000) as i64;
         let mut seconds = |name, help, value: Option<i64>| {
-            gauges(&mut to, name, help, Some(&Unit::Seconds), value.map(|value| (Vec::<(&str, &str)>::new(), value)))
+            value.map_or(Ok(()), |value| gauge(&mut to, name, help, Some(&Unit::Seconds), value))
         };
         let help =
             "Time since the last complete scheduled backup began; every node of a cluster with a schedule reports it";

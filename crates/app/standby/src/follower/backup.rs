@@ -91,7 +91,7 @@ impl Follower<'_> {
         }
         if !exists || catalog.standby_stream(source).is_none_or(|known| known.sha256 != stream.sha256) {
             let (definition, sha256, positions) =
-                (saved.definition(), stream.sha256.clone(), saved.positions().encode());
+                (Box::new(saved.definition()), stream.sha256.clone(), saved.positions().encode());
             self.site.change_standby(StandbyChange::Define { backup, definition, sha256, positions }).await?;
         }
         *moves += u64::from(self.move_stranded(source).await?);

@@ -28,9 +28,9 @@ impl Catalog {
             StandbyChange::Follow { from, cluster } => self.follow(from, cluster.as_deref(), now),
             StandbyChange::Stop => self.stop_following(),
             StandbyChange::Open { force } => self.edit_standby(.., |standby| {
-                if standby.phase == Following || *force && !standby.is_forced && standby.phase != Open {
+                if standby.phase != Open {
                     standby.phase = standby.phase.max(Opening);
-                    standby.is_forced = *force;
+                    standby.is_forced |= *force;
                     standby.trouble = None;
                 }
             }),

@@ -93,12 +93,12 @@ pub enum StandbyChange {
     Follow { from: StorageAddress, cluster: Option<String> },
     /// Ends following, and deletes the loading streams. An open standby only forgets its source.
     Stop,
-    /// Begins to open.
+    /// Begins to open. A repetition forgets the last failure, so that its caller sees only newer ones.
     Open { force: bool },
     /// Begins to load a backup.
     Begin { cluster: String, backup: UnixMillis },
     /// Creates a loading stream as this backup has it, or brings it up to date.
-    Define { backup: UnixMillis, definition: StreamDefinition, sha256: String, positions: String },
+    Define { backup: UnixMillis, definition: Box<StreamDefinition>, sha256: String, positions: String },
     /// Deletes a stream that this backup does not have.
     Forget { backup: UnixMillis, source: StreamId },
     /// Gives the [stranded shards](Catalog::stranded_shards) of a stream to other nodes, without their records.

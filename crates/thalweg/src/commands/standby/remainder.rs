@@ -88,8 +88,10 @@ pub(super) async fn run(args: RemainderArgs) -> anyhow::Result<()> {
     }
     tell(&match (records, args.put) {
         (0, _) => "this cluster lacks no record that the other site has".to_owned(),
-        (_, true) => format!("{records} records are put"),
-        (_, false) => format!("{records} records are only at the other site; --put appends them to the streams here"),
+        (_, true) => format!("records that were put: {records}"),
+        (_, false) => {
+            format!("records that only the other site has: {records}; --put appends them to the streams here")
+        }
     });
     Ok(())
 }
