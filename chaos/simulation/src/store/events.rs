@@ -1,6 +1,7 @@
 //! Tells the checker which tiered objects the storage has, and which of them backups name.
 
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use thalweg_backup::Backup;
 use thalweg_backup::tiered::TieredObject;
 use thalweg_checker::{ObjectState, ShardPart, TierEvent};
@@ -54,15 +55,20 @@ pub(super) fn stored(world: &World, name: &str, content: &[u8], user: User, stat
     }
 }
 
+/// Ignores the checksum after the JSON.
+fn decode<T: DeserializeOwned>(content: &[u8]) -> serde_json::Result<T> {
+    T::deserialize(&mut serde_json::Deserializer::from_slice(content))
+}
+
 fn name_parts(world: &World, name: &str, content: &[u8]) -> serde_json::Result<()> {
-    let backup: Backup = serde_json::from_slice(content)?;
+    let backup: Backup = decode(content)?;
     for stream in &backup.streams {
         let object = format!("streams/{}/{}.json", stream.name, stream.sha256);
         // A backup that arrives late may have lost its objects.
         let Some(content) = world.store.objects.lock().get(&object).map(|object| object.content.clone()) else {
             continue;
         };
-        for SavedShard { shard, tiered } in serde_json::from_slice::<SavedStream>(&content)?.shards {
+        for SavedShard { shard, tiered } in decode::<SavedStream>(&content)?.shards {
             let Some(SavedPart { first_index, next_index }) = tiered else { continue };
             let part = ShardPart { shard: (stream.stream_id, shard), indexes: first_index..next_index };
             let listed_from = world.time.now_ms() + FRESH_MS;
