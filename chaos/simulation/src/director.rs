@@ -25,6 +25,7 @@ mod identity;
 mod machines;
 mod operator;
 mod settle;
+mod standby;
 mod verdict;
 
 /// Interval between two checks of the invariants while no disk does anything. Steps may be longer.
@@ -109,6 +110,7 @@ struct Director {
     trials: identity::Trials,
     /// What an operator is doing.
     operator: operator::Operator,
+    standby: standby::StandbyPower,
 }
 
 impl Director {
@@ -148,6 +150,7 @@ impl Director {
             peace_from: None,
             trials: identity::Trials::default(),
             operator: operator::Operator::default(),
+            standby: standby::StandbyPower::default(),
             world,
         };
         for id in director.world.plan.nodes + 1..=director.world.plan.nodes + director.world.plan.spares {
@@ -178,6 +181,7 @@ impl Director {
             self.sweep_up();
             self.advance_trials();
             self.advance_operator();
+            self.advance_standby();
             self.begin_and_end();
             if now >= look_at {
                 look_at = now + LOOK_MS;
@@ -318,7 +322,7 @@ impl Director {
                 self.power.insert(machine.id.0, Power::Down(Some(now)));
             }
         }
-        self.start_standby();
+        self.advance_standby();
         self.world.trace(format_args!("peace"));
         self.world.phase.send_replace(Phase::Healing);
     }

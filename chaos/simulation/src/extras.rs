@@ -10,6 +10,7 @@ use rand::{Rng, SeedableRng};
 use crate::faults::{Event, FaultKind};
 use crate::plan::Plan;
 use crate::workload::delivery::DeliveryPlan;
+use crate::workload::failover::FailoverPlan;
 use crate::workload::queue::QueuePlan;
 use crate::workload::tables::TablesPlan;
 use crate::workload::tiering::TieringPlan;
@@ -41,6 +42,8 @@ pub const TABLES_SEED: u64 = 8_000_000;
 pub const BACKUP_SEED: u64 = 9_000_000;
 /// Seeds from here on also tier their streams to storage that fails and lies.
 pub const TIERING_SEED: u64 = 10_000_000;
+/// Seeds from here on back up on a schedule, and open a standby in place of restoring a backup.
+pub const FAILOVER_SEED: u64 = 11_000_000;
 /// First event numbers of the additions, so that all other events keep their numbers.
 const FIRST_EVENT: u32 = 10_000;
 const LATER_EVENT: u32 = 20_000;
@@ -49,6 +52,7 @@ const OPERATOR_EVENT: u32 = 40_000;
 /// The copy of the cluster that runs in a network of its own.
 pub(crate) const APART_EVENT: u32 = 50_000;
 const TIERING_EVENT: u32 = 60_000;
+const FAILOVER_EVENT: u32 = 70_000;
 
 /// Additional clients of a seed.
 #[derive(Clone, Copy, Debug, Default)]
@@ -73,6 +77,8 @@ pub struct Extras {
     pub backs_up: bool,
     /// Tiering, and its storage.
     pub tiering: Option<TieringPlan>,
+    /// A standby that an operator opens.
+    pub failover: Option<FailoverPlan>,
 }
 
 /// Adds the additional events and clients of a plan's seed. If `only` is not empty, only these kinds are added.
@@ -120,11 +126,11 @@ pub(crate) fn add(plan: &mut Plan, only: &[FaultKind]) {
         plan.extras.workers = random.random_range(1..=4);
         plan.extras.plain_producers = random.random_range(1..=2);
     }
-    if plan.seed >= BACKUP_SEED {
+    if (BACKUP_SEED..FAILOVER_SEED).contains(&plan.seed) {
         plan.extras.backs_up = true;
         drawing.events.extend(long_copy(plan));
     }
-    if WORK_SEEDS.contains(&plan.seed) || plan.extras.backs_up {
+    if WORK_SEEDS.contains(&plan.seed) || plan.seed >= BACKUP_SEED {
         let mut random = StdRng::seed_from_u64(plan.seed ^ 0x6578_7472_6173_776b);
         plan.extras.trigger = Some(TriggerPlan::draw(plan, &mut random));
         plan.extras.queue = Some(QueuePlan::draw(&mut random));
@@ -140,6 +146,10 @@ pub(crate) fn add(plan: &mut Plan, only: &[FaultKind]) {
     }
     if plan.seed >= TIERING_SEED {
         drawing.events.extend(add_tiering(plan));
+    }
+    if plan.seed >= FAILOVER_SEED {
+        drawing.events.retain(|event| !event.kind.moves_time());
+        drawing.events.extend(add_failover(plan));
     }
     let wanted = |event: &Event| event.at_ms < plan.load_ms && (only.is_empty() || only.contains(&event.kind));
     plan.events.extend(drawing.events.into_iter().filter(wanted));
@@ -244,6 +254,18 @@ fn add_tiering(plan: &mut Plan) -> Vec<Event> {
     ];
     drawing.at_most_once(&mut random, &kinds);
     drawing.events.into_iter().map(|event| Event { at_ms: event.at_ms + 10_000, ..event }).collect()
+}
+
+/// Adds a standby. Returns the event that takes the source down, if there is one.
+fn add_failover(plan: &mut Plan) -> Vec<Event> {
+    let mut random = StdRng::seed_from_u64(plan.seed ^ 0x6578_7472_6173_666f);
+    let failover = *plan.extras.failover.insert(FailoverPlan::draw(&mut random));
+    let mut drawing = Drawing { events: Vec::new(), nodes: plan.nodes, first: FAILOVER_EVENT };
+    if failover.kills_source {
+        let at_ms = failover.open_at_ms - random.random_range(500..4_000);
+        drawing.event(&mut random, FaultKind::KillAll, at_ms, 15_000);
+    }
+    drawing.events
 }
 
 struct Drawing {

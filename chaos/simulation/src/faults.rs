@@ -159,7 +159,13 @@ impl FaultKind {
             extras::IDENTITY_SEED..extras::OPERATOR_SEED => IDENTITY_KINDS,
             extras::OPERATOR_SEED.. => FaultKind::ALL.len(),
         };
-        FaultKind::ALL[..known].iter().copied()
+        FaultKind::ALL[..known].iter().copied().filter(move |kind| seed < extras::FAILOVER_SEED || !kind.moves_time())
+    }
+
+    /// Whether all clocks show days more afterwards. A standby then expires records by itself, so that missing ones could
+    /// not be judged.
+    pub(crate) fn moves_time(self) -> bool {
+        matches!(self, FaultKind::TimePasses | FaultKind::ClockJumpAll)
     }
 
     /// How often the kind occurs, compared with the others.

@@ -31,7 +31,7 @@ pub struct Sweep {
     /// sizes of the nodes' logs, from 2,000,000 on copied nodes and older states of a disk, from 3,000,000 on consumer
     /// groups and plain records, from 4,000,000 on other reserves of disk space, from 5,000,000 on accidents of operators,
     /// from 6,000,000 on a delivery, from 7,000,000 to 7,999,999 a trigger and a queue, from 8,000,000 on lease tables,
-    /// from 9,000,000 on all jobs with backups, and from 10,000,000 on tiering.
+    /// from 9,000,000 on all jobs with backups, from 10,000,000 on tiering, and from 11,000,000 on a standby.
     #[arg(long, default_value_t = crate::extras::WORK_SEEDS.start)]
     from: u64,
     /// Maximum number of seeds; without `--hours` the exact number. Default 16, or unlimited with `--hours`.

@@ -7,6 +7,7 @@
 
 pub mod backup;
 pub mod delivery;
+pub mod failover;
 pub mod finale;
 pub mod operations;
 pub mod plain;
@@ -110,7 +111,12 @@ pub async fn run(world: Arc<World>) -> turmoil::Result {
     }
     tokio::spawn(readers::observe(world.clone()));
     tokio::spawn(operations::operate(world.clone(), ops.clone()));
-    tokio::join!(finish(&world, &ops, producing), Box::pin(backup::drill(&world)));
+    // A seed has at most one of them.
+    let drills = async {
+        backup::drill(&world).await;
+        failover::drill(&world).await;
+    };
+    tokio::join!(finish(&world, &ops, producing), Box::pin(drills));
     world.phase.send_replace(Phase::Done);
     Ok(())
 }

@@ -20,6 +20,7 @@ use crate::network::{Connections, PEER_PORT};
 use crate::plan::Plan;
 use crate::store::ObjectStorage;
 use crate::trace::Trace;
+use crate::workload::failover::Failover;
 use crate::workload::operations::Operation;
 use crate::workload::recorder::Recorder;
 use crate::workload::workers::Handling;
@@ -79,8 +80,10 @@ pub struct World {
     pub store: ObjectStorage,
     /// The cuts of shards, and the changes of their objects.
     pub tiered: TierHistory,
-    /// The only machine of the cluster into which a backup is restored.
+    /// The only machine of the cluster into which a backup is restored, or which follows the backups.
     pub standby: Arc<Machine>,
+    /// What clients have seen of that cluster after it was opened.
+    pub failover: Failover,
     /// What the jobs of that cluster and of copies have done. A cluster is here once its jobs are released.
     pub elsewhere: Mutex<BTreeMap<String, Output>>,
     /// Phase of the run.
@@ -125,6 +128,7 @@ impl World {
             store: ObjectStorage::new(plan.seed),
             tiered: TierHistory::default(),
             standby: Arc::new(standby),
+            failover: Failover::default(),
             elsewhere: Mutex::default(),
             phase: watch::Sender::new(Phase::Forming),
             operations,

@@ -102,14 +102,6 @@ impl Director {
         });
     }
 
-    /// Starts the cluster into which a backup is restored.
-    pub(super) fn start_standby(&mut self) {
-        let world = self.world.clone();
-        if world.plan.extras.backs_up {
-            self.sim.host(self.world.standby.name.as_str(), move || node::run(world.clone(), world.standby.clone()));
-        }
-    }
-
     /// Stops the copies, whether they have ended or not.
     pub(super) fn end_copied_cluster(&mut self, event: &Event) {
         let copies = std::mem::take(&mut self.operator.copies);

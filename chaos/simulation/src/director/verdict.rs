@@ -3,7 +3,7 @@
 use super::Director;
 use crate::plan::Request;
 use crate::seed_result::{SeedResult, cpu_ms};
-use crate::workload::{delivery, tiering};
+use crate::workload::{delivery, failover, tiering};
 
 impl Director {
     /// Checks the invariants for the last time.
@@ -18,6 +18,7 @@ impl Director {
         let simulated_ms = world.time.now_ms();
         delivery::judge(&world);
         tiering::judge(&world);
+        failover::judge(&world);
         let history = world.recorder.take();
         if let Some(path) = &request.history {
             let mut bytes = Vec::new();
