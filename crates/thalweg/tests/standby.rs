@@ -1,0 +1,80 @@
+//! The commands of a second site, with two clusters that share a folder.
+
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+use crate::with_cluster::{Dev, text};
+
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// Runs a command whose arguments have no spaces, and returns its objects.
+pub(crate) fn typed(dev: &Dev, line: &str) -> Vec<Value> {
+    dev.ok(&line.split(' ').collect::<Vec<_>>()).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+pub(crate) fn refused(dev: &Dev, line: &str, code: i32, why: &str) {
+    let output = dev.run(&line.split(' ').collect::<Vec<_>>());
+    assert!(output.status.code() == Some(code) && text(&output.stderr).contains(why), "{line}: {output:?}");
+}
+
+pub(crate) fn until(dev: &Dev, line: &str, is_wanted: impl Fn(&Value) -> bool) {
+    let began = Instant::now();
+    while !is_wanted(&typed(dev, line)[0]) {
+        assert!(began.elapsed() < PATIENCE, "{line}: {:?}", typed(dev, line));
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+#[tokio::test]
+async fn a_site_is_followed_opened_and_completed_and_each_mistake_is_named() {
+    let dir = tempfile::tempdir().unwrap();
+    let start = |name: &str| Dev::start(1, &["--data-dir", dir.path().join(name).to_str().unwrap()]);
+    let (a, b) = (start("a"), start("b"));
+    for folder in ["shared", "a/delivered", "b/delivered"] {
+        std::fs::create_dir_all(dir.path().join(folder)).unwrap();
+    }
+    for site in ["a", "b"] {
+        std::os::unix::fs::symlink(dir.path().join("shared"), dir.path().join(site).join("delivered/shared")).unwrap();
+    }
+    typed(&a, "stream create orders");
+    typed(&a, "put orders early");
+    typed(&a, "queue create crm --stream orders");
+    refused(&a, "backup schedule describe", 3, "backup schedule create");
+    refused(&a, "backup schedule create file:///shared --keep 14", 2, "with its unit");
+    refused(&a, "backup schedule create file:///shared --every 2d", 2, "1 s to 24 h");
+    refused(&a, "backup schedule create s3://b --connection none", 2, "no connection `none`");
+    typed(&a, "backup schedule create file:///shared --keep 2h");
+    refused(&a, "backup schedule create file:///other", 4, "already");
+    let changed = typed(&a, "backup schedule change --every 1h").remove(0);
+    assert_eq!((&changed["every_seconds"], &changed["keep_seconds"]), (&3600.into(), &7200.into()));
+    until(&a, "backup schedule describe", |schedule| schedule["last_backup"].is_string()).await;
+    refused(&a, "standby follow file:///shared", 4, "begins without streams");
+
+    refused(&b, "standby open", 3, "no standby");
+    typed(&b, "standby follow file:///empty");
+    refused(&b, "standby open", 4, "--force");
+    refused(&b, "standby stop", 2, "--yes");
+    typed(&b, "standby stop --yes");
+    typed(&b, "standby follow file:///shared");
+    until(&b, "standby status", |standby| standby["complete"] == true).await;
+    assert_eq!(typed(&b, "status")[0]["standby"]["state"], "following");
+    refused(&b, "stream create own", 4, "standby open");
+    refused(&b, "stream delete orders --yes", 4, "standby open");
+    refused(&b, "standby follow file:///typo", 2, "has no backup");
+    let remainder = format!("standby remainder --source-endpoint {}", a.endpoint());
+    refused(&b, &remainder, 4, "not open");
+    typed(&a, "put orders late");
+    let opened = b.run(&["standby", "open"]);
+    assert!(opened.status.success() && text(&opened.stderr).contains("thalweg queue resume crm"), "{opened:?}");
+    assert_eq!(typed(&b, "standby open")[0]["state"], "open");
+    assert_eq!(typed(&b, "standby follow file:///shared --unless-open")[0]["state"], "open");
+
+    refused(&b, &format!("standby remainder --source-endpoint {}", b.endpoint()), 4, "has followed cluster");
+    assert_eq!(typed(&b, &remainder)[0]["records"], 1);
+    assert_eq!(typed(&b, &format!("{remainder} --put"))[0]["put"], true);
+    assert_eq!(typed(&b, &format!("{remainder} --put")), Vec::<Value>::new());
+    assert_eq!(b.ok(&["tail", "orders", "--from", "oldest", "--no-follow", "-o", "raw"]), "early\nlate\n");
+    typed(&a, "backup schedule delete");
+    refused(&a, "backup schedule delete", 3, "no schedule");
+}

@@ -1,0 +1,98 @@
+//! A standby that loses a node, a source that is set back, and a remainder that is interrupted.
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_shards_of_a_lost_node_are_loaded_again_and_never_opened_empty_by_themselves() {
+    let bucket = Bucket::in_memory().await;
+    let [(mut site_a, a), (mut site_b, b)] = sites(3, 3, &bucket).await;
+    write(&a, &orders(), 0..30).await;
+    caught_up(&b).await;
+    let leader = controller(&b).await;
+    let lost = NodeId(leader.0 % 3 + 1);
+    site_b.node(lost).kill().unwrap();
+    let remedy = format!("thalweg admin remove {lost}");
+    standby_is(&b, "it names the node", |it| it.failure.as_ref().is_some_and(|failure| failure.text.contains(&remedy)))
+        .await;
+    has_problem(&b, "nodes or shards refuse or do not answer").await;
+
+    let of_a = all(&a, &orders()).await;
+    site_a.kill_all().unwrap();
+    bucket.set(Gate::Hangs);
+    // It marks the node as dead. The removal itself waits for the shards.
+    let removal = tokio::spawn({
+        let b = b.clone();
+        async move { b.cluster().remove(lost).await }
+    });
+    b.standby().begin_open(false).await.unwrap();
+    standby_is(&b, "it asks for the backups", |it| {
+        it.failure.as_ref().is_some_and(|failure| failure.cause == "incomplete")
+    })
+    .await;
+    bucket.set(Gate::Open);
+    let opened = open(&b, false).await;
+    assert_eq!((opened.complete, &*opened.unread), (true, ""), "it has looked for a newer backup");
+    assert_eq!(all(&b, &orders()).await, of_a);
+    removal.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_remainder_is_put_once_if_its_progress_is_lost_and_the_standby_reshards() {
+    let bucket = Bucket::in_memory().await;
+    let [(site_a, a), (_site_b, b)] = sites(1, 2, &bucket).await;
+    write(&a, &orders(), 0..5).await;
+    caught_up(&b).await;
+    open(&b, false).await;
+    write(&a, &orders(), 5..15).await;
+    let (name, before) = (orders(), b.standby().source_streams().await.unwrap());
+    assert_eq!(remainder(&a, &b, &name, true).await, 10);
+    b.streams().merge(&name, ShardId(1_000_000), ShardId(1_000_001)).await.unwrap();
+    a.append(&name, (15..40).map(|number| Record::new(format!("key {}", number % 7), number.to_string())).collect())
+        .await
+        .unwrap();
+    // As after a command that has ended before it could note anything.
+    Remainder::of(&a, &b, &name, &before).await.unwrap().put(&Progress::default()).await.unwrap();
+    assert_eq!(by_key(&all(&b, &name).await), by_key(&all(&a, &name).await));
+
+    let new: StreamName = "new".parse().unwrap();
+    site_a.create_stream(&new, 2).await.unwrap();
+    write(&a, &new, 0..40).await;
+    assert_eq!([remainder(&a, &b, &new, true).await, remainder(&a, &b, &new, true).await], [40, 0]);
+    assert_eq!(by_key(&all(&b, &new).await), by_key(&all(&a, &new).await));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_the_source_was_set_back_its_backups_have_its_new_records_and_the_standby_keeps_the_lost_ones() {
+    let bucket = Bucket::in_memory().await;
+    let [(mut site_a, a), (_site_b, b)] = sites(1, 1, &bucket).await;
+    write(&a, &orders(), 0..2).await;
+    let snapshot = site_a.node(NodeId(1)).scratch_path("snapshot");
+    site_a.node(NodeId(1)).stop().await.unwrap();
+    site_a.node(NodeId(1)).copy_data_to(&snapshot).unwrap();
+    site_a.restart_all().await.unwrap();
+    write(&a, &orders(), 2..5).await;
+    caught_up(&b).await;
+    let before = all(&a, &orders()).await;
+
+    site_a.node(NodeId(1)).stop().await.unwrap();
+    site_a.node(NodeId(1)).restore_data_from(&snapshot).unwrap();
+    bucket.set(Gate::Closed);
+    site_a.restart_all().await.unwrap();
+    write(&a, &orders(), 10..20).await;
+    bucket.set(Gate::Open);
+    has_problem(&b, "set back").await;
+    let (store, progress, now) = (bucket.store(), Progress::default(), SystemClock.now());
+    let has_all = async || a.standby().schedule().await.ok()?.filter(|schedule| schedule.last_backup_ms > now.0);
+    eventually("a scheduled backup has the new records", PATIENCE, has_all).await.unwrap();
+    let backup = thalweg_backup::create(&a, &store, &[], SystemClock.now(), &progress).await.unwrap().backup;
+    let scheduled = thalweg_backup::manifest::list(&store).await.unwrap().backups;
+    let scheduled = scheduled.into_iter().rfind(|backup| backup.schedule_secs.is_some()).unwrap();
+    a.standby().delete_schedule().await.unwrap();
+    for (name, backup) in [("by-hand", backup), ("scheduled", scheduled)] {
+        let name = name.parse().unwrap();
+        crate::backup::restore(&a, &store, &backup, &name).await;
+        assert_eq!(all(&a, &name).await, all(&a, &orders()).await);
+    }
+    assert!(open(&b, false).await.unread.contains("set back"));
+    assert_eq!(all(&b, &orders()).await, before);
+}
