@@ -10,6 +10,7 @@
 
 mod format;
 mod name;
+mod named;
 mod part;
 
 use std::ops::Range;
@@ -23,7 +24,7 @@ use crate::location::{Store, StoreError};
 use crate::store::Found;
 pub use format::{BLOCK_BYTES, BatchFacts, Block, TABLE_BYTES_MAX, Table, TieredWriter};
 pub use name::TieredObject;
-pub use part::named_by_backups;
+pub use named::{Named, named_by_backups};
 pub(crate) use part::{TieredPart, TieredRead};
 
 /// A shard of one incarnation of a stream.

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt};
-use thalweg_backup::tiered::{Listed, ShardKey, named_by_backups};
+use thalweg_backup::tiered::{Listed, Named, ShardKey, named_by_backups};
 use thalweg_proto::v1::TieredShard;
 use thalweg_types::UnixMillis;
 use tokio::time::{Instant, sleep};
@@ -81,7 +81,7 @@ async fn sweep(tiering: &Tiering, delay: Duration) -> Result<(), TierError> {
     let old_notes: Vec<&String> = notes.iter().filter(is_old).collect();
     // Damage is reported even if nothing may be deleted.
     let allowed = allowed(&storage, old_notes.last().copied(), now).await;
-    let none = Horizons::default();
+    let none = Deletable::default();
     let expired = list_and_delete(tiering, &storage, &shards, allowed.as_ref().unwrap_or(&none)).await?;
     allowed?;
     if !expired.is_empty() {
@@ -94,17 +94,20 @@ async fn sweep(tiering: &Tiering, delay: Duration) -> Result<(), TierError> {
 }
 
 /// What had expired when a note was written, and is in no backup.
-async fn allowed(storage: &Storage, note: Option<&String>, now: UnixMillis) -> Result<Horizons, TierError> {
+#[derive(Default)]
+struct Deletable {
+    expired: Horizons,
+    named: Named,
+}
+
+async fn allowed(storage: &Storage, note: Option<&String>, now: UnixMillis) -> Result<Deletable, TierError> {
     let is_recent = |name: &String| name.parse().is_ok_and(|at: u64| at > now.minus_ms(RIVAL_RESPECTED_MS).0);
     if storage.objects.files(RIVALS).await?.iter().any(is_recent) {
         return Err(TierError::Contested);
     }
-    let Some(note) = note else { return Ok(Horizons::default()) };
-    let mut allowed = Horizons::decode(&storage.objects.get_file(NOTES, note).await?.unwrap_or_default());
-    for (shard, first) in named_by_backups(&storage.store, &storage.folder, &allowed.streams()).await? {
-        allowed.lower(shard, first);
-    }
-    Ok(allowed)
+    let Some(note) = note else { return Ok(Deletable::default()) };
+    let expired = Horizons::decode(&storage.objects.get_file(NOTES, note).await?.unwrap_or_default());
+    Ok(Deletable { named: named_by_backups(&storage.store, &storage.folder, &expired.streams()).await?, expired })
 }
 
 /// Returns the horizons of the shards that still have expired objects.
@@ -112,7 +115,7 @@ async fn list_and_delete(
     tiering: &Tiering,
     storage: &Storage,
     shards: &BTreeMap<ShardKey, TieredShard>,
-    allowed: &Horizons,
+    allowed: &Deletable,
 ) -> Result<Horizons, TierError> {
     let (mut audit, mut expired) = (Audit::new(shards), Horizons::default());
     let delete = |listed: Listed| async move {
@@ -127,7 +130,7 @@ async fn list_and_delete(
         if !horizons::has_expired(&listed, horizon, &tiering.storages.catalog(), tiering.node.clock.now()) {
             continue;
         }
-        if !allowed.covers(&listed) {
+        if !allowed.expired.covers(&listed) || allowed.named.contains(&listed) {
             expired.raise(listed.shard, listed.object.next);
             continue;
         }

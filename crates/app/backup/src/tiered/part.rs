@@ -1,22 +1,19 @@
 //! The part of a shard that a backup names instead of copying it: a range of log indexes that tiered objects at the same
 //! location have. A range takes the same room however many objects there are.
-//!
-//! Holds: the cluster deletes no object that a backup names. It asks [`named_by_backups`] before each deletion.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
-use futures::{Stream, TryStreamExt};
+use futures::Stream;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use thalweg_client::backup::{LOAD_BYTES_MAX, StoredBatch};
 use thalweg_memory::Reservation;
-use thalweg_types::StreamId;
+use thalweg_types::UnixMillis;
 
 use super::{Listed, ShardKey, Table, TierStore, TieredObject};
+use crate::Memory;
 use crate::location::{Store, StoreError};
-use crate::{BackupError, ManifestError, Memory, layout, manifest};
 
 /// More objects than interrupted uploads leave at one index.
 const PAGE_NAMES: usize = 64;
@@ -33,6 +30,8 @@ pub(crate) struct TieredPart {
     pub(crate) bytes: u64,
     /// What the name of the first object says. It tells how many records a missing object had.
     records_before: u64,
+    /// When its last batch arrived. Later objects with its indexes are of a cluster that was set back.
+    last_arrived: UnixMillis,
 }
 
 /// One object of a part, or a gap.
@@ -85,6 +84,7 @@ impl TieredPart {
             records: (last.records_before + last.records).saturating_sub(first.object.records_before),
             bytes: (last.bytes_before + last.bytes).saturating_sub(first.object.bytes_before),
             records_before: first.object.records_before,
+            last_arrived: last.arrived,
         }))
     }
 
@@ -122,6 +122,7 @@ impl TieredPart {
         at: Progress,
     ) -> Result<TieredRead, StoreError> {
         let after = objects.page_after(shard, at.index, PAGE_NAMES).await?.into_iter().map(|listed| listed.object);
+        let after = after.filter(|object| object.arrived <= self.last_arrived);
         let (mut having, later): (Vec<TieredObject>, Vec<TieredObject>) = after.partition(|it| it.first <= at.index);
         // Those that reach further are what the shard has used. One that ends beyond the part is the last choice.
         having.sort_by_key(|it| (it.next > self.next_index, std::cmp::Reverse(it.next)));
@@ -188,37 +189,4 @@ fn batches(object: &TieredObject, content: Option<Bytes>) -> (Vec<(StoredBatch, 
         Ok(batches) => (batches, None),
         Err(what) => (crate::records::salvage(object.first..object.next, &content), Some(what)),
     }
-}
-
-/// For each shard of these streams, the lowest index that a backup names in the cluster's folder. Fails if a backup that may
-/// name some cannot be read.
-pub async fn named_by_backups(
-    store: &Store,
-    folder: &str,
-    streams: &BTreeSet<StreamId>,
-) -> Result<BTreeMap<ShardKey, u64>, BackupError> {
-    let (mut named, mut seen) = (BTreeMap::<ShardKey, u64>::new(), BTreeSet::new());
-    let mut found = store.found(&layout::backups_folder());
-    while let Some(found) = found.try_next().await? {
-        let Some(id) = layout::backup_id(&found.name).filter(|id| layout::time_of_backup(id).is_some()) else {
-            continue;
-        };
-        let backup = match manifest::read_backup(store, id).await {
-            // It was deleted meanwhile.
-            Err(BackupError::Manifest(ManifestError::Unknown { .. })) => continue,
-            read => read?,
-        };
-        for stream in backup.streams.iter().filter(|stream| streams.contains(&stream.stream_id)) {
-            if !seen.insert(stream.sha256.clone()) {
-                continue;
-            }
-            for shard in manifest::read_stream(store, stream).await?.shards {
-                if let Some(part) = shard.tiered.filter(|part| part.folder == folder) {
-                    let first = named.entry((stream.stream_id, shard.shard)).or_insert(u64::MAX);
-                    *first = part.first_index.min(*first);
-                }
-            }
-        }
-    }
-    Ok(named)
 }

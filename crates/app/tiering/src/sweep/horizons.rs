@@ -45,10 +45,6 @@ impl Horizons {
         *horizon = index.max(*horizon);
     }
 
-    pub(super) fn lower(&mut self, shard: ShardKey, index: u64) {
-        self.0.entry(shard).and_modify(|horizon| *horizon = index.min(*horizon));
-    }
-
     pub(super) fn encode(&self) -> Bytes {
         let line = |((stream, shard), index): (&ShardKey, &u64)| format!("{} {} {index}\n", stream.0, shard.0);
         let lines: String = self.0.iter().map(line).collect();
