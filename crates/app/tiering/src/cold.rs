@@ -29,6 +29,8 @@ use objects::Objects;
 
 /// How long a call may take. GetRecords has to answer within seconds.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+/// A third of the time that a node has to measure all readers of a stream.
+const MEASURING_PATIENCE: Duration = Duration::from_secs(1);
 /// Blocks that are fetched for a reader that has read two in a row.
 const BLOCKS_AHEAD: usize = 8;
 /// More readers at a time than the memory for cold reads can read ahead for.
@@ -181,6 +183,10 @@ impl ColdRecords for Cold {
 
     async fn last_before(&self, range: ColdRange, time: UnixMillis) -> Result<Option<EntryFacts>, ColdError> {
         self.watched(&range, self.search(&range, time)).await
+    }
+
+    fn patience(&self) -> Duration {
+        MEASURING_PATIENCE.saturating_sub(self.objects.silence())
     }
 }
 

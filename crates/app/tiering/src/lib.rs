@@ -26,6 +26,7 @@ mod uploader;
 use std::sync::Arc;
 
 use thalweg_backup::OpenStore;
+use thalweg_catalog::Catalog;
 use thalweg_memory::Purpose;
 use thalweg_node_handles::NodeHandles;
 use thalweg_shard::ShardHost;
@@ -33,6 +34,9 @@ use thalweg_shard::ShardHost;
 use cold::Cold;
 pub use report::{Counts, Report};
 use storage::Storages;
+
+const NO_STORAGE: &str = "streams ask for tiering, and keep all records on the disks, because the cluster has no storage \
+    for it: run `thalweg tiering create`, or change them to `--keep-local all`";
 
 /// What tiering uses of its node.
 pub struct Parts {
@@ -71,7 +75,14 @@ impl Tiering {
     /// Tiers, renews the claim and deletes, for as long as the node runs.
     pub async fn run(self: Arc<Self>) {
         let mut catalog = self.node.catalog.clone();
-        if catalog.wait_for(|catalog| catalog.tiering().is_some()).await.is_ok() {
+        let has_storage = |catalog: &Arc<Catalog>| {
+            // Restores and standbys bring the setting along.
+            let is_asked = || catalog.streams().any(|stream| stream.settings.keep_local_secs.is_some());
+            let problem = (catalog.tiering().is_none() && is_asked()).then(|| NO_STORAGE.to_owned());
+            self.report.set_problem(report::Topic::Uploads, problem);
+            catalog.tiering().is_some()
+        };
+        if catalog.wait_for(has_storage).await.is_ok() {
             tokio::join!(uploader::run(&self), owner::run(&self), sweep::run(&self), self.cold.forget_idle());
         }
     }

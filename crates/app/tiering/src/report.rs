@@ -59,7 +59,11 @@ impl Report {
 
     /// Texts for operators, with the remedies. They name no stream, because every access key may read them.
     pub fn problems(&self) -> Vec<String> {
-        self.problems.borrow().values().cloned().collect()
+        let problems = self.problems.borrow();
+        // A reader may have met the damage that the listing shows, and knows more about it.
+        let cause = |topic| problems.get(&topic).and_then(|text: &String| text.split(';').next());
+        let is_told = |topic| topic == Topic::Listing && cause(topic) == cause(Topic::Reads);
+        problems.iter().filter(|(topic, _)| !is_told(**topic)).map(|(_, text)| text.clone()).collect()
     }
 
     /// Calls `show` with the problems whenever they have changed.

@@ -128,8 +128,10 @@ fn add(sum: &mut ReaderFacts, other: ReaderFacts) {
     sum.full_shards += other.full_shards;
     if other.workers.is_some() {
         sum.workers = other.workers;
-        sum.problem = other.problem;
         sum.oldest_unacked_ms = other.oldest_unacked_ms;
+    }
+    if sum.problem.is_empty() {
+        sum.problem = other.problem;
     }
 }
 

@@ -133,7 +133,7 @@ fn of_group(stream: &Stream, group: &ConsumerGroup, facts: ReaderFacts, now: Uni
         ..Observation::default()
     };
     if group.is_queue() {
-        return of_queue(seen, &facts, now);
+        seen = of_queue(seen, &facts, now);
     }
     if !facts.problem.is_empty() {
         seen.counts.error = Some(ReaderError::new(&facts.problem, now));

@@ -13,6 +13,7 @@
 mod cold;
 mod data;
 mod error;
+mod glance;
 mod memo;
 mod page;
 mod page_size;

@@ -9,11 +9,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
+use thalweg_backup::StoreError;
 use thalweg_backup::tiered::{BatchFacts, Block, Listed, ShardKey, TABLE_BYTES_MAX, Table, TieredObject};
 use thalweg_memory::Share;
 use thalweg_shard::read::ColdError;
 use thalweg_types::UnixMillis;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 use super::cache::Cache;
 use crate::report::Report;
@@ -50,16 +53,24 @@ struct Requests {
     storages: Storages,
     permits: Arc<Semaphore>,
     report: Arc<Report>,
+    /// When the first request began that the storage has got since its last answer.
+    unanswered_since: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Objects {
     pub(super) fn new(storages: Storages, memory: Share, report: Arc<Report>) -> Objects {
+        let permits = Arc::new(Semaphore::new(REQUESTS_MAX));
         Objects {
-            requests: Requests { storages, permits: Arc::new(Semaphore::new(REQUESTS_MAX)), report },
+            requests: Requests { storages, permits, report, unanswered_since: Arc::default() },
             pages: Cache::new(Share::new(INDEX_BYTES), INDEX_IDLE_MAX),
             tables: Cache::new(Share::new(INDEX_BYTES), INDEX_IDLE_MAX),
             blocks: Cache::new(memory, BLOCK_IDLE_MAX),
         }
+    }
+
+    /// For how long the storage has been asked without an answer.
+    pub(super) fn silence(&self) -> Duration {
+        self.requests.unanswered_since.lock().map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     pub(super) fn forget_idle(&self) {
@@ -97,12 +108,18 @@ impl Objects {
         if !usable.is_empty() {
             return Ok(usable);
         }
-        match after.iter().find(|listed| listed.object.first <= indexes.start) {
-            Some(cut_off) => Err(self.requests.damaged(shard, &cut_off.object, cut_off.wrong_size())),
-            None => {
-                Err(self.missing(shard, after.iter().map(|listed| listed.object.first).fold(indexes.end, u64::min)))
-            }
+        if let Some(cut_off) = after.iter().find(|listed| listed.object.first <= indexes.start) {
+            return Err(self.requests.damaged(shard, &cut_off.object, cut_off.wrong_size()));
         }
+        let later = after.iter().map(|listed| &listed.object).filter(|object| object.first < indexes.end);
+        let Some(next) = later.min_by_key(|object| object.first) else { return Err(self.missing(shard, indexes.end)) };
+        let last_arrived = match self.table(shard, next).await {
+            Ok(table) => table.0[0].before.arrived,
+            // A reader would have to pass that one too.
+            Err(ColdError::Damaged { .. }) => next.arrived,
+            Err(error) => return Err(error),
+        };
+        Err(self.missing(shard, next.first).ending_at(Some(last_arrived)))
     }
 
     /// The first object whose last batch arrived at `time` or later. It looks at the oldest objects first, for retention.
@@ -212,7 +229,7 @@ fn block_bytes(block: &Block) -> usize {
 impl Requests {
     async fn page(self, shard: ShardKey, index: u64) -> Result<Vec<Listed>, ColdError> {
         let _permit = self.permits.acquire().await;
-        self.storage()?.objects.page_after(shard, index, PAGE_NAMES).await.map_err(|error| self.unavailable(&error))
+        self.ask(self.storage()?.objects.page_after(shard, index, PAGE_NAMES)).await
     }
 
     async fn table(self, shard: ShardKey, object: TieredObject) -> Result<Table, ColdError> {
@@ -235,7 +252,7 @@ impl Requests {
         let objects = self.storage()?.objects;
         let mut what = String::new();
         for _ in 0..2 {
-            let content = objects.get(shard, object, bytes.clone()).await.map_err(|error| self.unavailable(&error))?;
+            let content = self.ask(objects.get(shard, object, bytes.clone())).await?;
             let fetched = content.as_ref().map_or(0, Bytes::len);
             self.report.counts.read_bytes.fetch_add(fetched as u64, Ordering::Relaxed);
             what = match content.as_ref().map(&decode) {
@@ -245,6 +262,13 @@ impl Requests {
             };
         }
         Err(self.damaged(shard, object, what))
+    }
+
+    async fn ask<T>(&self, request: impl Future<Output = Result<T, StoreError>>) -> Result<T, ColdError> {
+        self.unanswered_since.lock().get_or_insert_with(Instant::now);
+        let answer = request.await.map_err(|error| self.unavailable(&error))?;
+        *self.unanswered_since.lock() = None;
+        Ok(answer)
     }
 
     fn storage(&self) -> Result<Storage, ColdError> {
@@ -258,11 +282,15 @@ impl Requests {
 
     fn damaged(&self, shard: ShardKey, object: &TieredObject, what: String) -> ColdError {
         self.report.counts.read_errors.fetch_add(1, Ordering::Relaxed);
-        self.damage(|storage| storage.objects.name(shard, object), what)
+        self.damage(|storage| storage.objects.name(shard, object), what).ending_at(Some(object.arrived))
     }
 
     fn damage(&self, name: impl FnOnce(&Storage) -> String, what: String) -> ColdError {
-        let named = |storage: Storage| ColdError::Damaged { object: storage.address(&name(&storage)), what };
+        let named = |storage: Storage| ColdError::Damaged {
+            object: storage.address(&name(&storage)),
+            what,
+            last_arrived: None,
+        };
         self.storage().map_or_else(|error| error, named)
     }
 }

@@ -71,7 +71,7 @@ impl Findings {
         let (object, what) = self.first(storage)?;
         let others =
             if self.0.len() > 1 { format!("; {} shards have such damage", self.0.len()) } else { String::new() };
-        Some(format!("{}{others}", ColdError::Damaged { object, what }))
+        Some(format!("{}{others}", ColdError::Damaged { object, what, last_arrived: None }))
     }
 }
 

@@ -6,12 +6,13 @@
 use std::collections::BTreeMap;
 
 use thalweg_catalog::ConsumerGroup;
+use thalweg_types::compression::uncompressed_len;
 use thalweg_types::{ReaderCounts, Tally};
 
 use super::ReaderKey;
 use crate::command::EntryFacts;
 use crate::queue::Place;
-use crate::read::{data_from, first_since};
+use crate::read::{DataPage, data_from, first_since};
 use crate::replica::Replica;
 
 const COUNTED_BYTES: usize = 4 * 1024 * 1024;
@@ -82,7 +83,20 @@ impl Replica {
         if next.index() >= last.index {
             return after_next(last);
         }
-        let page = data_from(self, next.index(), COUNTED_BYTES).await.unwrap_or_default();
+        let mut page = data_from(self, next.index(), COUNTED_BYTES).await.unwrap_or_default();
+        // A page of tiered records ends with its block.
+        let bytes = |page: &DataPage| page.entries.iter().map(|entry| uncompressed_len(&entry.batch)).sum::<usize>();
+        while page
+            .entries
+            .last()
+            .is_some_and(|entry| entry.facts.index < last.index && self.is_cold_from(entry.facts.index))
+            && let Some(left @ 1..) = COUNTED_BYTES.checked_sub(bytes(&page))
+            && let Ok(more) = data_from(self, page.next_index, left).await
+            && !more.entries.is_empty()
+        {
+            page.entries.extend(more.entries);
+            page.next_index = more.next_index;
+        }
         let batches = || page.entries.iter().map(|entry| entry.facts).filter(|batch| batch.index < last.index);
         let read_entries = page.next_index.saturating_sub(next.index()).max(1);
         let read_records: u64 = batches().map(|batch| u64::from(batch.record_count)).sum();

@@ -28,13 +28,16 @@ impl Replica {
         }
         let start = CursorStart { after: group.starts_after(shard), since: group.since };
         let cursor = self.newest_cursor(&group.name).filter(|cursor| cursor.generation == reader.generation);
-        let lag = self.lag(cursor.or_else(|| start.cursor()).as_ref(), start.since, counted_bytes).await?;
+        let lag = self.lag(cursor.or_else(|| start.cursor()).as_ref(), start.since, counted_bytes).await;
+        let problem = lag.as_ref().err().map(ToString::to_string).unwrap_or_default();
+        let lag = self.or_least(lag)?;
         let waiting = CursorLag::from(lag);
         Ok(ReaderFacts {
             waiting: Some(waiting),
             oldest_undone_ms: waiting.oldest_arrived_ms,
             records_uncounted: lag.uncounted,
             counts,
+            problem,
             ..ReaderFacts::default()
         })
     }
@@ -51,10 +54,11 @@ impl Replica {
         let Some(((visible, undone, has_more), tally)) = places.zip(self.queue_tally(generation, open_shards)) else {
             return Ok(None);
         };
-        let oldest_arrived_ms = self.arrived_ms(visible).await?;
+        let (oldest_arrived_ms, problem) = self.arrived_ms(visible).await?;
         Ok(Some(ReaderFacts {
             waiting: Some(CursorLag { records: tally.visible, has_more, oldest_arrived_ms, bytes: 0 }),
-            oldest_undone_ms: if undone == visible { oldest_arrived_ms } else { self.arrived_ms(undone).await? },
+            oldest_undone_ms: if undone == visible { oldest_arrived_ms } else { self.arrived_ms(undone).await?.0 },
+            problem,
             in_flight: tally.in_flight,
             dead_letters: tally.visible_dead_letters + tally.in_flight_dead_letters,
             full_shards: tally.is_full.into(),
@@ -62,8 +66,13 @@ impl Replica {
         }))
     }
 
-    async fn arrived_ms(&self, place: Option<Place>) -> Result<u64, ReadError> {
-        let Some(place) = place else { return Ok(0) };
-        Ok(self.arrival_from(place).await?.map_or(0, |arrived| arrived.0))
+    /// If the record is tiered and cannot be read: a later time, and the cause.
+    async fn arrived_ms(&self, place: Option<Place>) -> Result<(u64, String), ReadError> {
+        let Some(place) = place else { return Ok((0, String::new())) };
+        let (arrived, problem) = match self.glance(self.is_cold_from(place.index()), self.arrival_from(place)).await {
+            Err(ReadError::Cold(error)) => (self.last_cold_arrival(), error.to_string()),
+            arrived => (arrived?, String::new()),
+        };
+        Ok((arrived.map_or(0, |arrived| arrived.0), problem))
     }
 }

@@ -7,7 +7,7 @@ use thalweg_types::{SequenceNumber, UnixMillis};
 
 use super::{Cursor, DonePosition};
 use crate::command::EntryFacts;
-use crate::read::{DataPage, ReadError, data_from, first_since};
+use crate::read::{DataPage, ReadError};
 use crate::replica::Replica;
 
 /// Bytes of batches that are counted.
@@ -105,7 +105,7 @@ impl Replica {
         if is_at_end {
             return Ok(GroupBacklog { has_lost: queue_has_lost == Some(true), ..GroupBacklog::default() });
         }
-        let Lag { oldest, bytes, .. } = self.count_after(cursor.as_ref(), start, 1).await?;
+        let Lag { oldest, bytes, .. } = self.or_least(self.count_after(cursor.as_ref(), start, 1).await)?;
         // A restored log begins after an empty batch, which no reader has missed.
         let has_lost = trim.filter(|trim| trim.record_count > 0).is_some_and(|trim| match (done, &cursor) {
             (Some(done), _) => trim.index > done.index,
@@ -141,6 +141,16 @@ impl Replica {
         self.count_after(cursor, start, counted_bytes.clamp(1, COUNTED_BYTES)).await
     }
 
+    /// The lag, or the least that a reader has whose next record is tiered and cannot be read.
+    pub(crate) fn or_least(&self, lag: Result<Lag, ReadError>) -> Result<Lag, ReadError> {
+        match lag {
+            Err(ReadError::Cold(_)) => {
+                Ok(Lag { records: 1, has_more: true, oldest: self.last_cold_arrival(), ..Lag::default() })
+            }
+            lag => lag,
+        }
+    }
+
     /// Counts the records of at most `max_bytes` of batches, but of one batch at least.
     async fn count_after(
         &self,
@@ -154,7 +164,7 @@ impl Replica {
         let done = cursor.and_then(|cursor| cursor.done);
         let from = match (done, start) {
             (Some(done), _) => done.index,
-            (None, Some(start)) => first_since(self, start).await?,
+            (None, Some(start)) => self.glance_since(start).await?,
             (None, None) => 0,
         };
         let done = done.map(|done| (done.index, done.record + 1));
@@ -164,7 +174,11 @@ impl Replica {
         // A page of tiered records may be shorter than it was asked for, and a large batch may be all done.
         while counting.bytes_left > 0 || counting.first.is_none() {
             let cold = self.extent().cold();
-            let page = data_from(self, counting.next_index, counting.bytes_left.max(1)).await?;
+            let page = match self.glance_from(counting.next_index, counting.bytes_left.max(1)).await {
+                // The reader has records to handle before it meets this.
+                Err(ReadError::Cold(_)) if counting.first.is_some() => break,
+                page => page?,
+            };
             counting.add(&page);
             if page.entries.last().is_some_and(|last| cold.contains(&last.facts.index)) {
                 self.cold_memo.counts.set(begun, counting);

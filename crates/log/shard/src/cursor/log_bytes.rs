@@ -14,7 +14,6 @@ use std::collections::VecDeque;
 
 use thalweg_types::compression::uncompressed_len;
 
-use crate::read::data_from;
 use crate::replica::Replica;
 
 /// Most spans. Neighbours are joined beyond this, so that the oldest become the longest.
@@ -120,7 +119,7 @@ impl Replica {
             let end = before + (u128::from(all) * u128::from(part) / u128::from(SAMPLES.min(all))) as u64;
             let entries = end + 1 - first;
             // A part that cannot be read counts as empty.
-            let page = data_from(self, first, SAMPLE_BYTES).await.unwrap_or_default();
+            let page = self.glance_from(first, SAMPLE_BYTES).await.unwrap_or_default();
             let in_part = page.entries.iter().filter(|entry| entry.facts.index <= end);
             let read: u64 = in_part.map(|entry| uncompressed_len(&entry.batch) as u64).sum();
             let entries_read = page.next_index.min(end + 1).saturating_sub(first).max(1);

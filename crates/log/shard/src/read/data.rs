@@ -49,7 +49,7 @@ pub(crate) async fn data_from(replica: &Replica, from: u64, max_bytes: usize) ->
             if replica.state().with(|state| state.horizon()) > next_index {
                 continue;
             }
-            let mut page = read?;
+            let mut page = read.map_err(|error| error.ending_at(extent.before_local().map(|last| last.arrived)))?;
             replica.compressed_part().fit(&mut page, max_bytes);
             return Ok(page);
         }

@@ -109,7 +109,7 @@ impl CursorApi {
                 let begun = cursor.clone().or_else(|| start.cursor());
                 let lag =
                     replica.lag(begun.as_ref(), since, if request.without_count { 1 } else { COUNTED_BYTES }).await;
-                Some(lag.map_err(|error| self.0.read_error(&replica, error))?)
+                Some(replica.or_least(lag).map_err(|error| self.0.read_error(&replica, error))?)
             }
             false => None,
         };
