@@ -3,8 +3,9 @@
 //! Holds: what is sent and not acknowledged fits into the client's [room](super::credit), in either form.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
-use thalweg_client::{ConsumedRecord, HashRange, TailOptions, UnopenedBatch, UserRecord};
+use thalweg_client::{ConsumedRecord, HashRange, Position, TailError, TailOptions, UnopenedBatch, UserRecord};
 use thalweg_proto::v1::work_response::What;
 use thalweg_proto::v1::{Batch, WorkRecord};
 use thalweg_sql_filter::Filter;
@@ -17,6 +18,8 @@ use super::progress::{Delivery, Form};
 
 /// Bytes of the records in one message. Most gRPC clients accept 4 MiB. A larger record comes alone.
 const BATCH_BYTES: u32 = 1024 * 1024;
+/// Until damaged records are asked for again.
+const DAMAGE_PAUSE: Duration = Duration::from_secs(5);
 
 /// A record and what the client gets of it.
 type Prepared = (Delivery, Option<WorkRecord>);
@@ -45,11 +48,12 @@ impl Lease {
             Ok(filter) => filter,
             Err(error) => return LeaseEnd::Lost(error.to_string()),
         };
-        let position = self.image.position_after(done);
+        let mut position = self.image.position_after(done);
         let stream = &self.image.stream;
         let options = TailOptions { incarnation: Some(stream.id), ..TailOptions::default() };
-        let mut tail =
-            self.context.parts.node.client.tail(&stream.name, self.shard, position, options).beginning_at_home();
+        let client = &self.context.parts.node.client;
+        let tail_from = |position| client.tail(&stream.name, self.shard, position, options.clone()).beginning_at_home();
+        let mut tail = tail_from(position);
         let passes_on = self.opens_batches && filter.is_none();
         let may_stay = |summary: &BatchSummary| {
             passes_on
@@ -59,10 +63,18 @@ impl Lease {
         while let Some(page) = tail.next_unopened(may_stay).await {
             let (page, unopened) = match page {
                 Ok(page) => page,
+                // A new lease would deliver the records before the damage again, and meet it too.
+                Err(error @ TailError::Damaged { .. }) => {
+                    tracing::warn!(group = self.image.group.name, %error, "a consumer group cannot go on");
+                    tokio::time::sleep(DAMAGE_PAUSE).await;
+                    tail = tail_from(position);
+                    continue;
+                }
                 // A shard that is not found was removed by retention, or is new to the node that answered. It does not
                 // count as finished: the catalog shows which is the case.
                 Err(error) => return LeaseEnd::Lost(error.to_string()),
             };
+            position = Position::Index(page.next_index);
             self.deliver(page.records, filter.as_ref(), page.millis_behind_latest).await;
             if let Err(error) = self.deliver_unopened(unopened.into(), page.millis_behind_latest).await {
                 return LeaseEnd::Lost(error.to_string());
