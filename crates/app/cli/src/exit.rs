@@ -257,6 +257,10 @@ fn of_consume(error: &ConsumeError) -> Diagnosis {
 pub fn of_read(error: &ReadError) -> Diagnosis {
     match error {
         ReadError::Routing(error) => of_routing(error),
+        ReadError::Refused { error, .. } if error.reason == Reason::Timeout => Diagnosis {
+            exit: Exit::Unavailable,
+            next: Some("`thalweg status` shows what does not answer; try again, or with a longer --timeout"),
+        },
         ReadError::Refused { error, .. } => of_wire(error),
         ReadError::BadAnswer { .. } => DAMAGED,
     }

@@ -348,7 +348,7 @@ impl PageRequest<'_> {
         let deadline = Instant::now() + timeout;
         let mut backoff = Backoff::seeded(client.random().seed());
         let (mut hint, mut missing_since, mut asked) = (None, None, Vec::new());
-        let mut needs_leader = self.position == Position::Latest;
+        let (mut needs_leader, mut of_storage) = (self.position == Position::Latest, None);
         loop {
             let image = routing.known_of(options.incarnation, timeout).await?;
             let skips_leader = self.skips_leader && image.shard(shard).is_some_and(|shard| shard.replicas.len() > 1);
@@ -388,9 +388,12 @@ impl PageRequest<'_> {
                 }
             };
             if Instant::now() + delay >= give_up_at {
+                // The last attempt had less time than the storage gets, so an earlier one knows the cause.
+                let error = of_storage.filter(|_| error.reason == Reason::Timeout).unwrap_or(error);
                 let error = if needs_leader { without_leader(error) } else { error };
                 return Err(ReadError::Refused { shard, error });
             }
+            of_storage = Some(error).filter(|error| error.metadata.contains_key(META_TIERED));
             tokio::time::sleep(delay).await;
         }
     }

@@ -313,6 +313,9 @@ async fn verify(args: VerifyArgs) -> anyhow::Result<()> {
         tell(&format!("{whole}: {object}: {what}"));
     }
     let remedy = match &verified.not_marked {
+        _ if verified.damage.iter().any(|damage| damage.object.starts_with("tiered/")) => {
+            "no backup can write tiered objects again: copy them back, or restore with --skip-damaged".to_owned()
+        }
         Some(why) => format!("the next backup does not write them again, because they cannot be marked: {why}"),
         None => "the next backup writes the records again that the cluster still has".to_owned(),
     };

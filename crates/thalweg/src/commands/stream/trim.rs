@@ -52,7 +52,7 @@ pub(super) async fn run(args: TrimArgs) -> anyhow::Result<()> {
     if pending_shards > 0 {
         let text = format!(
             "the trim is decided, but {pending_shards} of the shards have not carried it out yet; each does so when \
-             most of its replicas accept writes"
+             most of its replicas accept writes, and it can read the tiered records of that time"
         );
         return Err(CallError::Refused(WireError::new(Reason::Unavailable, text)).into());
     }
