@@ -32,11 +32,11 @@ use crate::manifest::{self, Backup, FIRST_INDEX, Horizon, Made, ShardContent, St
 use crate::outage::Outage;
 use crate::records::{OBJECT_BYTES_MAX, ObjectWriter};
 use crate::scheduled::{Schedule, merge};
-use crate::source::{ShardEnd, ShardSource, StreamSource};
+use crate::source::{LAG_PAUSE, ShardEnd, ShardSource, StreamSource};
 use crate::tiered::TieredPart;
 use crate::used::Used;
 use crate::written::{self, LARGE_GAP, Part, WrittenObjects};
-use crate::{BackupError, Memory, Progress, TableInBackup, jobs, set_aside, tables};
+use crate::{BackupError, Memory, Progress, TableInBackup, jobs, set_aside, set_back, tables};
 
 /// Shards whose leaders are asked for positions at the same time.
 pub(crate) const POSITIONS_MAX: usize = 32;
@@ -68,8 +68,8 @@ pub async fn create(
     now: UnixMillis,
     progress: &Progress,
 ) -> Result<Created, BackupError> {
-    let how = How { without_majority: false, schedule: None, all: None, memory: &Memory::of_command() };
-    create_from(client, store, streams, now, how, progress).await
+    let how = How { without_majority: false, schedule: None, all: None, memory: &Memory::of_command(), now };
+    create_from(client, store, streams, how, progress).await
 }
 
 /// As [`create`], when a majority of the nodes or of the replicas of a shard is lost: saves the records that the nodes
@@ -81,8 +81,8 @@ pub async fn create_without_majority(
     now: UnixMillis,
     progress: &Progress,
 ) -> Result<Created, BackupError> {
-    let how = How { without_majority: true, schedule: None, all: None, memory: &Memory::of_command() };
-    create_from(client, store, streams, now, how, progress).await
+    let how = How { without_majority: true, schedule: None, all: None, memory: &Memory::of_command(), now };
+    create_from(client, store, streams, how, progress).await
 }
 
 /// As [`create`] of all streams, for a node that carries out the [schedule](crate::scheduled) of its cluster. The node
@@ -95,8 +95,8 @@ pub async fn create_scheduled(
     memory: &Memory,
     now: UnixMillis,
 ) -> Result<Created, BackupError> {
-    let how = How { without_majority: false, schedule: Some(schedule), all: Some(all), memory };
-    create_from(client, store, &[], now, how, &Progress::default()).await
+    let how = How { without_majority: false, schedule: Some(schedule), all: Some(all), memory, now };
+    create_from(client, store, &[], how, &Progress::default()).await
 }
 
 /// What differs between the kinds of backups.
@@ -107,17 +107,18 @@ struct How<'a> {
     /// All streams, if the caller knows them.
     all: Option<&'a [StreamName]>,
     memory: &'a Memory,
+    /// The time of the backup.
+    now: UnixMillis,
 }
 
 async fn create_from(
     client: &Client,
     store: &Store,
     streams: &[StreamName],
-    now: UnixMillis,
     how: How<'_>,
     progress: &Progress,
 ) -> Result<Created, BackupError> {
-    let How { without_majority, schedule, .. } = how;
+    let How { without_majority, schedule, now, .. } = how;
     let begun = Instant::now();
     let names: Vec<StreamName> = match (streams, how.all) {
         ([], Some(all)) => all.to_vec(),
@@ -157,6 +158,8 @@ async fn create_from(
     let jobs = || saved.iter().flat_map(|(_, content)| content.jobs.iter().flatten());
     let has_all_jobs = resources.is_some() && saved.iter().all(|(_, content)| content.jobs.is_some());
     let resources = resources.unwrap_or_default();
+    let cluster = saved.last().map(|(_, content)| &content.cluster).or(schedule.map(|schedule| &schedule.cluster));
+    let cluster = cluster.cloned().unwrap_or_default();
     let made = Made {
         without_majority,
         all_streams: streams.is_empty() && outage.is_none(),
@@ -166,9 +169,8 @@ async fn create_from(
         missing_streams,
         missing_tables,
         schedule_secs: schedule.map(|schedule| schedule.every_secs),
+        set_back_ms: set_back::newest(store, &cluster).await?,
     };
-    let cluster = saved.last().map(|(_, content)| &content.cluster).or(schedule.map(|schedule| &schedule.cluster));
-    let cluster = cluster.cloned().unwrap_or_default();
     let saved = saved.into_iter().map(|(stream, _)| stream).collect();
     let backup = manifest::write_backup(store, now, cluster, made, saved, tables).await?;
     // The backup exists. If this fails, its readers look among what is set aside, and the next deletion brings it back.
@@ -294,6 +296,7 @@ async fn stream(
             store,
             how,
             source: source.shard(shard.id).await,
+            cluster: source.cluster(),
             stream: stream_id,
             shard: shard.id,
             is_closed: shard.closed.is_some(),
@@ -336,6 +339,7 @@ struct ShardCopy<'a> {
     store: &'a Store,
     how: How<'a>,
     source: ShardSource<'a>,
+    cluster: &'a str,
     stream: StreamId,
     shard: ShardId,
     is_closed: bool,
@@ -382,7 +386,7 @@ impl ShardCopy<'_> {
             let mut horizon = match &tiered {
                 // A read would need the storage of the tiered records, even if earlier backups have them all.
                 Some(tiered) => Horizon { index: tiered.first_index, arrived: Some(UnixMillis(0)) },
-                None => self.horizon().await?,
+                None => self.source.horizon().await?,
             };
             horizon.index = horizon.index.clamp(FIRST_INDEX, end.max(FIRST_INDEX));
             let named = match tiered.as_ref().filter(|tiered| tiered.next_index <= end) {
@@ -392,7 +396,12 @@ impl ShardCopy<'_> {
                 None => None,
             };
             let from = named.as_ref().map_or(horizon.index, |named| named.next_index);
-            if let Some(objects) = self.complete(from, end, named.is_some()).await? {
+            let mut written = self.written(horizon.index).await?;
+            if named.is_some() {
+                // No record may be counted twice.
+                written.forget_before(from);
+            }
+            if let Some(objects) = self.complete(&written, from, end).await? {
                 break (horizon, named, from, objects);
             }
             if tiered.is_some() {
@@ -411,28 +420,34 @@ impl ShardCopy<'_> {
         })
     }
 
-    async fn horizon(&self) -> Result<Horizon, BackupError> {
-        let oldest = self.source.read(Position::TrimHorizon, 1).await?;
-        let first = oldest.batches.first();
-        Ok(Horizon {
-            index: first.map_or(oldest.next_index, |batch| batch.index),
-            arrived: first.map(|batch| batch.arrived),
-        })
+    /// What earlier backups have written of this log. Objects of [another one](set_back) get a mark.
+    async fn written(&self, horizon: u64) -> Result<WrittenObjects, BackupError> {
+        let mut found = self.store.list(&self.folder).await?;
+        let known = self.how.schedule.map(|schedule| &schedule.known);
+        let doubted = written::furthest_first(&found).into_iter();
+        for object in doubted.take_while(|object| self.source.is_confirmed() && object.next > horizon) {
+            let path = self.path(&object);
+            if known.is_some_and(|known| known.contains(&self.folder, &object))
+                || !set_back::is_foreign(self.store, &path, &object, &self.source).await?
+            {
+                known.inspect(|known| known.set(&self.folder, &object));
+                break;
+            }
+            set_back::note(self.store, self.cluster, self.how.now).await?;
+            written::set_foreign(self.store, &path).await?;
+            found.retain(|found| found.name != path);
+        }
+        Ok(WrittenObjects::of(found, self.how.schedule.is_some()))
     }
 
     /// Writes what earlier backups have not written. `None` if records have expired that were copied before.
-    /// After tiered objects, the first object begins exactly at `horizon`, so that no record is counted twice.
     async fn complete(
         &self,
+        written: &WrittenObjects,
         horizon: u64,
         end: u64,
-        is_border: bool,
     ) -> Result<Option<Vec<RecordObject>>, BackupError> {
         let How { schedule, memory, .. } = self.how;
-        let mut written = WrittenObjects::list(self.store, &self.folder, schedule.is_some()).await?;
-        if is_border {
-            written.forget_before(horizon);
-        }
         let mut parts = written.parts(horizon, end);
         if schedule.is_some() {
             parts = merge::merged(parts, horizon, memory.small_bytes(), self.is_closed);
@@ -450,7 +465,7 @@ impl ShardCopy<'_> {
             // The last page may exceed the size of an object, and arrives as a message that is as large.
             let mut reserved = memory.reserve(object_bytes + 2 * memory.page_bytes).await;
             let mut writer = ObjectWriter::new(from);
-            let part_end = self.copy(&mut objects, &mut writer, to, object_bytes, &written).await?;
+            let part_end = self.copy(&mut objects, &mut writer, to, object_bytes, written).await?;
             if matches!(part_end, PartEnd::Expired) {
                 return Ok(None);
             }
@@ -458,7 +473,7 @@ impl ShardCopy<'_> {
             // Without records, an object is only needed for another one to follow it.
             let is_last = to >= end || matches!(part_end, PartEnd::OfReplicas);
             if !(writer.is_empty() && is_last) && writer.next() > writer.first() {
-                objects.push(self.write(writer, &written).await?);
+                objects.push(self.write(writer, written).await?);
             }
             if is_last {
                 break;
@@ -509,7 +524,7 @@ impl ShardCopy<'_> {
                 return Ok(PartEnd::OfReplicas);
             }
             let gap = page.batches.first().map_or(0, |first| first.index.saturating_sub(next));
-            if gap > LARGE_GAP && self.horizon().await?.index > next {
+            if gap > LARGE_GAP && self.source.horizon().await?.index > next {
                 return Ok(PartEnd::Expired);
             }
             self.add(writer, page, to)?;
@@ -542,6 +557,10 @@ impl ShardCopy<'_> {
         if written.is_marked(&object) {
             written::remove_mark(self.store, &self.path(&object)).await?;
         }
+        if written.is_foreign(&object) {
+            written::remove_foreign(self.store, &self.path(&object)).await?;
+        }
+        self.how.schedule.inspect(|schedule| schedule.known.set(&self.folder, &object));
         Ok(object)
     }
 
@@ -560,9 +579,6 @@ impl ShardCopy<'_> {
 fn pause(took: Duration, write_load: f64) -> Duration {
     took.mul_f64(PAUSES_MAX * write_load).min(PAUSE_MAX)
 }
-
-/// Pause before a replica that has fewer entries than the leader is asked again.
-const LAG_PAUSE: Duration = Duration::from_millis(50);
 
 #[cfg(test)]
 mod tests {

@@ -195,8 +195,9 @@ async fn unused(store: &Store, used: &Used, free: Free) -> Result<Vec<Found>, St
             let marked = written::marked_object(&found.name);
             let object = found.name.filename().and_then(|name| name.parse::<RecordObject>().ok());
             let is_cut_off = object.is_some_and(|object| object.bytes != found.bytes);
-            damaged.extend(marked.clone().or_else(|| is_cut_off.then(|| found.name.clone())));
-            if !used.contains(&found.name) && layout::is_object(marked.as_ref().unwrap_or(&found.name)) {
+            damaged.extend(marked.or_else(|| is_cut_off.then(|| found.name.clone())));
+            let object = written::object_of_any_mark(&found.name);
+            if !used.contains(&found.name) && layout::is_object(object.as_ref().unwrap_or(&found.name)) {
                 unused.push(found);
             }
         }

@@ -37,6 +37,7 @@ pub mod remainder;
 pub mod restore;
 pub mod scheduled;
 mod set_aside;
+mod set_back;
 mod shard_batches;
 mod shard_writer;
 mod source;

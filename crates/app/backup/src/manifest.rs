@@ -69,6 +69,9 @@ pub struct Backup {
     /// The interval of the schedule, if the cluster has made it by itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule_secs: Option<u32>,
+    /// Backups of the cluster from before this time may have other records under the same log indexes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub set_back_ms: Option<u64>,
 }
 
 /// One stream of a backup.
@@ -110,6 +113,8 @@ pub struct Made {
     pub missing_tables: bool,
     /// See [`Backup::schedule_secs`].
     pub schedule_secs: Option<u32>,
+    /// See [`Backup::set_back_ms`].
+    pub set_back_ms: Option<u64>,
 }
 
 /// Everything that a backup knows of one stream.
@@ -436,6 +441,7 @@ pub async fn write_backup(
         missing_streams,
         missing_tables,
         schedule_secs,
+        set_back_ms,
     } = made;
     let backup = Backup {
         format: if schedule_secs.is_some() { NEWEST_FORMAT } else { FORMAT },
@@ -452,6 +458,7 @@ pub async fn write_backup(
         missing_streams,
         missing_tables,
         schedule_secs,
+        set_back_ms,
     };
     store.put(&layout::backup_object(&backup.id), vec![encode(&backup).0]).await?;
     Ok(backup)

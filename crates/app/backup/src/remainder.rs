@@ -17,7 +17,7 @@ use thalweg_client::{
 use thalweg_types::RecordBatch;
 
 use crate::follow::generations;
-use crate::source::StreamSource;
+use crate::source::{LAG_PAUSE, StreamSource};
 use crate::{BackupError, Progress};
 use appender::Appender;
 
@@ -26,8 +26,6 @@ const SHARDS_MAX: usize = 8;
 const PAGE_BYTES: u32 = 1024 * 1024;
 /// Batches that are put before the standby notes how far they are. A shard recognises this many if they come again.
 const UNNOTED_MAX: usize = 16;
-/// Pause before a replica that has fewer entries than the leader is asked again.
-const LAG_PAUSE: std::time::Duration = std::time::Duration::from_millis(50);
 
 /// The remainder of one shard of the source.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -17,14 +17,24 @@ use object_store::path::Path;
 
 use crate::BackupError;
 use crate::location::Store;
+use crate::set_back::Known;
 
 /// The schedule that a backup belongs to.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Schedule {
     /// The id of the cluster.
     pub cluster: String,
     /// Its interval.
     pub every_secs: u32,
+    /// Disks are not set back under a running node, so it compares each object with its shard only once.
+    pub(crate) known: Known,
+}
+
+impl Schedule {
+    /// That of the cluster with this id.
+    pub fn new(cluster: String, every_secs: u32) -> Schedule {
+        Schedule { cluster, every_secs, known: Known::default() }
+    }
 }
 
 /// Fails unless objects can be listed, written and deleted at a location.

@@ -2,16 +2,23 @@
 //! majority is lost.
 
 use std::fmt;
+use std::ops::Range;
+use std::time::Duration;
 
 use thalweg_client::backup::{
-    BackupSource, BatchPage, GroupPosition, JobPosition, SavedJob, ShardSurvivors, Survivors, TieredRecords,
+    BackupSource, BatchPage, GroupPosition, JobPosition, SavedJob, ShardSurvivors, StoredBatch, Survivors,
+    TieredRecords,
 };
 use thalweg_client::{
     Client, ConsumerGroup, Position, ReadOptions, Reason, ShardId, StreamDefinition, StreamId, StreamName,
 };
 
 use crate::BackupError;
+use crate::manifest::Horizon;
 use crate::missing::unless_outdated;
+
+/// Pause before a replica that has fewer entries than the leader is asked again.
+pub(crate) const LAG_PAUSE: Duration = Duration::from_millis(50);
 
 /// A stream that is backed up.
 pub(crate) struct StreamSource<'a> {
@@ -117,6 +124,31 @@ impl ShardSource<'_> {
         let options = ReadOptions { incarnation: Some(found.stream_id), max_bytes, ..ReadOptions::default() };
         let read = || async move { Ok(client.backups().read(name, self.shard, position, options).await?) };
         unless_outdated(read, || self.exists()).await
+    }
+
+    /// Where the readable records begin.
+    pub(crate) async fn horizon(&self) -> Result<Horizon, BackupError> {
+        let oldest = self.read(Position::TrimHorizon, 1).await?;
+        let first = oldest.batches.first();
+        Ok(Horizon {
+            index: first.map_or(oldest.next_index, |batch| batch.index),
+            arrived: first.map(|batch| batch.arrived),
+        })
+    }
+
+    /// The first batch with one of these indexes, which a majority has confirmed.
+    pub(crate) async fn first_in(&self, mut indexes: Range<u64>) -> Result<Option<StoredBatch>, BackupError> {
+        while !indexes.is_empty() {
+            let page = self.read(Position::Index(indexes.start), 1).await?;
+            if let Some(first) = page.batches.into_iter().next() {
+                return Ok(Some(first).filter(|first| first.index < indexes.end));
+            }
+            if page.next_index <= indexes.start {
+                tokio::time::sleep(LAG_PAUSE).await;
+            }
+            indexes.start = indexes.start.max(page.next_index);
+        }
+        Ok(None)
     }
 
     /// Whether the catalog that a majority confirms still has the shard.

@@ -82,7 +82,7 @@ impl Used {
 
     /// Whether a backup uses an object. The mark of an object counts as the object.
     pub(crate) fn contains(&self, name: &Path) -> bool {
-        let marked = written::marked_object(name);
+        let marked = written::object_of_any_mark(name);
         let name = marked.as_ref().unwrap_or(name);
         self.objects.contains(name) || self.unknown.iter().any(|folder| name.prefix_matches(folder))
     }

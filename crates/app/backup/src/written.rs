@@ -5,6 +5,7 @@
 //! ```text
 //! 00000000000010-00000000000020-…-<sha256>.records            10 to 19
 //! 00000000000010-00000000000020-…-<sha256>.records.damaged    the object is to be written again
+//! 00000000000010-00000000000020-…-<sha256>.records.foreign    by a backup: it is of [another log](crate::set_back)
 //! ```
 //! Holds: the log is copied again in the same parts. So if no record has expired meanwhile, the new object has the name of
 //! the damaged one and takes its place, which mends all backups that share it.
@@ -22,6 +23,7 @@ use crate::store::Found;
 
 /// The ending of marks, after the name of the object.
 const MARK: &str = ".damaged";
+const FOREIGN: &str = ".foreign";
 /// More indexes than a log usually has between two batches: the records between them may have been trimmed.
 pub(crate) const LARGE_GAP: u64 = 1 << 17;
 
@@ -33,6 +35,7 @@ pub(crate) struct WrittenObjects {
     /// The longest damaged object that begins at an index.
     damaged: BTreeMap<u64, RecordObject>,
     marked: BTreeSet<RecordObject>,
+    foreign: BTreeSet<RecordObject>,
 }
 
 /// A part of a shard's log.
@@ -57,14 +60,12 @@ impl Part {
 }
 
 impl WrittenObjects {
-    /// Reads the names in the folder of a shard.
-    pub(crate) async fn list(store: &Store, folder: &Path, is_scheduled: bool) -> Result<WrittenObjects, StoreError> {
-        Ok(WrittenObjects::of(store.list(folder).await?, is_scheduled))
-    }
-
-    fn of(found: Vec<Found>, is_scheduled: bool) -> WrittenObjects {
+    /// From the names in the folder of a shard.
+    pub(crate) fn of(found: Vec<Found>, is_scheduled: bool) -> WrittenObjects {
+        let foreign = foreign(&found);
         let is_usable = |object: &RecordObject| {
-            object.kind == ObjectKind::Shared || is_scheduled && object.kind == ObjectKind::Recent
+            let is_shared = object.kind == ObjectKind::Shared || is_scheduled && object.kind == ObjectKind::Recent;
+            is_shared && !foreign.contains(object)
         };
         let (mut whole, mut damaged, mut marked) = (Vec::new(), Vec::new(), BTreeSet::new());
         for Found { name, bytes, .. } in found {
@@ -79,12 +80,17 @@ impl WrittenObjects {
         }
         whole.retain(|object| !marked.contains(object));
         damaged.extend(marked.iter().cloned());
-        WrittenObjects { intact: longest(whole), damaged: longest(damaged), marked }
+        WrittenObjects { intact: longest(whole), damaged: longest(damaged), marked, foreign }
     }
 
     /// Whether an object has a mark.
     pub(crate) fn is_marked(&self, object: &RecordObject) -> bool {
         self.marked.contains(object)
+    }
+
+    /// Whether an object has been taken for one of another log.
+    pub(crate) fn is_foreign(&self, object: &RecordObject) -> bool {
+        self.foreign.contains(object)
     }
 
     /// Leaves out the objects that begin before `index`.
@@ -128,6 +134,37 @@ impl WrittenObjects {
         let after = |objects: &BTreeMap<u64, RecordObject>| objects.range(index + 1..).next().map(|(first, _)| *first);
         [after(&self.intact), after(&self.damaged)].into_iter().flatten().min()
     }
+}
+
+fn foreign(found: &[Found]) -> BTreeSet<RecordObject> {
+    found.iter().filter_map(|found| found.name.filename()?.strip_suffix(FOREIGN)?.parse().ok()).collect()
+}
+
+/// The whole objects in the folder of a shard that some backup may use.
+pub(crate) fn furthest_first(found: &[Found]) -> Vec<RecordObject> {
+    let foreign = foreign(found);
+    let whole = |found: &Found| found.name.filename()?.parse().ok().filter(|it: &RecordObject| it.bytes == found.bytes);
+    let mut objects: Vec<RecordObject> = found.iter().filter_map(whole).collect();
+    objects.retain(|object| object.kind != ObjectKind::Unconfirmed && !foreign.contains(object));
+    objects.sort_by_key(|object| std::cmp::Reverse(object.next));
+    objects
+}
+
+/// Keeps later backups from using an object. Those that name it are not affected.
+pub(crate) async fn set_foreign(store: &Store, object: &Path) -> Result<(), StoreError> {
+    store
+        .put(&Path::from(format!("{object}{FOREIGN}")), vec![Bytes::from_static(b"The shard has other records.\n")])
+        .await
+}
+
+/// Takes that back, for a cluster whose copy has set the mark.
+pub(crate) async fn remove_foreign(store: &Store, object: &Path) -> Result<(), StoreError> {
+    store.delete(&Path::from(format!("{object}{FOREIGN}"))).await
+}
+
+/// The object to which a name belongs, if it is a mark of either kind.
+pub(crate) fn object_of_any_mark(mark: &Path) -> Option<Path> {
+    marked_object(mark).or_else(|| Path::parse(mark.as_ref().strip_suffix(FOREIGN)?).ok())
 }
 
 /// Interrupted backups may have left several objects that begin at one index.

@@ -147,6 +147,11 @@ impl Follower<'_> {
         if is_whole && is_loaded {
             return Ok(());
         }
+        if backup.set_back_ms.is_some_and(|set_back_ms| (1..set_back_ms).contains(&standby.begun.0)) {
+            let text = "the source was set back, or a copy of it has made a backup there: the standby has records that the \
+                 source has not. `thalweg standby open` keeps them; `standby stop` and `standby follow` give them up";
+            return Err(Failure::new(TroubleCause::OtherCluster, text));
+        }
         if backup.created_ms < standby.begun.0 {
             let text = format!("backup {} is the newest, and a newer one that was being loaded is gone", backup.id);
             return Err(Failure::new(TroubleCause::NoBackup, text));
@@ -157,11 +162,16 @@ impl Follower<'_> {
     /// Loads what is new for the last time, as far as the storage allows.
     async fn load_last(&mut self) -> Result<(), Failure> {
         let unread = self.load_newest_in_time().await.err();
-        let is_complete = self.standby()?.is_complete();
+        let (is_complete, catalog) = (self.standby()?.is_complete(), self.site.catalog());
+        let is_stranded = catalog.standby_streams().any(|(source, _)| catalog.stranded_shards(source).next().is_some());
         match unread {
             _ if self.task.is_forced => {}
             Some(failure) if failure.0.cause == TroubleCause::Cluster => return Err(failure),
             Some(failure) if !is_complete => return Err(incomplete(&failure)),
+            // It has to wait for the storage anyway, which may have a newer backup.
+            Some(failure) if is_stranded && failure.0.cause == TroubleCause::Storage => {
+                return Err(incomplete(&failure));
+            }
             _ => {}
         }
         Ok(self.site.change_standby(StandbyChange::Seal { unread: unread.map(|failure| failure.0) }).await?)

@@ -88,8 +88,8 @@ fn explained(cause: TroubleCause) -> (&'static str, &'static str) {
             "look at `thalweg backup schedule describe` at the other site, or run `thalweg standby open` if that is lost",
         ),
         TroubleCause::OtherCluster => (
-            "the backups are of another cluster",
-            "name the source with --source-cluster; if it was recovered or replaced, stop the standby and follow again",
+            "the backups are of another cluster, or of one that was set back",
+            "name the source with --source-cluster; if it was recovered, replaced or set back, stop the standby and follow again",
         ),
         TroubleCause::Incomplete => (
             "it lacks records of the backups and cannot load them",

@@ -32,7 +32,7 @@ impl Site {
         };
         let site = &self;
         let work = |(settings, cluster): (ScheduleSettings, String)| async move {
-            let schedule = Schedule { cluster, every_secs: settings.every_secs };
+            let schedule = Schedule::new(cluster, settings.every_secs);
             let scheduler = Scheduler { site, settings, schedule, sweep_failure: Mutex::new(None) };
             futures::future::join(scheduler.back_up(), scheduler.sweep()).await;
         };

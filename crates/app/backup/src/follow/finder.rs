@@ -36,7 +36,8 @@ pub struct Newest {
 
 fn is_loadable(backup: &Backup) -> bool {
     // A backup by hand names no cluster if it has no streams.
-    backup.all_streams && !backup.without_majority && !backup.is_partial() && !backup.cluster.is_empty()
+    let has_all = backup.all_streams && backup.has_all_jobs && !backup.is_partial();
+    has_all && !backup.without_majority && !backup.cluster.is_empty()
 }
 
 /// The clusters that have backups at a location which a standby can load.
@@ -102,11 +103,12 @@ mod tests {
     #[tokio::test]
     async fn only_a_complete_backup_of_the_source_from_a_plausible_time_is_found() {
         let (store, mut finder) = (Store::in_memory(), Finder::default());
-        let whole = Made { all_streams: true, ..Made::default() };
+        let whole = Made { all_streams: true, has_all_jobs: true, ..Made::default() };
         for ms in [1_000, 2_100, 2_900, 2_500, 9_000_000] {
             write(&store, ms, "a", whole.clone()).await;
         }
         write(&store, 3_000, "a", Made::default()).await;
+        write(&store, 3_500, "a", Made { has_all_jobs: false, ..whole.clone() }).await;
         write(&store, 4_000, "a", Made { missing_tables: true, ..whole.clone() }).await;
         write(&store, 5_000, "a", Made { without_majority: true, ..whole.clone() }).await;
         write(&store, 6_000, "b", whole).await;

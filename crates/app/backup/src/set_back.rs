@@ -1,0 +1,95 @@
+//! Notices that the log of a shard is not the one that earlier backups have copied: the disks were set back to a snapshot, or
+//! a copy of the cluster has made backups here. Log indexes and the ids of streams are then given a second time.
+//!
+//! ```text
+//! set-backs/<cluster>/<milliseconds>      when a backup has noticed it; standbys stop at it
+//! ```
+//! Holds: objects of another log end after all that both logs share. So it is enough to compare the object that reaches
+//! furthest, and to go on backwards while they differ.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use bytes::Bytes;
+use object_store::path::Path;
+use thalweg_client::backup::StoredBatch;
+use thalweg_types::UnixMillis;
+
+use crate::layout::RecordObject;
+use crate::location::{Store, StoreError};
+use crate::source::ShardSource;
+use crate::{BackupError, records};
+
+/// The end of an object, in which the last batch usually begins.
+const TAIL_BYTES: u64 = 256 * 1024;
+/// More shards than a cluster has at a time.
+const KNOWN_MAX: usize = 100_000;
+
+/// For the folder of each shard, an object that is known to be of its log. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Known(Arc<Mutex<BTreeMap<Path, RecordObject>>>);
+
+impl Known {
+    pub(crate) fn contains(&self, folder: &Path, object: &RecordObject) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(folder) == Some(object)
+    }
+
+    pub(crate) fn set(&self, folder: &Path, object: &RecordObject) {
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if known.len() >= KNOWN_MAX {
+            known.clear();
+        }
+        known.insert(folder.clone(), object.clone());
+    }
+}
+
+/// Whether an object has other batches than the shard. Damage and expired records prove nothing.
+pub(crate) async fn is_foreign(
+    store: &Store,
+    path: &Path,
+    object: &RecordObject,
+    shard: &ShardSource<'_>,
+) -> Result<bool, BackupError> {
+    if shard.end().await?.index < object.next {
+        return Ok(true);
+    }
+    let tail = store.get_range(path, object.bytes.saturating_sub(TAIL_BYTES)..object.bytes).await?.unwrap_or_default();
+    if let Some((last, _)) = records::salvage(object.first..object.next, &tail).pop()
+        && ends_alike(object, Some(&last), shard).await?
+    {
+        return Ok(false);
+    }
+    // What looks like a batch in the tail may be the data of a record.
+    let whole = store.get(path).await?.and_then(|content| records::read(object, &content).ok());
+    let Some(batches) = whole else { return Ok(false) };
+    Ok(!ends_alike(object, batches.last().map(|(last, _)| last), shard).await?)
+}
+
+/// Whether `last` is also the shard's last batch within the indexes of the object.
+async fn ends_alike(
+    object: &RecordObject,
+    last: Option<&StoredBatch>,
+    shard: &ShardSource<'_>,
+) -> Result<bool, BackupError> {
+    let Some(last) = last else { return Ok(shard.first_in(object.first..object.next).await?.is_none()) };
+    let found = shard.first_in(last.index..object.next).await?;
+    let is_same = found.is_some_and(|found| (found.index, found.arrived) == (last.index, last.arrived));
+    let is_alike = is_same || shard.horizon().await?.index > last.index;
+    Ok(is_alike && shard.first_in(last.index + 1..object.next).await?.is_none())
+}
+
+fn folder(cluster: &str) -> Path {
+    Path::from("set-backs").join(cluster)
+}
+
+/// Notes that the backup of this time has found objects of another log.
+pub(crate) async fn note(store: &Store, cluster: &str, at: UnixMillis) -> Result<(), StoreError> {
+    let text = Bytes::from_static(b"A backup has found that earlier ones have records which the cluster has not.\n");
+    store.put(&folder(cluster).join(at.0.to_string()), vec![text]).await
+}
+
+/// The newest such time.
+pub(crate) async fn newest(store: &Store, cluster: &str) -> Result<Option<u64>, StoreError> {
+    let notes = store.list(&folder(cluster)).await?;
+    Ok(notes.iter().filter_map(|note| note.name.filename()?.parse().ok()).max())
+}
