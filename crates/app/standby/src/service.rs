@@ -113,11 +113,17 @@ impl StandbyService for Site {
         let source = async {
             let store = self.store(&from)?;
             match known {
-                Some(known) => Ok(thalweg_backup::manifest::exist(&store).await.map(|_| Some(known))?),
-                None => self.only_source(&store).await,
+                Some(known) => Ok((Some(known), thalweg_backup::manifest::exist(&store).await?)),
+                None => self.only_source(&store).await.map(|found| (found.clone(), found.is_some())),
             }
         };
-        let cluster = checked(&from, source).await?;
+        let (cluster, has_backups) = checked(&from, source).await?;
+        if !has_backups
+            && catalog.closed_standby().is_some_and(|standby| standby.loaded.is_some() && standby.from != from)
+        {
+            let url = from.url.escape_debug();
+            return Err(invalid(format!("`{url}` has no backup: check it, or wait for the first one there")).into());
+        }
         self.change_standby(StandbyChange::Follow { from, cluster }).await?;
         Ok(Response::new(FollowBackupsResponse { standby: self.described_standby() }))
     }

@@ -305,7 +305,10 @@ impl Catalog {
             }
             Command::ChangeBackupSchedule { change, now } => self.change_backup_schedule(change, *now),
             Command::ChangeStandby { change, placement, now } => self.change_standby(change, placement, *now),
-            Command::DeleteStream { stream, with_consumers } => self.delete_stream(stream, *with_consumers),
+            Command::DeleteStream { stream, with_consumers } => {
+                self.check_not_followed(stream)?;
+                self.delete_stream(stream, *with_consumers)
+            }
             Command::FinishDelete { stream, id } => self.finish_delete(stream, *id),
             Command::SetRetention { stream, hours, change, now } => self.set_retention(stream, *hours, *change, *now),
             Command::TrimStream { stream, id, before, by_limit } => self.trim_stream(stream, *id, *before, *by_limit),

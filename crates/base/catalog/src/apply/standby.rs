@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeBounds;
 use std::sync::Arc;
 
-use thalweg_types::{NodeId, StreamId, UnixMillis};
+use thalweg_types::{NodeId, StreamId, StreamName, UnixMillis};
 
 use crate::StandbyPhase::{Following, Open, Opening, Sealing};
 use crate::{
@@ -100,6 +100,12 @@ impl Catalog {
     /// Refuses streams of its own to a standby that is not open: they would take names and ids of its source.
     pub(super) fn check_not_standby(&self) -> Result<(), Refusal> {
         self.closed_standby().map_or(Ok(()), |_| Err(SiteProblem::NotOpen.into()))
+    }
+
+    /// Refuses to delete what a standby has loaded: it would open without the stream, if it cannot load it again.
+    pub(super) fn check_not_followed(&self, name: &StreamName) -> Result<(), Refusal> {
+        let mut followed = self.standby_streams().filter_map(|(source, _)| self.followed_stream(source));
+        if followed.any(|stream| stream.name == *name) { self.check_not_standby() } else { Ok(()) }
     }
 
     fn follow(&mut self, from: &StorageAddress, cluster: Option<&str>, now: UnixMillis) -> Outcome {
