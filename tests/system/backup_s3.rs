@@ -34,7 +34,7 @@ enum Fault {
 
 /// The bucket `logs`, which the access key `key` may use.
 #[derive(Default)]
-struct Bucket {
+pub(crate) struct Bucket {
     objects: Mutex<BTreeMap<String, Bytes>>,
     /// The objects that were uploaded with a checksum.
     checked: Mutex<BTreeSet<String>>,
@@ -45,8 +45,15 @@ struct Bucket {
     hangs: Notify,
 }
 
+impl Bucket {
+    /// With listings as large as those of real storage.
+    pub(crate) fn with_full_pages() -> Arc<Bucket> {
+        Arc::new(Bucket { page_max: Some(1_000), ..Bucket::default() })
+    }
+}
+
 /// Starts the storage, and returns its URL.
-async fn serve(bucket: &Arc<Bucket>) -> String {
+pub(crate) async fn serve(bucket: &Arc<Bucket>) -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     let router = Router::new().fallback(answer).with_state(bucket.clone());
@@ -102,12 +109,24 @@ async fn answer(State(bucket): State<Arc<Bucket>>, request: Request) -> Response
         Method::PUT => upload(&bucket, key, request.into_body()).await,
         Method::GET if key.is_empty() => list(&bucket, uri.query().unwrap_or_default()),
         Method::GET | Method::HEAD => match bucket.objects.lock().unwrap().get(&key) {
-            Some(content) => ([("etag", "\"1\""), ("last-modified", "Thu, 01 Jan 2026 00:00:00 GMT")], content.clone())
-                .into_response(),
+            Some(content) => download(content, request.headers().get("range").and_then(|range| range.to_str().ok())),
             None => refusal(StatusCode::NOT_FOUND, "NoSuchKey"),
         },
         _ => refusal(StatusCode::METHOD_NOT_ALLOWED, "MethodNotAllowed"),
     }
+}
+
+fn download(content: &Bytes, range: Option<&str>) -> Response {
+    let headers = [("etag", "\"1\""), ("last-modified", "Thu, 01 Jan 2026 00:00:00 GMT")];
+    let Some((first, last)) = range.and_then(|range| range.strip_prefix("bytes=")?.split_once('-')) else {
+        return (headers, content.clone()).into_response();
+    };
+    let part = first.parse().unwrap()..content.len().min(last.parse::<usize>().unwrap() + 1);
+    if part.is_empty() {
+        return refusal(StatusCode::RANGE_NOT_SATISFIABLE, "InvalidRange");
+    }
+    let range = [("content-range", format!("bytes {}-{}/{}", part.start, part.end - 1, content.len()))];
+    (StatusCode::PARTIAL_CONTENT, headers, range, content.slice(part)).into_response()
 }
 
 fn refusal(status: StatusCode, code: &str) -> Response {

@@ -95,7 +95,7 @@ async fn upload(State(storage): State<Arc<Storage>>, uri: Uri, headers: HeaderMa
 pub(crate) struct SeaweedFs {
     _process: tokio::process::Child,
     _folder: tempfile::TempDir,
-    url: String,
+    pub(crate) url: String,
     http: reqwest::Client,
     bucket: Arc<dyn thalweg_delivery::Storage>,
 }

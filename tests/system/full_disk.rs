@@ -19,7 +19,7 @@ fn reserve_beyond_free_space(dir: &Path) -> String {
 }
 
 /// Sends a request of the Kinesis API, and returns the answer with its head.
-async fn kinesis(address: &str, operation: &str, body: &str) -> String {
+pub(crate) async fn kinesis(address: &str, operation: &str, body: &str) -> String {
     let mut connection = TcpStream::connect(address).await.unwrap();
     let length = body.len();
     let request = format!(

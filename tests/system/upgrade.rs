@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use thalweg_catalog::FeatureLevel;
-use thalweg_client::{Client, ListEvents, NodeId, StreamName};
+use thalweg_client::{Client, Edit, ListEvents, NodeId, StreamName, StreamPatch};
 use thalweg_test_cluster::{ClusterOptions, Load, LoadOptions, TestCluster, eventually, history, read_all};
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -48,6 +48,13 @@ async fn is_refused(cluster: &mut TestCluster, old: &Path, new: &Path) {
     cluster.wait_ready().await.unwrap();
 }
 
+/// An older node would skip the setting, and cut no log.
+async fn tiering_is_refused(client: &Client, stream: &StreamName) {
+    let patch = StreamPatch { keep_local_secs: Edit::Set(60), ..StreamPatch::default() };
+    let refused = client.streams().update(stream, &patch).await.unwrap_err();
+    assert!(refused.to_string().contains("newer version"), "{refused}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the program of an earlier release: tests/system/upgrades runs it"]
 async fn no_call_fails_while_nodes_are_upgraded_and_the_older_version_can_return_until_all_are() {
@@ -65,6 +72,9 @@ async fn no_call_fails_while_nodes_are_upgraded_and_the_older_version_can_return
     load.wait_acked(200).await.unwrap();
 
     for (id, binary) in [(1, &new), (2, &new), (2, &old), (1, &old), (3, &new), (2, &new), (1, &new)] {
+        if old_level < FeatureLevel::MANAGED_JOBS {
+            tiering_is_refused(&client, &orders).await;
+        }
         replace(&mut cluster, id, binary).await;
         load.wait_acked(200).await.unwrap();
     }

@@ -16,7 +16,9 @@ mod released;
 mod sizes;
 #[cfg(not(feature = "sql"))]
 mod sql_hand_over;
+mod standby;
 mod tables;
+mod tiering;
 mod triggers;
 mod typed_and_saved;
 mod video;

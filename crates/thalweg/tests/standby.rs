@@ -18,7 +18,7 @@ pub(crate) fn refused(dev: &Dev, line: &str, code: i32, why: &str) {
     assert!(output.status.code() == Some(code) && text(&output.stderr).contains(why), "{line}: {output:?}");
 }
 
-pub(crate) fn until(dev: &Dev, line: &str, is_wanted: impl Fn(&Value) -> bool) {
+pub(crate) async fn until(dev: &Dev, line: &str, is_wanted: impl Fn(&Value) -> bool) {
     let began = Instant::now();
     while !is_wanted(&typed(dev, line)[0]) {
         assert!(began.elapsed() < PATIENCE, "{line}: {:?}", typed(dev, line));

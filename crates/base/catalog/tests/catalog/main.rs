@@ -17,6 +17,8 @@ mod restores;
 mod scaling;
 mod schemas;
 mod settings;
+mod standby;
 mod support;
+mod tiering;
 mod video;
 mod wishes;

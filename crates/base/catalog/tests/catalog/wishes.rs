@@ -112,6 +112,7 @@ fn patch() -> impl Strategy<Value = StreamPatch> {
         |((mode, distribution, warm_mibps, limits), encryption_key, enable, disable, policy, record_bytes_max)| {
             let (enable_metrics, disable_metrics) = (enable, disable);
             StreamPatch {
+                keep_local_secs: Default::default(),
                 size_limit: Edit::Keep,
                 video: None,
                 mode,
