@@ -21,6 +21,7 @@ import clients
 import delivery
 import jobs
 import restart
+import tiering
 import versions
 from figures import Turn, in_order_of_round, table
 from servers import HOST, cpu_seconds, device_counters, written_bytes
@@ -72,6 +73,7 @@ def arguments(words: list[str] | None = None) -> argparse.Namespace:
     mode = parser.add_mutually_exclusive_group().add_argument
     mode("--clients", action="store_true", help="measure the client libraries of Thalweg and Kafka, not the servers")
     mode("--delivery", action="store_true", help="measure only Thalweg: its deliveries to SeaweedFS")
+    mode("--tiering", action="store_true", help="measure only Thalweg: its tiering to SeaweedFS")
     mode("--work", action="store_true", help="measure triggers, and queues beside those of NATS, in one round")
     add("--jobs", type=int, default=1_000_000, help="most jobs in a queue of --work (default: %(default)s)")
     mode(
@@ -96,8 +98,8 @@ def arguments(words: list[str] | None = None) -> argparse.Namespace:
         parser.error("--all needs --before")
     if options.before_checkout and not (options.before and options.clients):
         parser.error("--before-checkout needs --before and --clients")
-    if options.before and (options.delivery or options.work):
-        parser.error("--delivery and --work measure one build; name it with THALWEG_BIN instead of --before")
+    if options.before and (options.delivery or options.tiering or options.work):
+        parser.error("--delivery, --tiering and --work measure one build; name it with THALWEG_BIN instead of --before")
     return options
 
 
@@ -248,6 +250,8 @@ def main() -> int:
         return 2
     if options.delivery:
         return delivery.measure(options, say)
+    if options.tiering:
+        return tiering.measure(options, say)
     if options.work:
         queues = [each for each in (Thalweg(flags=("--outgoing-hosts", HOST)), Nats()) if each.name in options.only]
         return jobs.measure(list(built(queues)), options, say) if list(built([jobs.Program()])) else 2

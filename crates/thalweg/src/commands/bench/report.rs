@@ -29,6 +29,7 @@ impl Report {
         let durability = if stream.durability == Durability::Os { "os" } else { "fsync" };
         report.set("bench", what);
         report.set("version", env!("CARGO_PKG_VERSION"));
+        report.set("stream", stream.name.as_str());
         report.set("shards", shards);
         report.set("replication", stream.replication);
         report.set("durability", durability);
