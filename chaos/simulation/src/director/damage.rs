@@ -30,8 +30,7 @@ impl Director {
     /// Kills the victim, damages a file of its log, and lets the node restart.
     pub(super) fn damage_log(&mut self, event: &Event) -> bool {
         let victim = self.world.plan.victim;
-        // Beside lost fence files this would be a second loss, which needs an operator's recovery.
-        if !self.is_up(victim) || self.needs_all_disks() {
+        if !self.is_up(victim) {
             return false;
         }
         let machine = self.world.machine(victim).clone();
