@@ -37,6 +37,7 @@ pub(crate) const PACKAGES: &[&str] = &[
     "thalweg-shard",
     "thalweg-controller",
     "thalweg-lanes",
+    "thalweg-tiering",
 ];
 
 /// The packages whose tests run for a defect of the crate `home`, in order.
@@ -49,6 +50,7 @@ pub(crate) fn tests_of(home: &str) -> Vec<&'static str> {
         "catalog" => vec!["thalweg-catalog", "thalweg-controller"],
         "controller" => vec!["thalweg-controller"],
         "lanes" => vec!["thalweg-lanes"],
+        "tiering" => vec!["thalweg-tiering"],
         "client" => vec!["thalweg-client", "thalweg-controller"],
         _ => vec![],
     }
