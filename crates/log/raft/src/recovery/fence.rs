@@ -97,6 +97,12 @@ pub(crate) fn has_all_of(others_last: Option<LogId>, term_of_entry: impl Fn(u64)
     others_last.is_none_or(|last| term_of_entry(last.index) == Some(term_of(&last)))
 }
 
+/// Whether another log ends among the entries that this replica has trimmed, up to the index and term `trimmed`. Those
+/// were committed, so the other log has a part of them, and perhaps entries that can never be.
+pub(crate) fn ends_within(others_last: Option<LogId>, trimmed: Option<(u64, u64)>) -> bool {
+    others_last.zip(trimmed).is_some_and(|(last, (index, term))| last.index < index && term_of(&last) <= term)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -126,6 +132,14 @@ mod tests {
         assert!(!has_all_of(Some(log_id(3, 2)), terms), "it has another entry there");
         assert!(!has_all_of(Some(log_id(4, 3)), terms));
         assert!(has_all_of(None, terms), "an empty log has nothing that could be missing");
+    }
+
+    #[test]
+    fn a_log_that_ends_before_the_trim_point_has_nothing_that_is_missing() {
+        let trimmed = Some((68, 2));
+        assert!(ends_within(Some(log_id(1, 47)), trimmed) && ends_within(Some(log_id(2, 67)), trimmed));
+        assert!(!ends_within(Some(log_id(2, 69)), trimmed) && !ends_within(Some(log_id(1, 47)), None));
+        assert!(!ends_within(Some(log_id(3, 47)), trimmed), "no leader of this group has written that");
     }
 
     #[test]

@@ -159,7 +159,8 @@ impl LogProbe<'_> {
         let state = log.state();
         let last = state.last.map(|(index, term)| log_id(term, index));
         let own = VoterLog { node: self.me, last, fence: state.fence };
-        let has_all_of = |last| fence::has_all_of(last, |index| log.read_term(index));
+        let has_all_of =
+            |last| fence::ends_within(last, state.trimmed) || fence::has_all_of(last, |index| log.read_term(index));
         complete_log::voters_in_doubt(configs, own, &others, has_all_of)
     }
 }
