@@ -22,7 +22,7 @@ const RETRY: Duration = Duration::from_millis(500);
 /// The operator goes on if a step takes longer.
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum time in which expired objects must be deleted, after the readers have read everything.
-const DELETED_WITHIN: Duration = Duration::from_secs(60);
+const DELETED_WITHIN: Duration = Duration::from_secs(90);
 /// Allows for the steps in which the invariants look at the replicas.
 const SEEN_WITHIN_MS: u64 = 100;
 

@@ -54,7 +54,9 @@ pub(crate) async fn run(tiering: &Tiering) {
         let delay = Duration::from_secs(settings.delete_after_secs);
         let has_problem = tiering.report.has_damage() || tiering.report.are_deletions_stopped();
         let interval = (delay / 4).min(if has_problem { RETRY_INTERVAL_MAX } else { SWEEP_INTERVAL_MAX });
-        if swept.is_some_and(|(at, took)| at.elapsed() < interval.max((took * REST).min(SWEEP_INTERVAL_MAX))) {
+        // Storage that hangs makes a sweep long, too.
+        let rest_max = delay.clamp(RETRY_INTERVAL_MAX, SWEEP_INTERVAL_MAX);
+        if swept.is_some_and(|(at, took)| at.elapsed() < interval.max((took * REST).min(rest_max))) {
             continue;
         }
         let began = Instant::now();
