@@ -124,7 +124,7 @@ async fn every_record_stays_readable_while_nodes_die_shards_split_and_the_storag
     cluster.node(NodeId(1)).kill().unwrap();
     cluster.node(NodeId(1)).wipe().unwrap();
     cluster.node(NodeId(1)).take_new_id();
-    cluster.restart_all().await.unwrap();
+    cluster.node(NodeId(1)).restart().await.unwrap();
     assert_eq!(check(&written, &read_all(&client, &orders(), &written).await.unwrap()), Vec::<String>::new());
     assert_eq!(all_tiered(&client).await.tiered_bytes, size.tiered_bytes);
     has_no_problem(&client).await;
