@@ -12,7 +12,6 @@ use thalweg_client::deliveries::Place;
 use thalweg_client::tiering::TieringStorage;
 use thalweg_delivery::{Existing, Object, Storage, open_bucket};
 use thalweg_egress::{Outgoing, StorageApi};
-use thalweg_test_cluster::eventually;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
@@ -96,9 +95,7 @@ impl Bucket {
         self.connect(client).await;
         let delete_after_seconds = delete_after.as_secs();
         let storage = TieringStorage { url: self.url(), delete_after_seconds, ..TieringStorage::default() };
-        // On a busy machine, the server may take longer than the cluster waits for its probe.
-        let set = async || client.tiering().set(&storage).await.map_err(|error| eprintln!("{error}")).ok();
-        eventually("the cluster takes the storage", Duration::from_secs(120), set).await.unwrap();
+        client.tiering().set(&storage).await.unwrap();
     }
 
     fn access(&self) -> S3Access {

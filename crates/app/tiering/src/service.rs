@@ -29,6 +29,8 @@ use crate::{Tiering, upload};
 const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long storage may take for a probe. A wrong address must be refused before the caller gives up.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
+/// Storage may be silent after its start, so a caller that has the time asks again.
+const SILENT: &str = "the storage gave no answer";
 const PROBES: &str = "probes";
 const DELETE_AFTER_SECS: u64 = 24 * 3_600;
 
@@ -53,7 +55,7 @@ fn address(storage: &TieringStorage) -> StorageAddress {
 async fn in_time<T>(call: impl Future<Output = Result<T, TierError>>) -> Result<T, String> {
     match timeout(PROBE_TIMEOUT, call).await {
         Ok(result) => result.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("the storage gave no answer within {PROBE_TIMEOUT:?}; check the connection's address")),
+        Err(_) => Err(format!("{SILENT} within {PROBE_TIMEOUT:?}; check the connection's address")),
     }
 }
 
@@ -115,7 +117,10 @@ impl Tiering {
         let catalog = thalweg_node_handles::catalog_with(&self.node.catalog, has_place).await;
         let current = catalog.tiering();
         if current.is_none_or(|current| current.storage != storage) {
-            let refused = |why: String| invalid(format!("cannot use {storage} for tiered records: {why}"));
+            let refused = |why: String| {
+                let reason = if why.contains(SILENT) { Reason::Unavailable } else { Reason::InvalidArgument };
+                WireError::new(reason, format!("cannot use {storage} for tiered records: {why}"))
+            };
             let opened = self.storages.at(&storage).map_err(|error| refused(error.to_string()))?;
             self.probe_everywhere(&opened, &wanted).await.map_err(refused)?;
             if current.is_some_and(|current| current.claim.is_used()) {
