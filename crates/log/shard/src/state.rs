@@ -16,7 +16,7 @@
 //! contains the indexes of the few rejected entries above the trim point, and the placement and the cursors of
 //! consumer groups, which only rise. It also contains the newest state of the queues, which skip the entries they have.
 //!
-//! The log of a [tiered](tiered) shard begins after its last tiered batch instead. That may be seconds old, so the snapshot
+//! The log of a [tiered] shard begins after its last tiered batch instead. That may be seconds old, so the snapshot
 //! then has the newest batches of the producers as well, and the appends that they include are not checked again.
 
 mod codec;
