@@ -235,7 +235,7 @@ class Thalweg(System):
         report: dict[str, Any] = json.loads(
             self.run("bench", *words, "--record-size", str(RECORD_BYTES), "--no-host", "--json")
         )
-        if report["failed_calls"]:
+        if report.get("failed_calls"):
             raise RuntimeError(f"{report['failed_calls']} calls failed: {report.get('first_error')}")
         return report
 

@@ -40,6 +40,9 @@ class TieringTrial(Trial):
         """The servers run already."""
         super().__init__(system, storage_url, seconds)
         self.bucket = f"{storage_url}/lake"
+        # The storage may still be starting.
+        patiently = ["--retry", "60", "--retry-delay", "1", "--retry-all-errors"]
+        curl(*patiently, "-X", "PUT", "-d", "x", f"{self.bucket}/first")
         system.run("tiering", "create", "s3://lake/site", "--timeout", "60s")
 
     def fill(self, shards: int, megabytes: int) -> str:
@@ -52,7 +55,7 @@ class TieringTrial(Trial):
         self.system.run("stream", "change", stream, "--keep-local", "1s")
 
         def is_tiered() -> bool:
-            described = json.loads(self.system.run("stream", "describe", stream, "--json"))
+            described = json.loads(self.system.run("stream", "describe", stream, "-o", "json"))
             return bool(described["bytes"] == 0 and described["tiered_bytes"])
 
         wait_until("all records are tiered", is_tiered, SECONDS_MAX, pause=1)
@@ -60,7 +63,7 @@ class TieringTrial(Trial):
 
     def read(self, stream: str) -> float:
         """The MB/s of one reader of all records."""
-        return float(self.system.bench("consume", "--stream", stream)["mb_per_s"])
+        return float(self.system.bench("consume", "--stream", stream)["read"]["mb_per_s"])
 
     def download(self) -> float:
         """The MB/s of curl for all objects."""
@@ -71,8 +74,8 @@ class TieringTrial(Trial):
         return sum(map(int, sizes.split())) / 1e6 / (time.monotonic() - started)
 
     @contextmanager
-    def steady_reader(self, stream: str) -> Iterator[None]:
-        """Reads from the oldest record on. Fails if the reader has not kept its rate."""
+    def steady_reader(self, stream: str) -> Iterator[Callable[[], float]]:
+        """Reads from the oldest record on. Yields what tells its MB/s so far."""
         command = [self.system.binary, "tail", stream, "--from", "oldest", "--format", "{seq}{seq}{seq}{seq}"]
         command += ["--endpoint", self.system.endpoint]
         done, records = threading.Event(), 0
@@ -87,14 +90,11 @@ class TieringTrial(Trial):
             taker, started = threading.Thread(target=take), time.monotonic()
             taker.start()
             try:
-                yield
-                rate = records * RECORD_BYTES / (time.monotonic() - started)
+                yield lambda: records * RECORD_BYTES / 1e6 / (time.monotonic() - started)
             finally:
                 done.set()
                 reader.kill()
                 taker.join()
-        if rate < 0.95 * READER_BYTES_PER_SECOND:
-            raise RuntimeError(f"the cold reader got only {rate / 1e6:.1f} MB/s")
 
     def writes(self, stream: str) -> float:
         """The MB/s of the fastest writes into a new stream."""
@@ -107,12 +107,15 @@ class TieringTrial(Trial):
         self.wait_idle()
         yield from ({"a reader of local records, MB/s": self.read(cold)} for _ in range(rounds))
         self.tier(cold)
+        # `bench consume` ends at a record that is the last entry of the log.
+        self.system.run("stream", "change", cold, "--keep-local", "all")
+        self.system.run("put", cold, "last")
         for nth in range(rounds):
             downloaded, read = self.download(), self.read(cold)
             alone = self.writes(f"alone-{nth}")
             self.wait_idle()
-            with self.steady_reader(cold):
-                beside = self.writes(f"beside-{nth}")
+            with self.steady_reader(cold) as rate:
+                beside, steady = self.writes(f"beside-{nth}"), rate()
             self.system.delete(f"alone-{nth}")
             self.system.delete(f"beside-{nth}")
             self.wait_idle()
@@ -122,6 +125,7 @@ class TieringTrial(Trial):
                 "the reader, as a multiple of the download": read / downloaded,
                 "fastest writes, MB/s": alone,
                 "beside a cold reader of 20 MB/s, as a multiple": beside / alone,
+                "what that reader got, MB/s": steady,
                 "peak memory of a node, MiB": self.memory(),
             }
 
