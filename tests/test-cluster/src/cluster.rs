@@ -8,8 +8,10 @@ use futures::future::try_join_all;
 use rustix::process::Signal;
 use tempfile::TempDir;
 use thalweg_client::{Client, CreateStream, ListShards, NodeId, Options, ShardId, StreamDescription, StreamName};
+use tokio::time::{Instant, sleep};
 
 use crate::node::{Launch, TestNode};
+use crate::wait::POLL_INTERVAL;
 
 /// The nodes wait as long as a client allows, and a busy machine needs long to open or seal shards.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
@@ -173,10 +175,16 @@ impl TestCluster {
         Ok(self.client().streams().create(name, settings).await?)
     }
 
-    /// The leader of a shard, according to the cluster.
+    /// The leader of a shard, according to the cluster. Waits for one, because a node learns of an election late.
     pub async fn leader_of(&self, client: &Client, stream: &StreamName, shard: ShardId) -> anyhow::Result<NodeId> {
-        let shards = client.streams().list_shards(stream, ListShards::default()).await?;
-        let found = shards.iter().find(|found| found.id == shard).context("no such shard")?;
-        found.leader.with_context(|| format!("{shard} has no leader"))
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        loop {
+            let shards = client.streams().list_shards(stream, ListShards::default()).await?;
+            if let Some(leader) = shards.iter().find(|found| found.id == shard).context("no such shard")?.leader {
+                return Ok(leader);
+            }
+            anyhow::ensure!(Instant::now() < deadline, "{shard} has no leader");
+            sleep(POLL_INTERVAL).await;
+        }
     }
 }

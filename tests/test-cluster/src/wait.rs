@@ -6,7 +6,7 @@ use thalweg_sandbox::notice;
 use tokio::time::Instant;
 
 /// Interval between two polls.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How often [`in_one_attempt`] tries at most.
 const ATTEMPTS_MAX: usize = 3;
