@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use thalweg_catalog::{Applied, Catalog, CatalogOperation, FeatureLevel, JobTerms};
+use thalweg_catalog::{AccountPatch, Applied, Catalog, CatalogOperation, FeatureLevel, JobTerms};
 use thalweg_client::Client;
 use thalweg_proto::errors::WireError;
 use thalweg_types::Clock;
@@ -30,6 +30,8 @@ pub struct NodeHandles {
     pub catalog: watch::Receiver<Arc<Catalog>>,
     /// Whether jobs are held, and what the settings of the nodes allow them.
     pub job_terms: watch::Receiver<JobTerms>,
+    /// Whether this node leads the controller, as far as it knows.
+    pub leads_controller: watch::Receiver<bool>,
     /// Changes the catalog.
     pub change: ChangeCatalog,
     /// The clock of this node.
@@ -47,6 +49,12 @@ impl NodeHandles {
         let mut catalog = self.catalog.clone();
         let _ = tokio::time::timeout(patience, catalog.wait_for(|catalog| catalog.feature_level() >= level)).await;
         self.catalog.borrow().feature_level() >= level
+    }
+
+    /// A catalog with every change that was made before the call. It costs an entry in the controller's log.
+    pub async fn confirmed_catalog(&self) -> Result<Arc<Catalog>, WireError> {
+        (self.change)(CatalogOperation::UpdateAccount { patch: AccountPatch::default() }).await?;
+        Ok(self.catalog.borrow().clone())
     }
 
     /// Whether deliveries and triggers wait until a move of the cluster is confirmed. [`thalweg_catalog::JOBS_HELD`] is

@@ -19,6 +19,7 @@ mod functions;
 mod health_paths;
 mod history;
 mod kinesis;
+mod leadership;
 mod lease_tables;
 mod native;
 mod plain_records;
@@ -139,6 +140,7 @@ pub(crate) fn build(core: &mut Core, calling: &Calling, http: Option<HttpParts<'
         client: calling.client.clone(),
         catalog: core.controller().catalog(),
         job_terms: core.controller().job_terms(),
+        leads_controller: leadership::watch(core),
         change: sizes.changer(),
         clock: core.clock(),
         calls_end,

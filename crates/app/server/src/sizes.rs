@@ -93,12 +93,6 @@ impl Sizes {
         here.filter(|replica| replica.is_leading()).collect()
     }
 
-    /// How long the oldest record of a shard has been waiting to be tiered.
-    fn tiering_behind(&self, replica: &Replica) -> Duration {
-        let spec = replica.spec();
-        self.tiering.behind((spec.stream_id, spec.shard), self.clock.now())
-    }
-
     /// Asks the leaders of all shards of these streams. This node answers last, so that its part is the newest.
     async fn measure(&self, streams: &[Arc<Stream>], mut request: MeasureShardsRequest) -> Measured {
         request.stream_ids = streams.iter().map(|stream| stream.id.0).collect();
@@ -125,9 +119,8 @@ impl Sizes {
             let led = self.led(stream);
             let read_bytes = (READ_BYTES_MAX / (led.len() * request.groups.len()).max(1)).max(1);
             for replica in led {
-                let tiering_behind = self.tiering_behind(&replica);
                 let measuring =
-                    ShardMeasurement { stream, replica: &replica, request, deadline, read_bytes, tiering_behind };
+                    ShardMeasurement { node: self, stream, replica: &replica, request, deadline, read_bytes };
                 sizes.push(measuring.run().await);
             }
             if request.after_trim {
@@ -140,13 +133,13 @@ impl Sizes {
 
 /// Answers a request for one shard.
 struct ShardMeasurement<'a> {
+    node: &'a Sizes,
     stream: &'a Stream,
     replica: &'a Replica,
     request: &'a MeasureShardsRequest,
     deadline: Instant,
     /// How much is read for each group.
     read_bytes: usize,
-    tiering_behind: Duration,
 }
 
 impl ShardMeasurement<'_> {
@@ -165,17 +158,20 @@ impl ShardMeasurement<'_> {
         let spans = if self.request.with_spans { self.replica.byte_spans() } else { Vec::new() };
         let spans = spans.into_iter().map(|span| ByteSpan { since_ms: span.since.0, bytes: span.bytes }).collect();
         let ShardBytes { bytes, is_partial } = self.replica.size();
-        let shard = self.replica.spec().shard.0;
+        let key = (self.stream.id, self.replica.spec().shard);
+        // The extent is read again below, so that its bytes are not older than this answer.
+        let cold = self.replica.extent().cold();
+        let is_counted = cold.is_empty() || self.node.tiering.has_counted(key, cold.start);
         ShardSize {
             stream_id: self.stream.id.0,
-            shard,
+            shard: key.1.0,
             bytes,
-            partial: is_partial,
+            partial: is_partial || self.request.after_trim && !is_counted,
             spans,
             unhandled,
             has_older,
             tiered_bytes: self.replica.extent().tiered_bytes(),
-            tiering_behind_seconds: self.tiering_behind.as_secs(),
+            tiering_behind_seconds: self.node.tiering.behind(key, self.node.clock.now()).as_secs(),
         }
     }
 

@@ -12,9 +12,9 @@ impl Site {
         F: Future<Output = ()>,
     {
         let (mut catalog, mut terms, mut leads) =
-            (self.node.catalog.clone(), self.node.job_terms.clone(), self.leads.clone());
+            (self.node.catalog.clone(), self.node.job_terms.clone(), self.node.leads_controller.clone());
         let due_now = || {
-            let leads = *self.leads.borrow();
+            let leads = *self.node.leads_controller.borrow();
             due(&self.catalog()).filter(|_| leads)
         };
         loop {

@@ -29,7 +29,6 @@ use thalweg_memory::Share;
 use thalweg_node_handles::NodeHandles;
 use thalweg_proto::errors::WireError;
 use thalweg_types::{Backoff, NodeId};
-use tokio::sync::watch;
 
 /// The time limit of each call to the cluster.
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
@@ -47,8 +46,6 @@ pub struct Site {
     pub stores: OpenStore,
     /// The memory for records on their way to and from the storage.
     pub memory: Share,
-    /// Whether this node leads the controller.
-    pub leads: watch::Receiver<bool>,
     /// Whether this node is in contact with a node, which may be itself.
     pub reaches: Arc<dyn Fn(NodeId) -> bool + Send + Sync>,
 }
@@ -56,12 +53,6 @@ pub struct Site {
 impl Site {
     fn catalog(&self) -> Arc<Catalog> {
         self.node.catalog.borrow().clone()
-    }
-
-    /// A catalog with every change that was made before the call.
-    async fn confirmed_catalog(&self) -> Result<Arc<Catalog>, WireError> {
-        (self.node.change)(CatalogOperation::UpdateAccount { patch: Default::default() }).await?;
-        Ok(self.catalog())
     }
 
     fn client(&self) -> Client {

@@ -86,7 +86,7 @@ impl Scheduler<'_> {
     async fn make(&self) -> Result<Result<BackupMark, Failure>, Failure> {
         let (site, now) = (self.site, self.site.node.clock.now());
         let store = site.store(&self.settings.to)?;
-        let catalog = site.confirmed_catalog().await?;
+        let catalog = site.node.confirmed_catalog().await?;
         let all =
             Vec::from_iter(catalog.streams().map(|stream| stream.name.clone()).filter(|name| !name.is_internal()));
         let created = create_scheduled(&site.client(), &store, &self.schedule, &all, &site.memory(), now).await?;

@@ -44,7 +44,7 @@ impl Site {
     }
 
     async fn described_schedule(&self) -> Result<Option<BackupScheduleDescription>, WireError> {
-        let catalog = self.confirmed_catalog().await?;
+        let catalog = self.node.confirmed_catalog().await?;
         Ok(report::schedule(&catalog, self.node.holds_jobs(), self.node.clock.now()))
     }
 
@@ -78,7 +78,7 @@ impl StandbyService for Site {
         settings.check().map_err(|refusal| invalid(refusal.to_string()))?;
         self.must_be_upgraded().await?;
         // Its connection may have been created at another node a moment ago.
-        self.confirmed_catalog().await?;
+        self.node.confirmed_catalog().await?;
         checked(&settings.to, async { Ok(scheduled::check_access(&self.store(&settings.to)?).await?) }).await?;
         self.change_schedule(ScheduleChange::Set(settings)).await?;
         Ok(Response::new(SetBackupScheduleResponse { schedule: self.described_schedule().await? }))
@@ -104,7 +104,7 @@ impl StandbyService for Site {
         let FollowBackupsRequest { location, source_cluster } = request.into_inner();
         let from = address(location);
         self.must_be_upgraded().await?;
-        let catalog = self.confirmed_catalog().await?;
+        let catalog = self.node.confirmed_catalog().await?;
         if catalog.cluster().is_some_and(|own| own.id == source_cluster) {
             return Err(invalid(format!("this is cluster {source_cluster}: run the command at the other site")).into());
         }
@@ -130,7 +130,7 @@ impl StandbyService for Site {
 
     async fn stop_standby(&self, _: Request<StopStandbyRequest>) -> Answer<StopStandbyResponse> {
         self.must_be_upgraded().await?;
-        let catalog = self.confirmed_catalog().await?;
+        let catalog = self.node.confirmed_catalog().await?;
         let loading = catalog.standby().filter(|standby| standby.phase < StandbyPhase::Sealing);
         let tables = Vec::from_iter(loading.into_iter().flat_map(|standby| standby.tables.iter().cloned()));
         // Before, so that a repeated call still knows them. After, because the follower may have loaded them again.
@@ -147,7 +147,7 @@ impl StandbyService for Site {
     }
 
     async fn describe_standby(&self, request: Request<DescribeStandbyRequest>) -> Answer<DescribeStandbyResponse> {
-        let catalog = self.confirmed_catalog().await?;
+        let catalog = self.node.confirmed_catalog().await?;
         let streams = if request.get_ref().with_streams { report::source_streams(&catalog) } else { Vec::new() };
         Ok(Response::new(DescribeStandbyResponse {
             standby: report::standby(&catalog, self.node.clock.now()),

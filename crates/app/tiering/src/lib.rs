@@ -46,8 +46,6 @@ pub struct Parts {
     pub node: NodeHandles,
     /// Opens the storage.
     pub stores: OpenStore,
-    /// Whether this node leads the controller.
-    pub leads_controller: Box<dyn Fn() -> bool + Send + Sync>,
     /// Gets the progress and the problems.
     pub report: Arc<Report>,
 }
@@ -57,19 +55,22 @@ pub struct Tiering {
     host: ShardHost,
     node: NodeHandles,
     storages: Storages,
-    leads_controller: Box<dyn Fn() -> bool + Send + Sync>,
     report: Arc<Report>,
     cold: Arc<Cold>,
 }
 
 impl Tiering {
     /// Lets the replicas of the node read tiered records.
-    pub fn new(Parts { host, node, stores, leads_controller, report }: Parts) -> Arc<Tiering> {
+    pub fn new(Parts { host, node, stores, report }: Parts) -> Arc<Tiering> {
         let storages = Storages { catalog: node.catalog.clone(), open: stores };
         let memory = host.memory().share(Purpose::ColdReads).clone();
         let cold = Arc::new(Cold::new(storages.clone(), memory, report.clone()));
         host.read_cold_from(cold.clone());
-        Arc::new(Tiering { host, node, storages, leads_controller, report, cold })
+        Arc::new(Tiering { host, node, storages, report, cold })
+    }
+
+    fn leads_controller(&self) -> bool {
+        *self.node.leads_controller.borrow()
     }
 
     /// Tiers, renews the claim and deletes, for as long as the node runs.

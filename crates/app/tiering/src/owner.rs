@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::TryStreamExt;
-use thalweg_catalog::{AccountPatch, Catalog, CatalogOperation, TieringChange};
+use thalweg_catalog::{Catalog, CatalogOperation, TieringChange};
 use tokio::time::{Instant, sleep};
 
 use crate::Tiering;
@@ -29,7 +29,7 @@ pub(crate) async fn run(tiering: &Tiering) {
     loop {
         sleep(LOOK_INTERVAL).await;
         let catalog = tiering.storages.catalog();
-        if !(tiering.leads_controller)() || !catalog.uses_tiering() {
+        if !tiering.leads_controller() || !catalog.uses_tiering() {
             (tried, failures) = (None, 0);
             tiering.report.set_problem(Topic::Claim, None);
             continue;
@@ -84,7 +84,7 @@ async fn renew(tiering: &Tiering) -> Result<(), TierError> {
 async fn object_to_rival(tiering: &Tiering, storage: &Storage) -> Result<(), TierError> {
     // A leader that has been deposed would take the tokens of its successor for a rival's.
     let markers = claim::markers(storage).await?;
-    (tiering.node.change)(CatalogOperation::UpdateAccount { patch: AccountPatch::default() }).await?;
+    tiering.node.confirmed_catalog().await?;
     if claim::judge(&markers, tiering.storages.claim()) != claim::Verdict::Rival {
         return Ok(());
     }

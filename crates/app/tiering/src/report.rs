@@ -43,6 +43,8 @@ pub struct Report {
     pub counts: Counts,
     /// For each shard with records that are due: since when.
     due_since: Mutex<BTreeMap<ShardKey, UnixMillis>>,
+    /// For each shard with tiered records: the horizon from which on their size has to be counted again.
+    counted_until: Mutex<BTreeMap<ShardKey, u64>>,
     problems: watch::Sender<BTreeMap<Topic, String>>,
 }
 
@@ -55,6 +57,19 @@ impl Report {
 
     pub(crate) fn set_due(&self, due_since: BTreeMap<ShardKey, UnixMillis>) {
         *self.due_since.lock() = due_since;
+    }
+
+    /// Whether the tiered bytes of a shard that this node leads exclude all objects before this horizon.
+    pub fn has_counted(&self, shard: ShardKey, horizon: u64) -> bool {
+        self.counted_until.lock().get(&shard).is_some_and(|until| horizon < *until)
+    }
+
+    pub(crate) fn retain_counted(&self, is_led: impl Fn(&ShardKey) -> bool) {
+        self.counted_until.lock().retain(|shard, _| is_led(shard));
+    }
+
+    pub(crate) fn set_counted(&self, shard: ShardKey, until: u64) {
+        self.counted_until.lock().insert(shard, until);
     }
 
     /// Texts for operators, with the remedies. They name no stream, because every access key may read them.

@@ -46,7 +46,7 @@ pub(crate) async fn run(tiering: &Tiering) {
     loop {
         sleep(LOOK_INTERVAL).await;
         let catalog = tiering.storages.catalog();
-        let Some(settings) = catalog.tiering().filter(|it| it.claim.is_used() && (tiering.leads_controller)()) else {
+        let Some(settings) = catalog.tiering().filter(|it| it.claim.is_used() && tiering.leads_controller()) else {
             swept = None;
             [Topic::Deletions, Topic::Listing].into_iter().for_each(|topic| tiering.report.set_problem(topic, None));
             continue;

@@ -37,8 +37,6 @@ const FAILURES_SHOWN: u32 = 2;
 struct Watched {
     /// The index from which the log was read, and when the first batch there arrived.
     oldest: Option<(u64, UnixMillis)>,
-    /// The size of what has expired is known until the horizon reaches this index.
-    counted_until: u64,
     is_running: bool,
     failures: u32,
     retry_at: Option<Instant>,
@@ -108,6 +106,7 @@ impl Uploader {
         found.sort_by_key(|(since, ..)| *since);
         self.waiting = found.into_iter().map(|(_, log, work)| (log, work)).collect();
         self.tiering.report.set_due(due_since);
+        self.tiering.report.retain_counted(|shard| self.watched.contains_key(shard));
         let error = self.watched.values().find_map(|watched| watched.error.as_ref());
         let problem = error.map(|error| format!("records cannot be tiered, and stay on the disks: {error}"));
         self.tiering.report.set_problem(Topic::Uploads, problem);
@@ -146,7 +145,7 @@ impl Uploader {
         };
         (watched.failures, watched.error) = (0, None);
         match done {
-            Done::Counted { until } => watched.counted_until = until,
+            Done::Counted { until } => self.tiering.report.set_counted(shard, until),
             Done::Tiered { has_more: false } => {}
             Done::Tiered { has_more: true } => {
                 let next = next_work(&self.tiering, &self.tiering.storages.catalog(), &log, watched).await;
@@ -173,7 +172,7 @@ async fn next_work(
 ) -> Result<Option<(Work, Option<UnixMillis>)>, ReadError> {
     let extent = log.extent();
     let from = extent.local_first();
-    let is_uncounted = !extent.cold().is_empty() && extent.horizon() >= watched.counted_until;
+    let is_uncounted = !extent.cold().is_empty() && !tiering.report.has_counted(key_of(log), extent.horizon());
     let count = is_uncounted.then_some((Work::Count, None));
     let newest = extent.last.filter(|last| last.index >= from);
     let Some((keep_local, newest)) = keep_local(catalog, log).zip(newest) else { return Ok(count) };

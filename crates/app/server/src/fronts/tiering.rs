@@ -8,12 +8,11 @@ use crate::metrics::tiering::TieringMetrics;
 
 pub(super) fn front(parts: &FrontParts<'_>) -> Front {
     let (core, report) = (parts.core, parts.sizes.tiering.clone());
-    let (id, image, problems) = (core.id(), core.image(), core.controller().problems());
+    let problems = core.controller().problems();
     let tiering = Tiering::new(Parts {
         host: core.host().clone(),
         node: parts.node.clone(),
         stores: parts.stores.clone(),
-        leads_controller: Box::new(move || image.borrow().controller_leader == Some(id)),
         report: report.clone(),
     });
     Front::default()

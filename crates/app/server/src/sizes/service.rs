@@ -27,8 +27,6 @@ const AHEAD_MS_MAX: u64 = 60_000;
 /// How long a trim waits for its shards, and how often it asks them.
 const TRIM_TIMEOUT: Duration = Duration::from_secs(5);
 const TRIM_POLL: Duration = Duration::from_millis(50);
-/// The leaders look every second which objects have expired, and then ask the storage for their size.
-const TIERED_COUNT_DELAY: Duration = Duration::from_millis(1_500);
 
 type Answer<T> = Result<Response<T>, Status>;
 
@@ -65,11 +63,7 @@ impl Sizes {
         self.note_loss(&stream.name, LossCause::StreamTrimmed, &lost).await;
         // The controller's leader cuts the time off at its own clock.
         let agreed = self.catalog().stream_by_id(id).and_then(|stream| stream.dropped_until).unwrap_or_default();
-        let (mut size, pending_shards) = self.trimmed(&stream, before.min(agreed)).await;
-        if size.tiered_bytes > 0 && pending_shards == 0 {
-            sleep(TIERED_COUNT_DELAY).await;
-            size = self.measure(slice::from_ref(&stream), MeasureShardsRequest::default()).await.size(&stream);
-        }
+        let (size, pending_shards) = self.trimmed(&stream, before.min(agreed)).await;
         Ok(TrimStreamResponse {
             trimmed_bytes: (had.bytes + had.tiered_bytes).saturating_sub(size.bytes + size.tiered_bytes),
             size: Some(size),
@@ -86,8 +80,11 @@ impl Sizes {
         loop {
             let measured = self.measure(slice::from_ref(stream), request.clone()).await;
             let pending = measured.shards(stream).filter(|shard| shard.is_none_or(|shard| shard.has_older)).count();
-            if pending == 0 || Instant::now() >= deadline {
-                return (measured.size(stream), pending as u32);
+            let size = measured.size(stream);
+            // The leaders ask the storage for the size of the objects that have expired.
+            let is_counted = size.tiered_bytes == 0 || size.unknown_shards == 0;
+            if pending == 0 && is_counted || Instant::now() >= deadline {
+                return (size, pending as u32);
             }
             sleep(TRIM_POLL).await;
         }
