@@ -18,7 +18,7 @@ use thalweg_types::UnixMillis;
 use crate::layout::RecordObject;
 use crate::location::{Store, StoreError};
 use crate::source::ShardSource;
-use crate::{BackupError, records};
+use crate::{BackupError, Memory, records};
 
 /// The end of an object, in which the last batch usually begins.
 const TAIL_BYTES: u64 = 256 * 1024;
@@ -46,6 +46,7 @@ impl Known {
 /// Whether an object has other batches than the shard. Damage and expired records prove nothing.
 pub(crate) async fn is_foreign(
     store: &Store,
+    memory: &Memory,
     path: &Path,
     object: &RecordObject,
     shard: &ShardSource<'_>,
@@ -60,6 +61,7 @@ pub(crate) async fn is_foreign(
         return Ok(false);
     }
     // What looks like a batch in the tail may be the data of a record.
+    let _reserved = memory.reserve(object.bytes as usize).await;
     let whole = store.get(path).await?.and_then(|content| records::read(object, &content).ok());
     let Some(batches) = whole else { return Ok(false) };
     Ok(!ends_alike(object, batches.last().map(|(last, _)| last), shard).await?)

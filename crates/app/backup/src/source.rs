@@ -30,8 +30,8 @@ pub(crate) struct StreamSource<'a> {
 
 /// One of its shards.
 pub(crate) struct ShardSource<'a> {
-    stream: &'a StreamSource<'a>,
-    shard: ShardId,
+    pub(crate) stream: &'a StreamSource<'a>,
+    pub(crate) shard: ShardId,
     survivors: Option<ShardSurvivors>,
     /// Whether its majority did not answer, so that the backup goes on without it.
     pub(crate) is_silent: bool,

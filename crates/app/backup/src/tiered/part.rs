@@ -61,6 +61,10 @@ fn is_whole(listed: &Listed, index: u64) -> bool {
     listed.object.first <= index && listed.bytes == listed.object.bytes
 }
 
+async fn whole_object_at(objects: &TierStore, shard: ShardKey, index: u64) -> Result<Option<Listed>, StoreError> {
+    Ok(objects.page_after(shard, index, PAGE_NAMES).await?.into_iter().find(|listed| is_whole(listed, index)))
+}
+
 impl TieredPart {
     /// The part with these indexes, if the location has its first and its last object.
     pub(crate) async fn find(
@@ -73,8 +77,7 @@ impl TieredPart {
             return Ok(None);
         }
         let objects = TierStore::new(store.clone(), folder);
-        let mut first = objects.page_after(shard, indexes.start, PAGE_NAMES).await?.into_iter();
-        let Some(first) = first.find(|listed| is_whole(listed, indexes.start)) else { return Ok(None) };
+        let Some(first) = whole_object_at(&objects, shard, indexes.start).await? else { return Ok(None) };
         let mut last = objects.page_after(shard, indexes.end - 1, PAGE_NAMES).await?.into_iter();
         let last = last.find(|listed| listed.object.next == indexes.end && is_whole(listed, indexes.end));
         Ok(last.map(|Listed { object: last, .. }| TieredPart {
@@ -90,8 +93,7 @@ impl TieredPart {
 
     /// Whether the object that is deleted first still exists.
     pub(crate) async fn has_oldest(&self, store: &Store, shard: ShardKey) -> Result<bool, StoreError> {
-        let first = TierStore::new(store.clone(), &self.folder).page_after(shard, self.first_index, PAGE_NAMES).await?;
-        Ok(first.iter().any(|listed| is_whole(listed, self.first_index)))
+        Ok(whole_object_at(&TierStore::new(store.clone(), &self.folder), shard, self.first_index).await?.is_some())
     }
 
     /// Its objects and gaps from the log index `from` on. Drop each before the next one is read.
