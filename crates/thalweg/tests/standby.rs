@@ -78,3 +78,28 @@ async fn a_site_is_followed_opened_and_completed_and_each_mistake_is_named() {
     typed(&a, "backup schedule delete");
     refused(&a, "backup schedule delete", 3, "no schedule");
 }
+
+#[tokio::test]
+async fn a_file_has_the_schedule_of_backups_and_only_a_confirmed_prune_deletes_it() {
+    let (dev, dir) = (Dev::start(1, &[]), tempfile::tempdir().unwrap());
+    let file = dir.path().join("set-up.yaml");
+    let apply = |text: &str| {
+        std::fs::write(&file, text).unwrap();
+        format!("apply {}", file.display())
+    };
+    let with = |settings: &str| apply(&format!("backup_schedule:\n  default: {{{settings}}}\n"));
+    refused(&dev, &with("to: 'file:///backups', every: 2d"), 2, "1s to 24h");
+    refused(&dev, &with("to: 's3://backups', connection: none"), 2, "connection `none`");
+    let command = with("to: 'file:///backups/', every: 1h");
+    assert_eq!([typed(&dev, &command).len(), typed(&dev, &command).len()], [1, 0]);
+    until(&dev, "backup schedule describe", |schedule| schedule["last_backup"].is_string()).await;
+    assert_eq!(typed(&dev, &apply(&dev.ok(&["export"]))).len(), 0);
+    typed(&dev, &with("to: 'file:///backups', keep: 7d"));
+    let changed = typed(&dev, "backup schedule describe").remove(0);
+    assert_eq!((&changed["every_seconds"], &changed["keep_seconds"]), (&30.into(), &604_800.into()));
+
+    let prune = apply("streams: {orders: {}}") + " --prune";
+    refused(&dev, &prune, 2, "--yes");
+    typed(&dev, &format!("{prune} --yes"));
+    refused(&dev, "backup schedule describe", 3, "no schedule");
+}

@@ -42,6 +42,9 @@ metadata:
 {{ include "thalweg.merged" (dict "root" . "key" "jobs" "text" (include "thalweg.siteJob" $job)) }}
 {{- end }}
 {{- if (.Values.backupSchedule).to }}
+{{- if (.Values.apply).prune }}
+{{- fail "apply.prune would delete the schedule of backupSchedule: put it into apply.definitions, as backup_schedule." }}
+{{- end }}
 {{- $args := list "backup" "schedule" "put" .Values.backupSchedule.to }}
 {{- with .Values.backupSchedule.every }}{{ $args = concat $args (list "--every" .) }}{{ end }}
 {{- with .Values.backupSchedule.keep }}{{ $args = concat $args (list "--keep" .) }}{{ end }}

@@ -169,6 +169,7 @@ def test_sealed_volumes_cannot_be_left_without_their_key() -> None:
         ("tls: {issuerRef: {name: ca}, secretName: own}", "Remove one of them"),
         ("env: [{name: THALWEG_LOG, value: debug}]", "THALWEG_LOG is logLevel"),
         ("{standby: {follow: 's3://b/a'}, apply: {prune: true}}", "would delete the streams"),
+        ("{backupSchedule: {to: 's3://b/a'}, apply: {prune: true}}", "as backup_schedule"),
         ("backup: {schedule: '0 3 * * *'}", "needs backup.to"),
         ("backup: {schedule: '0 3 * * *', to: /backups}", "backup.claimName"),
         ("backup: {schedule: '0 3 * * *', to: /elsewhere, claimName: backups}", "below /backups"),

@@ -2,6 +2,7 @@
 //!
 //! `apply` names every field of the API's settings, so that the compiler finds a new one.
 
+mod backup_schedule;
 mod connection;
 mod consumer;
 mod delivery;
@@ -11,6 +12,7 @@ mod group;
 mod queue;
 mod schedule;
 mod schema;
+mod storage;
 mod stream;
 mod tiering;
 mod trigger;
@@ -31,6 +33,8 @@ pub enum Kind {
     Connection,
     /// The storage for tiered records.
     Tiering,
+    /// The schedule on which the cluster backs itself up.
+    BackupSchedule,
     /// The columns of a table.
     Schema,
     /// A Lambda function.
@@ -104,9 +108,10 @@ fn refuse(mistakes: &[(bool, &'static str, &'static str)]) -> Settled {
 }
 
 impl Kind {
-    pub(crate) const ALL: [Kind; 11] = [
+    pub(crate) const ALL: [Kind; 12] = [
         Kind::Connection,
         Kind::Tiering,
+        Kind::BackupSchedule,
         Kind::Schema,
         Kind::Function,
         Kind::Stream,
@@ -127,6 +132,7 @@ impl Kind {
         match self {
             Kind::Connection => &connection::TABLE,
             Kind::Tiering => &tiering::TABLE,
+            Kind::BackupSchedule => &backup_schedule::TABLE,
             Kind::Schema => &schema::TABLE,
             Kind::Function => &function::TABLE,
             Kind::Stream => &stream::TABLE,
@@ -143,6 +149,7 @@ impl Kind {
         match self {
             Kind::Connection => connection::list(client).await,
             Kind::Tiering => tiering::list(client).await,
+            Kind::BackupSchedule => backup_schedule::list(client).await,
             Kind::Schema => schema::list(client).await,
             Kind::Function => function::list(client).await,
             Kind::Stream => Ok(stream::list(streams)),
@@ -159,6 +166,7 @@ impl Kind {
         match self {
             Kind::Connection => connection::apply(cluster, step).await,
             Kind::Tiering => tiering::apply(cluster, step).await,
+            Kind::BackupSchedule => backup_schedule::apply(cluster, step).await,
             Kind::Schema => schema::apply(cluster, step).await,
             Kind::Function => function::apply(cluster, step).await,
             Kind::Stream => stream::apply(cluster, step).await,

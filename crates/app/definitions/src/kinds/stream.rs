@@ -11,7 +11,7 @@ use thalweg_client::{
 use thalweg_types::limits::{RECORD_BYTES_DEFAULT_MAX, RETENTION_HOURS_MAX, RETENTION_HOURS_MIN};
 
 use super::forms::{self, TAGS, edit};
-use super::{Kind, Listed, Needed, Settled, Table, refuse, tiering};
+use super::{Kind, Listed, Needed, Settled, Table, refuse, storage};
 use crate::setting::{Form, Rule, Setting, setting};
 use crate::values::{Typed, Values, removed};
 use crate::{Action, ApplyError, Cluster, Step};
@@ -103,7 +103,7 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
         ),
         (!is_retention, "retention", "`retention` may be 24h to 365d, in whole hours"),
         (
-            after["keep_local"].as_u64().is_some_and(|millis| !tiering::is_duration(millis)),
+            after["keep_local"].as_u64().is_some_and(|millis| !storage::is_duration(millis)),
             "keep_local",
             "`keep_local` may be 1s to 365d, in whole seconds",
         ),
@@ -123,7 +123,7 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
 }
 
 fn implied(_: &str, values: &Values) -> Needed {
-    values["keep_local"].as_u64().map(|_| ("keep_local", Kind::Tiering, tiering::NAME.to_owned())).into_iter().collect()
+    values["keep_local"].as_u64().map(|_| ("keep_local", Kind::Tiering, storage::NAME.to_owned())).into_iter().collect()
 }
 
 fn hours(values: &Values) -> Option<u32> {

@@ -1,0 +1,63 @@
+//! The schedule on which a cluster backs itself up. It has at most one, which is called `default`.
+
+use std::time::Duration;
+
+use serde_json::json;
+use thalweg_client::Client;
+use thalweg_client::standby::{BackupLocation, BackupScheduleDescription};
+
+use super::storage::{self, DAY_MS, NAME, is_duration};
+use super::{Kind, Listed, Settled, Table, refuse};
+use crate::setting::{Form, Setting, setting};
+use crate::values::{Typed, Values};
+use crate::{Action, ApplyError, Cluster, Step};
+
+const EVERY_MS_DEFAULT: u64 = 30_000;
+
+const SETTINGS: &[Setting] = &[
+    setting("to", Form::Parsed(storage::location)).required(),
+    setting("connection", Form::Name(Kind::Connection)),
+    setting("every", Form::Time),
+    setting("keep", Form::Time),
+];
+
+pub(super) const TABLE: Table = Table {
+    name: storage::name,
+    defaults: |_| json!({"every": EVERY_MS_DEFAULT, "keep": DAY_MS}),
+    settle,
+    implied: storage::implied,
+    lost_with_it: "all later backups, so that a standby falls behind; those that were made stay",
+    ..Table::new("backup schedule", "backup_schedule", SETTINGS)
+};
+
+fn settle(_: &Values, after: &mut Values) -> Settled {
+    let is_interval = after["every"].as_u64().is_some_and(|millis| is_duration(millis) && millis <= DAY_MS);
+    refuse(&[
+        (!is_interval, "every", "`every` may be 1s to 24h, in whole seconds"),
+        (!after["keep"].as_u64().is_some_and(is_duration), "keep", "`keep` may be 1s to 365d, in whole seconds"),
+    ])
+}
+
+pub(super) async fn list(client: &Client) -> Result<Listed, ApplyError> {
+    let entry = |BackupScheduleDescription { location, every_secs, keep_secs, .. }| {
+        let BackupLocation { url, connection } = location.unwrap_or_default();
+        let millis = |secs| u64::from(secs) * 1_000;
+        let to = url.trim_end_matches('/');
+        (
+            NAME.to_owned(),
+            json!({"to": to, "connection": connection, "every": millis(every_secs), "keep": millis(keep_secs)}),
+        )
+    };
+    Ok(client.standby().schedule().await?.into_iter().map(entry).collect())
+}
+
+pub(super) async fn apply(cluster: &Cluster, Step { action, after, .. }: &Step) -> Result<(), ApplyError> {
+    let calls = cluster.client.standby();
+    if *action == Action::Delete {
+        return Ok(calls.delete_schedule().await?);
+    }
+    let to = BackupLocation { url: after["to"].text(), connection: after["connection"].text() };
+    let time = |setting: &str| after[setting].as_u64().map(Duration::from_millis);
+    calls.set_schedule(to, time("every"), time("keep")).await?;
+    Ok(())
+}
