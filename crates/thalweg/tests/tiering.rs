@@ -43,3 +43,18 @@ async fn a_stream_is_tiered_by_a_file_and_each_mistake_is_named() {
     assert_eq!(typed(&dev, "stream change orders --keep-local all")[0]["keep_local_seconds"], Value::Null);
     refused(&dev, "tiering delete", 4, "needs the storage");
 }
+
+#[tokio::test]
+async fn a_benchmark_ends_although_the_last_entry_of_a_log_is_no_record() {
+    let dev = Dev::start(1, &[]);
+    typed(&dev, "tiering create file:///cold");
+    typed(&dev, "stream create orders --shards 1 --keep-local 1s");
+    typed(&dev, "put orders in-the-parent");
+    typed(&dev, "stream scale orders --shards 2");
+    typed(&dev, "put orders in-a-child");
+    until(&dev, "stream describe orders", |stream| stream["bytes"] == 0 && stream["tiered_bytes"] != 0).await;
+    for api in ["native", "kinesis"] {
+        let report = typed(&dev, &format!("bench consume --stream orders --api {api}")).remove(0);
+        assert_eq!(report["read"]["records"], 2, "{report}");
+    }
+}

@@ -107,9 +107,6 @@ class TieringTrial(Trial):
         self.wait_idle()
         yield from ({"a reader of local records, MB/s": self.read(cold)} for _ in range(rounds))
         self.tier(cold)
-        # `bench consume` ends at a record that is the last entry of the log.
-        self.system.run("stream", "change", cold, "--keep-local", "all")
-        self.system.run("put", cold, "last")
         for nth in range(rounds):
             downloaded, read = self.download(), self.read(cold)
             alone = self.writes(f"alone-{nth}")

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use thalweg_client::{SequenceNumber, ShardId, StartPosition};
+use thalweg_client::{Client, EndPosition, ShardId, StartPosition, StreamName};
 use tokio::task::JoinSet;
 
 use super::Common;
@@ -103,10 +103,9 @@ pub(super) struct ReadCounts {
 }
 
 async fn catch_up(session: &Session, args: &ConsumeArgs) -> anyhow::Result<Report> {
-    let ends = newest(session).await?;
     let spinner = progress::spinner(format!("{} readers of `{}`", args.readers, session.name()));
     let before = session.servers.usage();
-    let (sum, elapsed) = by_consumers(session, args.readers, &ends).await?;
+    let (sum, elapsed) = by_consumers(session, args.readers).await?;
     let usage = session.servers.usage().zip(before).map(|(after, before)| after.since(before));
     spinner.finish_and_clear();
     let mut report = Report::new("consume", session, &args.common);
@@ -116,15 +115,11 @@ async fn catch_up(session: &Session, args: &ConsumeArgs) -> anyhow::Result<Repor
     Ok(report)
 }
 
-async fn by_consumers(
-    session: &Session,
-    readers: u32,
-    ends: &[(ShardId, u64)],
-) -> anyhow::Result<(ReadCounts, Duration)> {
+async fn by_consumers(session: &Session, readers: u32) -> anyhow::Result<(ReadCounts, Duration)> {
     let begun = Instant::now();
     let mut all = JoinSet::new();
     for _ in 0..readers {
-        all.spawn(read_all(session.client.clone(), session.name().clone(), ends.to_vec()));
+        all.spawn(read_all(session.client.clone(), session.name().clone()));
     }
     let mut sum = ReadCounts::default();
     while let Some(read) = all.join_next().await {
@@ -145,7 +140,7 @@ async fn through_kinesis(session: &Session, args: &ConsumeArgs) -> anyhow::Resul
         front.add(session, before, read);
         if args.api.compares() {
             let before = session.servers.usage();
-            let read = by_consumers(session, args.readers, &ends).await?;
+            let read = by_consumers(session, args.readers).await?;
             native.add(session, before, read);
         }
     }
@@ -183,8 +178,8 @@ impl Reading {
     }
 }
 
-/// The log index after the newest record, for each shard that has records.
-async fn newest(session: &Session) -> anyhow::Result<Vec<(thalweg_client::ShardId, u64)>> {
+/// The index at which the log ends, for each shard that has records.
+async fn newest(session: &Session) -> anyhow::Result<Vec<(ShardId, u64)>> {
     use thalweg_client::{ListShards, Position, ReadOptions};
     let shards = session.client.streams().list_shards(session.name(), ListShards::default()).await?;
     let mut ends = Vec::new();
@@ -199,22 +194,14 @@ async fn newest(session: &Session) -> anyhow::Result<Vec<(thalweg_client::ShardI
     Ok(ends)
 }
 
-async fn read_all(
-    client: thalweg_client::Client,
-    stream: thalweg_client::StreamName,
-    mut left: Vec<(thalweg_client::ShardId, u64)>,
-) -> anyhow::Result<ReadCounts> {
-    let mut consumer =
-        client.consumer(&stream).from(StartPosition::TrimHorizon).page_bytes(1024 * 1024).start().await?;
+async fn read_all(client: Client, stream: StreamName) -> anyhow::Result<ReadCounts> {
+    let backlog = client.consumer(&stream).from(StartPosition::TrimHorizon).until(EndPosition::Now);
+    let mut consumer = backlog.page_bytes(1024 * 1024).start().await?;
     let mut read = ReadCounts::default();
-    while !left.is_empty() {
-        let Some(batch) = consumer.next().await else { break };
+    while let Some(batch) = consumer.next().await {
         let batch = batch?;
         read.records += batch.records.len() as u64;
         read.bytes += batch.records.iter().map(|record| record.data.len() as u64).sum::<u64>();
-        let at = batch.records.last().map(|record| record.sequence_number).map(SequenceNumber::raft_index);
-        let finished = batch.progress == thalweg_client::ShardProgress::Finished;
-        left.retain(|(shard, end)| *shard != batch.shard || !(finished || at.is_some_and(|at| at + 1 >= *end)));
     }
     Ok(read)
 }

@@ -61,7 +61,9 @@ async fn read_shard(caller: &mut Connection, stream: &str, shard: ShardId, end: 
             last = record.text("SequenceNumber");
         }
         let last = last.map(str::parse::<SequenceNumber>).transpose()?.map(SequenceNumber::raft_index);
-        if last.is_some_and(|at| at + 1 >= end) {
+        // The log may end with entries that are no records, such as a seal.
+        let has_no_more = last.is_none() && page.int("MillisBehindLatest") == Some(0);
+        if last.is_some_and(|at| at + 1 >= end) || has_no_more || page.text("NextShardIterator").is_none() {
             return Ok(read);
         }
         iterator = taken(&mut page, "NextShardIterator")?;
