@@ -190,7 +190,15 @@ async fn storage_that_hangs_keeps_records_on_the_disk_and_gives_get_records_an_e
         metrics.lines().find_map(|line| line.strip_prefix("thalweg_tiering_behind_seconds{stream=\"orders\"} "));
     assert!(behind.is_some_and(|seconds| seconds != "0"), "{behind:?}");
 
+    let options = TailOptions { heartbeats: false, ..TailOptions::default() };
+    let mut tail = client.tail(&orders(), SHARD, Position::TrimHorizon, options);
+    let first_page = tokio::spawn(async move { tail.next().await });
+    let trouble = eventually("the tail says why it waits", PATIENCE, async || client.read_trouble()).await.unwrap();
+    assert!(trouble.contains("cannot read tiered records"), "{trouble}");
+
     bucket.set(Gate::Open);
+    assert_eq!(first_page.await.unwrap().unwrap().unwrap().records[0].data, "cold");
+    assert_eq!(client.read_trouble(), None);
     all_tiered(&client).await;
     let has_records = async || kinesis(&address, "GetRecords", get_records).await.contains("Y29sZA==").then_some(());
     eventually("the same iterator gives the record", PATIENCE, has_records).await.unwrap();
@@ -229,8 +237,10 @@ async fn a_missing_object_ends_a_tail_with_its_name_until_it_is_copied_back_or_t
     has_problem(&client, told).await;
     let Err(TailError::Damaged { what, .. }) = ended else { unreachable!() };
     let before = UnixMillis(what.rsplit(' ').next().unwrap().trim_end_matches('`').parse().unwrap());
+    let had = all_tiered(&client).await.tiered_bytes;
     let trimmed = client.streams().trim(&orders(), before).await.unwrap();
     assert_eq!(trimmed.pending_shards, 0);
+    assert_eq!((trimmed.bytes, trimmed.size.tiered_bytes), (had / 3 * 2, had / 3), "the objects have one size");
     assert_eq!(texts(&client).await, ["c"]);
     has_no_problem(&client).await;
 }

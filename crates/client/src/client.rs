@@ -121,6 +121,11 @@ impl Client {
         self.inner.pool.trouble()
     }
 
+    /// Why a tail or a consumer of this client has been unable to read a shard for some seconds. It goes on trying.
+    pub fn read_trouble(&self) -> Option<String> {
+        self.inner.pool.read_trouble()
+    }
+
     /// The routing of a stream. All callers share it. It is kept up to date while it is in use, and for a while
     /// longer.
     pub fn routing(&self, stream: &StreamName) -> Routing {

@@ -153,10 +153,10 @@ impl Connection {
         progress::with_progress(|| Some(said()), answer).await
     }
 
-    /// Waits for something that may come at any time. Shows a message only if no node can be reached.
+    /// Waits for something that may come at any time. Shows a message only if no node can be reached, or a shard not read.
     pub async fn attend<T>(&self, doing: impl Display, work: impl Future<Output = T>) -> T {
-        let trouble = || self.client.connection_trouble().map(|trouble| format!("{doing}: {trouble}; trying again"));
-        progress::with_progress(trouble, work).await
+        let trouble = || self.client.connection_trouble().or_else(|| self.client.read_trouble());
+        progress::with_progress(|| trouble().map(|trouble| format!("{doing}: {trouble}; trying again")), work).await
     }
 
     /// As [`Connection::wait`], for a change. If its outcome is unknown, the error names `look`, the

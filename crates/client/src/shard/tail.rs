@@ -20,6 +20,7 @@ pub(crate) mod connections;
 mod open;
 mod route;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -43,6 +44,8 @@ use route::Route;
 
 /// Damaged pages in a row after which the tail fails.
 const DAMAGED_MAX: u32 = 5;
+/// Failures that last this long are no change of the leader, and show in [`Client::read_trouble`].
+const TROUBLE_AFTER: Duration = Duration::from_secs(5);
 
 /// A named reader of a shard. The shard's leader serves one tail per name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -143,6 +146,8 @@ pub struct Tail {
     damaged: u32,
     missing_since: Option<Instant>,
     refused_since: Option<Instant>,
+    failing_since: Option<Instant>,
+    trouble: Option<Arc<String>>,
     stage: TailStage,
 }
 
@@ -182,6 +187,8 @@ impl Tail {
             damaged: 0,
             missing_since: None,
             refused_since: None,
+            failing_since: None,
+            trouble: None,
             stage: TailStage::Ended,
             client,
             routing,
@@ -333,6 +340,7 @@ impl Tail {
             self.route.reset();
         }
         (self.damaged, self.missing_since, self.refused_since) = (0, None, None);
+        (self.failing_since, self.trouble) = (None, None);
         self.position = Position::Index(page.next_index);
         if page.end.is_some() {
             self.stage = TailStage::Ended;
@@ -366,6 +374,9 @@ impl Tail {
             }
             TailFailure::Failed { address, error } => {
                 tracing::debug!(%shard, address, %error, "tail broke");
+                if self.failing_since.get_or_insert_with(Instant::now).elapsed() >= TROUBLE_AFTER {
+                    self.trouble = Some(self.client.pool().show_read_trouble(format!("{shard}: {}", error.message)));
+                }
                 // A node may not have a new key yet. Nodes refuse the Kinesis front of another node only until they
                 // know that node.
                 let is_refused = matches!(error.reason, Reason::Unauthenticated | Reason::PermissionDenied);
