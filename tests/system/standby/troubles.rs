@@ -37,6 +37,28 @@ async fn the_shards_of_a_lost_node_are_loaded_again_and_never_opened_empty_by_th
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_standby_that_is_forced_open_without_some_shards_gets_their_records_as_the_remainder() {
+    let bucket = Bucket::in_memory().await;
+    let [(_site_a, a), (mut site_b, b)] = sites(3, 3, &bucket).await;
+    write(&a, &orders(), 0..30).await;
+    caught_up(&b).await;
+    let lost = NodeId(controller(&b).await.0 % 3 + 1);
+    bucket.set(Gate::Hangs);
+    site_b.node(lost).kill().unwrap();
+    let removal = tokio::spawn({
+        let b = b.clone();
+        async move { b.cluster().remove(lost).await }
+    });
+    assert!(!open(&b, true).await.complete);
+    let (of_a, kept) = (all(&a, &orders()).await, all(&b, &orders()).await);
+    let lacking = check_failover(&of_a, &kept, UnixMillis(0));
+    assert!((1..of_a.len()).contains(&lacking), "{lacking}");
+    assert_eq!(remainder(&a, &b, &orders(), true).await, lacking as u64);
+    assert_eq!(by_key(&all(&b, &orders()).await), by_key(&of_a));
+    removal.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_remainder_is_put_once_if_its_progress_is_lost_and_the_standby_reshards() {
     let bucket = Bucket::in_memory().await;
     let [(site_a, a), (_site_b, b)] = sites(1, 2, &bucket).await;
@@ -95,4 +117,30 @@ async fn after_the_source_was_set_back_its_backups_have_its_new_records_and_the_
     }
     assert!(open(&b, false).await.unread.contains("set back"));
     assert_eq!(all(&b, &orders()).await, before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_that_gets_the_id_of_one_before_a_set_back_has_only_its_own_records_in_backups() {
+    let bucket = Bucket::in_memory().await;
+    let ((mut site_a, a), store) = (site(1, &bucket).await, bucket.store());
+    let snapshot = site_a.node(NodeId(1)).scratch_path("snapshot");
+    site_a.node(NodeId(1)).stop().await.unwrap();
+    site_a.node(NodeId(1)).copy_data_to(&snapshot).unwrap();
+    let mut lives = Vec::new();
+    for numbers in [0..5, 10..18] {
+        site_a.node(NodeId(1)).restore_data_from(&snapshot).unwrap();
+        site_a.restart_all().await.unwrap();
+        let id = site_a.create_stream(&orders(), 1).await.unwrap().id;
+        write(&a, &orders(), numbers).await;
+        let created = thalweg_backup::create(&a, &store, &[], SystemClock.now(), &Progress::default()).await.unwrap();
+        lives.push((id, created.backup, all(&a, &orders()).await));
+        site_a.kill_all().unwrap();
+    }
+    site_a.restart_all().await.unwrap();
+    assert_eq!(lives[0].0, lives[1].0);
+    for (name, (_, backup, records)) in ["first", "second"].into_iter().zip(lives) {
+        let name = name.parse().unwrap();
+        crate::backup::restore(&a, &store, &backup, &name).await;
+        assert_eq!(all(&a, &name).await, records);
+    }
 }

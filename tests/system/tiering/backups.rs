@@ -104,3 +104,19 @@ async fn a_standby_loads_tiered_records_and_tiers_them_to_objects_of_its_own_bef
     assert!(original.iter().all(|(shard, records)| opened[shard] == *records));
     assert_eq!(texts(&b).await, ["a", "b", "c", "d", "e", "f"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_says_that_a_restored_stream_asks_for_storage_which_it_lacks() {
+    let bucket = Bucket::in_memory().await;
+    let ((_a, a), (_b, b)) = tokio::join!(one_node(&bucket, DAY), start(1));
+    tier(&a, &["a"]).await;
+    restore(&b, &bucket.store(), &back_up(&a, &bucket.store()).await.backup, &orders()).await;
+    let is_told = async |wanted: bool| {
+        let problems = b.cluster().describe().await.ok()?.problems();
+        (problems.iter().any(|problem| problem.contains("thalweg tiering create")) == wanted).then_some(())
+    };
+    eventually("the missing storage is a problem", PATIENCE, async || is_told(true).await).await.unwrap();
+    bucket.give_to(&b, DAY).await;
+    tier(&b, &[]).await;
+    eventually("the problem has ended", PATIENCE, async || is_told(false).await).await.unwrap();
+}

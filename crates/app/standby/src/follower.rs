@@ -149,7 +149,8 @@ impl Follower<'_> {
         }
         if backup.set_back_ms.is_some_and(|set_back_ms| (1..set_back_ms).contains(&standby.begun.0)) {
             let text = "the source was set back, or a copy of it has made a backup there: the standby has records that the \
-                 source has not. `thalweg standby open` keeps them; `standby stop` and `standby follow` give them up";
+                 source has not. `thalweg standby open` keeps them, but `standby remainder` then misses what the source has \
+                 taken since; `standby stop` and `standby follow` give them up";
             return Err(Failure::new(TroubleCause::OtherCluster, text));
         }
         if backup.created_ms < standby.begun.0 {

@@ -132,7 +132,7 @@ impl Follower<'_> {
 
     /// A node that has lost the lead unnoticed must not replace tables that are in use by now.
     async fn check_not_sealed(&self) -> Result<(), Failure> {
-        let catalog = self.site.confirmed_catalog().await?;
+        let catalog = self.site.node.confirmed_catalog().await?;
         match catalog.standby().is_some_and(|standby| standby.phase < StandbyPhase::Sealing) {
             true => Ok(()),
             false => Err(Failure::new(TroubleCause::Cluster, "the standby loads nothing any more")),

@@ -8,7 +8,7 @@ use thalweg_backup::remainder::{Remainder, ShardRemainder};
 use thalweg_backup::{BackupError, Progress};
 use thalweg_client::standby::{SourceStream, StandbyDescription, StandbyState};
 use thalweg_client::{Client, StreamName, UnixMillis};
-use thalweg_types::{Clock, SystemClock};
+use thalweg_types::{Clock, SystemClock, visible};
 
 use super::existing;
 use crate::cli::{ConnectArgs, OutputArgs};
@@ -63,6 +63,9 @@ struct Sites {
 
 pub(super) async fn run(args: RemainderArgs) -> anyhow::Result<()> {
     let sites = Sites::open(&args).await?;
+    if !sites.described.unread.is_empty() {
+        tell(&format!("this standby was opened without the newest backups: {}", visible(&sites.described.unread)));
+    }
     let names = match &args.stream {
         Some(stream) => vec![(**stream).clone()],
         None => sites.source.streams().list().await?.into_iter().map(|stream| stream.name).collect(),
