@@ -10,6 +10,7 @@ pub(crate) mod storage;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use thalweg_client::plain::FollowOptions;
 use thalweg_client::queues::QueueSettings;
 use thalweg_client::sizes::{SizeLimit, StreamSize, WhenFull};
 use thalweg_client::{
@@ -194,15 +195,53 @@ async fn storage_that_hangs_keeps_records_on_the_disk_and_gives_get_records_an_e
     let mut tail = client.tail(&orders(), SHARD, Position::TrimHorizon, options);
     let first_page = tokio::spawn(async move { tail.next().await });
     let trouble = eventually("the tail says why it waits", PATIENCE, async || client.read_trouble()).await.unwrap();
-    assert!(trouble.contains("cannot read tiered records"), "{trouble}");
+    assert!(trouble.message.contains("cannot read tiered records"), "{trouble}");
+    has_problem(&client, "tiered records cannot be read").await;
+    let filtering = client.with_own_read_trouble();
+    let filter = "_key = 'key'".to_owned();
+    let options =
+        FollowOptions { start: GroupStart::TrimHorizon, end: None, shard: None, filter, whole_records: false };
+    let mut follow = filtering.follow(&orders(), options);
+    let first_filtered = tokio::spawn(async move {
+        loop {
+            if let Some(first) = follow.next().await.unwrap().unwrap().into_iter().next() {
+                return first;
+            }
+        }
+    });
+    eventually("a filtered read says why it waits", PATIENCE, async || filtering.read_trouble()).await.unwrap();
 
     bucket.set(Gate::Open);
     assert_eq!(first_page.await.unwrap().unwrap().unwrap().records[0].data, "cold");
+    assert_eq!(first_filtered.await.unwrap().data, "cold");
     assert_eq!(client.read_trouble(), None);
+    has_no_problem(&client).await;
     all_tiered(&client).await;
     let has_records = async || kinesis(&address, "GetRecords", get_records).await.contains("Y29sZA==").then_some(());
     eventually("the same iterator gives the record", PATIENCE, has_records).await.unwrap();
     assert_eq!(texts(&client).await, ["cold", "hot"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reader_after_the_last_cold_record_needs_no_storage_and_no_error_shows_its_address() {
+    let bucket = Bucket::in_memory().await;
+    let (mut cluster, client) = one_node(&bucket, DAY).await;
+    tier(&client, &["cold"]).await;
+    let cold = records(&client, &orders()).await[&SHARD][0].sequence_number;
+    bucket.set(Gate::Closed);
+    // The node has the record in memory.
+    cluster.kill_all().unwrap();
+    cluster.restart_all().await.unwrap();
+    client.append(&orders(), vec![Record::new("key", "hot")]).await.unwrap();
+    let page = client.read_page(&orders(), SHARD, Position::After(cold), ReadOptions::default()).await.unwrap();
+    assert_eq!(page.records[0].data, "hot");
+
+    let mut tail = client.tail(&orders(), SHARD, Position::At(cold), TailOptions::default());
+    let reading = tokio::spawn(async move { while tail.next().await.is_some() {} });
+    let told =
+        eventually("the tail says why it waits", PATIENCE, async || client.read_trouble()).await.unwrap().message;
+    assert!(told.contains("thalweg tiering describe") && !told.contains("://"), "{told}");
+    reading.abort();
 }
 
 #[tokio::test(flavor = "multi_thread")]

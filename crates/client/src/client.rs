@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use thalweg_proto::errors::WireError;
 use thalweg_tls::TlsFiles;
 use thalweg_types::StreamName;
 
@@ -15,6 +16,7 @@ use crate::transport::connect::TlsConnector;
 use crate::transport::endpoint;
 use crate::transport::endpoint::Scheme;
 use crate::transport::pool::Pool;
+use crate::transport::read_trouble::ReadTrouble;
 use crate::{Credentials, Options};
 
 /// A client of one cluster. Cheap to clone: clones share connections and caches.
@@ -22,6 +24,7 @@ use crate::{Credentials, Options};
 pub struct Client {
     inner: Arc<Inner>,
     request_timeout: Duration,
+    pub(crate) read_trouble: ReadTrouble,
 }
 
 struct Inner {
@@ -82,7 +85,7 @@ impl Client {
             secure,
             options,
         };
-        Client { inner: Arc::new(inner), request_timeout }
+        Client { inner: Arc::new(inner), request_timeout, read_trouble: ReadTrouble::default() }
     }
 
     /// Another client of the same cluster, which shows other credentials. It shares neither connections nor caches with
@@ -121,9 +124,15 @@ impl Client {
         self.inner.pool.trouble()
     }
 
-    /// Why a tail or a consumer of this client has been unable to read a shard for some seconds. It goes on trying.
-    pub fn read_trouble(&self) -> Option<String> {
-        self.inner.pool.read_trouble()
+    /// Why a reader of this client or of its clones keeps failing, while it tries again.
+    pub fn read_trouble(&self) -> Option<WireError> {
+        self.read_trouble.get()
+    }
+
+    /// The same client, whose [`Client::read_trouble`] is only about the readers that are made from the result.
+    #[must_use]
+    pub fn with_own_read_trouble(&self) -> Client {
+        Client { read_trouble: ReadTrouble::default(), ..self.clone() }
     }
 
     /// The routing of a stream. All callers share it. It is kept up to date while it is in use, and for a while

@@ -2,6 +2,7 @@
 //! requests. Other programs use [`Client::consumer`] and [`Client::producer`], which go to the leaders directly.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use thalweg_catalog::{FeatureLevel, GroupStart};
@@ -41,6 +42,8 @@ pub struct Follow {
     request: FollowRequest,
     positions: BTreeMap<u32, FollowPosition>,
     responses: Option<Streaming<FollowResponse>>,
+    /// Shown until reading has got further.
+    trouble: Option<Arc<WireError>>,
 }
 
 impl Client {
@@ -58,7 +61,7 @@ impl Client {
             whole_records: options.whole_records,
             ..FollowRequest::default()
         };
-        Follow { client: self.clone(), request, positions: BTreeMap::new(), responses: None }
+        Follow { client: self.clone(), request, positions: BTreeMap::new(), responses: None, trouble: None }
     }
 
     /// Writes a request once, although it may be sent again: the shards recognise its producer id and its number.
@@ -102,6 +105,9 @@ impl Follow {
             if !is_broken_connection(&status) && !may_pass(error.reason) {
                 return Err(CallError::Refused(error));
             }
+            if error.is_tiered() {
+                self.trouble = Some(self.client.read_trouble.show(error));
+            }
             tokio::time::sleep(backoff.next_for_other_node()).await;
         }
     }
@@ -120,6 +126,9 @@ impl Follow {
     fn take(&mut self, response: FollowResponse) -> Result<Vec<UserRecord>, CallError> {
         let FollowResponse { records, positions, stream_id, ends, .. } = response;
         let shard = ShardId(positions.first().map_or(0, |position| position.shard));
+        if positions.iter().any(|position| self.positions.get(&position.shard) != Some(position)) {
+            self.trouble = None;
+        }
         self.positions.extend(positions.into_iter().map(|position| (position.shard, position)));
         self.request.stream_id = stream_id;
         if let Some(end) = self.request.end.as_mut().filter(|end| end.positions.is_empty()) {

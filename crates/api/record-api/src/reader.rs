@@ -2,8 +2,8 @@
 //! asks for whole ones.
 
 use thalweg_client::{
-    BatchStart, Checkpoint, ConsumeError, ConsumerBuilder, EndPosition, RoutingError, ShardProgress, StartPosition,
-    UserRecordBatch, UserRecordConsumer,
+    BatchStart, Checkpoint, Client, ConsumeError, ConsumerBuilder, EndPosition, RoutingError, ShardProgress,
+    StartPosition, UserRecordBatch, UserRecordConsumer,
 };
 use thalweg_node_handles::NodeHandles;
 use thalweg_proto::convert::stream_name;
@@ -55,7 +55,8 @@ pub(crate) async fn serve(
     let filter = Filter::optional(&request.filter)
         .map_err(|error| WireError::new(Reason::InvalidArgument, error.to_string()))?;
     let end = request.end.as_ref().map(|end| end_of(end, stream.id, node.clock.now())).transpose()?;
-    let consumer = node.client.consumer(&stream.name).since(stream.id).max_buffered_bytes(BUFFER_BYTES);
+    let client = node.client.with_own_read_trouble();
+    let consumer = client.consumer(&stream.name).since(stream.id).max_buffered_bytes(BUFFER_BYTES);
     let consumer = started(consumer, &request, stream.id)?;
     let consumer = if let Some(end) = end { consumer.until(end) } else { consumer };
     let consumer = if let Some(shard) = request.shard { consumer.shard(ShardId(shard)) } else { consumer };
@@ -66,7 +67,7 @@ pub(crate) async fn serve(
     tokio::spawn(async move {
         let reading = async {
             let _ = responses.send(Ok(first)).await;
-            read(consumer, stream.id, filter.as_ref(), &permit, &responses).await
+            read(&client, consumer, stream.id, filter.as_ref(), &permit, &responses).await
         };
         let ended = tokio::select! {
             ended = reading => ended,
@@ -93,6 +94,7 @@ fn first_response(consumer: &UserRecordConsumer, stream: StreamId) -> FollowResp
 }
 
 async fn read(
+    client: &Client,
     mut consumer: UserRecordConsumer,
     stream: StreamId,
     filter: Option<&Filter>,
@@ -103,7 +105,11 @@ async fn read(
     loop {
         let Ok(next) = tokio::time::timeout(PERMIT_INTERVAL, consumer.next()).await else {
             permit.check(stream, RecordUse::Read)?;
-            continue;
+            // The client learns why nothing comes, and continues at its positions.
+            match client.read_trouble().filter(WireError::is_tiered) {
+                Some(error) => return Err(error),
+                None => continue,
+            }
         };
         let Some(batch) = next else { return Ok(()) };
         for mut response in of_batch(batch.map_err(to_wire)?).into_responses(stream) {

@@ -146,17 +146,12 @@ impl Connection {
 
     /// As [`Connection::wait`], with a text that shows the progress.
     pub async fn watch<T>(&self, doing: impl Fn() -> String, answer: impl Future<Output = T>) -> T {
-        let said = || match self.client.connection_trouble() {
-            Some(trouble) => format!("{}: {trouble}; trying again", doing()),
-            None => doing(),
-        };
-        progress::with_progress(|| Some(said()), answer).await
+        progress::with_progress(|| Some(trouble(&self.client, doing()).unwrap_or_else(&doing)), answer).await
     }
 
     /// Waits for something that may come at any time. Shows a message only if no node can be reached, or a shard not read.
     pub async fn attend<T>(&self, doing: impl Display, work: impl Future<Output = T>) -> T {
-        let trouble = || self.client.connection_trouble().or_else(|| self.client.read_trouble());
-        progress::with_progress(|| trouble().map(|trouble| format!("{doing}: {trouble}; trying again")), work).await
+        progress::with_progress(|| trouble(&self.client, &doing), work).await
     }
 
     /// As [`Connection::wait`], for a change. If its outcome is unknown, the error names `look`, the
@@ -180,6 +175,12 @@ impl Connection {
         let scope = self.wait("asking for the cluster's account", self.cluster().arn_scope()).await?;
         Ok(arn_within(arn, &scope)?)
     }
+}
+
+/// What to say while a command waits because no node can be reached, or a shard not read.
+pub fn trouble(client: &Client, doing: impl Display) -> Option<String> {
+    let why = client.connection_trouble().or_else(|| Some(client.read_trouble()?.message))?;
+    Some(format!("{doing}: {why}; trying again"))
 }
 
 fn arn_within(arn: &StreamArn, scope: &ArnScope) -> Result<(), Failure> {

@@ -304,6 +304,9 @@ const UNKNOWN: Diagnosis =
 
 fn of_wire(error: &WireError) -> Diagnosis {
     let (exit, next) = match error.reason {
+        // These texts have their remedies.
+        Reason::Unavailable if error.is_tiered() => (Exit::Unavailable, None),
+        Reason::CorruptData if error.is_tiered() => (Exit::Generic, None),
         Reason::InvalidArgument | Reason::CorruptBatch => (Exit::Usage, None),
         Reason::StreamNotFound => return NO_STREAM,
         Reason::ShardNotFound => return NO_SHARD,

@@ -38,6 +38,8 @@ const READERS_MAX: usize = 256;
 const FORGET_INTERVAL: Duration = Duration::from_secs(5);
 /// How long damage is shown as a problem after a reader has met it.
 const DAMAGE_SHOWN: Duration = Duration::from_secs(600);
+/// The same for storage that does not answer. Readers that wait try again sooner.
+const OUTAGE_SHOWN: Duration = Duration::from_secs(15);
 
 /// The cold reads of one node.
 pub(crate) struct Cold {
@@ -45,6 +47,8 @@ pub(crate) struct Cold {
     report: Arc<Report>,
     /// Where a reader has met damage last, and when.
     damage: Mutex<Option<(ShardKey, u64, Instant)>>,
+    /// When a read has last failed for want of an answer.
+    unanswered: Mutex<Option<Instant>>,
     /// The last indexes of the blocks that readers have just passed.
     passed: Mutex<VecDeque<(ShardKey, u64)>>,
 }
@@ -63,19 +67,28 @@ impl Cold {
             objects: Arc::new(Objects::new(storages, memory, report.clone())),
             report,
             damage: Mutex::default(),
+            unanswered: Mutex::default(),
             passed: Mutex::default(),
         }
     }
 
-    /// Returns the memory of what no reader has asked for lately.
+    /// Returns the memory of what no reader has asked for lately, and keeps the problems of readers up to date.
     pub(crate) async fn forget_idle(&self) {
         loop {
             sleep(FORGET_INTERVAL).await;
             self.objects.forget_idle();
+            self.report_outage();
             if self.damage.lock().take_if(|(.., at)| at.elapsed() >= DAMAGE_SHOWN).is_some() {
                 self.report.set_problem(Topic::Reads, None);
             }
         }
+    }
+
+    fn report_outage(&self) {
+        let has_reader = self.unanswered.lock().is_some_and(|at| at.elapsed() < OUTAGE_SHOWN);
+        let is_out = has_reader && self.objects.silence() >= CALL_TIMEOUT;
+        let text = is_out.then(|| format!("tiered records cannot be read: {}", self.objects.failure()));
+        self.report.set_problem(Topic::Outage, text);
     }
 
     /// Limits the time of a call, and tells operators of damage.
@@ -85,6 +98,9 @@ impl Cold {
         call: impl Future<Output = Result<T, ColdError>>,
     ) -> Result<T, ColdError> {
         let result = timeout(CALL_TIMEOUT, call).await.unwrap_or_else(|_| Err(cache::too_slow()));
+        if let Err(ColdError::Unavailable(_)) = &result {
+            *self.unanswered.lock() = Some(Instant::now());
+        }
         if let Err(error @ ColdError::Damaged { .. }) = &result {
             *self.damage.lock() = Some((key_of(range), range.indexes.start, Instant::now()));
             self.report.set_problem(Topic::Reads, Some(error.to_string()));

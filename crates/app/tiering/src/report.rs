@@ -34,6 +34,8 @@ pub(crate) enum Topic {
     Listing,
     /// Damage that a reader has met.
     Reads,
+    /// Readers wait for the storage.
+    Outage,
 }
 
 /// The state of tiering on one node.
@@ -72,7 +74,7 @@ impl Report {
         self.counted_until.lock().insert(shard, until);
     }
 
-    /// Texts for operators, with the remedies. They name no stream, because every access key may read them.
+    /// Texts for operators, with the remedies. They name no stream.
     pub fn problems(&self) -> Vec<String> {
         let problems = self.problems.borrow();
         // A reader may have met the damage that the listing shows, and knows more about it.
@@ -81,11 +83,11 @@ impl Report {
         problems.iter().filter(|(topic, _)| !is_told(**topic)).map(|(_, text)| text.clone()).collect()
     }
 
-    /// Calls `show` with the problems whenever they have changed.
+    /// Calls `show` with the problems whenever they have changed, in the form that every access key may read.
     pub async fn follow_problems(&self, show: impl Fn(Vec<String>)) {
         let mut changes = self.problems.subscribe();
         while changes.changed().await.is_ok() {
-            show(self.problems());
+            show(self.problems().into_iter().map(without_request).collect());
         }
     }
 
@@ -108,5 +110,29 @@ impl Report {
             Some(text) => problems.insert(topic, text.clone()) != Some(text),
             None => problems.remove(&topic).is_some(),
         });
+    }
+}
+
+/// The errors of the storage's library have the address of the server, and are too long for a list of problems.
+fn without_request(problem: String) -> String {
+    match problem.split_once(": ") {
+        Some((what, why)) if why.contains("http://") || why.contains("https://") => {
+            format!("{what}: the storage refuses or cannot be reached; `thalweg tiering describe` has the error")
+        }
+        _ => problem,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_administrators_see_the_server_of_the_storage() {
+        let failed = "tiered records cannot be read: Generic S3 error: GET https://minio:9000/lake?list-type=2: 403";
+        let shown = without_request(failed.to_owned());
+        assert!(shown.starts_with("tiered records cannot be read: ") && !shown.contains("minio"), "{shown}");
+        let damaged = "the object s3://lake/a.records with tiered records is damaged: a checksum differs; copy it back";
+        assert_eq!(without_request(damaged.to_owned()), damaged);
     }
 }

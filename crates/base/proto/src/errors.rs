@@ -185,6 +185,11 @@ impl WireError {
         self.metadata.contains_key(META_UNDER_WAY)
     }
 
+    /// Whether the cause is the storage of tiered records, and not a node.
+    pub fn is_tiered(&self) -> bool {
+        self.metadata.contains_key(META_TIERED)
+    }
+
     /// The id of the request, if a node answered it. The logs of the nodes name it.
     pub fn request_id(&self) -> Option<&str> {
         self.metadata.get(META_REQUEST_ID).map(String::as_str)

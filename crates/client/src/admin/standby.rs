@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+pub use thalweg_catalog::ScheduleSettings;
 use thalweg_proto::errors::{Reason, is_unknown_method, not_upgraded};
 use thalweg_proto::v1;
 pub use thalweg_proto::v1::{

@@ -4,11 +4,12 @@
 //! [`ReadPage::next_index`] continues right after the last of them. If a node returns an empty page but may lack
 //! records, a second node is asked before the caller gets the empty page.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_proto::convert::to_shard_ref;
-use thalweg_proto::errors::{META_TIERED, Reason, WireError};
+use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::record_service_client::RecordServiceClient;
 use thalweg_proto::v1::{self, position::At};
 use thalweg_types::compression::uncompressed_len;
@@ -348,7 +349,7 @@ impl PageRequest<'_> {
         let deadline = Instant::now() + timeout;
         let mut backoff = Backoff::seeded(client.random().seed());
         let (mut hint, mut missing_since, mut asked) = (None, None, Vec::new());
-        let (mut needs_leader, mut of_storage) = (self.position == Position::Latest, None);
+        let (mut needs_leader, mut of_storage) = (self.position == Position::Latest, None::<Arc<WireError>>);
         loop {
             let image = routing.known_of(options.incarnation, timeout).await?;
             let skips_leader = self.skips_leader && image.shard(shard).is_some_and(|shard| shard.replicas.len() > 1);
@@ -379,7 +380,7 @@ impl PageRequest<'_> {
                     deadline
                 }
                 // A caller that has reserved memory must not keep it from readers of recent records.
-                RetryDecision::TryElsewhere if self.has_reserved && error.metadata.contains_key(META_TIERED) => {
+                RetryDecision::TryElsewhere if self.has_reserved && error.is_tiered() => {
                     return Err(ReadError::Refused { shard, error });
                 }
                 RetryDecision::TryElsewhere => {
@@ -389,11 +390,11 @@ impl PageRequest<'_> {
             };
             if Instant::now() + delay >= give_up_at {
                 // The last attempt had less time than the storage gets, so an earlier one knows the cause.
-                let error = of_storage.filter(|_| error.reason == Reason::Timeout).unwrap_or(error);
+                let error = of_storage.filter(|_| error.reason == Reason::Timeout).map_or(error, Arc::unwrap_or_clone);
                 let error = if needs_leader { without_leader(error) } else { error };
                 return Err(ReadError::Refused { shard, error });
             }
-            of_storage = Some(error).filter(|error| error.metadata.contains_key(META_TIERED));
+            of_storage = error.is_tiered().then(|| client.read_trouble.show(error));
             tokio::time::sleep(delay).await;
         }
     }

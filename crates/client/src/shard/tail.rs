@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use thalweg_proto::errors::{META_TIERED, Reason, WireError};
+use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1;
 use thalweg_types::compression::uncompressed_len;
 use thalweg_types::{ShardId, StreamId, StreamName};
@@ -147,7 +147,7 @@ pub struct Tail {
     missing_since: Option<Instant>,
     refused_since: Option<Instant>,
     failing_since: Option<Instant>,
-    trouble: Option<Arc<String>>,
+    trouble: Option<Arc<WireError>>,
     stage: TailStage,
 }
 
@@ -367,15 +367,14 @@ impl Tail {
                 }
             }
             // A damaged log is repaired from another replica, but all of them read the same objects.
-            TailFailure::Failed { address, error }
-                if error.reason == Reason::CorruptData && error.metadata.contains_key(META_TIERED) =>
-            {
+            TailFailure::Failed { address, error } if error.reason == Reason::CorruptData && error.is_tiered() => {
                 return self.note(TailFailure::Damaged { address, what: error.message });
             }
             TailFailure::Failed { address, error } => {
                 tracing::debug!(%shard, address, %error, "tail broke");
                 if self.failing_since.get_or_insert_with(Instant::now).elapsed() >= TROUBLE_AFTER {
-                    self.trouble = Some(self.client.pool().show_read_trouble(format!("{shard}: {}", error.message)));
+                    let message = format!("{shard}: {}", error.message);
+                    self.trouble = Some(self.client.read_trouble.show(WireError { message, ..error.clone() }));
                 }
                 // A node may not have a new key yet. Nodes refuse the Kinesis front of another node only until they
                 // know that node.

@@ -14,6 +14,7 @@ pub(crate) mod endpoint;
 pub(crate) mod inner_domain;
 pub(crate) mod leader_call;
 pub(crate) mod pool;
+pub(crate) mod read_trouble;
 pub(crate) mod retry;
 pub(crate) mod stub;
 pub(crate) mod version;

@@ -5,8 +5,8 @@
 
 use std::borrow::Cow;
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -59,31 +59,18 @@ pub(crate) struct Pool {
     preferred: AtomicUsize,
     /// The error of the last attempt to connect, if it failed.
     trouble: Mutex<Option<Unreachable>>,
-    /// Why a tail has been failing. The tail holds the text until it gets a page or is dropped.
-    read_trouble: Mutex<Weak<String>>,
 }
 
 impl Pool {
     pub(crate) fn new(options: Options) -> Pool {
         let known = Mutex::new(options.endpoints.clone());
         let (slots, watches, preferred) = Default::default();
-        Pool { options, slots, watches, known, preferred, trouble: Mutex::default(), read_trouble: Mutex::default() }
+        Pool { options, slots, watches, known, preferred, trouble: Mutex::default() }
     }
 
     /// The error of the last attempt to connect, if it failed.
     pub(crate) fn trouble(&self) -> Option<String> {
         self.trouble.lock().as_ref().map(ToString::to_string)
-    }
-
-    pub(crate) fn read_trouble(&self) -> Option<String> {
-        self.read_trouble.lock().upgrade().map(|text| text.to_string())
-    }
-
-    /// Shows the text for as long as the result is kept.
-    pub(crate) fn show_read_trouble(&self, text: String) -> Arc<String> {
-        let text = Arc::new(text);
-        *self.read_trouble.lock() = Arc::downgrade(&text);
-        text
     }
 
     /// The open connection to `address`, or a new one. Concurrent callers share one attempt.

@@ -120,15 +120,15 @@ fn client(connect: &ConnectArgs) -> Result<Client, Failure> {
     Ok(connect.client()?.with_request_timeout(connect.timeout.unwrap_or(CALL_TIMEOUT)))
 }
 
-/// Shows how far the work is while the command waits for it and, if no node can be reached, why.
+/// Shows how far the work is while the command waits for it, or why it does not get on.
 pub(crate) async fn watched<T>(
     client: Option<&Client>,
     doing: &str,
     done: &Progress,
     work: impl Future<Output = T>,
 ) -> T {
-    let text = || match client.and_then(Client::connection_trouble) {
-        Some(trouble) => format!("{doing}: {trouble}; trying again"),
+    let text = || match client.and_then(|client| thalweg_cli::connection::trouble(client, doing)) {
+        Some(trouble) => trouble,
         None => format!("{doing}: {} records, {}", done.records(), human::bytes(done.bytes())),
     };
     progress::with_progress(|| Some(text()), work).await

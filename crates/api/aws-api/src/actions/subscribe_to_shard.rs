@@ -84,6 +84,10 @@ async fn accepted(
             Err(texts::subscription_active(shard.id, &stream.name, &call.account, &consumer.name))
         }
         Ok(Some(Err(error))) => Err(failure::of_tail(&error)),
+        Err(_) if stream.settings.keep_local_secs.is_some() => {
+            let text = "the shard's leader or the storage of its tiered records did not answer in time";
+            Err(ApiError::new(ErrorKind::InternalFailure, text))
+        }
         Ok(None) | Err(_) => {
             Err(ApiError::new(ErrorKind::InternalFailure, "the shard's leader did not accept the subscription in time"))
         }

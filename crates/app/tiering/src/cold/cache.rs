@@ -53,7 +53,7 @@ pub(super) struct Cache<K, V> {
 }
 
 pub(super) fn too_slow() -> ColdError {
-    ColdError::Unavailable("the storage has not answered in time".to_owned())
+    ColdError::Unavailable("the storage has not answered in time")
 }
 
 impl<K: Ord + Clone, V: Send + Sync + 'static> Cache<K, V> {

@@ -55,13 +55,15 @@ struct Requests {
     report: Arc<Report>,
     /// When the first request began that the storage has got since its last answer.
     unanswered_since: Arc<Mutex<Option<Instant>>>,
+    /// The error of the last request, if it has failed.
+    failure: Arc<Mutex<Option<String>>>,
 }
 
 impl Objects {
     pub(super) fn new(storages: Storages, memory: Share, report: Arc<Report>) -> Objects {
         let permits = Arc::new(Semaphore::new(REQUESTS_MAX));
         Objects {
-            requests: Requests { storages, permits, report, unanswered_since: Arc::default() },
+            requests: Requests { storages, permits, report, unanswered_since: Arc::default(), failure: Arc::default() },
             pages: Cache::new(Share::new(INDEX_BYTES), INDEX_IDLE_MAX),
             tables: Cache::new(Share::new(INDEX_BYTES), INDEX_IDLE_MAX),
             blocks: Cache::new(memory, BLOCK_IDLE_MAX),
@@ -71,6 +73,11 @@ impl Objects {
     /// For how long the storage has been asked without an answer.
     pub(super) fn silence(&self) -> Duration {
         self.requests.unanswered_since.lock().map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    /// Why the storage does not answer, for operators.
+    pub(super) fn failure(&self) -> String {
+        self.requests.failure.lock().clone().unwrap_or_else(|| "the storage does not answer".to_owned())
     }
 
     pub(super) fn forget_idle(&self) {
@@ -268,6 +275,7 @@ impl Requests {
         self.unanswered_since.lock().get_or_insert_with(Instant::now);
         let answer = request.await.map_err(|error| self.unavailable(&error))?;
         *self.unanswered_since.lock() = None;
+        *self.failure.lock() = None;
         Ok(answer)
     }
 
@@ -275,9 +283,12 @@ impl Requests {
         self.storages.current().map_err(|error| self.unavailable(&error))
     }
 
+    /// The error has the address of the storage, which readers are not told.
     fn unavailable(&self, error: &dyn std::error::Error) -> ColdError {
         self.report.counts.read_errors.fetch_add(1, Ordering::Relaxed);
-        ColdError::Unavailable(error.to_string())
+        self.unanswered_since.lock().get_or_insert_with(Instant::now);
+        *self.failure.lock() = Some(error.to_string());
+        ColdError::Unavailable("the storage refuses or cannot be reached")
     }
 
     fn damaged(&self, shard: ShardKey, object: &TieredObject, what: String) -> ColdError {

@@ -74,7 +74,7 @@ impl NodeLimits {
 
     /// Reads tiered records.
     pub(crate) fn cold(&self) -> Result<&dyn ColdRecords, ColdError> {
-        self.cold.get().map(AsRef::as_ref).ok_or_else(|| ColdError::Unavailable("the node is starting".to_owned()))
+        self.cold.get().map(AsRef::as_ref).ok_or(ColdError::Unavailable("the node is starting"))
     }
 
     /// The newest catalog of this node.

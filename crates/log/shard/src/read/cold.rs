@@ -23,8 +23,8 @@ pub struct ColdRange {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ColdError {
     /// The storage is slow or refuses. A later attempt may succeed.
-    #[error("cannot read tiered records at the moment: {0}")]
-    Unavailable(String),
+    #[error("cannot read tiered records at the moment: {0}; see `thalweg tiering describe`")]
+    Unavailable(&'static str),
     /// An object is missing or damaged.
     #[error(
         "the object {object} with tiered records {what}; copy it back, or delete all records up to its end with \

@@ -16,8 +16,7 @@ impl Replica {
         if !is_cold {
             return read.await;
         }
-        let silent =
-            || ColdError::Unavailable("the storage does not answer; see `thalweg tiering describe`".to_owned());
+        let silent = || ColdError::Unavailable("the storage does not answer");
         tokio::time::timeout(self.node().cold()?.patience(), read).await.unwrap_or_else(|_| Err(silent().into()))
     }
 

@@ -59,8 +59,10 @@ impl Page {
 /// Reads one page; does not wait.
 pub(crate) async fn read_page(replica: &Replica, from: ReadPosition, max_bytes: usize) -> Result<Page, ReadError> {
     let (published, since) = (replica.applied(), Instant::now());
-    let mut data = data_from(replica, from.index, max_bytes).await?;
     let is_read = |facts: &EntryFacts| facts.index == from.index && facts.record_count <= from.skip_records;
+    // A reader that has all tiered records must not depend on their storage.
+    let is_past_cold = replica.extent().before_local().is_some_and(|last| is_read(&last));
+    let mut data = data_from(replica, from.index + u64::from(is_past_cold), max_bytes).await?;
     // An empty page tells a waiting reader that nothing follows, so look further before returning one.
     if matches!(&data.entries[..], [only] if is_read(&only.facts)) {
         data = data_from(replica, data.next_index, max_bytes).await?;
