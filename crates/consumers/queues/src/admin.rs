@@ -194,10 +194,25 @@ impl QueueApi {
             let (queue, in_shard) = (Some(image.reference.clone()), Some(image.in_shard(shard)));
             shards.peek(shard, v1::PeekRequest { queue, shard: in_shard, limit })
         };
-        let answers =
+        let mut answers =
             futures::stream::iter(image.shards().map(peek).collect::<Vec<_>>()).buffered(PEEKED_SHARDS_AT_ONCE);
-        let letters = answers.flat_map(|answer| futures::stream::iter(answer.unwrap_or_default()));
-        Ok(letters.take(limit as usize).collect().await)
+        let (mut letters, mut failure) = (Vec::new(), None);
+        while letters.len() < limit as usize
+            && let Some(answer) = answers.next().await
+        {
+            match answer {
+                Ok(found) => letters.extend(found),
+                Err(error) => failure = Some(error),
+            }
+        }
+        letters.truncate(limit as usize);
+        // An empty list would say that there are none.
+        match failure.filter(|_| letters.is_empty()) {
+            Some(error) => {
+                Err(WireError::new(Reason::Unavailable, format!("a shard cannot read its dead letters: {error}")))
+            }
+            None => Ok(letters),
+        }
     }
 
     pub(crate) async fn list(

@@ -41,7 +41,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
             @if let Some(left) = health.millis_to_loss { (parts::figure("Oldest expires in", units::duration(left))) }
         }
         (health::section(&health))
-        @if !troubled.is_empty() { (Tone::Warn.note(html! { "Shards that are full or have no leader: " (parts::shard_list(&stream, &troubled)) "." })) }
+        @if !troubled.is_empty() { (Tone::Warn.note(html! { "Shards that are full or cannot be read: " (parts::shard_list(&stream, &troubled)) "." })) }
         (charts::section(visit, "queue", HistoryOf::Reader(&stream, ReaderKind::Queue, &name)).await)
         @if dead > 0 {
             section {

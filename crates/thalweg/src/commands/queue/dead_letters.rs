@@ -57,6 +57,7 @@ pub(crate) struct DropArgs {
 /// The dead letters that a command has not received yet.
 struct Letters {
     cluster: Connection,
+    name: String,
     queue: Queue,
     left: u64,
 }
@@ -73,7 +74,7 @@ impl Letters {
             tell(&format!("{} dead letters are left out: another receiver has them", counts.in_flight_dead_letters));
         }
         let queue = cluster.client().queue(name).dead_letters().visibility(HIDDEN);
-        Ok(Letters { cluster, queue, left: counts.visible_dead_letters })
+        Ok(Letters { cluster, name: name.clone(), queue, left: counts.visible_dead_letters })
     }
 
     async fn next(&mut self) -> anyhow::Result<Option<Vec<ReceivedRecord>>> {
@@ -83,7 +84,25 @@ impl Letters {
         let receiving = self.queue.receive(self.left.min(RECORDS_MAX as u64) as usize, WAIT);
         let records = self.cluster.wait("receiving dead letters", receiving).await?.records;
         self.left -= records.len() as u64;
+        if records.is_empty() {
+            self.check_none_is_left().await?;
+        }
         Ok(Some(records).filter(|records| !records.is_empty()))
+    }
+
+    /// A receive is empty too if the records of the dead letters cannot be read.
+    async fn check_none_is_left(&self) -> anyhow::Result<()> {
+        let queues = self.cluster.client().queues();
+        let described = self.cluster.wait("counting the dead letters again", queues.describe(&self.name)).await?;
+        if described.unknown_shards.is_empty() && described.counts.unwrap_or_default().visible_dead_letters == 0 {
+            return Ok(());
+        }
+        let text = format!(
+            "{} dead letters cannot be read now, because their shard or the storage of tiered records does not \
+             answer; `thalweg status` has the cause",
+            self.left
+        );
+        Err(Failure::new(Exit::Unavailable, text).into())
     }
 }
 

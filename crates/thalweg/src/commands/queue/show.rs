@@ -70,7 +70,10 @@ pub(super) fn description(
     facts.push(("in flight", counts.in_flight.to_string()));
     facts.push(("dead letters", format!("{dead}{look}")));
     let problems = [
-        (described.unknown_shards.len(), "shards whose leader does not answer, and whose records are not counted"),
+        (
+            described.unknown_shards.len(),
+            "shards whose leader or tiered records do not answer, and whose records are not counted",
+        ),
         (
             described.full_shards.len(),
             "shards that hand out no new records until some are acknowledged, or dead letters are restored or dropped",
