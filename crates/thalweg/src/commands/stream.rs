@@ -21,7 +21,7 @@ use thalweg_client::{Durability, HashKey, ListShards, ShardFilter, ShardId, Stre
 use thalweg_input::duration;
 use thalweg_types::limits::SHARDS_PER_STREAM_MAX;
 
-pub(super) use self::show::said_size;
+pub(super) use self::show::{and_tiered, said_size};
 use crate::cli::{ConnectArgs, Format, OutputArgs};
 use crate::connection::Connection;
 use crate::human::{parse_hours, parse_size_u32};

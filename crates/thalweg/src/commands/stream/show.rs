@@ -34,12 +34,16 @@ pub(super) fn streams(
             human::hours(stream.retention_hours),
             durability(stream.durability).to_owned(),
             human::instant(stream.created),
-            said_size(size, stream.settings.size_limit)
-                + &tiered_bytes(size).map(|bytes| format!(", and {bytes} tiered")).unwrap_or_default(),
+            said_size(size, stream.settings.size_limit) + &and_tiered(size),
         ];
         listing.push(cells, stream_object(stream, size));
     }
     Ok(listing.print(format)?)
+}
+
+/// What follows the local size in a listing.
+pub(crate) fn and_tiered(size: Option<&StreamSize>) -> String {
+    tiered_bytes(size).map(|bytes| format!(", and {bytes} tiered")).unwrap_or_default()
 }
 
 /// Prints one stream.

@@ -15,7 +15,7 @@ use super::period::{PeriodArgs, Stored, VideoClock, said_empty};
 use super::ranges::Range;
 use super::{MEMORY_BYTES, reader, said_length, said_tracks};
 use crate::cli::{ConnectArgs, OutputArgs};
-use crate::commands::stream::said_size;
+use crate::commands::stream::{and_tiered, said_size};
 use crate::connection::Connection;
 use crate::human::{self, instant};
 use crate::names::StreamArg;
@@ -85,7 +85,7 @@ async fn list_streams(cluster: &Connection, args: &LsArgs) -> anyhow::Result<()>
         });
         let absent = if error.is_some() { "unknown" } else { "-" };
         let [codecs, newest, oldest] = [codecs, newest, oldest].map(|cell| cell.unwrap_or_else(|| absent.to_owned()));
-        let size = said_size(size, limit) + if limit.is_none() { ", no limit" } else { "" };
+        let size = said_size(size, limit) + if limit.is_none() { ", no limit" } else { "" } + &and_tiered(size);
         listing.push(
             vec![stream.name.to_string(), codecs, size, newest, oldest, human::hours(stream.retention_hours)],
             object,
