@@ -145,7 +145,7 @@ backupSchedule:
   # Where to, for example s3://backups/site-a. Empty: the chart leaves the cluster's schedule as it is.
   to: ""
   every: 30s
-  # How far back they are kept.
+  # How far back they are kept. A shorter time than before needs `apply.allowLoss`.
   keep: 24h
   # The connection with the address and the key, from `apply.definitions`. Empty: the one named `default`.
   connection: ""

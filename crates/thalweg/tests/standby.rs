@@ -46,6 +46,7 @@ async fn a_site_is_followed_opened_and_completed_and_each_mistake_is_named() {
     refused(&a, "backup schedule create s3://b --connection none", 2, "no connection `none`");
     typed(&a, "backup schedule create file:///shared --keep 2h");
     refused(&a, "backup schedule create file:///other", 4, "already");
+    refused(&a, "backup schedule change --keep 1h", 2, "--yes");
     let changed = typed(&a, "backup schedule change --every 1h").remove(0);
     assert_eq!((&changed["every_seconds"], &changed["keep_seconds"]), (&3600.into(), &7200.into()));
     until(&a, "backup schedule describe", |schedule| schedule["last_backup"].is_string()).await;
@@ -61,6 +62,12 @@ async fn a_site_is_followed_opened_and_completed_and_each_mistake_is_named() {
     assert_eq!(typed(&b, "status")[0]["standby"]["state"], "following");
     refused(&b, "stream create own", 4, "standby open");
     refused(&b, "stream delete orders --yes", 4, "standby open");
+    let file = dir.path().join("set-up.yaml");
+    std::fs::write(&file, a.ok(&["export"])).unwrap();
+    refused(&b, &format!("apply {}", file.display()), 2, "thalweg standby open");
+    assert!(!b.ok(&["export"]).contains("orders"));
+    std::fs::write(&file, "backup_schedule: {default: {to: 'file:///own'}}").unwrap();
+    assert_eq!(typed(&b, &format!("apply {} --prune", file.display())).len(), 1);
     refused(&b, "standby follow file:///typo", 2, "has no backup");
     let remainder = format!("standby remainder --source-endpoint {}", a.endpoint());
     refused(&b, &remainder, 4, "not open");
@@ -98,6 +105,9 @@ async fn a_file_has_the_schedule_of_backups_and_only_a_confirmed_prune_deletes_i
     let changed = typed(&dev, "backup schedule describe").remove(0);
     assert_eq!((&changed["every_seconds"], &changed["keep_seconds"]), (&30.into(), &604_800.into()));
 
+    refused(&dev, "backup schedule put file:///backups", 2, "--yes");
+    refused(&dev, &with("to: 'file:///backups'"), 2, "--yes");
+    assert_eq!(typed(&dev, "backup schedule change --keep 2d --yes")[0]["keep_seconds"], 172_800);
     let prune = apply("streams: {orders: {}}") + " --prune";
     refused(&dev, &prune, 2, "--yes");
     typed(&dev, &format!("{prune} --yes"));

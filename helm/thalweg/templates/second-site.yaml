@@ -48,6 +48,7 @@ metadata:
 {{- $args := list "backup" "schedule" "put" .Values.backupSchedule.to }}
 {{- with .Values.backupSchedule.every }}{{ $args = concat $args (list "--every" .) }}{{ end }}
 {{- with .Values.backupSchedule.keep }}{{ $args = concat $args (list "--keep" .) }}{{ end }}
+{{- if (.Values.apply).allowLoss }}{{ $args = append $args "--yes" }}{{ end }}
 {{- /* After `follow`, so that a new standby makes no backup of its empty state. */}}
 {{- $job := dict "root" . "name" "schedule" "weight" 2 "args" $args "connection" .Values.backupSchedule.connection }}
 ---

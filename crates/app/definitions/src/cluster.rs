@@ -3,6 +3,7 @@
 //! Holds: after a failure no further step begins. The next plan has the steps that are left.
 
 use futures::future::{BoxFuture, join_all};
+use thalweg_client::standby::StandbyState;
 use thalweg_client::tables::TableError;
 use thalweg_client::{CallError, Client, Reason, UnixMillis};
 use thalweg_schedules::ScheduleError;
@@ -61,8 +62,15 @@ impl Present {
     /// Reads all that the access key may list.
     pub async fn read(client: &Client) -> Result<Present, ApplyError> {
         let streams = client.streams().list().await?;
-        let mut present = Present::default();
+        let is_standby = match client.standby().describe().await {
+            Err(error) if error.reason() == Some(Reason::PermissionDenied) => false,
+            standby => standby?.is_some_and(|standby| standby.state() != StandbyState::Open),
+        };
+        let mut present = Present { is_standby, ..Present::default() };
         for kind in Kind::ALL {
+            if present.loads(kind) {
+                continue;
+            }
             match kind.list(client, &streams).await {
                 Err(ApplyError::Call(error)) if error.reason() == Some(Reason::PermissionDenied) => {
                     present.hidden.push(kind)

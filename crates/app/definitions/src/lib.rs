@@ -32,9 +32,16 @@ pub struct Present {
     entries: BTreeMap<(Kind, String), Values>,
     /// The kinds that the access key may not list.
     pub hidden: Vec<Kind>,
+    /// Whether the cluster is a standby that is not open. What it loads is left out.
+    pub is_standby: bool,
 }
 
 impl Present {
+    /// Whether the cluster takes this kind from the backups of another one.
+    fn loads(&self, kind: Kind) -> bool {
+        self.is_standby && !matches!(kind, Kind::Connection | Kind::Tiering | Kind::BackupSchedule | Kind::Function)
+    }
+
     /// A team's key lists its functions, but only administrators change them. Only they list connections.
     fn may_change(&self, kind: Kind) -> bool {
         kind != Kind::Function || !self.hidden.contains(&Kind::Connection)

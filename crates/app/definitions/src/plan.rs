@@ -92,6 +92,15 @@ impl Plan {
                 mistakes.push(Mistake::at(entry.line, text));
                 continue;
             }
+            if present.loads(*kind) {
+                let text = format!(
+                    "this cluster is a standby, and loads its {} from the other site: apply them there, or here after \
+                     `thalweg standby open`",
+                    kind.section()
+                );
+                mistakes.push(Mistake::at(entry.line, text));
+                continue;
+            }
             match step(*kind, name, entry, present.entries.get(key).unwrap_or(&Value::Null)) {
                 Ok(step) if step.action != Action::Keep && !present.may_change(*kind) => {
                     mistakes.push(Mistake::at(
@@ -121,6 +130,11 @@ impl Plan {
         for ((kind, name), values) in present.entries.iter().rev().filter(|(key, _)| !file.entries.contains_key(key)) {
             if prunes && !present.may_change(*kind) {
                 plan.remarks.push(format!("{kind} `{name}` stays: this access key may not delete it"));
+                continue;
+            }
+            if prunes && *kind == Kind::Tiering {
+                plan.remarks
+                    .push("tiering stays: `thalweg tiering delete` forgets storage that no stream has used".to_owned());
                 continue;
             }
             plan.steps.push(Step {
@@ -213,7 +227,7 @@ fn step(kind: Kind, name: &str, entry: &Entry, before: &Values) -> Result<Step, 
     })
 }
 
-/// What a change of a stream or a delivery deletes.
+/// What a change deletes.
 fn loss(before: &Values, after: &Values) -> Option<&'static str> {
     let falls = |setting: &str| after[setting].as_u64() < before[setting].as_u64();
     let begins_to_drop =
@@ -222,6 +236,8 @@ fn loss(before: &Values, after: &Values) -> Option<&'static str> {
         (falls("retention"), "records that are older than the new retention"),
         (begins_to_drop, "the oldest records beyond the new size"),
         (falls("hold"), "undelivered records that only the hold keeps"),
+        (falls("keep"), "scheduled backups that are older than the new `keep`"),
+        (falls("delete_after"), "objects of expired records and deleted streams, sooner than before"),
     ]
     .into_iter()
     .find_map(|(is_lost, what)| is_lost.then_some(what))
@@ -240,7 +256,7 @@ fn unknown_names(step: &Step, entry: &Entry, file: &Definitions, present: &Prese
         let key = (kind, name);
         let why = match present.entries.contains_key(&key) {
             _ if file.entries.contains_key(&key) || present.hidden.contains(&kind) => return None,
-            true if prunes && present.may_change(kind) => "--prune would delete",
+            true if prunes && present.may_change(kind) && kind != Kind::Tiering => "--prune would delete",
             // `thalweg dev` has folders in place of buckets, so the cluster judges this one.
             false if kind == Kind::Connection && setting == "to" => return None,
             false if step.action != Action::Keep => "does not exist",

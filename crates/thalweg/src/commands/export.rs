@@ -25,5 +25,8 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     for kind in &present.hidden {
         tell(&format!("warning: {} are left out, because this access key may not list them", kind.section()));
     }
+    if present.is_standby {
+        tell("warning: this cluster is a standby; streams, readers and schemas are left out, because it loads them");
+    }
     Ok(print_text(&present.to_file())?)
 }

@@ -26,7 +26,7 @@ proptest! {
     fn any_text_time_and_size_is_read_as_it_was_written(name in TEXT, text in TEXT, number in 1..1u64 << 20, shift in 0..25) {
         let values = normal(json!({"tags": {name: text}, "encryption_key": text, "max_size": number << shift, "retention": number}));
         let key = (Kind::Stream, "010".to_owned());
-        let file = Present { entries: [(key.clone(), values.clone())].into(), hidden: Vec::new() }.to_file();
+        let file = Present { entries: [(key.clone(), values.clone())].into(), ..Present::default() }.to_file();
         let read = Definitions::parse(&file, &()).map(|read| read.entries[&key].values.clone());
         prop_assert_eq!(read, Ok(values), "{}", file);
     }
@@ -77,7 +77,7 @@ fn anchors_share_settings_within_a_bound() {
 #[test]
 fn secrets_of_similar_names_get_different_variables() {
     let entries = ["a-b", "a.b"].map(|name| ((Kind::Connection, name.to_owned()), json!({"secret": "***"})));
-    let file = Present { entries: entries.into(), hidden: Vec::new() }.to_file();
+    let file = Present { entries: entries.into(), ..Present::default() }.to_file();
     assert!(file.contains("{env: CONNECTION_A_B_SECRET}") && file.contains("{env: CONNECTION_A_B_SECRET_}"), "{file}");
 }
 

@@ -4,15 +4,13 @@ use std::time::Duration;
 
 use serde_json::json;
 use thalweg_client::Client;
-use thalweg_client::standby::{BackupLocation, BackupScheduleDescription};
+use thalweg_client::standby::{BackupLocation, BackupScheduleDescription, ScheduleSettings};
 
 use super::storage::{self, DAY_MS, NAME, is_duration};
 use super::{Kind, Listed, Settled, Table, refuse};
 use crate::setting::{Form, Setting, setting};
 use crate::values::{Typed, Values};
 use crate::{Action, ApplyError, Cluster, Step};
-
-const EVERY_MS_DEFAULT: u64 = 30_000;
 
 const SETTINGS: &[Setting] = &[
     setting("to", Form::Parsed(storage::location)).required(),
@@ -23,12 +21,20 @@ const SETTINGS: &[Setting] = &[
 
 pub(super) const TABLE: Table = Table {
     name: storage::name,
-    defaults: |_| json!({"every": EVERY_MS_DEFAULT, "keep": DAY_MS}),
+    defaults,
     settle,
     implied: storage::implied,
     lost_with_it: "all later backups, so that a standby falls behind; those that were made stay",
     ..Table::new("backup schedule", "backup_schedule", SETTINGS)
 };
+
+fn millis(secs: u32) -> u64 {
+    u64::from(secs) * 1_000
+}
+
+fn defaults(_: &Values) -> Values {
+    json!({"every": millis(ScheduleSettings::EVERY_SECS_DEFAULT), "keep": millis(ScheduleSettings::KEEP_SECS_DEFAULT)})
+}
 
 fn settle(_: &Values, after: &mut Values) -> Settled {
     let is_interval = after["every"].as_u64().is_some_and(|millis| is_duration(millis) && millis <= DAY_MS);
@@ -41,7 +47,6 @@ fn settle(_: &Values, after: &mut Values) -> Settled {
 pub(super) async fn list(client: &Client) -> Result<Listed, ApplyError> {
     let entry = |BackupScheduleDescription { location, every_secs, keep_secs, .. }| {
         let BackupLocation { url, connection } = location.unwrap_or_default();
-        let millis = |secs| u64::from(secs) * 1_000;
         let to = url.trim_end_matches('/');
         (
             NAME.to_owned(),

@@ -145,7 +145,8 @@ fn values(stream: &StreamDescription) -> Values {
     let drops = settings.size_limit.is_some_and(|limit| limit.when_full == WhenFull::DropOldest);
     let limits = if let LimitsProfile::Custom(limits) = settings.limits { limits } else { ShardLimits::NONE };
     json!({
-        "shards": stream.open_shard_count,
+        // A stream that is being created or restored has none yet.
+        "shards": Some(stream.open_shard_count).filter(|count| *count > 0),
         "video": settings.video.is_some(),
         "device_name": settings.video.as_ref().map(|video| &video.device_name),
         "media_type": settings.video.as_ref().map(|video| &video.media_type),

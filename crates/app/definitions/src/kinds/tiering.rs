@@ -8,7 +8,7 @@ use super::storage::{self, DAY_MS, NAME, is_duration};
 use super::{Kind, Listed, Settled, Table, refuse};
 use crate::setting::{Form, Setting, setting};
 use crate::values::{Typed, Values};
-use crate::{Action, ApplyError, Cluster, Step};
+use crate::{ApplyError, Cluster, Step};
 
 const SETTINGS: &[Setting] = &[
     setting("to", Form::Parsed(storage::location)).required(),
@@ -21,7 +21,6 @@ pub(super) const TABLE: Table = Table {
     defaults: |_| json!({"delete_after": DAY_MS}),
     settle,
     implied: storage::implied,
-    lost_with_it: "nothing, because the cluster refuses that once a stream has used it",
     ..Table::new("tiering", "tiering", SETTINGS)
 };
 
@@ -37,10 +36,7 @@ pub(super) async fn list(client: &Client) -> Result<Listed, ApplyError> {
     Ok(client.tiering().storage().await?.into_iter().map(entry).collect())
 }
 
-pub(super) async fn apply(cluster: &Cluster, Step { action, after, .. }: &Step) -> Result<(), ApplyError> {
-    if *action == Action::Delete {
-        return Ok(cluster.client.tiering().remove().await?);
-    }
+pub(super) async fn apply(cluster: &Cluster, Step { after, .. }: &Step) -> Result<(), ApplyError> {
     let storage = TieringStorage {
         url: after["to"].text(),
         connection: after["connection"].text(),

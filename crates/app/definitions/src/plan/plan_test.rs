@@ -75,7 +75,7 @@ fn a_variable_is_needed_only_where_the_cluster_cannot_keep_its_secret() {
 #[test]
 fn a_plan_has_no_step_that_the_key_of_a_team_cannot_take() {
     let entries = [((Kind::Function, "f".to_owned()), serde_json::json!({}))];
-    let present = Present { entries: entries.into(), hidden: vec![Kind::Connection] };
+    let present = Present { entries: entries.into(), hidden: vec![Kind::Connection], is_standby: false };
     let plan = |file| Plan::new(&Definitions::parse(file, &()).unwrap(), &present, true).map(|plan| plan.steps.len());
     assert_eq!(plan("streams: {a: }"), Ok(1));
     assert!(plan("functions: {g: }").unwrap_err()[0].text.contains("administer"));
@@ -98,4 +98,11 @@ fn a_video_stream_stays_one_and_its_mistakes_are_found_before_any_change() {
     ] {
         assert!(refusal(&file(before), &file(after), false).contains(text), "{after}");
     }
+}
+
+#[test]
+fn pruning_leaves_the_storage_of_tiered_records() {
+    let stream = "streams: {a: {keep_local: 1d}}";
+    let both = format!("tiering: {{default: {{to: 'file:///cold'}}}}\n{stream}");
+    assert_eq!(actions(&both, stream, true), [(Kind::Stream, Action::Keep)]);
 }

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
+use thalweg_cli::confirm;
 use thalweg_cli::connection::Connection;
 use thalweg_client::UnixMillis;
-use thalweg_client::standby::{BackupLocation, BackupScheduleDescription};
+use thalweg_client::standby::{BackupLocation, BackupScheduleDescription, ScheduleSettings};
 use thalweg_input::duration;
 
 use crate::cli::{ConnectArgs, Format, OutputArgs, UnaskedArgs};
@@ -47,6 +48,9 @@ struct Settings {
     /// The connection with the address and the key of the storage: see `thalweg connection` [default: default]
     #[arg(long, value_name = "NAME", value_parser = names::plain)]
     connection: Option<String>,
+    /// Do not ask before a shorter --keep deletes backups
+    #[arg(short, long)]
+    yes: bool,
     #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]
@@ -112,7 +116,11 @@ pub(super) async fn run(command: ScheduleCommand) -> anyhow::Result<()> {
             put(&connection, location, settings).await
         }
         ScheduleCommand::Put(PutArgs { location, settings }) => {
-            put(&settings.connect.open()?, location, settings).await
+            let connection = settings.connect.open()?;
+            if let Some(known) = existing(&connection).await? {
+                confirm_keep(&known, &settings)?;
+            }
+            put(&connection, location, settings).await
         }
         ScheduleCommand::Describe(args) => {
             let schedule = existing(&args.connect.open()?).await?.ok_or_else(no_schedule)?;
@@ -145,11 +153,28 @@ async fn change(ChangeArgs { location, mut settings }: ChangeArgs) -> anyhow::Re
     let Some(known) = existing(&connection).await? else {
         return put(&connection, location.ok_or_else(no_schedule)?, settings).await;
     };
-    let to = known.location.unwrap_or_default();
     settings.every.get_or_insert(Duration::from_secs(known.every_secs.into()));
     settings.keep.get_or_insert(Duration::from_secs(known.keep_secs.into()));
+    confirm_keep(&known, &settings)?;
+    let to = known.location.unwrap_or_default();
     settings.connection.get_or_insert(to.connection);
     put(&connection, location.unwrap_or(to.url), settings).await
+}
+
+/// The cluster deletes what is beyond a shorter `keep` with its next backup.
+fn confirm_keep(known: &BackupScheduleDescription, settings: &Settings) -> anyhow::Result<()> {
+    let keep_secs = settings.keep.map_or(ScheduleSettings::KEEP_SECS_DEFAULT.into(), |keep| keep.as_secs());
+    if keep_secs >= known.keep_secs.into() {
+        return Ok(());
+    }
+    let keep = human::seconds(keep_secs);
+    let question = format!("Scheduled backups that are older than {keep} are deleted. Type `yes` to confirm: ");
+    confirm::by_word(
+        &format!("delete the scheduled backups that are older than {keep}"),
+        &question,
+        "yes",
+        settings.yes,
+    )
 }
 
 async fn put(connection: &Connection, url: String, settings: Settings) -> anyhow::Result<()> {
