@@ -604,7 +604,6 @@ spec:
             - table
             - --timeout
             - 4min
-            - --prune
             - --yes
           env:
             - {name: THALWEG_ENDPOINT, value: "streams-thalweg.default.svc:4567"}
@@ -1651,6 +1650,7 @@ spec:
             - 10s
             - --keep
             - 7d
+            - --yes
             - --output
             - table
             - --timeout

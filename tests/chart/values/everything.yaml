@@ -62,7 +62,7 @@ dashboard:
 apply:
   definitions: {streams: {orders: {shards: 4}}}
   secretName: set-up
-  prune: true
+  prune: false
   allowLoss: true
 podLabels: {team: data}
 podAnnotations: {example.org/note: kept}
