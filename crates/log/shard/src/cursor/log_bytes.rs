@@ -118,15 +118,25 @@ impl Replica {
         for part in 1..=SAMPLES.min(all) {
             let end = before + (u128::from(all) * u128::from(part) / u128::from(SAMPLES.min(all))) as u64;
             let entries = end + 1 - first;
-            // A part that cannot be read counts as empty.
-            let page = self.glance_from(first, SAMPLE_BYTES).await.unwrap_or_default();
-            let in_part = page.entries.iter().filter(|entry| entry.facts.index <= end);
-            let read: u64 = in_part.map(|entry| uncompressed_len(&entry.batch) as u64).sum();
-            let entries_read = page.next_index.min(end + 1).saturating_sub(first).max(1);
+            let (read, next_index) = self.read_sample(first, end).await;
+            let entries_read = next_index.min(end + 1).saturating_sub(first).max(1);
             spans.push(Span { last: end, bytes: read * entries / entries_read });
             first = end + 1;
         }
         spans
+    }
+
+    /// The bytes of one page from `first` up to `last`, and where the page ends. One that cannot be read counts as empty.
+    async fn read_sample(&self, first: u64, last: u64) -> (u64, u64) {
+        if self.is_cold_from(first) {
+            let page = self.glance_from(first, SAMPLE_BYTES).await.unwrap_or_default();
+            let in_part = page.entries.iter().filter(|entry| entry.facts.index <= last);
+            return (in_part.map(|entry| uncompressed_len(&entry.batch) as u64).sum(), page.next_index);
+        }
+        // A page of the log is bounded by its stored size, so it is a larger sample of compressed batches.
+        let page = self.group().read(first, SAMPLE_BYTES).await.unwrap_or_default();
+        let in_part = page.entries.iter().filter(|entry| entry.index <= last);
+        (in_part.map(|entry| uncompressed_len(&entry.payload.body) as u64).sum(), page.next_index)
     }
 }
 
