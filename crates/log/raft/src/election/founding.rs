@@ -44,7 +44,7 @@ pub(crate) async fn find_leader(group: Weak<Elections>) {
         if let Some(elections) = group.upgrade() {
             Box::pin(initialise(&elections)).await;
         }
-        Box::pin(begin_without_first_member(group, is_fenced)).await;
+        Box::pin(begin_without_first_member(group)).await;
         return;
     }
     let mut status = elections.core.status.subscribe();
@@ -133,7 +133,7 @@ fn first_members(initial_members: &[NodeId]) -> BTreeMap<u64, ()> {
 /// Begins the log of a group that could not be initialised. openraft does not initialise a replica that
 /// has voted. But the candidate that has its vote may be lost for good, and with it all that is known of
 /// the group. So a member whose log is still empty then writes the first entry itself.
-async fn begin_without_first_member(group: Weak<Elections>, was_fenced: bool) {
+async fn begin_without_first_member(group: Weak<Elections>) {
     let mut pause = INITIALISE_STAGGER;
     loop {
         tokio::time::sleep(pause).await;
@@ -147,7 +147,7 @@ async fn begin_without_first_member(group: Weak<Elections>, was_fenced: bool) {
         if !elections.fence.is_fenced()
             && peer_log_probe::no_member_has_entries(&elections.core, &elections.options.initial_members).await
         {
-            write_first_entry(&elections.core, &elections.options.initial_members, was_fenced).await;
+            write_first_entry(&elections.core, &elections.options.initial_members).await;
             election::campaign(&elections, None, false).await;
         }
     }
@@ -157,15 +157,15 @@ async fn begin_without_first_member(group: Weak<Elections>, was_fenced: bool) {
 const NOBODY: u64 = 0;
 
 /// Writes the entry that begins the log. It follows from the first members, which are the same for all
-/// replicas. So this replica takes it as if the candidate that has its vote had sent it. A replica that was fenced has
-/// voted for itself without being a candidate. It takes the entry as if a node that does not exist had sent it in the next
-/// term.
-async fn write_first_entry(core: &RaftCore, initial_members: &[NodeId], was_fenced: bool) {
+/// replicas. So this replica takes it as if the candidate that has its vote had sent it. A replica that was fenced, also
+/// before a restart, has voted for itself without being a candidate. It takes the entry as if a node that does not exist had
+/// sent it in the next term.
+async fn write_first_entry(core: &RaftCore, initial_members: &[NodeId]) {
     let vote = core.raft().metrics().borrow_watched().vote;
     let (term, candidate) = (vote.leader_id.term, vote.leader_id.voted_for);
     let nodes = first_members(initial_members);
     let (term, sender) = match candidate == core.node.id.0 {
-        true if was_fenced => (term + 1, NOBODY),
+        true => (term + 1, NOBODY),
         false if term > 0 && nodes.contains_key(&candidate) => (term, candidate),
         _ => return,
     };
