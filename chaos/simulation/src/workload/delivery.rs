@@ -14,7 +14,7 @@ use super::{client, stream};
 use crate::world::{Phase, World};
 
 pub(super) const NAME: &str = "archive";
-/// Maximum time in which everything must be delivered after the readers have read it.
+/// Maximum time without a newly delivered record while others are missing. Each generation of shards takes seconds.
 const DELIVERED_WITHIN: Duration = Duration::from_secs(60);
 
 /// The delivery of a seed.
@@ -61,8 +61,16 @@ pub async fn wait_delivered(world: &World) {
     if world.plan.extras.delivery.is_none() {
         return;
     }
-    let (deliveries, deadline) = (client(world, 701).deliveries(), Instant::now() + DELIVERED_WITHIN);
-    while report(world).kinds().contains(&AnomalyKind::Lost) && Instant::now() < deadline {
+    let deliveries = client(world, 701).deliveries();
+    let (mut delivered, mut deadline) = (0, Instant::now() + DELIVERED_WITHIN);
+    loop {
+        let found = report(world);
+        if found.figures.records_read > delivered {
+            (delivered, deadline) = (found.figures.records_read, Instant::now() + DELIVERED_WITHIN);
+        }
+        if !found.kinds().contains(&AnomalyKind::Lost) || Instant::now() >= deadline {
+            return;
+        }
         // A pause whose outcome was unknown may have taken effect after the last resumption.
         let _ = deliveries.pause(NAME, false).await;
         sleep(Duration::from_secs(2)).await;
