@@ -48,7 +48,13 @@ async fn every_language_passes_every_scenario() {
     // A fault of the cluster affects all, so these scenarios are played alone.
     let (alone, together): (Vec<Scenario>, Vec<Scenario>) =
         scenarios.into_iter().partition(Scenario::has_faults_of_nodes);
-    let mut complaints = join_all(together.iter().map(|scenario| play::play(scenario, &languages, &cluster))).await;
+    // The load of the groups starves the nodes for longer than the visibility of a queue.
+    let (queues, groups): (Vec<Scenario>, Vec<Scenario>) =
+        together.into_iter().partition(|scenario| scenario.queue().is_some());
+    let mut complaints = Vec::new();
+    for together in [groups, queues] {
+        complaints.extend(join_all(together.iter().map(|scenario| play::play(scenario, &languages, &cluster))).await);
+    }
     for scenario in &alone {
         complaints.push(play::play(scenario, &languages, &cluster).await);
     }
