@@ -59,8 +59,10 @@ def test_get_media_follows_an_upload(stream):
             assert fragment.tags[f"{AWS}PRODUCER_TIMESTAMP"] == f"{START + nth}.000"
 
 
-def test_an_unknown_fragment_in_a_list_is_reported_in_tags(recorded, stream):
-    [foreign] = stream.put_media(header() + seconds(0, 1))
+def test_an_unknown_fragment_in_a_list_is_reported_in_tags(recorded, node):
+    # Streams that were created in the same second may give the same numbers.
+    time.sleep(1)
+    [foreign] = Stream(node).create().put_media(header() + seconds(0, 1))
     found, missing = fragments(BytesIO(recorded.media([recorded.numbers()[3], foreign])).read)
     assert found.frames == coded_frames(seconds(3, 4))
     assert (missing.number, missing.tags[f"{AWS}ERROR_ID"], missing.frames) == (foreign, "4000", [])

@@ -45,9 +45,10 @@ async fn a_standby_that_is_forced_open_without_some_shards_gets_their_records_as
     let lost = NodeId(controller(&b).await.0 % 3 + 1);
     bucket.set(Gate::Hangs);
     site_b.node(lost).kill().unwrap();
+    // The removal is refused until the controller has noticed that the node is gone.
     let removal = tokio::spawn({
         let b = b.clone();
-        async move { b.cluster().remove(lost).await }
+        async move { eventually("the node is removed", PATIENCE, async || b.cluster().remove(lost).await.ok()).await }
     });
     assert!(!open(&b, true).await.complete);
     let (of_a, kept) = (all(&a, &orders()).await, all(&b, &orders()).await);
