@@ -10,29 +10,42 @@
 //!   4  crc32c of bytes 8..    32  highest hash key (u128)
 //!   8  length of all bytes    48  zero unless compressed
 //!  12  record count           52  flags u8, then zeros
-//! record: data length u32 │ key length u16 │ flags u8 │ key │ [hash key u128 when flag 1] │ data
+//!                             56  length of the offsets, in an extended batch
+//! record: data length u32 │ key length u16 │ flags u8 │ key │ [hash key u128 when flag 1]
+//!         │ [length u32 │ attributes when flag 2] │ data
 //! ```
-//! The records may be compressed: see [`compression`]. [`BatchSummary`] explains the flags of the header.
+//! The records may be compressed: see [`compression`]. [`BatchSummary`] explains the flags of the header. Only an
+//! *extended* batch, with the magic "TWB3", has [`attributes`] or [`offsets`]. Earlier releases cannot read one.
 //!
 //! Holds: a [`RecordBatch`] always has a correct checksum and well-formed records, and never changes.
 //! Arrival time and sequence numbers are not part of it; they come from the entry of the shard's log
 //! that contains the batch.
 
+mod attributes;
+mod builder;
 pub mod compression;
+mod frame;
+mod offsets;
 mod summary;
 
 use std::sync::OnceLock;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 
 use crate::limits::{BATCH_BYTES_MAX, BATCH_RECORDS_MAX, PARTITION_KEY_CHARS_MAX, RECORD_BYTES_MAX};
-use crate::{HashKey, HashRange};
+use crate::{HashKey, HashRange, Partition};
+pub use attributes::{AttributeError, AttributeView, Attributes, Header, Marks, OriginalKey, TRACEPARENT};
+pub use builder::BatchBuilder;
+use frame::{Frame, RECORD_HEADER_BYTES};
+pub use frame::{RecordRef, Records};
+pub use offsets::{BatchOffsets, Run};
 pub use summary::{BatchSummary, PACKED_MAGIC, looks_packed};
 
 const MAGIC: [u8; 4] = *b"TWB1";
+const MAGIC_EXTENDED: [u8; 4] = *b"TWB3";
 const HEADER_BYTES: usize = 64;
-const RECORD_HEADER_BYTES: usize = 7;
-const FLAG_EXPLICIT_HASH_KEY: u8 = 1;
+/// Where the header of an extended batch has the length of the offsets.
+const OFFSET_BYTES_AT: usize = 56;
 
 /// The checksum of all data on disk and on the wire: CRC-32C (Castagnoli).
 pub fn crc32c(bytes: &[u8]) -> u32 {
@@ -87,6 +100,9 @@ pub enum BatchError {
         /// Characters in the key.
         chars: usize,
     },
+    /// The headers of a record are malformed or too large.
+    #[error(transparent)]
+    Attributes(#[from] AttributeError),
     /// A record is larger than any stream allows.
     #[error("record has {bytes} bytes of data and partition key, limit {limit}")]
     RecordTooLarge {
@@ -105,78 +121,6 @@ pub enum BatchError {
     },
 }
 
-/// Packs records into a batch. Bytes of each record are copied once, here.
-#[derive(Debug)]
-pub struct BatchBuilder {
-    bytes: BytesMut,
-    count: usize,
-    low: HashKey,
-    high: HashKey,
-    may_have_packed: bool,
-}
-
-impl BatchBuilder {
-    /// An empty batch with room for `capacity` bytes before it has to grow.
-    pub fn with_capacity(capacity: usize) -> BatchBuilder {
-        let mut bytes = BytesMut::with_capacity(capacity.max(HEADER_BYTES));
-        bytes.put_bytes(0, HEADER_BYTES);
-        BatchBuilder { bytes, count: 0, low: HashKey::MAX, high: HashKey::MIN, may_have_packed: false }
-    }
-
-    /// Records so far.
-    pub fn record_count(&self) -> usize {
-        self.count
-    }
-
-    /// Bytes so far, header included.
-    pub fn byte_count(&self) -> usize {
-        self.bytes.len()
-    }
-
-    /// Adds a record whose hash key the caller has already computed for routing.
-    pub fn push_hashed(&mut self, record: &Record, hash_key: HashKey) -> Result<(), BatchError> {
-        check_record(record)?;
-        let explicit = if record.explicit_hash_key.is_some() { 16 } else { 0 };
-        let size = RECORD_HEADER_BYTES + record.counted_bytes() + explicit;
-        if self.bytes.len() + size > BATCH_BYTES_MAX || self.count == BATCH_RECORDS_MAX {
-            return Err(BatchError::Full { bytes: self.bytes.len(), records: self.count });
-        }
-        self.bytes.reserve(size);
-        self.bytes.put_u32_le(record.data.len() as u32);
-        self.bytes.put_u16_le(record.partition_key.len() as u16);
-        self.bytes.put_u8(if explicit > 0 { FLAG_EXPLICIT_HASH_KEY } else { 0 });
-        self.bytes.put_slice(record.partition_key.as_bytes());
-        if let Some(key) = record.explicit_hash_key {
-            self.bytes.put_u128_le(key.0);
-        }
-        self.bytes.put_slice(&record.data);
-        self.count += 1;
-        self.may_have_packed |= looks_packed(&record.data);
-        self.low = self.low.min(hash_key);
-        self.high = self.high.max(hash_key);
-        Ok(())
-    }
-
-    /// Adds a record. Its partition key is hashed unless it has an explicit hash key.
-    pub fn push(&mut self, record: &Record) -> Result<(), BatchError> {
-        self.push_hashed(record, record.hash_key())
-    }
-
-    /// The finished batch; `None` if no record was added.
-    pub fn finish(mut self) -> Option<RecordBatch> {
-        if self.count == 0 {
-            return None;
-        }
-        let header = &mut self.bytes[..HEADER_BYTES];
-        header[12..16].copy_from_slice(&(self.count as u32).to_le_bytes());
-        header[16..32].copy_from_slice(&self.low.0.to_le_bytes());
-        header[32..48].copy_from_slice(&self.high.0.to_le_bytes());
-        header[summary::FLAGS_AT] = if self.may_have_packed { 0 } else { summary::FLAG_NONE_PACKED };
-        finish_header(&mut self.bytes, MAGIC);
-        Some(RecordBatch::of(self.bytes.freeze()))
-    }
-}
-
 /// Writes the magic number, the length and the checksum of a batch whose other bytes are complete.
 fn finish_header(batch: &mut [u8], magic: [u8; 4]) {
     let length = batch.len() as u32;
@@ -186,18 +130,26 @@ fn finish_header(batch: &mut [u8], magic: [u8; 4]) {
     batch[4..8].copy_from_slice(&checksum.to_le_bytes());
 }
 
-/// Checks what applies to every batch: the length of the partition key, and the largest size that any
-/// stream allows.
-fn check_record(record: &Record) -> Result<(), BatchError> {
-    let chars = record.partition_key.chars().count();
-    if chars == 0 || chars > PARTITION_KEY_CHARS_MAX {
-        return Err(BatchError::PartitionKey { chars });
-    }
-    let bytes = record.counted_bytes();
-    if bytes > RECORD_BYTES_MAX {
-        return Err(BatchError::RecordTooLarge { bytes, limit: RECORD_BYTES_MAX });
-    }
-    Ok(())
+fn check_partition_key(key: &str) -> Result<(), BatchError> {
+    // A character has at least one byte, so most keys need no count.
+    let chars = if key.len() <= PARTITION_KEY_CHARS_MAX { key.len() } else { key.chars().count() };
+    if (1..=PARTITION_KEY_CHARS_MAX).contains(&chars) { Ok(()) } else { Err(BatchError::PartitionKey { chars }) }
+}
+
+/// Whether these are the bytes of a batch that may have attributes or offsets.
+pub fn is_extended(batch: &[u8]) -> bool {
+    batch.starts_with(&MAGIC_EXTENDED) || batch.starts_with(&compression::MAGIC_EXTENDED_COMPRESSED)
+}
+
+/// How many bytes follow the records, by the header.
+fn offset_bytes(batch: &[u8]) -> usize {
+    let length = batch.get(OFFSET_BYTES_AT..).and_then(<[u8]>::first_chunk).filter(|_| is_extended(batch));
+    length.map_or(0, |length| u32::from_le_bytes(*length) as usize)
+}
+
+/// The records as they are stored, in a batch whose header was checked.
+fn record_area(batch: &[u8]) -> std::ops::Range<usize> {
+    HEADER_BYTES..batch.len() - offset_bytes(batch)
 }
 
 /// A valid batch of one or more records. Cheap to clone: clones share the bytes.
@@ -230,18 +182,21 @@ impl RecordBatch {
             let _ = batch.decompressed.set(compression::decompress(&batch.bytes)?);
         }
         batch.check_records()?;
+        if offset_bytes(&batch.bytes) > 0 {
+            BatchOffsets::check(&batch.bytes)?;
+        }
         Ok(batch)
     }
 
+    /// The records of a compressed batch.
+    fn decompressed(&self) -> Option<&Bytes> {
+        let decompress = || compression::decompress(&self.bytes).expect("the records were checked");
+        compression::is_compressed(&self.bytes).then(|| self.decompressed.get_or_init(decompress))
+    }
+
     /// The encoded records, without the header.
-    fn record_bytes(&self) -> Bytes {
-        match compression::is_compressed(&self.bytes) {
-            true => {
-                let decompress = || compression::decompress(&self.bytes).expect("the records were checked");
-                self.decompressed.get_or_init(decompress).clone()
-            }
-            false => self.bytes.slice(HEADER_BYTES..),
-        }
+    fn record_slice(&self) -> &[u8] {
+        self.decompressed().map_or_else(|| &self.bytes[record_area(&self.bytes)], |records| records)
     }
 
     /// The same batch compressed, without the memory of its plain form; unchanged if that saves little.
@@ -251,7 +206,7 @@ impl RecordBatch {
 
     /// The compressed form of a plain batch; `None` if it saves little.
     pub fn compressed(&self, effort: compression::Effort) -> Option<RecordBatch> {
-        let is_plain = !compression::is_compressed(&self.bytes);
+        let is_plain = !compression::is_compressed(&self.bytes) && offset_bytes(&self.bytes) == 0;
         is_plain.then(|| compression::compress(&self.bytes, effort)).flatten().map(RecordBatch::of)
     }
 
@@ -263,26 +218,53 @@ impl RecordBatch {
     /// The encoded batch without compression, for readers that do not know it.
     pub fn plain_bytes(&self) -> Bytes {
         match compression::is_compressed(&self.bytes) {
-            true => compression::plain(&self.bytes, &self.record_bytes()),
+            true => compression::plain(&self.bytes, self.record_slice()),
             false => self.bytes.clone(),
         }
     }
 
-    /// Length of the encoded batch without compression.
+    /// Length of the encoded batch without compression and offsets.
     pub fn uncompressed_len(&self) -> usize {
         compression::uncompressed_len(&self.bytes)
     }
 
+    /// The same records without attributes and offsets, and not compressed, for readers of earlier releases.
+    pub fn unextended(&self) -> RecordBatch {
+        let mut builder = BatchBuilder::with_capacity(self.uncompressed_len());
+        for record in self.refs() {
+            let record = RecordRef { attributes: AttributeView::default(), ..record };
+            builder.push_ref(record, self.hash_range().start()).expect("it had room with its attributes");
+        }
+        builder.reach(self.hash_range().end());
+        builder.finish().expect("a batch has a record")
+    }
+
+    /// The encoded batch with these offsets in place of its own. `partitions` has that of each record, or nothing if all
+    /// are of one.
+    pub fn with_offsets(&self, runs: &[Run], partitions: &[Partition]) -> Result<Bytes, BatchError> {
+        let (records, offsets) = (&self.bytes[..record_area(&self.bytes).end], offsets::encode(runs, partitions));
+        if self.uncompressed_len() + offsets.len() > BATCH_BYTES_MAX {
+            return Err(BatchError::Full { bytes: self.uncompressed_len(), records: self.record_count() });
+        }
+        let mut bytes = [records, &offsets].concat();
+        bytes[OFFSET_BYTES_AT..][..4].copy_from_slice(&(offsets.len() as u32).to_le_bytes());
+        let is_compressed = compression::is_compressed(records);
+        finish_header(&mut bytes, if is_compressed { compression::MAGIC_EXTENDED_COMPRESSED } else { MAGIC_EXTENDED });
+        Ok(bytes.into())
+    }
+
     fn check_records(&self) -> Result<(), BatchError> {
-        let records = self.record_bytes();
-        let mut rest = &records[..];
+        let (mut rest, is_extended) = (self.record_slice(), is_extended(&self.bytes));
         for _ in 0..self.record_count() {
-            let frame = Frame::read(rest).ok_or(BatchError::Malformed("a record ends past the batch"))?;
-            let key = std::str::from_utf8(&rest[frame.key()])
-                .map_err(|_| BatchError::Malformed("a partition key is not UTF-8"))?;
-            let chars = key.chars().count();
-            if chars == 0 || chars > PARTITION_KEY_CHARS_MAX {
-                return Err(BatchError::PartitionKey { chars });
+            let frame = Frame::read(rest).filter(|frame| is_extended || frame.attributes().is_empty());
+            let frame = frame.ok_or(BatchError::Malformed("a record ends past the batch"))?;
+            let key = str::from_utf8(&rest[frame.key()]);
+            check_partition_key(key.map_err(|_| BatchError::Malformed("a partition key is not UTF-8"))?)?;
+            if frame.counted_bytes() > RECORD_BYTES_MAX && is_extended {
+                return Err(BatchError::RecordTooLarge { bytes: frame.counted_bytes(), limit: RECORD_BYTES_MAX });
+            }
+            if !frame.attributes().is_empty() {
+                AttributeView::parse(&rest[frame.attributes()])?;
             }
             rest = &rest[frame.end()..];
         }
@@ -310,38 +292,37 @@ impl RecordBatch {
         &self.bytes
     }
 
-    /// Bytes of all data, partition keys and explicit hash keys, before compression.
+    /// Bytes of all data, partition keys, explicit hash keys and attributes, before compression.
     pub fn counted_bytes(&self) -> usize {
         self.uncompressed_len() - HEADER_BYTES - self.record_count() * RECORD_HEADER_BYTES
     }
 
-    /// Size of the largest record, data and partition key together.
+    /// Size of the largest record: data, partition key and attributes together.
     pub fn largest_record_bytes(&self) -> usize {
-        let (records, mut at) = (self.record_bytes(), 0);
-        let sizes = std::iter::from_fn(|| {
-            let frame = Frame::read(records.get(at..)?)?;
-            at += frame.end();
-            Some(frame.data_len + frame.key_len)
-        });
-        sizes.max().unwrap_or(0)
+        frame::frames(self.record_slice()).map(|(frame, _)| frame.counted_bytes()).max().unwrap_or(0)
     }
 
     /// The records in order; their data shares the batch's memory.
     pub fn records(&self) -> Records {
-        Records { rest: self.record_bytes() }
+        Records::of(self.decompressed().cloned().unwrap_or_else(|| self.bytes.slice(record_area(&self.bytes))))
+    }
+
+    /// The records in order, without any copy.
+    pub fn refs(&self) -> impl Iterator<Item = RecordRef<'_>> {
+        frame::frames(self.record_slice()).map(|(frame, bytes)| frame.record(bytes))
     }
 }
 
 fn check_header(bytes: &[u8]) -> Result<(), BatchError> {
-    let is_batch = bytes.starts_with(&MAGIC) || compression::is_compressed(bytes);
-    if bytes.len() < HEADER_BYTES || !is_batch {
+    let is_batch = bytes.starts_with(&MAGIC) || is_extended(bytes) || compression::is_compressed(bytes);
+    if bytes.len() < HEADER_BYTES + offset_bytes(bytes) || !is_batch {
         return Err(BatchError::Malformed("no batch header"));
     }
     let uncompressed_len = compression::uncompressed_len(bytes);
-    if bytes.len().max(uncompressed_len) > BATCH_BYTES_MAX {
+    if bytes.len().max(uncompressed_len + offset_bytes(bytes)) > BATCH_BYTES_MAX {
         return Err(BatchError::Malformed("longer than any batch may be"));
     }
-    if bytes.len() > uncompressed_len {
+    if record_area(bytes).end > uncompressed_len {
         return Err(BatchError::Malformed("it is longer than without compression"));
     }
     let word = |at: usize| u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"));
@@ -369,75 +350,12 @@ fn check_checksum(bytes: &[u8]) -> Result<(), BatchError> {
     if expected == found { Ok(()) } else { Err(BatchError::Corrupt { expected, found }) }
 }
 
-/// The positions of the parts of one record, relative to its first byte.
-struct Frame {
-    data_len: usize,
-    key_len: usize,
-    explicit: bool,
-}
-
-impl Frame {
-    fn read(bytes: &[u8]) -> Option<Frame> {
-        let header = bytes.get(..RECORD_HEADER_BYTES)?;
-        let data_len = u32::from_le_bytes([header[0], header[1], header[2], header[3]]) as usize;
-        let key_len = u16::from_le_bytes([header[4], header[5]]) as usize;
-        let frame = Frame { data_len, key_len, explicit: header[6] & FLAG_EXPLICIT_HASH_KEY != 0 };
-        (header[6] <= FLAG_EXPLICIT_HASH_KEY && frame.end() <= bytes.len()).then_some(frame)
-    }
-
-    fn key(&self) -> std::ops::Range<usize> {
-        RECORD_HEADER_BYTES..RECORD_HEADER_BYTES + self.key_len
-    }
-
-    fn data(&self) -> std::ops::Range<usize> {
-        let start = self.key().end + if self.explicit { 16 } else { 0 };
-        start..start + self.data_len
-    }
-
-    fn end(&self) -> usize {
-        self.data().end
-    }
-}
-
-/// Iterates over the records of a batch.
-#[derive(Debug)]
-pub struct Records {
-    rest: Bytes,
-}
-
-impl Iterator for Records {
-    type Item = Record;
-
-    fn next(&mut self) -> Option<Record> {
-        let frame = Frame::read(&self.rest)?;
-        let bytes = self.rest.split_to(frame.end());
-        let key = &bytes[frame.key()];
-        let explicit_hash_key = frame.explicit.then(|| {
-            let at = frame.key().end;
-            HashKey(u128::from_le_bytes(bytes[at..at + 16].try_into().expect("the frame was checked")))
-        });
-        Some(Record {
-            partition_key: std::str::from_utf8(key).expect("keys were checked to be UTF-8").to_owned(),
-            explicit_hash_key,
-            data: bytes.slice(frame.data()),
-        })
-    }
-
-    /// Skips records without copying their keys.
-    fn nth(&mut self, skipped: usize) -> Option<Record> {
-        for _ in 0..skipped {
-            let frame = Frame::read(&self.rest)?;
-            self.rest.advance(frame.end());
-        }
-        self.next()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::collection::vec;
     use proptest::prelude::*;
 
+    use super::attributes::tests::any_attributes;
     use super::*;
 
     fn packed(records: &[Record]) -> RecordBatch {
@@ -477,6 +395,43 @@ mod tests {
             prop_assert_eq!(read.largest_record_bytes(), plain.largest_record_bytes());
             prop_assert_eq!(read.uncompressed_len(), plain.bytes().len());
             prop_assert_eq!(read.plain_bytes(), plain.bytes());
+        }
+
+        #[test]
+        fn attributes_and_offsets_read_back_and_earlier_releases_get_the_records_alone(
+            given in vec((any_record(), any_attributes(), 0u16..3), 1..20),
+            compressed: bool,
+        ) {
+            let mut builder = BatchBuilder::with_capacity(0);
+            for (record, attributes, _) in &given {
+                builder.push_ref(RecordRef::of(record, attributes.view()), record.hash_key()).unwrap();
+            }
+            let batch = builder.finish().map(|it| if compressed { it.into_compressed() } else { it }).unwrap();
+            let partitions = Vec::from_iter(given.iter().map(|(.., partition)| *partition));
+            let records = |partition| partitions.iter().filter(|it| **it == partition).count() as u32;
+            let runs = [0, 1, 2].map(|it| Run { partition: it, records: records(it), first: 7, latest_ms: -1 });
+            let read = RecordBatch::parse(batch.with_offsets(&runs, &partitions).unwrap()).unwrap();
+            let read = RecordBatch::parse(read.plain_bytes()).unwrap();
+
+            let offsets = BatchOffsets::of(read.bytes()).unwrap();
+            prop_assert!(offsets.runs().eq(runs));
+            let found = read.records().with_attributes().zip(offsets.places());
+            prop_assert_eq!(Vec::from_iter(found.map(|((r, a), place)| (r, a, place as u16))), given);
+            prop_assert_eq!(read.uncompressed_len(), batch.uncompressed_len());
+            prop_assert_eq!(read.unextended(), packed(&Vec::from_iter(batch.records())));
+        }
+
+        #[test]
+        fn a_changed_extended_batch_never_panics(attributes in any_attributes(), at: prop::sample::Index, byte: u8) {
+            let (mut builder, record) = (BatchBuilder::with_capacity(0), Record::new("k", "data"));
+            builder.push_ref(RecordRef::of(&record, attributes.view()), record.hash_key()).unwrap();
+            let run = Run { partition: 1, records: 1, first: 0, latest_ms: 0 };
+            let mut bytes = builder.finish().unwrap().with_offsets(&[run], &[]).unwrap().to_vec();
+            *at.get_mut(&mut bytes) = byte;
+            finish_header(&mut bytes, MAGIC_EXTENDED);
+            if let Ok(batch) = RecordBatch::parse(bytes.into()) {
+                prop_assert_eq!(batch.unextended().record_count(), batch.refs().count());
+            }
         }
 
         #[test]

@@ -14,6 +14,7 @@ mod clock;
 mod hash_key;
 mod ids;
 pub mod limits;
+mod partitions;
 mod reader_counts;
 mod record_view;
 pub mod secrets;
@@ -26,12 +27,15 @@ mod visible;
 pub use backoff::Backoff;
 pub use batch::compression;
 pub use batch::{
-    BatchBuilder, BatchError, BatchSummary, PACKED_MAGIC, Record, RecordBatch, Records, crc32c, looks_packed,
+    AttributeError, AttributeView, Attributes, BatchBuilder, BatchError, BatchOffsets, BatchSummary, Header, Marks,
+    OriginalKey, PACKED_MAGIC, Record, RecordBatch, RecordRef, Records, Run, TRACEPARENT, crc32c, is_extended,
+    looks_packed,
 };
 pub use bucket::Bucket;
 pub use clock::{Agreement, Clock, ManualClock, SystemClock, UnixMillis};
 pub use hash_key::{HashKey, HashKeyError, HashRange};
 pub use ids::{GroupId, Incarnation, NodeId, ProducerId, ProducerIdError, StreamId};
+pub use partitions::{Partition, Partitions};
 pub use reader_counts::{ERROR_BYTES_MAX, ReaderCounts, ReaderError, Tally};
 pub use record_view::RecordView;
 pub use sequence_number::{SequenceNumber, SequenceNumberError};

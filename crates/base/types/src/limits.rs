@@ -8,6 +8,18 @@ pub const PARTITION_KEY_CHARS_MAX: usize = 256;
 pub const RECORD_BYTES_DEFAULT_MAX: usize = 1024 * 1024;
 /// Largest limit on the size of a record that a stream can set (10 MiB).
 pub const RECORD_BYTES_MAX: usize = 10 * 1024 * 1024;
+/// Most headers of a record.
+pub const HEADERS_MAX: usize = 128;
+
+/// Most bytes of the name of a header.
+pub const HEADER_NAME_BYTES_MAX: usize = 256;
+
+/// Most bytes of the encoded attributes of a record, its headers above all. They count towards its size.
+pub const ATTRIBUTE_BYTES_MAX: usize = 64 * 1024;
+
+/// Most partitions of a topic.
+pub const PARTITIONS_MAX: u32 = 10_000;
+
 /// Most bytes of an encoded record batch: the largest record and its framing.
 pub const BATCH_BYTES_MAX: usize = RECORD_BYTES_MAX + 64 * 1024;
 /// Most records in one batch. The record part of a sequence number has 20 bits, and its highest value

@@ -467,6 +467,7 @@ pub(crate) fn request(stream: StreamId, shard: ShardId, position: Position, opti
         max_bytes: options.max_bytes,
         wait_ms: u32::try_from(options.wait.as_millis()).unwrap_or(u32::MAX),
         accepts_compressed: true,
+        accepts_extended: true,
     }
 }
 

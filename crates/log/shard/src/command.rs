@@ -24,7 +24,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use thalweg_catalog::FeatureLevel;
 use thalweg_raft::{Payload, ProposeError};
-use thalweg_types::{ProducerId, UnixMillis, compression};
+use thalweg_types::{ProducerId, UnixMillis, compression, is_extended};
 
 use crate::cursor::{Cursor, CursorChange, Note, codec};
 use crate::queue::{self, QueueChange};
@@ -178,6 +178,7 @@ impl ShardCommand {
     pub fn needs(&self, body: &[u8]) -> (FeatureLevel, &'static str) {
         match self {
             ShardCommand::Append { arrived: _, record_count: _, tag } => match tag {
+                _ if is_extended(body) => (FeatureLevel::MANAGED_JOBS, "records with headers"),
                 Some(ProducerTag { producer: _, sequence: _, numbering: Numbering::Rising { is_retry: _ } }) => {
                     (FeatureLevel::NAMED_PEERS, "producers that leave gaps")
                 }

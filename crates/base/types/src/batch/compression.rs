@@ -10,9 +10,10 @@ use bytes::{BufMut, Bytes, BytesMut};
 use zstd::bulk::{Compressor, Decompressor};
 use zstd::zstd_safe::{CParameter, ResetDirective, find_frame_compressed_size};
 
-use super::{BatchError, HEADER_BYTES, MAGIC, finish_header};
+use super::{BatchError, HEADER_BYTES, MAGIC, MAGIC_EXTENDED, finish_header, is_extended, offset_bytes, record_area};
 
 pub(super) const MAGIC_COMPRESSED: [u8; 4] = *b"TWB2";
+pub(super) const MAGIC_EXTENDED_COMPRESSED: [u8; 4] = *b"TWB4";
 /// Where the header has the length of the records before compression.
 pub(super) const RECORD_BYTES_AT: usize = 48;
 /// A batch is compressed if that saves at least one part in this many.
@@ -50,16 +51,16 @@ thread_local! {
 
 /// Whether these are the bytes of a compressed batch.
 pub fn is_compressed(batch: &[u8]) -> bool {
-    batch.starts_with(&MAGIC_COMPRESSED)
+    batch.starts_with(&MAGIC_COMPRESSED) || batch.starts_with(&MAGIC_EXTENDED_COMPRESSED)
 }
 
-/// Length that a batch has without compression, by its header, which may be damaged.
+/// Length that a batch has without compression and offsets, by its header, which may be damaged.
 pub fn uncompressed_len(batch: &[u8]) -> usize {
     match batch.get(RECORD_BYTES_AT..RECORD_BYTES_AT + 4) {
         Some(length) if is_compressed(batch) => {
             HEADER_BYTES + u32::from_le_bytes(length.try_into().expect("four bytes")) as usize
         }
-        _ => batch.len(),
+        _ => batch.len().saturating_sub(offset_bytes(batch)),
     }
 }
 
@@ -85,13 +86,13 @@ pub(super) fn compress(plain: &Bytes, effort: Effort) -> Option<Bytes> {
         batch
     })?;
     bytes[RECORD_BYTES_AT..RECORD_BYTES_AT + 4].copy_from_slice(&(records.len() as u32).to_le_bytes());
-    finish_header(&mut bytes, MAGIC_COMPRESSED);
+    finish_header(&mut bytes, if is_extended(plain) { MAGIC_EXTENDED_COMPRESSED } else { MAGIC_COMPRESSED });
     Some(bytes.freeze())
 }
 
 /// The records of a compressed batch whose header was checked.
 pub(super) fn decompress(batch: &[u8]) -> Result<Bytes, BatchError> {
-    let (length, frame) = (uncompressed_len(batch) - HEADER_BYTES, &batch[HEADER_BYTES..]);
+    let (length, frame) = (uncompressed_len(batch) - HEADER_BYTES, &batch[record_area(batch)]);
     // Further frames may be empty. Then they would be bytes that no limit counts.
     if find_frame_compressed_size(frame).is_ok_and(|bytes| bytes < frame.len()) {
         return Err(BatchError::Malformed("its records are more than one Zstandard frame"));
@@ -110,6 +111,7 @@ pub(super) fn plain(compressed: &[u8], records: &[u8]) -> Bytes {
     bytes.put_slice(&compressed[..HEADER_BYTES]);
     bytes[RECORD_BYTES_AT..RECORD_BYTES_AT + 4].fill(0);
     bytes.put_slice(records);
-    finish_header(&mut bytes, MAGIC);
+    bytes.put_slice(&compressed[record_area(compressed).end..]);
+    finish_header(&mut bytes, if is_extended(compressed) { MAGIC_EXTENDED } else { MAGIC });
     bytes.freeze()
 }

@@ -119,6 +119,7 @@ impl TailAttempt {
             subscriber,
             subscription_id,
             accepts_compressed: true,
+            accepts_extended: true,
         };
         match stub::records(call_channel(&channel, self.client.options(), None)).tail(request).await {
             Ok(answer) => Ok(answer.into_inner()),

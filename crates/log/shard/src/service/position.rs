@@ -4,7 +4,7 @@ use thalweg_catalog::ReplicaSpec;
 use thalweg_proto::convert;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1;
-use thalweg_types::{RecordBatch, UnixMillis, compression};
+use thalweg_types::{RecordBatch, UnixMillis, compression, is_extended};
 
 use crate::read::{Page, ReadBatch, StartPosition};
 
@@ -26,11 +26,18 @@ pub(super) fn start_position(position: Option<&v1::Position>) -> Result<StartPos
     }
 }
 
-/// The message for a page, for a reader that may not know compressed batches.
-pub(super) fn to_response(page: Page, spec: &ReplicaSpec, accepts_compressed: bool) -> v1::ReadResponse {
+/// The forms of batches that a reader knows.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Accepted {
+    pub(super) compressed: bool,
+    pub(super) extended: bool,
+}
+
+/// The message for a page.
+pub(super) fn to_response(page: Page, spec: &ReplicaSpec, accepted: Accepted) -> v1::ReadResponse {
     v1::ReadResponse {
         tiered: None,
-        batches: page.batches.into_iter().map(|batch| to_stored_batch(batch, accepts_compressed)).collect(),
+        batches: page.batches.into_iter().map(|batch| to_stored_batch(batch, accepted)).collect(),
         next_index: page.next.index,
         millis_behind_latest: page.millis_behind_latest,
         end: page.end.map(|children| v1::ShardEnd { child_shards: children.iter().map(|shard| shard.0).collect() }),
@@ -39,11 +46,16 @@ pub(super) fn to_response(page: Page, spec: &ReplicaSpec, accepts_compressed: bo
     }
 }
 
-fn to_stored_batch(batch: ReadBatch, accepts_compressed: bool) -> v1::StoredBatch {
-    let is_plain = accepts_compressed || !compression::is_compressed(&batch.batch);
+pub(super) fn to_stored_batch(batch: ReadBatch, accepted: Accepted) -> v1::StoredBatch {
     // The reader reports a damaged batch.
-    let decompressed = || RecordBatch::parse(batch.batch.clone()).map(|batch| batch.plain_bytes());
-    let bytes = if is_plain { None } else { decompressed().ok() };
+    let parsed = || RecordBatch::parse(batch.batch.clone()).ok();
+    let bytes = if is_extended(&batch.batch) && !accepted.extended {
+        parsed().map(|batch| batch.unextended().plain_bytes())
+    } else if compression::is_compressed(&batch.batch) && !accepted.compressed {
+        parsed().map(|batch| batch.plain_bytes())
+    } else {
+        None
+    };
     v1::StoredBatch {
         index: batch.facts.index,
         arrived_ms: batch.facts.arrived.0,

@@ -18,6 +18,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::position::Accepted;
 use super::wire::ErrorMapper;
 use super::{Directory, append_stream, position, tail_stream, wire};
 use crate::append::{APPEND_TIMEOUT_MAX, Appended};
@@ -140,7 +141,8 @@ impl RecordApi {
         let max_bytes = page_bytes(request.max_bytes, READ_BYTES);
         let page = async { replica.read(replica.resolve(start).await?, max_bytes, wait).await };
         let page = page.await.map_err(|error| self.read_error(&replica, error))?;
-        let response = position::to_response(page, &replica.spec(), request.accepts_compressed);
+        let accepted = Accepted { compressed: request.accepts_compressed, extended: request.accepts_extended };
+        let response = position::to_response(page, &replica.spec(), accepted);
         let tiered = if start == StartPosition::Latest { tiered_records(&replica) } else { None };
         Ok(ReadResponse { write_load_percent: (replica.write_load() * 100.0).round() as u32, tiered, ..response })
     }
@@ -160,7 +162,8 @@ impl RecordApi {
         permit: CallerPermit,
         request: TailRequest,
     ) -> Result<Responses<TailResponse>, WireError> {
-        let (name, accepts_compressed) = (request.subscriber.clone(), request.accepts_compressed);
+        let name = request.subscriber.clone();
+        let accepted = Accepted { compressed: request.accepts_compressed, extended: request.accepts_extended };
         let record_use = if name.is_empty() { RecordUse::Read } else { RecordUse::Subscribe(&name) };
         let replica = self.replica(&permit, record_use, request.shard.as_ref())?;
         let start = position::start_position(request.position.as_ref())?;
@@ -180,7 +183,7 @@ impl RecordApi {
             let record_use = if name.is_empty() { RecordUse::Read } else { RecordUse::Subscribe(&name) };
             permit.check(stream, record_use)
         };
-        Ok(Box::pin(tail_stream::pages(self.clone(), replica, tail, accepts_compressed, check)))
+        Ok(Box::pin(tail_stream::pages(self.clone(), replica, tail, accepted, check)))
     }
 }
 

@@ -13,6 +13,7 @@ use thalweg_proto::v1::TailResponse;
 use tonic::Status;
 
 use super::position;
+use super::position::Accepted;
 use super::record::RecordApi;
 use crate::read::Tail;
 use crate::replica::Replica;
@@ -23,7 +24,7 @@ struct OpenTail<C> {
     api: RecordApi,
     replica: Arc<Replica>,
     tail: Tail,
-    accepts_compressed: bool,
+    accepted: Accepted,
     timeout: Duration,
 }
 
@@ -38,12 +39,12 @@ pub(super) fn pages(
     api: RecordApi,
     replica: Arc<Replica>,
     tail: Tail,
-    accepts_compressed: bool,
+    accepted: Accepted,
     check: impl Fn() -> Result<(), WireError> + Send,
 ) -> impl Stream<Item = Result<TailResponse, Status>> + Send {
     api.host.metrics().tail_opened();
     futures::stream::unfold(
-        Some(OpenTail { check, api, replica, tail, accepts_compressed, timeout: Duration::ZERO }),
+        Some(OpenTail { check, api, replica, tail, accepted, timeout: Duration::ZERO }),
         |open| async {
             let mut open = open?;
             let page = open.tail.next_page(open.timeout).await;
@@ -52,7 +53,7 @@ pub(super) fn pages(
                 Ok(page) => {
                     open.timeout = open.api.host.options().tail_heartbeat;
                     let ended = page.end.is_some();
-                    let page = position::to_response(page, &open.replica.spec(), open.accepts_compressed);
+                    let page = position::to_response(page, &open.replica.spec(), open.accepted);
                     Some((Ok(TailResponse { page: Some(page) }), (!ended).then_some(open)))
                 }
                 Err(error) => Some((Err(open.api.count(error).into()), None)),

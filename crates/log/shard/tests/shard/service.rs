@@ -45,7 +45,14 @@ async fn an_append_reads_back_over_the_wire() {
     assert_eq!((appended.record_count, appended.arrived_ms, appended.duplicate), (1, START.0, false));
     assert!(client.append(append_request(1, "a", 1)).await.unwrap().into_inner().duplicate);
     let position = at(At::AtSequenceNumber(appended.first_sequence_number.clone()));
-    let request = ReadRequest { shard: shard_ref(1), position, max_bytes: 0, wait_ms: 0, accepts_compressed: true };
+    let request = ReadRequest {
+        shard: shard_ref(1),
+        position,
+        max_bytes: 0,
+        wait_ms: 0,
+        accepts_compressed: true,
+        accepts_extended: true,
+    };
     let page = client.read(request).await.unwrap().into_inner();
     assert_eq!((page.batches.len(), page.shard_created_ms), (1, START.0));
     assert_eq!(page.batches[0].batch, batch(&["a"]));
