@@ -14,6 +14,7 @@ const FILES: &[&str] = &[
     "thalweg/v1/standby.proto",
     "thalweg/v1/error.proto",
     "thalweg/v1/cursor.proto",
+    "thalweg/v1/partition.proto",
     "thalweg/v1/table.proto",
     "thalweg/v1/groups.proto",
     "thalweg/v1/queue_shard.proto",

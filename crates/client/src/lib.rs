@@ -78,7 +78,7 @@ pub use admin::{
     access_keys, backup, cluster, deliveries, describe, events, fan_out, functions, groups, history, queues, readers,
     sizes, standby, streams, tiering, traffic, triggers,
 };
-pub use fronts::{cursors, numbered, producers};
+pub use fronts::{cursors, numbered, partitions, producers};
 pub use shard::{raw, read, tail};
 pub use transport::{call, connect, credentials};
 
@@ -131,5 +131,5 @@ pub use thalweg_proto::v1::{
 pub use thalweg_proto::wire;
 pub use thalweg_tls::TlsFiles;
 pub use thalweg_types::{
-    HashKey, HashRange, NodeId, Record, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis,
+    HashKey, HashRange, NodeId, Partitions, Record, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis,
 };

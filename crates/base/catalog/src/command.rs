@@ -378,6 +378,24 @@ pub enum Command {
         /// Which reshard.
         reshard: ReshardId,
     },
+    /// Tells new shards of a topic where their parents have ended, before they are opened.
+    InheritOffsets {
+        /// Which stream.
+        stream: StreamName,
+        /// Its incarnation.
+        id: StreamId,
+        /// For each shard, the offset at which each of its partitions continues.
+        inherited: Vec<(ShardId, Vec<u64>)>,
+    },
+    /// Creates a consumer group for Kafka's clients, unless it exists.
+    CreateKafkaGroup {
+        /// Which stream.
+        stream: StreamName,
+        /// Its name.
+        group: String,
+        /// The proposer's clock.
+        now: UnixMillis,
+    },
     /// Closes the parents and opens the children, in one step. This is the only change of a reshard that
     /// clients see.
     FlipReshard {

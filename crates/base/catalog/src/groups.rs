@@ -48,6 +48,9 @@ pub struct ConsumerGroup {
     /// What its members do if they are nodes; `None` for the workers of an application.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<Arc<Job>>,
+    /// Whether its members are Kafka's clients. It has an offset for each partition then, and no cursors.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_kafka: bool,
 }
 
 /// Where a consumer group starts in one shard, in place of its common start.
@@ -94,6 +97,7 @@ impl ConsumerGroup {
             shard_starts: shard_starts(handled, generation),
             filter: None,
             job: None,
+            is_kafka: false,
         }
     }
 
@@ -212,7 +216,7 @@ impl GroupStart {
 }
 
 /// Checks that `name` is valid for a consumer group.
-pub(crate) fn check_name(name: &str) -> Result<(), Refusal> {
+pub fn check_name(name: &str) -> Result<(), Refusal> {
     let allowed = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'.' | b'-');
     let good = (1..=GROUP_NAME_CHARS_MAX).contains(&name.len()) && name.bytes().all(allowed);
     if good { Ok(()) } else { Err(Refusal::GroupName { name: tags::shown(name) }) }

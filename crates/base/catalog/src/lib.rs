@@ -61,7 +61,10 @@ pub use destination::DestinationKind;
 pub use events::{
     Event, EventKind, EventLog, EventPage, Incident, IncidentKind, LossCause, Proposed, StreamNote, UnhandledRecords,
 };
-pub use groups::{ConsumerGroup, GroupBacklog, GroupShardStart, GroupStart, GroupTrouble, HandledRecords};
+pub use groups::{
+    ConsumerGroup, GroupBacklog, GroupShardStart, GroupStart, GroupTrouble, HandledRecords,
+    check_name as check_group_name,
+};
 pub use invariants::Broken;
 pub use jobs::{
     DEFINITION_BYTES_MAX, JOB_NAME_CHARS_MAX, Job, JobChange, JobKind, Learned, RetentionHold, SCHEDULE_PAUSED,
@@ -114,4 +117,5 @@ pub use streams::shard::{Shard, ShardState};
 pub use streams::shards::Shards;
 pub use streams::size::{ByteSpan, SizeLimit, WhenFull};
 pub use streams::stream::{Durability, Loading, Scaling, Stream, StreamStatus};
+pub use streams::topic::{ShardOffsets, TopicShard};
 pub use streams::traffic::{Heat, Traffic};

@@ -91,6 +91,8 @@ pub enum CatalogOperation {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         filter: Option<String>,
     },
+    /// Creates a consumer group for Kafka's clients, unless it exists.
+    CreateKafkaGroup { stream: StreamName, group: String },
     /// Moves a consumer group to another position.
     SeekGroup {
         stream: StreamName,
@@ -181,6 +183,7 @@ impl CatalogOperation {
             | CatalogOperation::TagStream { .. }
             | CatalogOperation::UpdateConsumer { .. }
             | CatalogOperation::CreateGroup { .. }
+            | CatalogOperation::CreateKafkaGroup { .. }
             | CatalogOperation::NoteGroup { .. }
             | CatalogOperation::TrimStream { .. }
             | CatalogOperation::NoteStream { .. }
@@ -298,6 +301,7 @@ impl CatalogOperation {
             CatalogOperation::CreateGroup { stream, group, start, handled, filter } => {
                 Command::CreateGroup { stream, group, start, handled, filter, now }
             }
+            CatalogOperation::CreateKafkaGroup { stream, group } => Command::CreateKafkaGroup { stream, group, now },
             CatalogOperation::SeekGroup { stream, group, start, handled } => {
                 Command::SeekGroup { stream, group, start, handled, now }
             }

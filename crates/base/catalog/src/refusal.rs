@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 use thalweg_types::limits::{
-    RECORD_BYTES_MAX, REPLICATION_MAX, RETENTION_HOURS_MAX, RETENTION_HOURS_MIN, SHARDS_PER_STREAM_MAX,
+    PARTITIONS_MAX, RECORD_BYTES_MAX, REPLICATION_MAX, RETENTION_HOURS_MAX, RETENTION_HOURS_MIN, SHARDS_PER_STREAM_MAX,
 };
 use thalweg_types::{HashKey, NodeId, ShardId, StreamId, StreamName};
 
@@ -184,6 +184,19 @@ pub enum Refusal {
         "the consumer group `{group}` of stream `{stream}` has another filter, or none; delete it, or use a new name"
     )]
     GroupFilter { stream: StreamName, group: String },
+    #[error(
+        "the consumer group `{group}` of stream `{stream}` is one of another protocol: Kafka's clients and Thalweg's \
+         workers cannot share a group, so use a new name"
+    )]
+    GroupProtocol { stream: StreamName, group: String },
+    #[error("a group of Kafka's clients has offsets by partition: move all of it, or use `kafka-consumer-groups`")]
+    KafkaGroupShard,
+    #[error("a topic has 1 to {PARTITIONS_MAX} partitions, not {given}")]
+    Partitions { given: u32 },
+    #[error("a topic with {partitions} partitions cannot have {shards} shards: each shard needs a partition")]
+    TopicShards { partitions: u32, shards: u32 },
+    #[error("cannot split {shard}: it has one partition of the topic, and a partition stays whole")]
+    OnePartition { shard: ShardId },
     #[error("stream `{stream}` has no consumer group `{group}`; create it first")]
     GroupUnknown { stream: StreamName, group: String },
     #[error("stream `{stream}` already has the maximum of {limit} consumer groups")]
@@ -392,12 +405,14 @@ impl Refusal {
             | ConsumerExists { .. }
             | GroupExists { .. }
             | GroupFilter { .. }
+            | GroupProtocol { .. }
             | AccessKeyExists { .. } => RefusalKind::Exists,
             JobUnknown { .. } => RefusalKind::NotFound(Missing::Job),
             PlaceUnknown { .. } => RefusalKind::NotFound(Missing::Place),
             JobExists { .. } => RefusalKind::Exists,
             JobVersion { .. } | VideoVersion { .. } => RefusalKind::InUse,
             NotVideo { .. } | VideoText | VideoShards | VideoLimits | VideoRecordBytes => RefusalKind::Invalid,
+            KafkaGroupShard | Partitions { .. } | TopicShards { .. } | OnePartition { .. } => RefusalKind::Invalid,
             JobLimit { .. } | PlaceLimit => RefusalKind::LimitExceeded,
             JobName { .. } | JobDefinition { .. } | PlaceName { .. } | PlaceBytes { .. } => RefusalKind::Invalid,
             SchemaName { .. } | SchemaBytes { .. } => RefusalKind::Invalid,

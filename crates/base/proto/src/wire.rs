@@ -11,7 +11,7 @@ use thalweg_catalog::{
     FanOutConsumer, GroupStart, LimitsProfile, ShardLimits, ShardMetric, SizeLimit, StreamMode, StreamPatch,
     StreamSettings, Traffic, UnhandledRecords, VideoPatch, VideoSettings, WhenFull,
 };
-use thalweg_types::{StreamName, UnixMillis};
+use thalweg_types::{Partitions, StreamName, UnixMillis};
 
 use crate::errors::{Reason, WireError};
 use crate::v1;
@@ -68,6 +68,7 @@ pub fn to_settings(settings: &StreamSettings) -> v1::StreamSettings {
         size_limit: settings.size_limit.map(to_size_limit),
         video: settings.video.clone().map(to_video),
         keep_local_seconds: settings.keep_local_secs.unwrap_or_default(),
+        partitions: settings.partitions.map_or(0, |partitions| partitions.0),
         mode_changes_ms: settings.mode_changes.iter().map(|time| time.0).collect(),
     }
 }
@@ -86,6 +87,7 @@ pub fn settings(message: v1::StreamSettings) -> Result<StreamSettings> {
         size_limit: size_limit(message.size_limit.unwrap_or_default())?,
         video: message.video.map(video),
         keep_local_secs: Some(message.keep_local_seconds).filter(|secs| *secs > 0),
+        partitions: (message.partitions > 0).then_some(Partitions(message.partitions)),
         mode_changes: message.mode_changes_ms.into_iter().map(UnixMillis).collect(),
     })
 }
@@ -300,6 +302,7 @@ pub fn to_group(stream: &StreamName, group: &ConsumerGroup) -> v1::Group {
         generation: group.generation,
         first_start: group.first_start.map(to_group_start),
         filter: group.filter.clone().unwrap_or_default(),
+        is_kafka: group.is_kafka,
     }
 }
 
@@ -315,6 +318,7 @@ pub fn group(message: v1::Group) -> ConsumerGroup {
         shard_starts: Default::default(),
         filter: Some(message.filter).filter(|filter| !filter.is_empty()),
         job: None,
+        is_kafka: message.is_kafka,
     }
 }
 

@@ -57,6 +57,7 @@ fn any_settings() -> impl Strategy<Value = StreamSettings> {
                     retention_hours: warm_mibps.map(|hours| hours % 2),
                 }),
                 keep_local_secs: warm_mibps.map(u64::from),
+                partitions: warm_mibps.map(thalweg_types::Partitions),
                 size_limit: warm_mibps.map(|bytes| SizeLimit { bytes: bytes.into(), when_full: WhenFull::DropOldest }),
                 mode,
                 tags,

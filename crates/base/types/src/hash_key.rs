@@ -32,7 +32,12 @@ impl HashKey {
 
     /// The hash of a partition key.
     pub fn of_partition_key(key: &str) -> HashKey {
-        HashKey(u128::from_be_bytes(Md5::digest(key.as_bytes()).into()))
+        HashKey::of_bytes(key.as_bytes())
+    }
+
+    /// The MD5 of any bytes.
+    pub fn of_bytes(bytes: &[u8]) -> HashKey {
+        HashKey(u128::from_be_bytes(Md5::digest(bytes).into()))
     }
 }
 

@@ -20,6 +20,9 @@ pub const ATTRIBUTE_BYTES_MAX: usize = 64 * 1024;
 /// Most partitions of a topic.
 pub const PARTITIONS_MAX: u32 = 10_000;
 
+/// Most bytes of the text that a consumer of Kafka saves with an offset.
+pub const COMMIT_TEXT_BYTES_MAX: usize = 4_096;
+
 /// Most bytes of an encoded record batch: the largest record and its framing.
 pub const BATCH_BYTES_MAX: usize = RECORD_BYTES_MAX + 64 * 1024;
 /// Most records in one batch. The record part of a sequence number has 20 bits, and its highest value

@@ -144,9 +144,9 @@ impl Streams {
             settings: Some(wire::to_settings(&settings.settings)),
             kinesis_rules: self.by_kinesis_rules(),
         };
-        let StreamSettings { video, size_limit, keep_local_secs, .. } = settings.settings;
+        let StreamSettings { video, size_limit, keep_local_secs, partitions, .. } = settings.settings;
         let new_setting = video.map(|_| "video streams").or(size_limit.map(|_| "size limits"));
-        let new_setting = new_setting.or(keep_local_secs.map(|_| "tiered streams"));
+        let new_setting = new_setting.or(keep_local_secs.map(|_| "tiered streams")).or(partitions.map(|_| "topics"));
         let needs = new_setting.map(|what| (FeatureLevel::MANAGED_JOBS, what));
         described(call!(self, NotIdempotent, create_stream, request, needs)?.stream)
     }

@@ -2,12 +2,13 @@
 //!
 //! [`producers`] lets concurrent requests to a node share batches. [`charge`] counts the requests of the Kinesis front,
 //! [`numbered`] appends plain records, and [`cursors`] keeps the positions of consumer groups. [`home`] reads from the
-//! node's own replicas, and [`unopened`] leaves batches to clients that open them.
+//! node's own replicas, and [`unopened`] leaves batches to clients that open them. [`partitions`] serves Kafka's.
 
 pub(crate) mod charge;
 pub mod cursors;
 pub(crate) mod home;
 pub mod numbered;
+pub mod partitions;
 pub mod producers;
 pub(crate) mod queue_shards;
 pub(crate) mod unopened;

@@ -9,6 +9,7 @@ use thalweg_proto::v1::function_service_client::FunctionServiceClient;
 use thalweg_proto::v1::group_service_client::GroupServiceClient;
 use thalweg_proto::v1::history_service_client::HistoryServiceClient;
 use thalweg_proto::v1::load_service_client::LoadServiceClient;
+use thalweg_proto::v1::partition_service_client::PartitionServiceClient;
 use thalweg_proto::v1::plain_record_service_client::PlainRecordServiceClient;
 use thalweg_proto::v1::queue_service_client::QueueServiceClient;
 use thalweg_proto::v1::queue_shard_service_client::QueueShardServiceClient;
@@ -58,6 +59,11 @@ pub(crate) fn plain(channel: CallChannel) -> PlainRecordServiceClient<CallChanne
 
 pub(crate) fn cursors(channel: CallChannel) -> CursorServiceClient<CallChannel> {
     CursorServiceClient::new(channel)
+}
+
+pub(crate) fn partitions(channel: CallChannel) -> PartitionServiceClient<CallChannel> {
+    // A read may end with the largest batch.
+    PartitionServiceClient::new(channel).max_decoding_message_size(2 * MESSAGE_BYTES_MAX)
 }
 
 pub(crate) fn tables(channel: CallChannel) -> TableServiceClient<CallChannel> {

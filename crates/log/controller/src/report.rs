@@ -44,6 +44,7 @@ pub(crate) fn to_wire(group: GroupId, report: Option<&ReplicaReport>) -> peer::R
         placed: report.placed,
         ready: report.ready,
         sealed_at: report.sealed_at.map_or_else(String::new, |at| at.to_string()),
+        end_offsets: report.end_offsets.clone(),
         expired: report.expired,
         behind: report.behind,
         write: report
@@ -66,6 +67,7 @@ pub(crate) fn from_wire(line: &peer::ReplicaReport) -> (GroupId, Option<ReplicaR
         placed: line.placed,
         ready: line.ready,
         sealed_at: convert::sequence_number(&line.sealed_at).ok(),
+        end_offsets: line.end_offsets.clone(),
         expired: line.expired,
         behind: line.behind,
         write: line.write.map(|rate| WriteRate { bytes_per_s: rate.bytes_per_s, records_per_s: rate.records_per_s }),
@@ -93,6 +95,7 @@ mod tests {
             placed: Some(17),
             ready: true,
             sealed_at: Some(SequenceNumber::shard_start(UnixMillis(9_000), ShardId(2))),
+            end_offsets: vec![7, 0],
             expired: true,
             behind: true,
             write: Some(WriteRate { bytes_per_s: 70_000, records_per_s: 0 }),

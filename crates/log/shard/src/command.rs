@@ -312,6 +312,7 @@ fn cursor_needs(change: &CursorChange) -> (FeatureLevel, &'static str) {
             if *note == Note::default() { CURSORS } else { (FeatureLevel::JOBS, "notes of cursors") }
         }
         CursorChange::Remove { group: _, generation: _ } => CURSORS,
+        CursorChange::Commit { reader: _, partition: _, commit: _ } => (FeatureLevel::MANAGED_JOBS, "topics"),
         CursorChange::Count { reader: _, counts: _ } | CursorChange::DropCounts { reader: _ } => {
             (FeatureLevel::MANAGED_JOBS, "counts of readers")
         }

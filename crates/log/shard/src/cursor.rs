@@ -10,7 +10,8 @@
 //! owners, acknowledgements, the seal and the trims. Beside the cursors, the shard keeps the [`counts`] of all its readers.
 //!
 //! Holds: applying a change twice has the effect of applying it once, and an older change has no effect after a newer
-//! one. A snapshot contains the newest cursors, and the entries that follow it are applied again.
+//! one. A snapshot contains the newest cursors, and the entries that follow it are applied again. Only a
+//! [`Commit`] may go back, and there the last one in the log counts.
 
 pub(crate) mod codec;
 mod counts;
@@ -23,13 +24,22 @@ mod log_bytes;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use thalweg_types::{ReaderCounts, SequenceNumber};
+use thalweg_types::{Partition, ReaderCounts, SequenceNumber};
 
 /// Most bytes of the name of a consumer group or of a member.
 pub const NAME_BYTES_MAX: usize = 128;
 
 /// Most bytes of the note of a cursor.
 pub const NOTE_BYTES_MAX: usize = 16 * 1024;
+
+/// Where a consumer group of Kafka stands in a partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Commit {
+    /// The next offset that it reads.
+    pub offset: u64,
+    /// Text of the application.
+    pub metadata: String,
+}
 
 /// Up to where all records are done: a record, and everything before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -138,7 +148,16 @@ pub enum CursorChange {
         /// Its totals in this shard.
         counts: ReaderCounts,
     },
-    /// A reader was deleted or moved.
+    /// A group of Kafka stands here now, wherever it stood.
+    Commit {
+        /// The group.
+        reader: ReaderKey,
+        /// One of the shard.
+        partition: Partition,
+        /// Its position.
+        commit: Commit,
+    },
+    /// A reader was deleted or moved. Its commits go with its counts.
     DropCounts {
         /// The reader.
         reader: ReaderKey,
@@ -150,6 +169,7 @@ pub enum CursorChange {
 pub struct CursorTable {
     cursors: BTreeMap<String, Cursor>,
     counts: BTreeMap<ReaderKey, ReaderCounts>,
+    commits: BTreeMap<ReaderKey, BTreeMap<Partition, Commit>>,
 }
 
 impl CursorTable {
@@ -170,7 +190,10 @@ impl CursorTable {
                 }
             }
             CursorChange::Count { reader, counts } => self.counts.entry(reader.clone()).or_default().merge(counts),
-            CursorChange::DropCounts { reader } => drop(self.counts.remove(reader)),
+            CursorChange::Commit { reader, partition, commit } => {
+                self.commits.entry(reader.clone()).or_default().insert(*partition, commit.clone());
+            }
+            CursorChange::DropCounts { reader } => drop((self.counts.remove(reader), self.commits.remove(reader))),
         }
     }
 
@@ -194,9 +217,24 @@ impl CursorTable {
         self.counts.iter()
     }
 
+    /// The readers that have counts or commits.
+    pub(crate) fn readers(&self) -> impl Iterator<Item = &ReaderKey> {
+        self.counts.keys().chain(self.commits.keys())
+    }
+
+    /// The commits of a group of Kafka.
+    pub(crate) fn commits(&self, reader: &ReaderKey) -> Option<&BTreeMap<Partition, Commit>> {
+        self.commits.get(reader)
+    }
+
+    /// The bytes of the texts of all commits.
+    pub(crate) fn metadata_bytes(&self) -> usize {
+        self.commits.values().flat_map(BTreeMap::values).map(|commit| commit.metadata.len()).sum()
+    }
+
     /// Whether no group reads the shard.
     pub fn is_empty(&self) -> bool {
-        self.cursors.is_empty() && self.counts.is_empty()
+        self.cursors.is_empty() && self.counts.is_empty() && self.commits.is_empty()
     }
 }
 

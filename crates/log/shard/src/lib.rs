@@ -25,6 +25,7 @@ pub mod state;
 mod tables;
 #[cfg(test)]
 mod testing;
+mod topic;
 
 pub use cursor::lag::CursorStart;
 pub use host::ShardHost;
@@ -33,8 +34,8 @@ pub use load::{LoadError, LoadedBatch, LoadedPage};
 pub use options::Options;
 pub use replica::Replica;
 pub use service::{
-    Directory, LeaderCheck, Located, RecordApi, cursor_service, load_service, queue_shard_service, record_service,
-    table_service, traffic_service,
+    Directory, LeaderCheck, Located, RecordApi, cursor_service, load_service, partition_service, queue_shard_service,
+    record_service, table_service, traffic_service,
 };
 pub use size::ShardBytes;
 pub use size::gate::{SizeGate, SizeGrant};

@@ -29,7 +29,7 @@ pub use cold::{ColdError, ColdRange, ColdRecords};
 pub use data::{DataEntry, DataPage};
 pub(crate) use data::{as_data, data_from};
 pub use error::ReadError;
-pub(crate) use memo::ColdMemo;
+pub(crate) use memo::{ColdMemo, Memo};
 pub(crate) use page::read_page;
 pub use page::{Page, ReadBatch, ReadPosition};
 pub(crate) use page_size::CompressedPart;

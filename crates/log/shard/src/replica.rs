@@ -36,6 +36,7 @@ use crate::read::{
     self, ColdMemo, CompressedPart, EndSignal, Page, ReadError, ReadPosition, StartPosition, Subscription, Tail,
 };
 use crate::state::ApplyOutcome;
+use crate::topic::seek::Probes;
 use allowance::{Allowance, Charge, Charged, Rates};
 use heavy_keys::HeavyKey;
 use machine::SharedState;
@@ -66,6 +67,7 @@ pub struct Replica {
     queue_keeper: QueueKeeper,
     compressed_part: CompressedPart,
     pub(crate) cold_memo: ColdMemo,
+    pub(crate) probes: Probes,
     node: Arc<NodeLimits>,
 }
 
@@ -102,6 +104,7 @@ impl Replica {
             queue_keeper: QueueKeeper::default(),
             compressed_part: CompressedPart::default(),
             cold_memo: ColdMemo::default(),
+            probes: Probes::default(),
             node,
         })
     }

@@ -14,7 +14,7 @@
 //! [`ReplicatedState::as_of_trim`] followed by the entries above the trim point leads to the same state as the
 //! whole log. Therefore a trim drops everything that the trimmed entries left in the state. The snapshot
 //! contains the indexes of the few rejected entries above the trim point, and the placement and the cursors of
-//! consumer groups, which only rise. It also contains the newest state of the queues, which skip the entries they have.
+//! consumer groups and the ends of partitions, which only rise. It also contains the newest state of the queues, which skip the entries they have.
 //!
 //! The log of a [tiered] shard begins after its last tiered batch instead. That may be seconds old, so the snapshot
 //! then has the newest batches of the producers as well, and the appends that they include are not checked again.
@@ -26,12 +26,13 @@ mod tiered;
 
 use std::collections::BTreeSet;
 
-use thalweg_types::UnixMillis;
+use thalweg_types::{BatchOffsets, UnixMillis};
 
 use crate::command::{EntryFacts, ProducerTag, ShardCommand};
 use crate::cursor::CursorTable;
 use crate::queue::QueueTable;
 use crate::queue::state::LogEnds;
+use crate::topic::ends::PartitionEnds;
 
 pub use codec::StateCodecError;
 pub use outcome::ApplyOutcome;
@@ -63,6 +64,7 @@ pub struct ReplicatedState {
     tiered: Option<Tiered>,
     /// The index up to which `producers` includes the appends, while that is ahead of `last`.
     producers_until: Option<u64>,
+    partitions: PartitionEnds,
 }
 
 impl ReplicatedState {
@@ -73,9 +75,14 @@ impl ReplicatedState {
 
     /// Applies one committed entry and returns its outcome.
     pub fn apply(&mut self, index: u64, command: &ShardCommand) -> ApplyOutcome {
+        self.apply_counted(index, command, BatchOffsets::default())
+    }
+
+    /// As [`apply`](Self::apply), with the offsets that the batch of an append has.
+    pub fn apply_counted(&mut self, index: u64, command: &ShardCommand, offsets: BatchOffsets<'_>) -> ApplyOutcome {
         match command {
             ShardCommand::Append { arrived, record_count, tag } => {
-                self.append(EntryFacts { index, arrived: *arrived, record_count: *record_count }, *tag)
+                self.append(EntryFacts { index, arrived: *arrived, record_count: *record_count }, *tag, offsets)
             }
             // The tables are kept beside this state.
             ShardCommand::Tables { .. } => ApplyOutcome::Done,
@@ -99,12 +106,15 @@ impl ReplicatedState {
         }
     }
 
-    fn append(&mut self, facts: EntryFacts, tag: Option<ProducerTag>) -> ApplyOutcome {
+    fn append(&mut self, facts: EntryFacts, tag: Option<ProducerTag>, offsets: BatchOffsets<'_>) -> ApplyOutcome {
         if self.sealed.is_some() {
             return ApplyOutcome::Closed;
         }
         let tag = tag.filter(|_| self.producers_until.is_none());
-        let outcome = self.outcome_of_append(facts, tag);
+        let outcome = match self.outcome_of_append(facts, tag) {
+            ApplyOutcome::Done if !self.partitions.is_followed_by(facts.index, offsets) => ApplyOutcome::Stale,
+            outcome => outcome,
+        };
         if outcome != ApplyOutcome::Done {
             self.rejected_entries.insert(facts.index);
             return outcome;
@@ -115,6 +125,7 @@ impl ReplicatedState {
         self.last = Some(facts);
         self.producers_until.take_if(|until| *until <= facts.index);
         self.queues.append(facts);
+        self.partitions.add(facts.index, offsets);
         ApplyOutcome::Done
     }
 
@@ -214,6 +225,10 @@ impl ReplicatedState {
         &self.queues
     }
 
+    pub(crate) fn partitions(&self) -> &PartitionEnds {
+        &self.partitions
+    }
+
     /// The state with which a replica may start at the first index of the log.
     pub fn as_of_trim(&self) -> ReplicatedState {
         let rejected_entries = self.rejected_entries.clone();
@@ -234,6 +249,7 @@ impl ReplicatedState {
             placement: self.placement,
             cursors: self.cursors.clone(),
             queues: self.queues.clone(),
+            partitions: self.partitions.clone(),
         }
     }
 }

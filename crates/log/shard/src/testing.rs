@@ -31,5 +31,6 @@ pub(crate) fn spec(group: u64) -> ReplicaSpec {
         holds: Vec::new(),
         durability: Durability::Fsync,
         record_bytes_max: 1024 * 1024,
+        topic: None,
     }
 }

@@ -19,7 +19,7 @@ use thalweg_cli::confirm;
 use thalweg_client::sizes::StreamSize;
 use thalweg_client::{Durability, HashKey, ListShards, ShardFilter, ShardId, StreamDescription, StreamName};
 use thalweg_input::duration;
-use thalweg_types::limits::SHARDS_PER_STREAM_MAX;
+use thalweg_types::limits::{PARTITIONS_MAX, SHARDS_PER_STREAM_MAX};
 
 pub(super) use self::show::{and_tiered, said_size};
 use crate::cli::{ConnectArgs, Format, OutputArgs};
@@ -102,6 +102,10 @@ pub(crate) struct CreateArgs {
     #[arg(long, default_value_t = 1, value_name = "N")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(SHARDS_PER_STREAM_MAX)))]
     shards: u32,
+    /// Make it a topic that Kafka's clients can read. The number never changes, and is the most shards that it can have
+    #[arg(long, value_name = "N", conflicts_with = "video")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(PARTITIONS_MAX)))]
+    partitions: Option<u32>,
     /// Replicas of each shard; with fewer nodes, the others follow when there are more [default: 3]
     #[arg(long, visible_alias = "replicas", value_name = "N", value_parser = clap::value_parser!(u32).range(1..=7))]
     replication: Option<u32>,

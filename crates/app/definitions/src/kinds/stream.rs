@@ -8,7 +8,8 @@ use thalweg_client::{
     CallError, CreateStream, Distribution, Durability, LimitsProfile, ShardLimits, ShardMetric, StreamDescription,
     StreamMode, StreamName, StreamPatch, StreamSettings, StreamStatus, Streams, VideoPatch, VideoSettings,
 };
-use thalweg_types::limits::{RECORD_BYTES_DEFAULT_MAX, RETENTION_HOURS_MAX, RETENTION_HOURS_MIN};
+use thalweg_types::Partitions;
+use thalweg_types::limits::{PARTITIONS_MAX, RECORD_BYTES_DEFAULT_MAX, RETENTION_HOURS_MAX, RETENTION_HOURS_MIN};
 
 use super::forms::{self, TAGS, edit};
 use super::{Kind, Listed, Needed, Settled, Table, refuse, storage};
@@ -30,6 +31,7 @@ const SHARD_LIMITS: &[Setting] = &[
 const SETTINGS: &[Setting] = &[
     setting("shards", Form::Number(1, 100_000)).with(Rule::Kept),
     setting("video", Form::Flag).with(Rule::Fixed),
+    setting("partitions", Form::Number(1, PARTITIONS_MAX)).with(Rule::Fixed),
     setting("device_name", Form::Text),
     setting("media_type", Form::Text),
     setting("asked_retention_hours", Form::Number(0, RETENTION_HOURS_MIN - 1)),
@@ -94,6 +96,12 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
             "`asked_retention_hours` is only for a video stream with a `retention` of 24h",
         ),
         (is_video && after["shards"].count() > Some(1), "shards", "a video stream has one shard"),
+        (is_video && !after["partitions"].is_null(), "partitions", "a video stream has no partitions"),
+        (
+            after["partitions"].count().is_some_and(|partitions| Some(partitions) < after["shards"].count()),
+            "shards",
+            "a topic has at most as many shards as `partitions`",
+        ),
         (is_video && after["mode"] == "on-demand", "mode", "a video stream is provisioned"),
         (is_video && has_small_records, "max_record_size", "a video stream has records of up to 1MiB"),
         (
@@ -148,6 +156,7 @@ fn values(stream: &StreamDescription) -> Values {
         // A stream that is being created or restored has none yet.
         "shards": Some(stream.open_shard_count).filter(|count| *count > 0),
         "video": settings.video.is_some(),
+        "partitions": settings.partitions,
         "device_name": settings.video.as_ref().map(|video| &video.device_name),
         "media_type": settings.video.as_ref().map(|video| &video.media_type),
         "asked_retention_hours": settings.video.as_ref().and_then(|video| video.retention_hours),
@@ -208,6 +217,7 @@ fn settings(values: &Values) -> StreamSettings {
         }),
         size_limit: values["max_size"].as_u64().map(|bytes| SizeLimit { bytes, when_full }),
         keep_local_secs: values["keep_local"].as_u64().map(|millis| millis / 1_000),
+        partitions: values["partitions"].count().map(Partitions),
     }
 }
 

@@ -118,6 +118,8 @@ impl Command {
             Command::PlanReshard { cause: ReshardCause::Scaling, .. } => (FIRST, CatalogGrowth::Nothing),
             Command::PlanReshard { kind, .. } => (FIRST, CatalogGrowth::Shards(kind.child_count() as u32)),
             Command::SealParents { .. } => (FIRST, CatalogGrowth::Nothing),
+            Command::InheritOffsets { .. } => (FeatureLevel::MANAGED_JOBS, CatalogGrowth::Nothing),
+            Command::CreateKafkaGroup { .. } => (FeatureLevel::MANAGED_JOBS, CatalogGrowth::Content),
             Command::FlipReshard { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::AbortReshard { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::StartScaling { stream, target, .. } => (FIRST, CatalogGrowth::Scaling { stream, target: *target }),
@@ -268,6 +270,8 @@ impl Command {
             | Command::PutFunction { .. }
             | Command::DeleteFunction { .. }
             | Command::PlanReshard { .. }
+            | Command::InheritOffsets { .. }
+            | Command::CreateKafkaGroup { .. }
             | Command::SealParents { .. }
             | Command::SetReplicas { .. }
             | Command::NoteReplicas { .. }
@@ -319,6 +323,8 @@ impl Catalog {
                 self.plan_reshard(stream, kind, *cause, placement, *now)
             }
             Command::SealParents { reshard } => self.seal_parents(*reshard),
+            Command::InheritOffsets { stream, id, inherited } => self.inherit_offsets(stream, *id, inherited),
+            Command::CreateKafkaGroup { stream, group, now } => self.create_kafka_group(stream, group, *now),
             Command::FlipReshard { reshard, endings, now } => self.flip_reshard(*reshard, endings, *now),
             Command::AbortReshard { reshard } => self.abort_reshard(*reshard),
             Command::StartScaling { stream, target, rules, now } => self.start_scaling(stream, *target, *rules, *now),

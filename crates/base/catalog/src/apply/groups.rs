@@ -18,6 +18,9 @@ impl Catalog {
         let generation = self.revision + 1;
         let stream = self.serving_stream(stream_name)?;
         match stream.groups.get(name) {
+            Some(group) if group.is_kafka => {
+                return Err(Refusal::GroupProtocol { stream: stream_name.clone(), group: name.to_owned() });
+            }
             Some(group) if filter.is_some() && group.filter != filter => {
                 return Err(Refusal::GroupFilter { stream: stream_name.clone(), group: name.to_owned() });
             }
@@ -56,6 +59,9 @@ impl Catalog {
         after: SequenceNumber,
     ) -> Outcome {
         let moved = self.known_group(stream, name)?.moved_in(shard, after, self.revision + 1);
+        if moved.is_kafka {
+            return Err(Refusal::KafkaGroupShard);
+        }
         if self.known_stream(stream)?.visible_shard(shard).is_none() {
             return Err(Refusal::ShardUnknown { stream: stream.clone(), shard });
         }

@@ -25,6 +25,7 @@ mod standby;
 mod standby_streams;
 mod streams;
 mod tiering;
+mod topics;
 
 use std::sync::Arc;
 

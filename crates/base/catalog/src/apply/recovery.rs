@@ -23,7 +23,7 @@ use super::reshards::successors;
 use crate::revisions::summary::Summary;
 use crate::{
     Catalog, FeatureLevel, FormerCluster, Node, NodeChange, NodeState, Refusal, Reshard, ReshardId, ReshardPhase,
-    Shard, ShardState, Stream, StreamStatus, placement,
+    Shard, ShardOffsets, ShardState, Stream, StreamStatus, placement,
 };
 
 /// More revisions, groups, streams and reshards than the lost nodes can have created without the survivors.
@@ -210,6 +210,8 @@ fn continued(shard: &Shard, holders: &[NodeId], placement: u64, now: UnixMillis)
 fn flip(stream: &mut Stream, reshard: &Reshard, now: UnixMillis) {
     let parents = reshard.parents.iter().filter_map(|id| stream.shards.get(*id));
     let at = parents.map(|parent| parent.opened_at).fold(now, UnixMillis::max);
+    // The ends of the parents may not be known. The children go on from a floor, which is above any end.
+    let floor = ShardOffsets::after_loss(stream, at).floor;
     stream.shards.edit(|by_id| {
         for id in &reshard.parents {
             if let Some(shard) = by_id.get_mut(id).map(Arc::make_mut) {
@@ -220,6 +222,9 @@ fn flip(stream: &mut Stream, reshard: &Reshard, now: UnixMillis) {
         for id in &reshard.children {
             if let Some(shard) = by_id.get_mut(id).map(Arc::make_mut) {
                 (shard.state, shard.opened_at) = (ShardState::Open, at);
+                if shard.offsets.inherited.is_empty() {
+                    shard.offsets.floor = floor;
+                }
             }
         }
     });

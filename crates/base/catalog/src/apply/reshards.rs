@@ -13,7 +13,7 @@ use super::streams::whole_second;
 use super::{known_shard, wrong_status};
 use crate::{
     Applied, Catalog, Outcome, Refusal, Reshard, ReshardCause, ReshardId, ReshardKind, ReshardPhase, Scaling, Shard,
-    ShardState, Stream,
+    ShardOffsets, ShardState, Stream,
 };
 
 impl Catalog {
@@ -195,6 +195,10 @@ impl Catalog {
             ReshardKind::Split { shard, at } => {
                 let range = self.open_parent(stream, shard)?.range;
                 let at = at.unwrap_or_else(|| range.middle());
+                let at = match stream.settings.partitions.filter(|_| range.contains(at)) {
+                    Some(partitions) => partitions.border_near(range, at).ok_or(Refusal::OnePartition { shard })?,
+                    None => at,
+                };
                 let (low, high) = (range.start(), range.end());
                 // The rules of Kinesis require at least two keys in each child. Controllers of earlier
                 // versions planned steps of scalings that violate this, and such steps are in existing
@@ -239,7 +243,8 @@ pub(super) fn successors(
     at: impl Fn(&Shard) -> UnixMillis,
 ) -> Vec<Shard> {
     let places = parents.iter().zip(placement).zip(new_ids(stream, first_group));
-    places.map(|((parent, members), ids)| child(&[parent], parent.range, members, ids, at(parent))).collect()
+    let successors = places.map(|((parent, members), ids)| child(&[parent], parent.range, members, ids, at(parent)));
+    successors.map(|shard| Shard { offsets: ShardOffsets::after_loss(stream, shard.created_at), ..shard }).collect()
 }
 
 /// The ids of the next shards of a stream, and of their groups.
@@ -256,6 +261,7 @@ fn child(
     (id, group): (ShardId, GroupId),
     at: UnixMillis,
 ) -> Shard {
+    let floor = parents.iter().map(|parent| parent.offsets.floor).max().unwrap_or(0);
     let earliest = parents.iter().map(|parent| parent.created_at.0.saturating_add(1000)).max().unwrap_or(0);
     Shard {
         id,
@@ -271,6 +277,7 @@ fn child(
         initial_members: members.to_vec(),
         created_at: whole_second(UnixMillis(at.0.max(earliest))),
         opened_at: at,
+        offsets: ShardOffsets { inherited: Vec::new(), floor },
     }
 }
 

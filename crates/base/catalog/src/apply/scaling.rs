@@ -19,6 +19,7 @@ impl Catalog {
             return Err(Refusal::ScalingRuns { stream: name.clone(), target });
         }
         let stream = self.active_stream(name)?;
+        stream.settings.check_topic(target)?;
         let from = stream.shards.open_count() as u32;
         self.check_reshard_rules(name, rules)?;
         if rules == Rules::Kinesis {

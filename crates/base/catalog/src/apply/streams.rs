@@ -12,8 +12,8 @@ use super::restores::STREAM_IDS_END;
 use super::{known_shard, wrong_status};
 use crate::refusal::RECORD_BYTES_MAX_LEAST;
 use crate::{
-    Applied, Catalog, NewStream, Outcome, Refusal, RetentionChange, Shard, ShardState, Shards, SizeLimit, Stream,
-    StreamSettings, StreamStatus, VideoPatch,
+    Applied, Catalog, NewStream, Outcome, Refusal, RetentionChange, Shard, ShardOffsets, ShardState, Shards, SizeLimit,
+    Stream, StreamSettings, StreamStatus, VideoPatch,
 };
 
 impl Catalog {
@@ -39,7 +39,7 @@ impl Catalog {
     }
 
     fn new_stream(&self, id: StreamId, wanted: &NewStream, placement: &[Vec<NodeId>], now: UnixMillis) -> Stream {
-        let ranges = HashRange::tile(wanted.shard_count).into_iter().zip(placement).enumerate();
+        let ranges = wanted.settings.tile(wanted.shard_count).into_iter().zip(placement).enumerate();
         let shard = |(i, (range, members)): (usize, (HashRange, &Vec<NodeId>))| Shard {
             id: ShardId(i as u32),
             group: GroupId(self.next_group.0 + i as u64),
@@ -54,6 +54,7 @@ impl Catalog {
             initial_members: members.clone(),
             created_at: whole_second(now),
             opened_at: now,
+            offsets: ShardOffsets::default(),
         };
         let mut shards = Shards::default();
         shards.edit(|by_id| by_id.extend(ranges.map(shard).map(|shard| (shard.id, Arc::new(shard)))));
@@ -222,6 +223,7 @@ pub(super) fn check_settings(wanted: &NewStream) -> Result<(), Refusal> {
     check_replication(wanted.replication)?;
     check_record_bytes_max(wanted.record_bytes_max)?;
     wanted.settings.check()?;
+    wanted.settings.check_topic(wanted.shard_count)?;
     wanted.settings.check_video(wanted.shard_count, wanted.record_bytes_max)?;
     check_retention(wanted.retention_hours)
 }

@@ -18,6 +18,8 @@ pub struct Observed {
     pub ready: bool,
     /// The highest sequence number of the shard, once its seal is committed.
     pub sealed_at: Option<SequenceNumber>,
+    /// Where each partition of a sealed shard of a topic ends, until its children are open.
+    pub end_offsets: Vec<u64>,
     /// The rate of writes that the leader measures, once it has a value.
     pub write: Option<WriteRate>,
 }

@@ -27,6 +27,8 @@ pub struct ReplicaReport {
     pub ready: bool,
     /// Set once the shard is sealed: its last sequence number, or its starting one if it is empty.
     pub sealed_at: Option<SequenceNumber>,
+    /// Where each partition of a sealed shard of a topic ends, until its children are open.
+    pub end_offsets: Vec<u64>,
     /// The shard is closed and all its records are past retention.
     pub expired: bool,
     /// The replica does not follow its leader closely: it is catching up, being built, or has lost bytes.

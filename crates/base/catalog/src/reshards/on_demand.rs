@@ -262,14 +262,18 @@ impl Watched<'_> {
             let why = ScalingReason::Hot { rate: load.rate(), held_ms: held.as_millis() as u64 };
             Some((split(shard.id), why, 1 + load.rate().permille_of(SHARD_CAPACITY)))
         };
-        let wide = |shard: &&Shard| shard.range.width_minus_one() >= narrowest.max(4) && self.is_idle(shard);
+        let wide = |shard: &&Shard| {
+            shard.range.width_minus_one() >= narrowest.max(4)
+                && self.stream.has_inner_border(shard)
+                && self.is_idle(shard)
+        };
         self.stream.open_shards().filter(wide).filter_map(hot).max_by_key(|(_, _, weight)| *weight)
     }
 
     /// The shard with the most hash keys, split in the middle.
     fn widest(&self) -> Option<Choice> {
         let mibps = self.stream.settings.warm_mibps?;
-        let idle = self.stream.open_shards().filter(|shard| self.is_idle(shard));
+        let idle = self.stream.open_shards().filter(|shard| self.is_idle(shard) && self.stream.has_inner_border(shard));
         let widest = idle.max_by_key(|shard| shard.range.width_minus_one())?;
         Some((split(widest.id), ScalingReason::Warm { mibps }, 1))
     }

@@ -14,6 +14,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use thalweg_types::{GroupId, NodeId, SequenceNumber, ShardId, StreamName, UnixMillis};
 
+use crate::streams::topic;
 use crate::{Catalog, Command, Observations, Observed, ReshardCause, ReshardKind, Shard, Step, Stream};
 
 /// Identifies one split or merge; never reused.
@@ -93,7 +94,10 @@ fn seal_parents(catalog: &Catalog, reshard: &Reshard, observed: &Observations, n
     let endings: Vec<(ShardId, SequenceNumber)> =
         parents.iter().filter_map(|shard| Some((shard.id, sealed_at(shard)?))).collect();
     if endings.len() == reshard.parents.len() {
-        return Step::Propose(Command::FlipReshard { reshard: reshard.id, endings, now });
+        let children = shards_of(catalog, reshard, &reshard.children).into_iter();
+        let inheritance =
+            catalog.stream(&reshard.stream).and_then(|stream| topic::inheritance(stream, children, observed));
+        return inheritance.unwrap_or(Step::Propose(Command::FlipReshard { reshard: reshard.id, endings, now }));
     }
     Step::Wait(parents.iter().filter(|shard| sealed_at(shard).is_none()).map(|shard| shard.group).collect())
 }

@@ -22,13 +22,13 @@ use crate::{Catalog, Command, ReshardCause, ReshardKind, Rules, Scaling, Stream,
 /// a scaling by itself, because nodes of all versions have to agree on it.
 pub fn is_complete(stream: &Stream, target: u32) -> bool {
     stream.shards.open_count() == target as usize
-        && stream.open_shards().map(|shard| shard.range).eq(HashRange::tile(target))
+        && stream.open_shards().map(|shard| shard.range).eq(stream.settings.tile(target))
 }
 
 /// Whether a scaling to `target` shards would change nothing.
 pub fn is_needless(stream: &Stream, target: u32) -> bool {
     let idle = stream.status == StreamStatus::Active && stream.shards.open_count() == target as usize;
-    idle && layout::is_final(&borders(stream))
+    idle && stream.settings.partitions.is_none() && layout::is_final(&borders(stream))
 }
 
 /// The targets that the rules of Kinesis allow: from half to twice the number of open shards.
@@ -51,6 +51,9 @@ fn borders(stream: &Stream) -> Vec<HashKey> {
 
 /// The final borders of the running scaling, or of a new one.
 fn wanted(stream: &Stream, target: u32) -> Vec<HashKey> {
+    if let Some(partitions) = stream.settings.partitions {
+        return partitions.tile(target.min(partitions.0)).iter().skip(1).map(HashRange::start).collect();
+    }
     let from = stream.scaling.map_or(stream.shards.open_count() as u32, |scaling| scaling.from);
     layout::wanted(&borders(stream), from, target)
 }

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use thalweg_types::UnixMillis;
+use thalweg_types::{Partitions, UnixMillis};
 
 use crate::settings::tiering::TIERING_SECS_MAX;
 use crate::streams::size::SIZE_LIMIT_BYTES_MIN;
@@ -59,6 +59,9 @@ pub struct StreamSettings {
     /// How long records stay on the disks before they are tiered; `None` for as long as they are retained.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_local_secs: Option<u64>,
+    /// Set for a topic, from its creation on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub partitions: Option<Partitions>,
 }
 
 /// How the number of a stream's shards is chosen.
@@ -256,7 +259,7 @@ impl StreamSettings {
     /// The level from which on all nodes understand these settings.
     pub(crate) fn feature_level(&self) -> FeatureLevel {
         let is_new = self.size_limit.is_some() || self.video.is_some() || self.keep_local_secs.is_some();
-        if is_new { FeatureLevel::MANAGED_JOBS } else { FeatureLevel::FIRST }
+        if is_new || self.partitions.is_some() { FeatureLevel::MANAGED_JOBS } else { FeatureLevel::FIRST }
     }
 
     /// Checks that each part is within its bounds and that the parts fit together.

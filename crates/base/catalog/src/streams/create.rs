@@ -3,6 +3,7 @@
 //! their records.
 
 use crate::reshard::groups_not_serving;
+use crate::streams::topic;
 use crate::{Command, Observations, Shard, Step, Stream, StreamStatus};
 
 /// The next step for a stream that is being created; `None` if it has been created, or if its
@@ -18,5 +19,6 @@ pub fn next_step(stream: &Stream, observed: &Observations) -> Option<Step> {
     if !waiting.is_empty() {
         return Some(Step::Wait(waiting));
     }
-    Some(Step::Propose(Command::ShardsOpened { stream: stream.name.clone(), id: stream.id }))
+    let open = || Step::Propose(Command::ShardsOpened { stream: stream.name.clone(), id: stream.id });
+    Some(topic::inheritance(stream, stream.shards.iter(), observed).unwrap_or_else(open))
 }

@@ -14,8 +14,8 @@ use thalweg_types::{GroupId, HashRange, SequenceNumber, ShardId, StreamId, Strea
 
 use super::stream::expired_until;
 use crate::{
-    ConsumerGroup, Durability, FanOutConsumer, NewStream, Rules, Shard, ShardState, Shards, Stream, StreamSettings,
-    StreamStatus,
+    ConsumerGroup, Durability, FanOutConsumer, NewStream, Rules, Shard, ShardOffsets, ShardState, Shards, Stream,
+    StreamSettings, StreamStatus,
 };
 
 /// A stream without the places where it runs.
@@ -68,6 +68,9 @@ pub struct ShardDefinition {
     /// Its end, if it is closed.
     #[serde(default)]
     pub closed: Option<ShardClosing>,
+    /// Where it begins to count, in a topic.
+    #[serde(default, skip_serializing_if = "ShardOffsets::is_default")]
+    pub offsets: ShardOffsets,
 }
 
 /// The end of a closed shard.
@@ -198,6 +201,7 @@ impl ShardDefinition {
             initial_members: Vec::new(),
             created_at: self.created_at,
             opened_at: self.opened_at,
+            offsets: self.offsets.clone(),
         }
     }
 
@@ -212,6 +216,7 @@ impl ShardDefinition {
             parents: shard.parents.clone(),
             created_at: shard.created_at,
             opened_at: shard.opened_at,
+            offsets: shard.offsets.clone(),
             closed,
         }
     }

@@ -18,7 +18,9 @@ use thalweg_types::{GroupId, HashRange, NodeId, SequenceNumber, ShardId, StreamI
 use crate::changed;
 use crate::streams::shards::ById;
 use crate::streams::stream::expired_until;
-use crate::{Catalog, Durability, ReshardId, RetentionHold, Shard, ShardState, SizeLimit, Stream, StreamStatus};
+use crate::{
+    Catalog, Durability, ReshardId, RetentionHold, Shard, ShardState, SizeLimit, Stream, StreamStatus, TopicShard,
+};
 
 /// One replica that a node has to run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,6 +75,8 @@ pub struct ReplicaSpec {
     pub durability: Durability,
     /// Largest record, data and partition key together.
     pub record_bytes_max: u32,
+    /// Its partitions, if the stream is a topic.
+    pub topic: Option<TopicShard>,
 }
 
 impl ReplicaSpec {
@@ -166,6 +170,7 @@ impl ReplicaSpec {
             holds: stream.holds(),
             durability: stream.durability,
             record_bytes_max: stream.record_bytes_max,
+            topic: stream.topic_shard(shard),
         }
     }
 }

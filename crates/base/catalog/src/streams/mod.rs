@@ -2,7 +2,8 @@
 //!
 //! A [`stream`] owns its [`shards`], each of which is a [`shard`] with a place in the stream's [`lineage`].
 //! [`index`] finds streams by name and by id. [`create`] is the workflow that opens a new stream, and
-//! [`desired`] derives which replicas a node has to run. A [`definition`] is what a backup keeps of a stream.
+//! [`desired`] derives which replicas a node has to run. A [`definition`] is what a backup keeps of a stream. A
+//! [`topic`] is a stream with partitions.
 
 pub mod create;
 pub(crate) mod definition;
@@ -14,4 +15,5 @@ pub(crate) mod shard;
 pub(crate) mod shards;
 pub(crate) mod size;
 pub(crate) mod stream;
+pub(crate) mod topic;
 pub(crate) mod traffic;

@@ -11,6 +11,8 @@
 use serde::{Deserialize, Serialize};
 use thalweg_types::{GroupId, HashRange, NodeId, SequenceNumber, ShardId, UnixMillis};
 
+use crate::ShardOffsets;
+
 /// A shard as the catalog holds it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shard {
@@ -43,6 +45,9 @@ pub struct Shard {
     pub created_at: UnixMillis,
     /// When clients could first write to it; has no meaning while Opening.
     pub opened_at: UnixMillis,
+    /// Where it begins to count, in a topic.
+    #[serde(default, skip_serializing_if = "ShardOffsets::is_default")]
+    pub offsets: ShardOffsets,
 }
 
 /// The state of a shard.

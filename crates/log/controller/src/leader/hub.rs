@@ -336,6 +336,7 @@ fn observed(reports: &BTreeMap<NodeId, ReplicaReport>) -> Observed {
             placed: report.placed,
             ready: report.ready,
             sealed_at: report.sealed_at,
+            end_offsets: report.end_offsets.clone(),
             write: report.write,
         },
         None => Observed { leader: leader(reports).map(|leader| leader.node), ..Observed::default() },

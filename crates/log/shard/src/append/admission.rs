@@ -4,7 +4,7 @@
 //! header is trusted, which the checksum covers. Explicit hash keys are compared one by one.
 
 use thalweg_catalog::ReplicaSpec;
-use thalweg_types::{HashKey, HashRange, RecordBatch};
+use thalweg_types::{BatchError, BatchOffsets, HashKey, HashRange, RecordBatch};
 
 use super::AppendError;
 
@@ -12,6 +12,9 @@ use super::AppendError;
 pub(crate) fn admit(batch: &RecordBatch, spec: &ReplicaSpec) -> Result<(), AppendError> {
     if spec.stream.is_internal() {
         return Err(AppendError::Internal);
+    }
+    if BatchOffsets::of(batch.bytes())?.runs().len() > 0 {
+        return Err(BatchError::Malformed("it has offsets, which only a shard gives").into());
     }
     let wrong = |keys| AppendError::WrongShard { keys, range: spec.range };
     if !spec.range.covers(&batch.hash_range()) {
@@ -28,7 +31,7 @@ fn explicit_key_outside(batch: &RecordBatch, range: &HashRange) -> Option<HashKe
     if *range == HashRange::FULL {
         return None;
     }
-    batch.records().filter_map(|record| record.explicit_hash_key).find(|key| !range.contains(*key))
+    batch.refs().filter_map(|record| record.explicit_hash_key).find(|key| !range.contains(*key))
 }
 
 #[cfg(test)]

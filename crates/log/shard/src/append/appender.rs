@@ -31,6 +31,7 @@ use crate::replica::spec::ReplicaRules;
 use crate::replica::traffic::WriteCounters;
 use crate::size::gate::SizeGate;
 use crate::state::ApplyOutcome;
+use crate::topic::stamp::Tally;
 
 /// How long any append may wait.
 pub(crate) const APPEND_TIMEOUT_MAX: Duration = Duration::from_secs(60);
@@ -108,6 +109,14 @@ impl InFlightPermits {
     pub(super) fn release_node(&mut self) {
         drop(self.of_node.take());
     }
+}
+
+/// A batch that the shard has room for.
+struct Admitted {
+    batch: RecordBatch,
+    /// Set in a topic.
+    tally: Option<Tally>,
+    permits: InFlightPermits,
 }
 
 /// Takes batches into one shard. Locks are taken in the order `order`, `in_flight`, `state`.
@@ -219,23 +228,26 @@ impl Appender {
     /// Checks a batch, and reserves its bytes from here on. If a batch with a tag is refused, its tag is
     /// still checked in its turn, without the bytes. An earlier attempt may have been written when the
     /// limits were different.
-    fn admit(&self, batch: RecordBatch) -> Result<(RecordBatch, InFlightPermits), AppendError> {
-        admit(&batch, &self.spec.borrow())?;
+    fn admit(&self, batch: RecordBatch) -> Result<Admitted, AppendError> {
+        let spec = self.spec.borrow().clone();
+        admit(&batch, &spec)?;
+        let tally = spec.topic.as_ref().map(|shard| Tally::of(&batch, shard)).transpose();
+        let tally = tally.map_err(|keys| AppendError::WrongShard { keys, range: spec.range })?;
         let permits = self.reserve_bytes(batch.bytes().len())?;
         if self.status.borrow().leader == Some(self.node_id) {
-            self.node.size_gate.admit(&self.spec.borrow(), batch.bytes().len())?;
+            self.node.size_gate.admit(&spec, batch.bytes().len())?;
         }
         if self.status.borrow().leading {
             let now = Instant::now().into_std();
             self.heavy_keys.lock().get_or_insert_with(|| Box::new(HeavyKeys::new(now))).note(&batch, now);
         }
         // A batch may wait long for its turn, and only its own bytes are reserved.
-        Ok((batch.released(), permits))
+        Ok(Admitted { batch: batch.released(), tally, permits })
     }
 
     async fn submit_in_order(
         &self,
-        admitted: Result<(RecordBatch, InFlightPermits), AppendError>,
+        admitted: Result<Admitted, AppendError>,
         tag: Option<ProducerTag>,
         opens_until: Instant,
     ) -> Result<SubmittedAppend, AppendError> {
@@ -263,8 +275,7 @@ impl Appender {
             }
             BatchDecision::Propose => {}
         }
-        let (batch, permits) = admitted?;
-        self.propose(term, batch, tag, permits).await
+        self.propose(term, admitted?, tag).await
     }
 
     /// The answer to a batch if the shard is sealed. This is cheap while the shard takes batches.
@@ -360,28 +371,34 @@ impl Appender {
     async fn propose(
         &self,
         term: u64,
-        batch: RecordBatch,
+        Admitted { batch, tally, permits }: Admitted,
         tag: Option<ProducerTag>,
-        permits: InFlightPermits,
     ) -> Result<SubmittedAppend, AppendError> {
+        let spec = self.spec.borrow().clone();
         let record_count = batch.record_count() as u32;
         let (sender, outcome) = watch::channel(None);
         let now = self.now();
-        let arrived = {
+        let (arrived, stamped) = {
             let mut in_flight = self.in_flight.lock();
             if !in_flight.is_of(term) {
                 return Err(AppendError::Unavailable { reason: "another term has just begun".to_owned() });
             }
+            let arrived = self.state.with(|state| in_flight.stamp(now, state));
+            let stamped = tally.as_ref().zip(spec.topic.as_ref()).map(|(tally, shard)| {
+                self.state.with(|state| in_flight.offsets.stamp((&batch, tally), arrived, shard, state.partitions()))
+            });
+            let stamped = stamped.transpose()?;
             if let Some(tag) = tag {
                 in_flight.insert(tag, outcome.clone());
             }
-            self.state.with(|state| in_flight.stamp(now, state))
+            (arrived, stamped)
         };
         let since = Instant::now();
         let entry = PendingAppend {
             term,
             tag,
             facts: EntryFacts { index: 0, arrived, record_count },
+            first_offset: stamped.as_ref().map(|stamped| stamped.first_offset),
             bytes: batch.uncompressed_len(),
             since,
             applied: self.group.applied(),
@@ -395,10 +412,10 @@ impl Appender {
             node_permit_until: since + APPEND_TIMEOUT_MAX,
         };
         let command = ShardCommand::Append { arrived, record_count, tag };
-        let payload = command.to_payload(batch.bytes().clone(), self.node.feature_level())?;
+        let payload = command
+            .to_payload(stamped.map_or_else(|| batch.bytes().clone(), |it| it.batch), self.node.feature_level())?;
         let proposal = self.group.propose(payload).await.map_err(to_append_error)?;
-        let (spec, metrics) = (self.spec.borrow().clone(), self.node.metrics.clone());
-        tokio::spawn(entry.follow(proposal, spec, metrics));
+        tokio::spawn(entry.follow(proposal, spec, self.node.metrics.clone()));
         Ok(SubmittedAppend { outcome, duplicate: false, leader_hint: Some(self.leader_hint.clone()) })
     }
 

@@ -17,6 +17,8 @@ pub struct Appended {
     pub arrived: UnixMillis,
     /// Whether an earlier attempt wrote it.
     pub duplicate: bool,
+    /// In a topic, the first offset in the lowest partition of the batch. A duplicate may lack it.
+    pub first_offset: Option<u64>,
 }
 
 /// Why an append got no sequence number.

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use super::{AppendError, Appended};
 use crate::command::ProducerTag;
 use crate::state::{ApplyOutcome, PRODUCERS_MAX, ReplicatedState};
+use crate::topic::stamp::Stamper;
 
 /// Yields the outcome once it is known.
 pub(crate) type OutcomeReceiver = watch::Receiver<Option<Result<Appended, AppendError>>>;
@@ -36,6 +37,7 @@ pub(crate) struct InFlight {
     by_producer: BTreeMap<ProducerId, VecDeque<(u64, OutcomeReceiver)>>,
     /// First batches of unknown producers that were refused. Later batches must not overtake them.
     refused_first: BTreeMap<ProducerId, u64>,
+    pub(crate) offsets: Stamper,
 }
 
 impl InFlight {

@@ -80,6 +80,8 @@ pub(super) struct PendingAppend {
     pub(super) term: u64,
     pub(super) tag: Option<ProducerTag>,
     pub(super) facts: EntryFacts,
+    /// Set in a topic.
+    pub(super) first_offset: Option<u64>,
     pub(super) bytes: usize,
     pub(super) since: Instant,
     pub(super) applied: watch::Receiver<u64>,
@@ -118,7 +120,9 @@ impl PendingAppend {
                 // Readers see entries up to the applied index, and must be able to read a write that was
                 // acknowledged.
                 let _ = self.applied.wait_for(|index| *index >= applied.index).await;
-                to_append_result(ApplyOutcome::decode(&applied.response), Some(self.facts), self.tag, &spec)
+                let result =
+                    to_append_result(ApplyOutcome::decode(&applied.response), Some(self.facts), self.tag, &spec);
+                result.map(|it| Appended { first_offset: self.first_offset.filter(|_| !it.duplicate), ..it })
             }
             Err(error) => Err(to_append_error(error)),
         };
@@ -143,6 +147,12 @@ impl PendingAppend {
 
 impl Drop for PendingAppend {
     fn drop(&mut self) {
+        if self.first_offset.is_some() {
+            let mut in_flight = self.in_flight.lock();
+            if in_flight.is_of(self.term) {
+                in_flight.offsets.settle();
+            }
+        }
         if let Some(tag) = self.tag {
             self.in_flight.lock().remove(self.term, tag);
         }
@@ -163,6 +173,7 @@ pub(super) fn to_append_result(
         record_count: facts.record_count,
         arrived: facts.arrived,
         duplicate,
+        first_offset: None,
     };
     let unavailable = |reason: &str| Err(AppendError::Unavailable { reason: reason.to_owned() });
     match (outcome, facts) {

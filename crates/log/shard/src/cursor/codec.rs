@@ -5,6 +5,7 @@
 //! remove:  128   u8 │ group │ generation u64
 //! count:   129   u8 │ group │ generation u64 │ 5 × [records u64 │ last, ms u64] │ error?      (feature level 4)
 //! drop:    130   u8 │ group │ generation u64                                                  (feature level 4)
+//! commit:  131   u8 │ group │ generation u64 │ partition u16 │ offset u64 │ length u16 │ text     (feature level 4)
 //! error? = 0 u8, or 1 u8 │ at, ms u64 │ length u16 │ bytes
 //! group, owner = length u8, bytes;  done = index u64 │ record u32 │ arrived, s u64
 //! note = number u64 │ length u16 │ bytes
@@ -12,9 +13,9 @@
 //! ```
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use thalweg_types::{ERROR_BYTES_MAX, ReaderCounts, ReaderError, Tally, UnixMillis};
+use thalweg_types::{ERROR_BYTES_MAX, Partition, ReaderCounts, ReaderError, Tally, UnixMillis};
 
-use super::{Cursor, CursorChange, CursorTable, DonePosition, NAME_BYTES_MAX, NOTE_BYTES_MAX, Note, ReaderKey};
+use super::{Commit, Cursor, CursorChange, CursorTable, DonePosition, NAME_BYTES_MAX, NOTE_BYTES_MAX, Note, ReaderKey};
 
 const RELEASED: u8 = 1;
 const FINISHED: u8 = 2;
@@ -23,6 +24,7 @@ const HAS_NOTE: u8 = 8;
 const REMOVED: u8 = 128;
 const COUNTED: u8 = 129;
 const COUNTS_DROPPED: u8 = 130;
+const COMMITTED: u8 = 131;
 const DONE_BYTES: usize = 20;
 
 /// The fewest bytes of a change.
@@ -40,6 +42,7 @@ pub(crate) fn entries(changes: Vec<CursorChange>) -> Vec<Vec<CursorChange>> {
         let text = match &change {
             CursorChange::Set { cursor, .. } => cursor.note.text.len(),
             CursorChange::Count { .. } => ERROR_BYTES_MAX,
+            CursorChange::Commit { commit, .. } => commit.metadata.len(),
             CursorChange::Remove { .. } | CursorChange::DropCounts { .. } => 0,
         };
         let added = CHANGE_BYTES_MAX + text;
@@ -63,6 +66,7 @@ pub(crate) fn put(to: &mut BytesMut, change: &CursorChange) {
         }
         CursorChange::Set { group, cursor } => put_cursor(to, group, cursor),
         CursorChange::Count { reader, counts } => put_counts(to, reader, counts),
+        CursorChange::Commit { reader, partition, commit } => put_commit(to, reader, *partition, commit),
         CursorChange::DropCounts { reader } => put_reader(to, COUNTS_DROPPED, reader),
     }
 }
@@ -71,6 +75,14 @@ fn put_reader(to: &mut BytesMut, kind: u8, reader: &ReaderKey) {
     to.put_u8(kind);
     put_name(to, &reader.group);
     to.put_u64_le(reader.generation);
+}
+
+fn put_commit(to: &mut BytesMut, reader: &ReaderKey, partition: Partition, commit: &Commit) {
+    put_reader(to, COMMITTED, reader);
+    to.put_u16_le(partition);
+    to.put_u64_le(commit.offset);
+    to.put_u16_le(commit.metadata.len() as u16);
+    to.put_slice(commit.metadata.as_bytes());
 }
 
 fn put_counts(to: &mut BytesMut, reader: &ReaderKey, counts: &ReaderCounts) {
@@ -130,6 +142,12 @@ pub(crate) fn get(from: &mut &[u8]) -> Option<CursorChange> {
         COUNTED => {
             return Some(CursorChange::Count { reader: ReaderKey { group, generation }, counts: get_counts(from)? });
         }
+        COMMITTED => {
+            // A commit has the layout of a note.
+            let (partition, Note { number: offset, text }) = (from.try_get_u16_le().ok()?, get_note(from)?);
+            let commit = Commit { offset, metadata: String::from_utf8(text.into()).ok()? };
+            return Some(CursorChange::Commit { reader: ReaderKey { group, generation }, partition, commit });
+        }
         COUNTS_DROPPED => return Some(CursorChange::DropCounts { reader: ReaderKey { group, generation } }),
         _ => {}
     }
@@ -179,9 +197,11 @@ fn get_name(from: &mut &[u8]) -> Option<String> {
     String::from_utf8(name.to_vec()).ok()
 }
 
-/// All cursors and counts: their number, and a change for each.
+/// All commits, cursors and counts: their number, and a change for each.
 pub(crate) fn put_all(to: &mut BytesMut, cursors: &CursorTable) {
-    to.put_u32_le((cursors.cursors.len() + cursors.counts.len()) as u32);
+    let commits = || cursors.commits.iter().flat_map(|(reader, commits)| commits.iter().map(move |it| (reader, it)));
+    to.put_u32_le((cursors.cursors.len() + cursors.counts.len() + commits().count()) as u32);
+    commits().for_each(|(reader, (partition, commit))| put_commit(to, reader, *partition, commit));
     cursors.iter().for_each(|(group, cursor)| put_cursor(to, group, cursor));
     cursors.all_counts().for_each(|(reader, counts)| put_counts(to, reader, counts));
 }

@@ -108,13 +108,12 @@ impl Replica {
     }
 
     /// The readers with counts that were deleted or moved. Generations are revisions of the catalog.
-    fn gone_readers(&self) -> Vec<ReaderKey> {
+    pub(crate) fn gone_readers(&self) -> Vec<ReaderKey> {
         let spec = self.spec();
         let Some(catalog) = self.node().catalog() else { return Vec::new() };
         let Some(stream) = catalog.stream_by_id(spec.stream_id) else { return Vec::new() };
         let known: Vec<_> = stream.groups.values().map(|group| ReaderKey::of(group, spec.shard)).collect();
         let is_gone = |reader: &&ReaderKey| reader.generation <= catalog.revision() && !known.contains(reader);
-        self.state()
-            .with(|state| state.cursors().all_counts().map(|(reader, _)| reader).filter(is_gone).cloned().collect())
+        self.state().with(|state| state.cursors().readers().filter(is_gone).cloned().collect())
     }
 }

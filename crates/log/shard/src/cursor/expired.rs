@@ -56,6 +56,10 @@ impl Replica {
     pub(crate) async fn first_unread(&self, group: &ConsumerGroup, last: EntryFacts) -> (Place, u64) {
         let shard = self.spec().shard;
         let end = Place::after_batch(last);
+        if group.is_kafka {
+            // If the count fails, a warning is better than none.
+            return (end, self.unread_until(group, last).await.unwrap_or(1));
+        }
         let of_queue = self.state().with(|state| {
             let queue = state.queues().get(group.generation).filter(|_| group.is_queue())?;
             Some((queue.next, queue.open_records(false).all().filter(|place| *place < end).count() as u64))

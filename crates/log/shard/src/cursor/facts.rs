@@ -27,8 +27,7 @@ impl Replica {
             return Ok(ReaderFacts { counts, ..facts });
         }
         let start = CursorStart { after: group.starts_after(shard), since: group.since };
-        let cursor = self.newest_cursor(&group.name).filter(|cursor| cursor.generation == reader.generation);
-        let lag = self.lag(cursor.or_else(|| start.cursor()).as_ref(), start.since, counted_bytes).await;
+        let lag = self.group_lag(&reader, start, counted_bytes).await;
         let problem = lag.as_ref().err().map(ToString::to_string).unwrap_or_default();
         let lag = self.or_least(lag)?;
         let waiting = CursorLag::from(lag);

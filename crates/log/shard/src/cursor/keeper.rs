@@ -33,8 +33,8 @@ pub(crate) struct CursorKeeper {
     newest: Mutex<BTreeMap<String, Cursor>>,
     /// The same for the counts of readers.
     pub(super) counts: Mutex<BTreeMap<ReaderKey, ReaderCounts>>,
-    /// One claim at a time gets a token.
-    claims: tokio::sync::Mutex<()>,
+    /// One claim at a time gets a token, and one commit at a time is compared with the state.
+    pub(crate) claims: tokio::sync::Mutex<()>,
     is_collecting: AtomicBool,
     pub(super) is_counting: AtomicBool,
     /// Made when a group is behind.
@@ -214,7 +214,7 @@ impl Replica {
     }
 
     /// Writes changes into the log, and with them the counts that were collected.
-    pub(super) async fn replicate(&self, mut changes: Vec<CursorChange>) -> Result<(), AppendError> {
+    pub(crate) async fn replicate(&self, mut changes: Vec<CursorChange>) -> Result<(), AppendError> {
         changes.extend(self.unsaved_counts());
         for changes in codec::entries(changes) {
             self.commit(ShardCommand::Cursors { changes, at: self.node().clock.now() }, Bytes::new()).await?;

@@ -5,7 +5,7 @@ use thalweg_proto::v1::CursorLag;
 use thalweg_types::compression::uncompressed_len;
 use thalweg_types::{SequenceNumber, UnixMillis};
 
-use super::{Cursor, DonePosition};
+use super::{Cursor, DonePosition, ReaderKey};
 use crate::command::EntryFacts;
 use crate::read::{DataPage, ReadError};
 use crate::replica::Replica;
@@ -92,6 +92,12 @@ impl Replica {
         start: CursorStart,
         begun: UnixMillis,
     ) -> Result<GroupBacklog, ReadError> {
+        if self.is_kafka_group(group) {
+            let unread = self.unread(&ReaderKey { group: group.to_owned(), generation }, start).await;
+            let (index, has_lost) = unread.as_ref().map_or((None, false), |unread| (unread.index, unread.has_lost));
+            let Lag { oldest, bytes, .. } = self.or_least(unread.map(|unread| unread.lag))?;
+            return Ok(GroupBacklog { oldest, bytes, done: index.map(|index| (index, 0)), member: None, has_lost });
+        }
         let cursor = self.newest_cursor(group).filter(|cursor| cursor.generation == generation);
         let (queue, queue_has_lost) = self.queue_as_cursor(generation).unzip();
         let (cursor, start) = (cursor.or(queue).or_else(|| start.cursor()), start.since);
@@ -120,6 +126,20 @@ impl Replica {
         let member = cursor.filter(|cursor| !cursor.released).map(|cursor| cursor.owner);
         let done = done.map(|done| (done.index, done.record));
         Ok(GroupBacklog { oldest, bytes, done, member, has_lost: queue_has_lost.unwrap_or(has_lost) })
+    }
+
+    /// The lag of a consumer group of any kind. See [`Replica::lag`].
+    pub(crate) async fn group_lag(
+        &self,
+        reader: &ReaderKey,
+        start: CursorStart,
+        counted_bytes: usize,
+    ) -> Result<Lag, ReadError> {
+        if self.is_kafka_group(&reader.group) {
+            return Ok(self.unread(reader, start).await?.lag);
+        }
+        let cursor = self.newest_cursor(&reader.group).filter(|cursor| cursor.generation == reader.generation);
+        self.lag(cursor.or_else(|| start.cursor()).as_ref(), start.since, counted_bytes).await
     }
 
     /// Counts the records after `cursor`, or those since `start` if it has none done. It reads at most `counted_bytes`, but one

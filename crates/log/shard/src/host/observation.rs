@@ -24,6 +24,8 @@ impl Host {
         let status = replica.status();
         let spec = replica.spec();
         let (sealed, last) = replica.state().with(|state| (state.sealed(), state.last()));
+        let inherits = spec.topic.as_ref().filter(|_| sealed.is_some() && spec.children.is_empty());
+        let ends = inherits.map(|shard| replica.state().with(|state| state.partitions().all(shard)));
         // The server finds out which other replicas are behind. It looks when this changes.
         let behind = status.learners.contains(&replica.node_id());
         let (voters, learners) =
@@ -36,6 +38,7 @@ impl Host {
             voters,
             learners,
             sealed_at: sealed.map(|_| spec.end_number(last)),
+            end_offsets: ends.iter().flatten().map(|end| end.offset).collect(),
             expired: sealed.is_some() && self.steady_clock.now().is_ok_and(|now| retention::is_expired(replica, now)),
             behind,
             write: replica.write_rate(),

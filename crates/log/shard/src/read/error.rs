@@ -8,6 +8,9 @@ use crate::read::subscriptions::SubscriptionError;
 /// Why a read returned no page.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
+    /// The stream is no topic, or the partition is in another shard.
+    #[error("the shard has no such partition")]
+    NoPartition,
     /// The sequence number belongs to another shard or another incarnation of the stream.
     #[error("sequence number {number} is not of this shard")]
     ForeignNumber {

@@ -26,23 +26,23 @@ pub(crate) struct ColdMemo {
 }
 
 #[derive(Debug)]
-pub(crate) struct Memo<K, V>(Mutex<VecDeque<(K, V)>>);
+pub(crate) struct Memo<K, V, const MAX: usize = ANSWERS_MAX>(Mutex<VecDeque<(K, V)>>);
 
-impl<K, V> Default for Memo<K, V> {
+impl<K, V, const MAX: usize> Default for Memo<K, V, MAX> {
     fn default() -> Self {
         Memo(Mutex::default())
     }
 }
 
-impl<K: PartialEq, V: Copy> Memo<K, V> {
+impl<K: PartialEq, V: Clone, const MAX: usize> Memo<K, V, MAX> {
     pub(crate) fn get(&self, question: &K) -> Option<V> {
-        self.0.lock().iter().find(|(asked, _)| asked == question).map(|(_, answer)| *answer)
+        self.0.lock().iter().find(|(asked, _)| asked == question).map(|(_, answer)| answer.clone())
     }
 
     pub(crate) fn set(&self, question: K, answer: V) {
         let mut answers = self.0.lock();
         answers.retain(|(asked, _)| *asked != question);
-        answers.truncate(ANSWERS_MAX - 1);
+        answers.truncate(MAX - 1);
         answers.push_front((question, answer));
     }
 }

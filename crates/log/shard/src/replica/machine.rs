@@ -10,7 +10,7 @@ use thalweg_catalog::FeatureLevel;
 use thalweg_lease_tables::Tables;
 use thalweg_lease_tables::limits::REQUEST_BYTES_MAX;
 use thalweg_raft::{Payload, RestoreError, StateMachine, UnknownCommand};
-use thalweg_types::{Record, RecordBatch, UnixMillis};
+use thalweg_types::{BatchOffsets, Record, RecordBatch, UnixMillis, is_extended};
 use tokio::sync::watch;
 
 use crate::command::{CommandError, ShardCommand};
@@ -124,9 +124,15 @@ impl StateMachine for ShardMachine {
             let answers = self.0.apply_to_tables(index, at, &payload.body);
             return answers.map_err(|reason| UnknownCommand { index, reason });
         }
-        let mut state = self.0.state.lock();
-        let outcome = state.apply(index, &command);
         let is_append = matches!(command, ShardCommand::Append { .. });
+        let offsets = match is_append && is_extended(&payload.body) {
+            true => {
+                BatchOffsets::of(&payload.body).map_err(|error| UnknownCommand { index, reason: error.to_string() })?
+            }
+            false => BatchOffsets::default(),
+        };
+        let mut state = self.0.state.lock();
+        let outcome = state.apply_counted(index, &command, offsets);
         if let Some(batch) = state.last().filter(|last| is_append && last.index == index) {
             self.0.ledger().append(batch, payload.body.len() as u64);
         } else if let Some(trimmed) = state.extent().before_local() {

@@ -106,9 +106,7 @@ impl CursorApi {
         let lag = match request.with_lag {
             true => {
                 let start = CursorStart { after: number(&request.start_after, &spec)?, since };
-                let begun = cursor.clone().or_else(|| start.cursor());
-                let lag =
-                    replica.lag(begun.as_ref(), since, if request.without_count { 1 } else { COUNTED_BYTES }).await;
+                let lag = replica.group_lag(&key, start, if request.without_count { 1 } else { COUNTED_BYTES }).await;
                 Some(replica.or_least(lag).map_err(|error| self.0.read_error(&replica, error))?)
             }
             false => None,

@@ -115,6 +115,7 @@ impl RecordApi {
             record_count: appended.record_count,
             arrived_ms: appended.arrived.0,
             duplicate: appended.duplicate,
+            first_offset: appended.first_offset,
         })
     }
 

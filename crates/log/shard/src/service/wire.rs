@@ -116,7 +116,9 @@ fn append_reason(error: &AppendError) -> Reason {
 
 fn read_reason(error: &ReadError) -> Reason {
     match error {
-        ReadError::ForeignNumber { .. } | ReadError::BeyondEnd { .. } => Reason::InvalidArgument,
+        ReadError::ForeignNumber { .. } | ReadError::BeyondEnd { .. } | ReadError::NoPartition => {
+            Reason::InvalidArgument
+        }
         ReadError::NotLeader { .. } | ReadError::Gone => Reason::NotLeader,
         ReadError::Subscription(error) => subscription_reason(error),
         ReadError::Unavailable { .. } | ReadError::Io { .. } => Reason::Unavailable,

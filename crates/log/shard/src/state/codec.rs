@@ -11,6 +11,7 @@
 //! facts = index u64 │ arrived u64 │ record count u32;  x? = 0, or 1 and x
 //! sealed = index u64 │ reshard u64 │ at u64
 //! ```
+//! In a shard of a topic, the byte 6 and the [ends of its partitions](crate::topic::ends) precede all this.
 
 use std::collections::VecDeque;
 
@@ -22,7 +23,9 @@ use super::{ReplicatedState, ShardSeal, Tiered};
 use crate::command::EntryFacts;
 use crate::cursor::{CursorTable, codec};
 use crate::queue::{self, QueueTable};
+use crate::topic::ends::PartitionEnds;
 
+const WITH_PARTITIONS: u8 = 6;
 const VERSION: u8 = 5;
 const VERSION_WITHOUT_TIERING: u8 = 4;
 const VERSION_WITHOUT_QUEUES: u8 = 3;
@@ -39,6 +42,10 @@ impl ReplicatedState {
     /// The state as bytes.
     pub fn encode(&self) -> Bytes {
         let mut to = BytesMut::with_capacity(64);
+        if !self.partitions.is_empty() {
+            to.put_u8(WITH_PARTITIONS);
+            self.partitions.encode(&mut to);
+        }
         let version = match self.placement {
             _ if self.tiered.is_some() => VERSION,
             _ if self.queues.is_used() => VERSION_WITHOUT_TIERING,
@@ -86,6 +93,11 @@ impl ReplicatedState {
 
     /// The state from the bytes that `encode` returned.
     pub fn decode(mut from: &[u8]) -> Result<ReplicatedState, StateCodecError> {
+        let mut partitions = PartitionEnds::default();
+        if let Some(rest) = from.strip_prefix(&[WITH_PARTITIONS]) {
+            from = rest;
+            partitions = PartitionEnds::decode(&mut from).ok_or(StateCodecError("partitions"))?;
+        }
         let version = get_u8(&mut from, "version")?;
         let placement = match version {
             VERSION_WITHOUT_CURSORS..=VERSION => {
@@ -129,6 +141,7 @@ impl ReplicatedState {
             queues,
             tiered,
             producers_until,
+            partitions,
         })
     }
 }

@@ -24,7 +24,7 @@ pub enum ApplyOutcome {
     },
     /// Rejected: so old that its original place is forgotten.
     Forgotten,
-    /// Rejected: its time is earlier than that of the entry before it, because its leader was just being
+    /// Rejected: its time or its offsets are below those of the entry before it, because its leader was just being
     /// replaced.
     Stale,
     /// Rejected: a later placement, or another change of its queue, precedes it in the log.

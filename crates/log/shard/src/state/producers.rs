@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use thalweg_types::ProducerId;
+use thalweg_types::{ProducerId, UnixMillis};
 
 use crate::command::{EntryFacts, Numbering, ProducerTag};
 
@@ -104,6 +104,17 @@ impl ProducerWindows {
     /// The newest sequence taken of a producer, if any is remembered.
     pub fn last_sequence(&self, producer: ProducerId) -> Option<u64> {
         self.windows.get(&producer).map(Window::last_sequence)
+    }
+
+    /// The remembered batches of a producer, each with its sequence.
+    pub(crate) fn batches(&self, producer: ProducerId) -> impl Iterator<Item = (u64, EntryFacts)> {
+        self.windows.get(&producer).into_iter().flat_map(|window| window.batches.iter().copied())
+    }
+
+    /// The time until which producers may have been forgotten to make room for others.
+    pub(crate) fn evicted_until(&self) -> Option<UnixMillis> {
+        let (_, silent) = self.by_last_index.first_key_value().filter(|_| self.windows.len() >= self.producers_max)?;
+        self.batches(*silent).last().map(|(_, facts)| facts.arrived)
     }
 
     /// Whether this may be a batch that was written before its producer was forgotten.

@@ -256,6 +256,7 @@ pub(crate) fn spec(shard: u32, nodes: &[u64]) -> ReplicaSpec {
         holds: Vec::new(),
         durability: Durability::Fsync,
         record_bytes_max: 1024 * 1024,
+        topic: None,
     }
 }
 

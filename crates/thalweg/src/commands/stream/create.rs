@@ -4,7 +4,8 @@ use std::cell::Cell;
 
 use thalweg_client::sizes::StreamSize;
 use thalweg_client::{
-    CallError, CreateStream, ListShards, StreamDescription, StreamName, StreamSettings, StreamStatus, VideoSettings,
+    CallError, CreateStream, ListShards, Partitions, StreamDescription, StreamName, StreamSettings, StreamStatus,
+    VideoSettings,
 };
 use tokio::time::{Duration, Instant, sleep};
 
@@ -27,7 +28,11 @@ pub(super) async fn run(args: CreateArgs) -> anyhow::Result<()> {
         retention_hours: Some(args.retention),
         durability: Some(args.durability.into()),
         record_bytes_max: Some(args.max_record_size),
-        settings: StreamSettings { video: args.video.then(VideoSettings::default), ..args.settings.settings()? },
+        settings: StreamSettings {
+            video: args.video.then(VideoSettings::default),
+            partitions: args.partitions.map(Partitions),
+            ..args.settings.settings()?
+        },
     };
     let cluster = args.common.connect.open_for(&name).await?;
     let doing = format!("creating `{name}` with {shards} shard{}", if shards == 1 { "" } else { "s" });

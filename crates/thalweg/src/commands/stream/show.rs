@@ -65,6 +65,7 @@ pub(super) fn stream(stream: &StreamDescription, size: Option<&StreamSize>, form
     ];
     let after_size = facts.iter().position(|(name, _)| *name == "size").map_or(0, |place| place + 1);
     facts.splice(after_size..after_size, tiering_facts(stream.settings.keep_local_secs, size));
+    facts.extend(stream.settings.partitions.map(|partitions| ("partitions", partitions.0.to_string())));
     facts.extend(rare_facts(&stream.settings));
     Ok(print_facts(format, &facts, &stream_object(stream, size))?)
 }
@@ -155,6 +156,7 @@ fn stream_object(stream: &StreamDescription, size: Option<&StreamSize>) -> Value
         "tiered_bytes": size.map(|size| size.tiered_bytes),
         "tiering_behind_seconds": size.map(|size| size.tiering_behind_seconds),
         "keep_local_seconds": settings.keep_local_secs,
+        "partitions": settings.partitions,
         "unmeasured_shards": size.map(|size| size.unknown_shards),
         "size_limit_bytes": settings.size_limit.map(|limit| limit.bytes),
         "when_full": settings.size_limit.map(|limit| limit.when_full.as_str()),

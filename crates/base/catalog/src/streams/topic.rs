@@ -1,0 +1,142 @@
+//! Topics: streams with a fixed number of partitions, whose records have counted offsets.
+//!
+//! ```text
+//!   partition 2   shard 0: offsets 0..70 ──split──► shard 3: 70..95 ──restore──► shard 1000000: from its floor on
+//! ```
+//! A shard counts on from where its parents ended. The controller copies those ends into the catalog before it opens the
+//! shard, so they outlive the parents.
+//!
+//! Holds: after a restore, a failover to a standby or a recovery, lost records may have had any offset. So new offsets then
+//! begin at a floor that follows from the clock, and that no partition can have reached by counting.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+use thalweg_types::limits::PARTITIONS_MAX;
+use thalweg_types::{HashRange, Partition, Partitions, ShardId, UnixMillis};
+
+use crate::{Command, Observations, Refusal, Shard, ShardState, Step, Stream, StreamSettings};
+
+/// The floor rises by 2^22 a second, which is more records than a partition takes. It stays below 2^53 until 2038.
+const FLOOR_BITS_PER_SECOND: u32 = 22;
+
+/// Where a shard of a topic begins to count.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ShardOffsets {
+    /// For each of its partitions, the offset after the last record of its parents. Empty while that is not known.
+    pub inherited: Vec<u64>,
+    /// No record of the shard has a lower offset.
+    pub floor: u64,
+}
+
+impl ShardOffsets {
+    pub(crate) fn is_default(&self) -> bool {
+        *self == ShardOffsets::default()
+    }
+
+    /// For a shard that is created at `time`, and whose parents may lack records.
+    pub(crate) fn after_loss(stream: &Stream, time: UnixMillis) -> ShardOffsets {
+        let floor = stream.settings.partitions.map_or(0, |_| time.secs() << FLOOR_BITS_PER_SECOND);
+        ShardOffsets { inherited: Vec::new(), floor }
+    }
+}
+
+/// The partitions of one shard of a topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TopicShard {
+    /// Those of the whole topic.
+    pub partitions: Partitions,
+    /// Those of the shard.
+    pub own: Range<Partition>,
+    /// Where it begins to count.
+    pub offsets: ShardOffsets,
+}
+
+impl Shard {
+    /// The offset at which a partition of the shard continues its parents.
+    pub fn inherited_offset(&self, partitions: Partitions, partition: Partition) -> u64 {
+        inherited(&self.offsets, partitions.of(self.range.start()), partition)
+    }
+}
+
+impl TopicShard {
+    /// The offset at which a partition of the shard continues its parents.
+    pub fn inherited_offset(&self, partition: Partition) -> u64 {
+        inherited(&self.offsets, self.own.start, partition)
+    }
+}
+
+fn inherited(offsets: &ShardOffsets, lowest: Partition, partition: Partition) -> u64 {
+    offsets.inherited.get(usize::from(partition.wrapping_sub(lowest))).copied().unwrap_or(offsets.floor)
+}
+
+impl StreamSettings {
+    /// The ranges of `count` shards that are as equal as the stream allows.
+    pub(crate) fn tile(&self, count: u32) -> Vec<HashRange> {
+        self.partitions.map_or_else(|| HashRange::tile(count), |partitions| partitions.tile(count))
+    }
+
+    /// Checks that a topic has a partition for each of this many shards.
+    pub(crate) fn check_topic(&self, shards: u32) -> Result<(), Refusal> {
+        match self.partitions {
+            Some(Partitions(given)) if !(1..=PARTITIONS_MAX).contains(&given) => Err(Refusal::Partitions { given }),
+            Some(Partitions(partitions)) if partitions < shards => Err(Refusal::TopicShards { partitions, shards }),
+            Some(_) if self.video.is_some() => Err(Refusal::VideoShards),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Stream {
+    /// The partitions of a shard, if this is a topic.
+    pub fn topic_shard(&self, shard: &Shard) -> Option<TopicShard> {
+        let partitions = self.settings.partitions?;
+        Some(TopicShard { partitions, own: partitions.within(shard.range), offsets: shard.offsets.clone() })
+    }
+
+    /// The shards that have had a partition, from the open one back to the oldest that is retained.
+    pub fn shards_of_partition(&self, partition: Partition) -> impl Iterator<Item = &Shard> {
+        let key = self.settings.partitions.map(|partitions| partitions.range(partition).start());
+        let parent = move |shard: &&Shard| {
+            shard
+                .parents
+                .iter()
+                .filter_map(|id| self.shards.get(*id))
+                .find(|it| key.is_some_and(|key| it.range.contains(key)))
+        };
+        std::iter::successors(key.and_then(|key| self.shard_for(key)), parent)
+    }
+
+    /// Whether a shard is wide enough to be split, as far as partitions are concerned.
+    pub(crate) fn has_inner_border(&self, shard: &Shard) -> bool {
+        self.settings.partitions.is_none_or(|partitions| partitions.within(shard.range).len() > 1)
+    }
+}
+
+/// The step that gives new shards of a topic the ends of their sealed parents; `None` if they have them.
+pub(crate) fn inheritance<'s>(
+    stream: &'s Stream,
+    shards: impl Iterator<Item = &'s Shard>,
+    observed: &Observations,
+) -> Option<Step> {
+    let partitions = stream.settings.partitions?;
+    let lacks = |shard: &&Shard| {
+        shard.state == ShardState::Opening && !shard.parents.is_empty() && shard.offsets.inherited.is_empty()
+    };
+    let mut inherited = Vec::<(ShardId, Vec<u64>)>::new();
+    for shard in shards.filter(lacks) {
+        let mut ends = BTreeMap::new();
+        for parent in shard.parents.iter().filter_map(|id| stream.shards.get(*id)) {
+            match observed.get(&parent.group).filter(|group| !group.end_offsets.is_empty()) {
+                Some(group) => ends.extend(partitions.within(parent.range).zip(group.end_offsets.iter().copied())),
+                None => return Some(Step::Wait(vec![parent.group])),
+            }
+        }
+        let end = |partition| ends.get(&partition).copied().unwrap_or(shard.offsets.floor);
+        inherited.push((shard.id, partitions.within(shard.range).map(end).collect()));
+    }
+    let command = |inherited| Command::InheritOffsets { stream: stream.name.clone(), id: stream.id, inherited };
+    (!inherited.is_empty()).then(|| Step::Propose(command(inherited)))
+}

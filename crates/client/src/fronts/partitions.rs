@@ -1,0 +1,66 @@
+//! The partitions of topics, for the nodes that serve Kafka's clients and for backups.
+//!
+//! Every call goes to the leader of a shard.
+
+use std::time::Duration;
+
+use thalweg_proto::v1;
+use thalweg_types::{ShardId, StreamName};
+
+use crate::transport::leader_call::at_leader;
+use crate::{CallError, Client};
+
+/// Calls about the partitions of one stream.
+#[derive(Clone, Debug)]
+pub struct PartitionCalls {
+    client: Client,
+    stream: StreamName,
+    timeout: Duration,
+}
+
+impl Client {
+    /// The partitions of a stream. Each call tries for `timeout`.
+    pub fn partitions(&self, stream: &StreamName, timeout: Duration) -> PartitionCalls {
+        PartitionCalls { client: self.clone(), stream: stream.clone(), timeout }
+    }
+}
+
+fn shard_of(shard: Option<v1::ShardRef>) -> ShardId {
+    ShardId(shard.map_or(0, |shard| shard.shard))
+}
+
+impl PartitionCalls {
+    /// Reads the batches with the next records of some partitions.
+    pub async fn read(&self, request: v1::ReadPartitionsRequest) -> Result<v1::ReadPartitionsResponse, CallError> {
+        at_leader!(self, shard_of(request.shard), partitions.read_partitions, request)
+    }
+
+    /// The offsets of all partitions of a shard at a position.
+    pub async fn offsets(&self, request: v1::FindOffsetsRequest) -> Result<v1::FindOffsetsResponse, CallError> {
+        at_leader!(self, shard_of(request.shard), partitions.find_offsets, request)
+    }
+
+    /// The first record of a partition whose time is not below a given one.
+    #[allow(clippy::clone_on_copy, reason = "the macro serves all requests")]
+    pub async fn first_since(&self, request: v1::FindTimeRequest) -> Result<v1::FindTimeResponse, CallError> {
+        at_leader!(self, shard_of(request.shard), partitions.find_time, request)
+    }
+
+    /// Saves positions of a group.
+    pub async fn commit(&self, request: v1::CommitOffsetsRequest) -> Result<(), CallError> {
+        at_leader!(self, shard_of(request.shard), partitions.commit_offsets, request).map(drop)
+    }
+
+    /// The positions of a group in a shard.
+    pub async fn commits(&self, request: v1::ListCommitsRequest) -> Result<Vec<v1::OffsetCommit>, CallError> {
+        Ok(at_leader!(self, shard_of(request.shard), partitions.list_commits, request)?.commits)
+    }
+
+    /// The newest batches of a producer in a shard.
+    pub async fn producer(
+        &self,
+        request: v1::DescribeProducerRequest,
+    ) -> Result<v1::DescribeProducerResponse, CallError> {
+        at_leader!(self, shard_of(request.shard), partitions.describe_producer, request)
+    }
+}

@@ -1,0 +1,200 @@
+//! From log indexes to offsets, and back.
+//!
+//! Holds: a probe reads up to the next table only. Probes are at the same indexes for all searches, so that the readers of
+//! many partitions share them. Object storage is asked only for what is not in the local log.
+
+use std::sync::Arc;
+
+use thalweg_catalog::TopicShard;
+use thalweg_types::{BatchOffsets, Partition, RecordBatch};
+
+use super::ends::End;
+use crate::read::{DataEntry, Memo, ReadError, data_from};
+use crate::replica::Replica;
+use crate::state::Extent;
+
+const PROBE_PAGE_BYTES: usize = 64 * 1024;
+/// How much a search by time reads after its probes. Only an expired record with a time in the future makes it read more.
+const TIME_SCAN_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// The last probes of a replica. The offsets at an index never change.
+pub(crate) type Probes = Memo<u64, Arc<Probe>, 64>;
+
+/// Where all partitions stand before an index. The latest times may include that of the next batch of each.
+#[derive(Debug)]
+pub(crate) struct Probe {
+    ends: Vec<End>,
+    /// The index of the last batch that was needed for it.
+    until: u64,
+}
+
+/// A shard of a topic at one moment.
+pub(crate) struct TopicView<'r> {
+    pub(super) replica: &'r Replica,
+    pub(crate) shard: TopicShard,
+    pub(crate) extent: Extent,
+    pub(crate) ends: Vec<End>,
+}
+
+impl Replica {
+    /// The partitions of this shard as of now. All batches that they include can be read.
+    pub(crate) async fn topic(&self) -> Result<TopicView<'_>, ReadError> {
+        let shard = self.spec().topic.clone().ok_or(ReadError::NoPartition)?;
+        let (extent, ends) = self.state().with(|state| (state.extent(), state.partitions().all(&shard)));
+        let view = TopicView { replica: self, shard, extent, ends };
+        self.applied_changes()
+            .wait_for(|applied| *applied + 1 >= view.end_index())
+            .await
+            .map_err(|_| ReadError::Gone)?;
+        Ok(view)
+    }
+}
+
+pub(super) fn offsets_of(entry: &DataEntry) -> Result<BatchOffsets<'_>, ReadError> {
+    BatchOffsets::of(&entry.batch)
+        .map_err(|error| ReadError::Corrupt { index: entry.facts.index, reason: error.to_string() })
+}
+
+impl TopicView<'_> {
+    /// The index after the newest batch.
+    pub(crate) fn end_index(&self) -> u64 {
+        self.extent.last.map_or(1, |last| last.index + 1)
+    }
+
+    /// The place of a partition in the lists of this shard.
+    pub(crate) fn place(&self, partition: u32) -> Result<usize, ReadError> {
+        let own = Partition::try_from(partition).ok().filter(|partition| self.shard.own.contains(partition));
+        own.map(|partition| usize::from(partition - self.shard.own.start)).ok_or(ReadError::NoPartition)
+    }
+
+    /// For each partition, the offset of its first retained record from `index` on, or its end.
+    pub(crate) async fn offsets_at(&self, index: u64) -> Result<Vec<u64>, ReadError> {
+        let (probe, floor) = (self.probe(index.max(self.extent.horizon())).await?, self.shard.offsets.floor);
+        let offset = |(at, end): (&End, &End)| at.offset.max(floor).min(end.offset);
+        Ok(probe.ends.iter().zip(&self.ends).map(offset).collect())
+    }
+
+    /// Whether records from `offset` on have expired, in a partition whose retained records begin at `start`.
+    pub(super) fn has_expired(&self, place: usize, offset: u64, start: u64) -> bool {
+        let inherited = self.shard.inherited_offset(self.shard.own.start + place as Partition);
+        offset.max(inherited).max(self.shard.offsets.floor) < start
+    }
+
+    async fn probe(&self, index: u64) -> Result<Arc<Probe>, ReadError> {
+        if let Some(known) = self.replica.probes.get(&index) {
+            self.replica.probes.set(index, known.clone());
+            return Ok(known);
+        }
+        let (mut found, mut missing) = (vec![None; self.ends.len()], self.ends.len());
+        let mut next = index;
+        while next < self.end_index() {
+            let page = data_from(self.replica, next, PROBE_PAGE_BYTES).await?;
+            for entry in page.entries.iter().take_while(|entry| entry.facts.index < self.end_index()) {
+                for run in offsets_of(entry)?.runs() {
+                    let slot = &mut found[self.place(run.partition.into())?];
+                    missing -= usize::from(slot.is_none());
+                    slot.get_or_insert(End { offset: run.first, latest_ms: run.latest_ms });
+                }
+                if missing == 0 {
+                    let probe =
+                        Arc::new(Probe { ends: found.into_iter().flatten().collect(), until: entry.facts.index });
+                    self.replica.probes.set(index, probe.clone());
+                    return Ok(probe);
+                }
+            }
+            next = page.next_index.max(next + 1);
+        }
+        let ends = found.into_iter().zip(&self.ends).map(|(found, end)| found.unwrap_or(*end));
+        Ok(Arc::new(Probe { ends: ends.collect(), until: self.end_index() }))
+    }
+
+    /// An index shortly before the first batch that a reader needs. `is_past` says whether it needs nothing that precedes
+    /// these ends. `None` if it may need records that have expired.
+    pub(super) async fn search(&self, is_past: impl Fn(&[End]) -> bool) -> Result<Option<u64>, ReadError> {
+        let (horizon, local) = (self.extent.horizon(), self.extent.local_first());
+        let (mut low, mut high) = (local, self.end_index());
+        let mut at_low = self.probe(low).await?;
+        if !is_past(&at_low.ends) && horizon < local {
+            (low, high, at_low) = (horizon, local, self.probe(horizon).await?);
+        }
+        if !is_past(&at_low.ends) {
+            return Ok(None);
+        }
+        while low + 1 < high {
+            let middle = roundest_between(low, high);
+            let probe = self.probe(middle).await?;
+            if is_past(&probe.ends) {
+                (low, at_low) = (middle, probe);
+            } else if probe.until <= at_low.until {
+                // No table is between the two.
+                break;
+            } else {
+                high = middle;
+            }
+        }
+        Ok(Some(low))
+    }
+
+    /// The offset and the time of the first record of a partition whose time is not below `time_ms`.
+    pub(crate) async fn first_since(&self, partition: u32, time_ms: i64) -> Result<Option<(u64, i64)>, ReadError> {
+        let place = self.place(partition)?;
+        if self.ends[place].latest_ms < time_ms {
+            return Ok(None);
+        }
+        let mut next = self.search(|ends| ends[place].latest_ms < time_ms).await?.unwrap_or(self.extent.horizon());
+        let mut scanned = 0;
+        while next < self.end_index() {
+            let page = data_from(self.replica, next, PROBE_PAGE_BYTES).await?;
+            for entry in &page.entries {
+                scanned += entry.batch.len();
+                let time_ms = if scanned > TIME_SCAN_BYTES_MAX { i64::MIN } else { time_ms };
+                if let Some(found) = first_in(entry, partition, time_ms)? {
+                    return Ok(Some(found));
+                }
+            }
+            next = page.next_index.max(next + 1);
+        }
+        Ok(None)
+    }
+}
+
+fn first_in(entry: &DataEntry, partition: u32, time_ms: i64) -> Result<Option<(u64, i64)>, ReadError> {
+    let offsets = offsets_of(entry)?;
+    let run = offsets.runs().enumerate().find(|(_, run)| u32::from(run.partition) == partition);
+    let Some((place, run)) = run.filter(|(_, run)| run.records > 0 && run.latest_ms >= time_ms) else {
+        return Ok(None);
+    };
+    let damaged =
+        |error: thalweg_types::BatchError| ReadError::Corrupt { index: entry.facts.index, reason: error.to_string() };
+    let batch = RecordBatch::parse(entry.batch.clone()).map_err(damaged)?;
+    let records = batch.refs().zip(offsets.places()).filter(|(_, of)| *of == place);
+    let times =
+        records.map(|(record, _)| record.attributes.marks().producer_time_ms.unwrap_or(entry.facts.arrived.0 as i64));
+    Ok(run.offsets().zip(times).find(|(_, time)| *time >= time_ms))
+}
+
+/// The number with the most trailing zeros that is above `low` and below `high`.
+fn roundest_between(low: u64, high: u64) -> u64 {
+    let bit = (low ^ (high - 1)).ilog2();
+    (high - 1) >> bit << bit
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn a_search_takes_at_most_two_probes_for_each_bit_of_its_range(low in 0u64..1 << 40, width in 2u64..1 << 30, at: u64) {
+            let (mut range, wanted, mut probes) = (low..low + width, low + at % width, 0);
+            while range.start + 1 < range.end {
+                let middle = super::roundest_between(range.start, range.end);
+                prop_assert!(range.start < middle && middle < range.end);
+                range = if middle <= wanted { middle..range.end } else { range.start..middle };
+                probes += 1;
+            }
+            prop_assert_eq!(range.start, wanted);
+            prop_assert!(probes <= 2 * (width.ilog2() + 1));
+        }
+    }
+}
