@@ -124,6 +124,7 @@ pub(crate) const TABLE: &[Row] = &[
         floor: 3,
         uses: &["types", "memory", "catalog", "proto", "sql-filter", "client", "node-handles"],
     },
+    Row { name: "kafka", floor: 3, uses: &["types", "memory", "catalog", "proto", "access", "client", "node-handles"] },
     Row {
         name: "console",
         floor: 3,
@@ -188,6 +189,7 @@ const SERVER_BUILDS: &[&str] = &[
     "health",
     "history",
     "record-api",
+    "kafka",
     "console",
     "backup",
     "standby",
@@ -303,6 +305,7 @@ pub(crate) const FENCES: &[Fence] = &[
             "health",
             "history",
             "record-api",
+            "kafka",
             "console",
             "server",
             "thalweg",

@@ -18,6 +18,7 @@ mod front;
 mod functions;
 mod health_paths;
 mod history;
+mod kafka;
 mod kinesis;
 mod leadership;
 mod lease_tables;
@@ -40,6 +41,7 @@ use thalweg_client::Client;
 use thalweg_consumer_groups::{AdviserApi, KclReports};
 use thalweg_delivery::Outside;
 use thalweg_jobs::Runner;
+use thalweg_kafka::Kafka;
 use thalweg_node_handles::NodeHandles;
 use tonic::service::Routes;
 
@@ -60,6 +62,7 @@ const FRONTS: &[fn(&FrontParts<'_>) -> Front] = &[
     standby::front,
     lease_tables::front,
     plain_records::front,
+    kafka::front,
     consumer_groups::front,
     deliveries::front,
     triggers::front,
@@ -117,6 +120,7 @@ struct FrontParts<'a> {
     monitor: Arc<thalweg_health::HealthMonitor>,
     /// Calls Lambda functions by name.
     functions: thalweg_lambda::Dispatcher,
+    kafka: Option<Arc<Kafka>>,
 }
 
 /// All fronts together. The caller serves the routes, and runs the jobs and the tasks.
@@ -130,6 +134,8 @@ pub struct PublicServices {
     /// Answers all requests that are not gRPC.
     pub(crate) http: Router,
     pub(crate) metrics: Collectors,
+    /// Serves the connections that speak Kafka's protocol.
+    pub(crate) kafka: Option<Arc<Kafka>>,
 }
 
 /// Builds all fronts, and lets `core` drain them when it shuts down.
@@ -146,6 +152,7 @@ pub(crate) fn build(core: &mut Core, calling: &Calling, http: Option<HttpParts<'
         calls_end,
         seed: calling.seed,
     };
+    let kafka = kafka::kafka(core, calling, http, node.clone());
     let consumer_groups = consumer_groups::parts(core, calling, node.clone());
     let functions = functions::dispatcher(core, calling, http);
     let adviser = AdviserApi::new(consumer_groups.clone());
@@ -163,11 +170,12 @@ pub(crate) fn build(core: &mut Core, calling: &Calling, http: Option<HttpParts<'
         kcl_reports: Arc::default(),
         monitor: Arc::default(),
         functions,
+        kafka: kafka.clone(),
     };
     let all = FRONTS.iter().map(|front| front(&parts)).fold(Front::default(), Front::and);
     let Front { services, http, metrics, tasks, jobs, drains } = all;
     let routes = services.into_iter().fold(Routes::default(), |routes, add| add(routes));
     let jobs = Runner::new(core.id(), parts.consumer_groups, core.groups().peers_up(), jobs);
     core.drain_at_shutdown(drains);
-    PublicServices { routes, jobs, tasks, http, metrics }
+    PublicServices { routes, jobs, tasks, http, metrics, kafka }
 }

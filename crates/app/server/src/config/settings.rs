@@ -171,6 +171,8 @@ settings! {
     /// The web console at `/console/` on the public port. With `read` it shows what the viewer's access key may read; with
     /// `full` it also makes the changes that the key may make.
     console: ConsoleMode = ConsoleMode::Read;
+    /// Whether Kafka's clients are served on the public port. Give all nodes the same value.
+    kafka: bool = true;
     /// Origins of web pages that may call this node without an access key through its own machine, such as
     /// `https://app.example`, or `*` for all. Pages of this machine always may. The console also answers under
     /// the host names of these origins.

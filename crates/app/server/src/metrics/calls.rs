@@ -23,6 +23,10 @@ impl CallMetrics {
     pub(crate) fn of_grpc(counts: Arc<CallCounts>) -> CallMetrics {
         CallMetrics { words: GRPC, counts }
     }
+
+    pub(crate) fn of_kafka(counts: Arc<CallCounts>) -> CallMetrics {
+        CallMetrics { words: KAFKA, counts }
+    }
 }
 
 impl fmt::Debug for CallMetrics {
@@ -45,6 +49,12 @@ const KINESIS: Words = Words {
         "kinesis_errors",
         "Kinesis requests answered with an error, and PutRecords requests of which records failed",
     ),
+};
+
+const KAFKA: Words = Words {
+    label: "request",
+    requests: ("kafka_requests", "Requests of Kafka's clients answered"),
+    errors: ("kafka_errors", "Errors in answers to Kafka's clients; one for each partition that has failed"),
 };
 
 const GRPC: Words = Words {

@@ -29,7 +29,7 @@ pub(super) struct PortParts {
 /// Starts the tasks that serve the ports, the jobs and the fronts, and hands them to `core`.
 pub(super) fn start(core: &mut Core, listeners: Listeners, fronts: PublicServices, parts: PortParts) {
     let PortParts { tls, grpc_access, metrics_token, sealing_keys, unfound } = parts;
-    let PublicServices { routes, jobs, tasks, http, metrics: mut collectors } = fronts;
+    let PublicServices { routes, jobs, tasks, http, metrics: mut collectors, kafka } = fronts;
     let (refusals, connections, disk_forecast) = (Refusals::default(), Connections::default(), DiskForecast::default());
     let port = |listener, share| Port::new(listener, share, refusals.clone());
     let (public, left_for_nodes) = port(listeners.public, DescriptorShare::Clients).with_reserve(connections.clone());
@@ -61,7 +61,7 @@ pub(super) fn start(core: &mut Core, listeners: Listeners, fronts: PublicService
     }
     let nodes = NodeKeyCheck::new(core.image(), core.clock());
     let for_nodes = node_calls::serve(left_for_nodes, router.clone(), nodes, tls.clone(), core.stopping());
-    let for_clients = public::serve(public, connections, router, tls.clone(), core.stopping());
+    let for_clients = public::serve(public, connections, router, kafka, tls.clone(), core.stopping());
     core.serve_clients(tokio::spawn(async move {
         tokio::join!(for_clients, for_nodes);
     }));

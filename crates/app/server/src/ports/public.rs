@@ -2,7 +2,8 @@
 //!
 //! ```text
 //!   first byte 0x16 ──► TLS, ALPN h2 or http/1.1 ─┐
-//!   anything else ──────────────────────────────►├─► HTTP/1.1 or HTTP/2 by its first bytes
+//!   anything else ──────────────────────────────►├─► first byte 0 ─────────────────────────► Kafka
+//!                                                 ├─► HTTP/1.1 or HTTP/2 by its first bytes
 //!                                                 │      content type application/grpc* ──► gRPC
 //!                                                 └────► everything else ────────────────► Kinesis
 //! ```
@@ -23,8 +24,9 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use thalweg_access::Peer;
+use thalweg_kafka::Kafka;
 use thalweg_lambda::ConnectionEnd;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
@@ -98,10 +100,11 @@ pub(crate) async fn serve(
     port: Port,
     room: Connections,
     router: Router,
+    kafka: Option<Arc<Kafka>>,
     tls: Option<Tls>,
     mut stop: watch::Receiver<bool>,
 ) {
-    let serving = Arc::new(Serving { router, tls, http: http(), open: OpenRequests::default() });
+    let serving = Arc::new(Serving { router, kafka, tls, http: http(), open: OpenRequests::default() });
     let (mut connections, stop_connections) = (JoinSet::new(), stop.clone());
     loop {
         tokio::select! {
@@ -134,6 +137,7 @@ async fn accept(port: &Port, room: &Connections) -> (TcpStream, OwnedSemaphorePe
 
 struct Serving {
     router: Router,
+    kafka: Option<Arc<Kafka>>,
     tls: Option<Tls>,
     http: auto::Builder<TokioExecutor>,
     open: OpenRequests,
@@ -173,15 +177,50 @@ impl Serving {
         match &self.tls {
             Some(tls) if first[0] == TLS_HANDSHAKE => {
                 let handshake = tokio::time::timeout(GREETING_TIMEOUT, tls.accept(socket)).await;
-                if let Ok(Ok((secured, lacking))) = handshake {
-                    self.http_on(secured, (caller, Peer { ip, secure: true }), lacking, judged_anew, stop).await;
+                let Ok(Ok((mut secured, lacking))) = handshake else { return };
+                let peer = Peer { ip, secure: true };
+                // A client that has agreed on HTTP may wait for the server to begin.
+                let first = async {
+                    secured.get_ref().1.alpn_protocol().is_none() && secured.fill_buf().await.is_ok_and(is_kafka)
+                };
+                match tokio::time::timeout(GREETING_TIMEOUT, first).await {
+                    Ok(true) => self.kafka_on(secured, peer, lacking, judged_anew, stop).await,
+                    Ok(false) => self.http_on(secured, (caller, peer), lacking, judged_anew, stop).await,
+                    Err(_) => {}
                 }
             }
             tls => {
                 let lacking = tls.as_ref().and_then(Tls::lacking_in_plain);
-                self.http_on(socket, (caller, Peer { ip, secure: false }), lacking, judged_anew, stop).await;
+                let peer = Peer { ip, secure: false };
+                match is_kafka(&first) {
+                    true => self.kafka_on(socket, peer, lacking, judged_anew, stop).await,
+                    false => self.http_on(socket, (caller, peer), lacking, judged_anew, stop).await,
+                }
             }
         }
+    }
+
+    async fn kafka_on(
+        &self,
+        io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        peer: Peer,
+        lacking: Option<Lacking>,
+        judged_anew: impl Future<Output = ()> + Send,
+        mut stop: watch::Receiver<bool>,
+    ) {
+        let Some(kafka) = self.kafka.clone() else {
+            return tracing::debug!("a client speaks Kafka's protocol, and the setting `kafka` is off");
+        };
+        // The connection ends as soon as its request is answered.
+        let _open = self.open.begin();
+        let end = async {
+            tokio::select! {
+                () = judged_anew => {}
+                _ = async { stop.wait_for(|stop| *stop).await.is_ok() } => {}
+            }
+        };
+        // On the heap, so that other connections do not have its size.
+        Box::pin(kafka.serve(io, peer, lacking.map(Lacking::for_kafka), end)).await;
     }
 
     async fn http_on(
@@ -226,6 +265,10 @@ impl Serving {
             note_end(ended);
         }
     }
+}
+
+fn is_kafka(first_bytes: &[u8]) -> bool {
+    first_bytes.first() == Some(&thalweg_kafka::FIRST_BYTE)
 }
 
 fn note_end(ended: Result<(), BoxError>) {

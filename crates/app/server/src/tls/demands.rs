@@ -29,6 +29,16 @@ impl ClientTls {
 }
 
 impl Lacking {
+    /// The reason for a client of Kafka.
+    pub(crate) fn for_kafka(self) -> &'static str {
+        match self {
+            Lacking::Tls => "this port accepts only TLS connections: set `security.protocol` to SSL or SASL_SSL",
+            Lacking::Certificate => {
+                "this port accepts only clients with a valid certificate of the cluster's authority"
+            }
+        }
+    }
+
     /// The answer to each request of the connection.
     pub(crate) fn refuse(self, request: Request) -> Response {
         let why = match self {

@@ -1,0 +1,226 @@
+//! One connection: reads a request, carries it out, writes the answer, and reads the next.
+//!
+//! Holds: a client that stalls in the middle of a frame holds the memory for it for [`FRAME_TIMEOUT`] at most.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{BufMut, Bytes};
+use kafka_protocol::messages::ApiKey;
+use kafka_protocol::protocol::StrBytes;
+use thalweg_access::{Peer, cut_for_log};
+use thalweg_catalog::{Catalog, Stream};
+use thalweg_memory::{Purpose, Reservation};
+use thalweg_node_handles::catalog_with;
+use thalweg_proto::origin::Origin;
+use thalweg_types::{StreamName, visible};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::time::timeout;
+
+use crate::Kafka;
+use crate::failure::{Code, Failure, Result};
+use crate::login::Login;
+use crate::produce::Producers;
+use crate::read::Bookmarks;
+use crate::wire::{Request, text};
+
+/// The largest record and some more. Its first byte is 0.
+const FRAME_BYTES_MAX: usize = 12 * 1024 * 1024;
+/// A frame of this size needs no reservation, and is the largest before a login.
+const SMALL_FRAME_BYTES: usize = 64 * 1024;
+const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
+/// As in Kafka. Clients close an idle connection after nine minutes.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
+const LOG_LINES_PER_SECOND: u32 = 2;
+
+/// What the front knows of one connection.
+pub(crate) struct Session {
+    pub(crate) front: Arc<Kafka>,
+    pub(crate) peer: Peer,
+    pub(crate) login: Login,
+    pub(crate) producers: Producers,
+    pub(crate) bookmarks: Bookmarks,
+    /// The name and the version of the request that is being carried out, and how its client calls itself.
+    pub(crate) api: &'static str,
+    pub(crate) version: i16,
+    pub(crate) client_id: StrBytes,
+    /// The memory of the answer that is being written.
+    pub(crate) answer_memory: Option<Reservation>,
+}
+
+impl Kafka {
+    /// Serves a connection until the client closes it, or `stop` ends. `lacking` says why it may do nothing.
+    pub async fn serve(
+        self: Arc<Self>,
+        io: impl AsyncRead + AsyncWrite + Unpin,
+        peer: Peer,
+        lacking: Option<&'static str>,
+        stop: impl Future<Output = ()>,
+    ) {
+        let mut session = Session {
+            producers: Producers::new(self.draw()),
+            front: self,
+            peer,
+            login: Login::new(lacking),
+            bookmarks: Bookmarks::default(),
+            api: "",
+            version: 0,
+            client_id: StrBytes::default(),
+            answer_memory: None,
+        };
+        if let Err(why) = session.run(BufReader::new(io), stop).await {
+            session.code::<()>(&Err(Code::InvalidRequest.because(format!("the connection is closed: {why}"))));
+        }
+    }
+}
+
+impl Session {
+    /// The error says why the node ends the connection.
+    async fn run(
+        &mut self,
+        mut io: impl AsyncRead + AsyncWrite + Unpin,
+        stop: impl Future<Output = ()>,
+    ) -> Result<(), String> {
+        let mut stop = pin!(stop);
+        while !self.login.has_failed() {
+            let length = tokio::select! {
+                biased;
+                () = &mut stop => break,
+                length = timeout(IDLE_TIMEOUT, io.read_u32()) => length,
+            };
+            let Ok(Ok(length)) = length else { break };
+            self.api = "";
+            let Some((frame, memory)) = self.read_frame(&mut io, length as usize).await? else { break };
+            let answer = match self.login.expects_bare_token() {
+                true => self.bare_token(&frame).await,
+                false => self.answer(Request::parse(frame)?).await?,
+            };
+            drop(memory);
+            let writing = async { io.write_all(&answer).await.and(io.flush().await) };
+            let written = timeout(FRAME_TIMEOUT, writing).await.map_err(|_| "the client does not read its answer")?;
+            self.answer_memory = None;
+            if written.is_err() {
+                break;
+            }
+        }
+        let _ = timeout(FRAME_TIMEOUT, io.shutdown()).await;
+        Ok(())
+    }
+
+    /// `None` if the client has gone.
+    async fn read_frame(
+        &self,
+        io: &mut (impl AsyncRead + Unpin),
+        length: usize,
+    ) -> Result<Option<(Bytes, Option<Reservation>)>, String> {
+        let limit = if self.caller().is_ok() { FRAME_BYTES_MAX } else { SMALL_FRAME_BYTES };
+        if length > limit {
+            return Err(format!("a request has {length} bytes, and may have {limit}: lower `max.request.size`"));
+        }
+        let share = self.front.parts.memory.share(Purpose::Requests);
+        let memory = if length > SMALL_FRAME_BYTES { Some(share.reserve(length).await) } else { None };
+        let mut frame = Vec::with_capacity(length).limit(length);
+        let reading =
+            async { while frame.has_remaining_mut() && io.read_buf(&mut frame).await.is_ok_and(|bytes| bytes > 0) {} };
+        timeout(FRAME_TIMEOUT, reading).await.map_err(|_| "the rest of a request does not arrive")?;
+        Ok((!frame.has_remaining_mut()).then(|| (frame.into_inner().into(), memory)))
+    }
+
+    /// The frame with the answer; empty if the client expects none.
+    async fn answer(&mut self, request: Request) -> Result<Bytes, String> {
+        (self.api, self.version) = (request.api.name, request.version);
+        // A copy, so that the frame is not kept.
+        if self.client_id != request.client_id {
+            self.client_id = text(cut_for_log(&request.client_id));
+        }
+        self.check_login()?;
+        let version = request.version;
+        macro_rules! answer {
+            ($answer:expr) => {
+                request.answer(&$answer, version)
+            };
+        }
+        let answer = match request.api.key {
+            ApiKey::Produce => self.produce(request.decode()?).await?.map_or(Ok(Bytes::new()), |it| answer!(it)),
+            ApiKey::Fetch => answer!(self.fetch(request.decode()?).await),
+            ApiKey::ListOffsets => answer!(self.list_offsets(request.decode()?).await),
+            ApiKey::Metadata => answer!(self.metadata(request.decode()?).await),
+            ApiKey::OffsetCommit => answer!(self.commit_offsets(request.decode()?).await),
+            ApiKey::OffsetFetch => answer!(self.fetch_offsets(request.decode()?).await),
+            ApiKey::FindCoordinator => answer!(self.find_coordinator(&request.decode()?)),
+            ApiKey::JoinGroup => answer!(self.join_group(request.decode()?).await),
+            ApiKey::Heartbeat => answer!(self.heartbeat(&request.decode()?)),
+            ApiKey::LeaveGroup => answer!(self.leave_group(request.decode()?)),
+            ApiKey::SyncGroup => answer!(self.sync_group(request.decode()?).await),
+            ApiKey::DescribeGroups => answer!(self.describe_groups(request.decode()?)),
+            ApiKey::ListGroups => answer!(self.list_groups()),
+            ApiKey::DeleteGroups => answer!(self.delete_groups(request.decode()?).await),
+            ApiKey::SaslHandshake => answer!(self.handshake(&request.decode()?)),
+            ApiKey::SaslAuthenticate => answer!(self.authenticate(&request.decode()?).await),
+            ApiKey::CreateTopics => answer!(self.create_topics(request.decode()?).await),
+            ApiKey::DeleteTopics => answer!(self.delete_topics(request.decode()?).await),
+            ApiKey::CreatePartitions => answer!(self.create_partitions(request.decode()?)),
+            ApiKey::DescribeConfigs => answer!(self.describe_configs(request.decode()?)),
+            ApiKey::InitProducerId => answer!(self.init_producer(&request.decode()?)),
+            _ => crate::metadata::api_versions(&request),
+        };
+        self.front.calls.note(self.api, None);
+        answer
+    }
+
+    /// The error code of an outcome. A failure is counted and logged.
+    pub(crate) fn code<T>(&self, outcome: &Result<T>) -> i16 {
+        let Err(Failure { code, text }) = outcome else { return 0 };
+        self.front.calls.note_part(self.api, code.name());
+        if let Some(left_out) = (!text.is_empty()).then(|| self.front.log.take_line(LOG_LINES_PER_SECOND)).flatten() {
+            let (request, client, error) = (self.api, self.client_id.as_str(), code.name());
+            tracing::warn!(request, client, from = %self.peer.ip, error, why = text, left_out, "a request of Kafka failed");
+        }
+        *code as i16
+    }
+
+    /// The same with its text, for the answers that have room for one.
+    pub(crate) fn code_and_text<T>(&self, outcome: &Result<T>) -> (i16, Option<StrBytes>) {
+        (self.code(outcome), outcome.as_ref().err().map(|failure| text(&failure.text)))
+    }
+
+    pub(crate) fn catalog(&self) -> Arc<Catalog> {
+        self.front.parts.node.catalog.borrow().clone()
+    }
+
+    /// The catalog, after a moment if it lacks one of these streams: another node may just have created it.
+    pub(crate) async fn catalog_with<'n>(&self, names: impl Iterator<Item = &'n str> + Clone) -> Arc<Catalog> {
+        let has_all =
+            |catalog: &Catalog| names.clone().flat_map(stream_name).all(|name| catalog.stream(&name).is_some());
+        catalog_with(&self.front.parts.node.catalog, has_all).await
+    }
+
+    /// Runs a change in the name of the caller, and writes it to the audit log.
+    pub(crate) async fn audited<T>(&self, stream: &StreamName, change: impl Future<Output = Result<T>>) -> Result<T> {
+        let caller = thalweg_access::caller_name(self.login.key(), Some(self.peer));
+        let outcome = Origin { request_id: None, caller }.run(change).await;
+        self.audit(Some(stream), outcome.as_ref().map(drop).map_err(|failure| &*failure.text));
+        outcome
+    }
+}
+
+/// The stream that a topic's name means.
+pub(crate) fn stream_name(name: &str) -> Result<StreamName> {
+    let parsed = name.parse::<StreamName>().map_err(|error| Code::InvalidTopic.because(error.to_string()))?;
+    match parsed.region() {
+        None => Ok(parsed),
+        Some(_) => Err(Code::InvalidTopic.because(format!("`{}` is of another region", visible(name)))),
+    }
+}
+
+/// A stream that takes and returns records.
+pub(crate) fn serving(catalog: &Catalog, name: &StreamName) -> Result<Arc<Stream>> {
+    match catalog.stream(name).filter(|stream| stream.status != thalweg_catalog::StreamStatus::Deleting) {
+        Some(stream) if stream.serves() => Ok(stream.clone()),
+        Some(_) => Err(Code::LeaderNotAvailable.into()),
+        None => Err(Code::UnknownTopic.because(format!(
+            "there is no stream `{name}`, and none is created by itself: `thalweg stream create {name} --partitions 12`"
+        ))),
+    }
+}

@@ -1,0 +1,273 @@
+//! Saves and returns the offsets of a group.
+//!
+//! A commit goes into the open shard of its partition, and the newest shard that has one decides. Closed shards are told how
+//! far the group has come in them, because each shard measures the lag in its own records.
+//!
+//! Holds: a commit is synced on a majority before it is answered. If one cannot be read, the answer is an error and never
+//! "no commit", after which a consumer would skip records.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use futures::{StreamExt, TryStreamExt};
+use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
+use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
+use kafka_protocol::messages::offset_fetch_response::{OffsetFetchResponsePartition, OffsetFetchResponseTopic};
+use kafka_protocol::messages::{
+    OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse, TopicName,
+};
+use thalweg_access::OneOf;
+use thalweg_catalog::{Catalog, CatalogOperation, ConsumerGroup};
+use thalweg_node_handles::catalog_with;
+use thalweg_proto::convert::to_shard_ref;
+use thalweg_proto::errors::Reason;
+use thalweg_proto::v1::position::At;
+use thalweg_proto::v1::{CommitOffsetsRequest, GroupRef, ListCommitsRequest, OffsetCommit};
+use thalweg_types::limits::COMMIT_TEXT_BYTES_MAX;
+use thalweg_types::{Partition, ShardId};
+
+use super::admin::streams_of;
+use super::group::Identity;
+use crate::connection::{Session, serving, stream_name};
+use crate::failure::{Code, Failure, Result};
+use crate::read::{Shards, Topic};
+use crate::wire::text;
+
+/// Shards that are written at the same time.
+const WRITES_MAX: usize = 32;
+/// Members and the tools that show lag may know the offsets.
+const KNOWS_OFFSETS: &[OneOf] = &[&["DescribeGroup", "GetRecords"]];
+
+/// The commits of one group in one topic.
+struct Commits<'s> {
+    session: &'s Session,
+    topic: Topic,
+    group: ConsumerGroup,
+    /// The shards that were asked.
+    known: BTreeMap<ShardId, Result<BTreeMap<u32, OffsetCommit>>>,
+}
+
+impl Session {
+    pub(crate) async fn commit_offsets(&self, request: OffsetCommitRequest) -> OffsetCommitResponse {
+        let (name, generation) = (request.group_id.as_str(), request.generation_id_or_member_epoch);
+        let from = Identity { member: &request.member_id, instance: request.group_instance_id.as_deref(), generation };
+        // Before the member is checked: if the group is moved after that, the commit is of its old generation.
+        let catalog = self.catalog_with(request.topics.iter().map(|topic| topic.name.as_str())).await;
+        let allowed = self.in_group(name, |group, now| group.may_commit(from, now));
+        self.front.note_use(name);
+        let mut topics = Vec::new();
+        for asked in request.topics {
+            let topic = allowed.clone().and_then(|()| self.readable(&catalog, &asked.name));
+            let commits = checked(&topic, &asked);
+            let valid = Vec::from_iter(commits.iter().flatten().cloned());
+            let saved = match topic {
+                Ok(topic) if !valid.is_empty() => {
+                    async { self.commits_to_write(topic, name).await?.write(valid).await }.await
+                }
+                _ => Ok(()),
+            };
+            let partitions = asked.partitions.iter().zip(commits).map(|(partition, commit)| {
+                let code = self.code(&commit.and(saved.clone()).map_err(Failure::of_coordinator));
+                OffsetCommitResponsePartition::default()
+                    .with_partition_index(partition.partition_index)
+                    .with_error_code(code)
+            });
+            topics
+                .push(OffsetCommitResponseTopic::default().with_partitions(partitions.collect()).with_name(asked.name));
+        }
+        OffsetCommitResponse::default().with_topics(topics)
+    }
+
+    /// Creates the group in the stream with its first commit.
+    async fn commits_to_write(&self, mut topic: Topic, name: &str) -> Result<Commits<'_>> {
+        let (node, stream) = (&self.front.parts.node, topic.stream.name.clone());
+        self.check_kind(&stream, name)?;
+        if !topic.stream.groups.contains_key(name) {
+            self.permit(Code::GroupDenied, &[&["CreateGroup"]], Some(&stream))?;
+            let creation = CatalogOperation::CreateKafkaGroup { stream: stream.clone(), group: name.to_owned() };
+            self.audited(&stream, async { Ok((node.change)(creation).await?) }).await?;
+            let has_it =
+                |catalog: &Catalog| catalog.stream(&stream).is_some_and(|stream| stream.groups.contains_key(name));
+            topic = Topic::of(serving(&*catalog_with(&node.catalog, has_it).await, &stream)?)?;
+        }
+        Commits::of(self, topic, name).ok_or(Code::CoordinatorLoading.into())
+    }
+
+    pub(crate) async fn fetch_offsets(&self, request: OffsetFetchRequest) -> OffsetFetchResponse {
+        let name = request.group_id.as_str();
+        // Only the coordinator is certain to know a group that it has just created.
+        let mut whole =
+            self.permit(Code::GroupDenied, &[], None).and_then(|()| self.front.with_group(name, |_, _| Ok(())));
+        let catalog = self.catalog();
+        let asked: Vec<(TopicName, Option<Vec<i32>>)> = match request.topics {
+            Some(topics) => topics.into_iter().map(|topic| (topic.name, Some(topic.partition_indexes))).collect(),
+            None => {
+                let streams =
+                    streams_of(&catalog, name).filter(|stream| self.denial(KNOWS_OFFSETS, Some(stream)).is_none());
+                streams.map(|stream| (TopicName(text(stream.as_str())), None)).collect()
+            }
+        };
+        let mut topics = Vec::new();
+        for (topic, partitions) in asked {
+            let found =
+                async { self.offsets_in(&catalog, whole.clone().map(|()| &topic)?, name, partitions.as_deref()).await }
+                    .await;
+            let found = found.map_err(Failure::of_coordinator);
+            // Clients retry only if the whole answer has this code.
+            whole = whole.and(
+                found
+                    .as_ref()
+                    .err()
+                    .filter(|failure| failure.code == Code::CoordinatorLoading)
+                    .cloned()
+                    .map_or(Ok(()), Err),
+            );
+            let (code, mut found) = (self.code(&found), found.unwrap_or_default());
+            let partitions =
+                partitions.unwrap_or_else(|| found.keys().copied().collect()).into_iter().map(|partition| {
+                    let (offset, metadata) =
+                        found.remove(&partition).map_or((-1, String::new()), |it| (it.offset as i64, it.metadata));
+                    let answer =
+                        OffsetFetchResponsePartition::default().with_partition_index(partition).with_error_code(code);
+                    answer.with_committed_offset(offset).with_metadata(Some(text(metadata)))
+                });
+            topics.push(OffsetFetchResponseTopic::default().with_partitions(partitions.collect()).with_name(topic));
+        }
+        OffsetFetchResponse::default().with_error_code(self.code(&whole)).with_topics(topics)
+    }
+
+    /// The offsets of a group in some partitions of a topic, or in all.
+    async fn offsets_in(
+        &self,
+        catalog: &Catalog,
+        topic: &str,
+        group: &str,
+        partitions: Option<&[i32]>,
+    ) -> Result<BTreeMap<i32, OffsetCommit>> {
+        let (name, mut found) = (stream_name(topic)?, BTreeMap::new());
+        self.permit(Code::TopicDenied, KNOWS_OFFSETS, Some(&name))?;
+        if catalog.stream(&name).is_none() {
+            return Ok(found);
+        }
+        let topic = Topic::of(serving(catalog, &name)?)?;
+        let all = Vec::from_iter(0..topic.partitions.0 as i32);
+        let partitions =
+            Vec::from_iter(partitions.unwrap_or(&all).iter().flat_map(|partition| topic.partition(*partition)));
+        let mut starts = Shards::new(self, topic.stream.clone());
+        let Some(mut commits) = Commits::of(self, topic, group) else { return Ok(found) };
+        for partition in partitions {
+            found.extend(commits.position(partition, &mut starts).await?.map(|commit| (i32::from(partition), commit)));
+        }
+        Ok(found)
+    }
+}
+
+fn checked(topic: &Result<Topic>, asked: &OffsetCommitRequestTopic) -> Vec<Result<OffsetCommit>> {
+    let commits = asked.partitions.iter().map(|commit| {
+        let partition = topic.as_ref().map_err(Clone::clone)?.partition(commit.partition_index)?.into();
+        let metadata = commit.committed_metadata.as_deref().unwrap_or_default();
+        match metadata.len() {
+            0..=COMMIT_TEXT_BYTES_MAX => {
+                Ok(OffsetCommit { partition, offset: commit.committed_offset as u64, metadata: metadata.to_owned() })
+            }
+            _ => {
+                Err(Code::MetadataTooLarge
+                    .because(format!("the text of a commit may have {COMMIT_TEXT_BYTES_MAX} bytes")))
+            }
+        }
+    });
+    commits.collect()
+}
+
+impl<'s> Commits<'s> {
+    fn of(session: &'s Session, topic: Topic, group: &str) -> Option<Commits<'s>> {
+        let group = topic.stream.groups.get(group).filter(|group| group.is_kafka)?.clone();
+        Some(Commits { session, topic, group, known: BTreeMap::new() })
+    }
+
+    fn group_ref(&self, shard: ShardId) -> Option<GroupRef> {
+        Some(GroupRef { group: self.group.name.clone(), generation: self.group.generation_in(shard) })
+    }
+
+    async fn in_shard(&mut self, shard: ShardId, partition: Partition) -> Result<Option<OffsetCommit>> {
+        let (stream, group) = (&self.topic.stream, self.group_ref(shard));
+        let commits = match self.known.entry(shard) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(unknown) => {
+                let request = ListCommitsRequest { shard: Some(to_shard_ref(stream.id, shard)), group };
+                let commits = self.session.shard_calls(stream).commits(request).await.map_err(Failure::from);
+                unknown.insert(commits.map(|commits| commits.into_iter().map(|it| (it.partition, it)).collect()))
+            }
+        };
+        Ok(commits.as_ref().map_err(Clone::clone)?.get(&partition.into()).cloned())
+    }
+
+    /// Where the group goes on in a partition; `None` if its members decide that.
+    async fn position(&mut self, partition: Partition, starts: &mut Shards<'_>) -> Result<Option<OffsetCommit>> {
+        let (stream, mut oldest) = (self.topic.stream.clone(), None);
+        for shard in Vec::from_iter(stream.shards_of_partition(partition)) {
+            if let Some(commit) = self.in_shard(shard.id, partition).await? {
+                return Ok(Some(commit));
+            }
+            oldest = Some(shard);
+        }
+        let group = &self.group;
+        let start = |shard| match (group.starts_after(shard), group.since) {
+            (Some(after), _) => At::AtIndex(after.raft_index() + 1),
+            (None, Some(since)) => At::AtTimestampMs(since.0),
+            (None, None) => At::TrimHorizon(true),
+        };
+        let offset = match oldest {
+            _ if group.first_start.is_some() => Some(starts.first(partition, start).await?),
+            // Its commit may have expired with a parent of this shard.
+            Some(shard) if !shard.parents.is_empty() && group.created_at < shard.opened_at => {
+                Some(shard.inherited_offset(self.topic.partitions, partition))
+            }
+            _ => None,
+        };
+        Ok(offset.map(|offset| OffsetCommit { partition: partition.into(), offset, metadata: String::new() }))
+    }
+
+    async fn write(mut self, commits: Vec<OffsetCommit>) -> Result<()> {
+        let Topic { stream, partitions } = self.topic.clone();
+        let (mut open, mut closed) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<_>>::new());
+        for commit in commits {
+            let partition = commit.partition as Partition;
+            let shards = Vec::from_iter(stream.shards_of_partition(partition));
+            for [child, shard] in shards.array_windows() {
+                let [start, end] = [shard, child].map(|shard| shard.inherited_offset(partitions, partition));
+                let offset = commit.offset.max(start).min(end);
+                match self.in_shard(shard.id, partition).await?.map(|known| known.offset) == Some(offset) {
+                    // Older shards were told first.
+                    true if commit.offset >= end => break,
+                    true => {}
+                    false => closed.entry(shard.id).or_default().push(OffsetCommit {
+                        partition: commit.partition,
+                        offset,
+                        metadata: String::new(),
+                    }),
+                }
+            }
+            open.entry(shards.first().ok_or(Code::CoordinatorLoading)?.id).or_default().push(commit);
+        }
+        // The open shards come first. Until they have a commit, that of a closed one counts, which may be too high.
+        let writes = Vec::from_iter(open.into_iter().map(|(shard, commits)| self.write_to(shard, commits)));
+        futures::stream::iter(writes).buffer_unordered(WRITES_MAX).try_collect::<()>().await?;
+        for (shard, commits) in closed {
+            self.write_to(shard, commits).await?;
+        }
+        Ok(())
+    }
+
+    async fn write_to(&self, shard: ShardId, commits: Vec<OffsetCommit>) -> Result<()> {
+        let request = CommitOffsetsRequest {
+            shard: Some(to_shard_ref(self.topic.stream.id, shard)),
+            group: self.group_ref(shard),
+            commits,
+        };
+        self.session.shard_calls(&self.topic.stream).commit(request).await.map_err(|error| match error.reason() {
+            Some(Reason::LimitExceeded) => Code::MetadataTooLarge.because(error.to_string()),
+            _ => error.into(),
+        })
+    }
+}

@@ -1,0 +1,367 @@
+//! The members of one group, and its rebalances. It reads no clock.
+//!
+//! ```text
+//!   a member comes, goes or is silent ──► Joining ── all have joined ──► Syncing ── the leader assigns ──► Stable
+//! ```
+//! Holds: a generation begins only when each member of the last one has joined again or was removed, and only members of the
+//! newest generation commit.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use thalweg_memory::{Reservation, Share};
+use thalweg_types::{StreamName, UnixMillis};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use crate::failure::{Code, Failure, Result};
+
+/// A new group waits this long after each arrival, because members often start together.
+const GATHERING: Duration = Duration::from_millis(300);
+/// And at most this long. The members of the last coordinator get it whole: their heartbeats are 3 s apart by default.
+const GATHERING_MAX: Duration = Duration::from_secs(5);
+/// The timeouts of a member that has only sent heartbeats to this coordinator. They are the defaults of Java's client.
+const ADOPTED_SESSION: Duration = Duration::from_secs(45);
+const ADOPTED_REBALANCE: Duration = Duration::from_secs(300);
+/// What a member takes beside its texts.
+const MEMBER_BYTES: usize = 1024;
+
+/// The time of a step.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Now {
+    pub(super) at: Instant,
+    /// A generation that begins now has this number at least, and so is above those of earlier coordinators.
+    pub(super) generation: i32,
+    /// Whether members of an earlier coordinator may still turn up.
+    pub(super) is_taking_over: bool,
+}
+
+/// Who a request says that it is from.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Identity<'r> {
+    pub(super) member: &'r str,
+    pub(super) instance: Option<&'r str>,
+    pub(super) generation: i32,
+}
+
+/// A member as it has joined.
+#[derive(Default)]
+pub(super) struct Member {
+    /// The name of a static member, which it keeps when it restarts.
+    pub(super) instance: Option<String>,
+    pub(super) client_id: String,
+    pub(super) host: String,
+    pub(super) joined: UnixMillis,
+    pub(super) session: Duration,
+    pub(super) rebalance: Duration,
+    /// The ways to assign partitions that it knows, best first, each with its subscription.
+    pub(super) protocols: Vec<(String, Bytes)>,
+    pub(super) topics: BTreeSet<StreamName>,
+    pub(super) assignment: Bytes,
+}
+
+/// The answer to a join.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Joined {
+    pub(super) generation: i32,
+    pub(super) protocol: String,
+    pub(super) leader: String,
+    /// For the leader: the id, the instance and the subscription of each member.
+    pub(super) members: Vec<(String, Option<String>, Bytes)>,
+}
+
+struct Seat {
+    member: Member,
+    heard: Instant,
+    waiting: Option<Waiting>,
+    memory: Reservation,
+}
+
+enum Waiting {
+    Join(oneshot::Sender<Result<Joined>>),
+    Sync(oneshot::Sender<Result<Bytes>>),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Joining { since: Instant, not_before: Instant },
+    Syncing { since: Instant },
+    Stable,
+}
+
+pub(super) struct Group {
+    seats: BTreeMap<String, Seat>,
+    phase: Phase,
+    /// 0 until this coordinator has begun one.
+    generation: i32,
+    protocol: String,
+    leader: String,
+    /// The generation of the group in each stream that has it.
+    stream_generations: BTreeMap<StreamName, u64>,
+    /// All that its members subscribe to.
+    topics: BTreeSet<StreamName>,
+    memory: Share,
+}
+
+impl Member {
+    fn bytes(&self) -> usize {
+        // The subscriptions are in memory as bytes, and as names here and in the group.
+        let protocols: usize = self.protocols.iter().map(|(name, subscription)| name.len() + subscription.len()).sum();
+        MEMBER_BYTES
+            + protocols
+            + 128 * self.topics.len()
+            + self.instance.as_ref().map_or(0, String::len)
+            + self.assignment.len()
+    }
+
+    pub(super) fn subscription(&self, protocol: &str) -> Option<&Bytes> {
+        self.protocols.iter().find(|(name, _)| name == protocol).map(|(_, subscription)| subscription)
+    }
+}
+
+impl Seat {
+    fn refuse(&mut self, code: Code) {
+        match self.waiting.take() {
+            Some(Waiting::Join(answer)) => drop(answer.send(Err(code.into()))),
+            Some(Waiting::Sync(answer)) => drop(answer.send(Err(code.into()))),
+            None => {}
+        }
+    }
+}
+
+fn no_memory() -> Failure {
+    Code::GroupFull.because("the members of all groups have used up the coordinator's memory for them")
+}
+
+impl Group {
+    pub(super) fn new(memory: Share) -> Group {
+        let (seats, protocol, leader, stream_generations, topics) = Default::default();
+        Group { seats, phase: Phase::Stable, generation: 0, protocol, leader, stream_generations, topics, memory }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.seats.is_empty()
+    }
+
+    pub(super) fn members(&self) -> impl Iterator<Item = (&String, &Member)> {
+        self.seats.iter().map(|(id, seat)| (id, &seat.member))
+    }
+
+    pub(super) fn topics(&self) -> &BTreeSet<StreamName> {
+        &self.topics
+    }
+
+    /// Its state in Kafka's words, and its protocol.
+    pub(super) fn state(&self) -> (&'static str, &str) {
+        match self.phase {
+            _ if self.is_empty() => ("Empty", ""),
+            Phase::Joining { .. } => ("PreparingRebalance", ""),
+            Phase::Syncing { .. } => ("CompletingRebalance", &self.protocol),
+            Phase::Stable => ("Stable", &self.protocol),
+        }
+    }
+
+    /// Dismisses all members if the group was moved or deleted in a stream. They would overwrite the new position.
+    pub(super) fn follow(&mut self, generation_in: impl Fn(&StreamName) -> Option<u64>) {
+        if self.stream_generations.iter().any(|(stream, known)| generation_in(stream) != Some(*known)) {
+            std::mem::take(&mut self.seats).values_mut().for_each(|seat| seat.refuse(Code::UnknownMember));
+            self.topics.clear();
+        }
+        let generations = self.topics.iter().filter_map(|stream| Some((stream.clone(), generation_in(stream)?)));
+        self.stream_generations = generations.collect();
+    }
+
+    /// Adds a member or replaces it, and begins a rebalance. `has_restarted` is false if it came with its id.
+    pub(super) fn join(
+        &mut self,
+        id: &str,
+        mut member: Member,
+        has_restarted: bool,
+        now: Now,
+    ) -> Result<oneshot::Receiver<Result<Joined>>> {
+        let twin = self.twin(id, member.instance.as_deref());
+        if twin.is_some() && !has_restarted {
+            return Err(Code::FencedInstance.into());
+        }
+        let others = || {
+            self.members()
+                .filter(|(other, it)| *other != id && Some(*other) != twin.as_ref() && !it.protocols.is_empty())
+        };
+        if !member.protocols.iter().any(|(name, _)| others().all(|(_, other)| other.subscription(name).is_some())) {
+            return Err(Code::InconsistentProtocol
+                .because("the members of a group need a common `partition.assignment.strategy`"));
+        }
+        let memory = self.memory.try_reserve(member.bytes()).ok_or_else(no_memory)?;
+        twin.and_then(|twin| self.seats.remove(&twin)).iter_mut().for_each(|twin| twin.refuse(Code::FencedInstance));
+        if let Some(mut before) = self.seats.remove(id) {
+            before.refuse(Code::Rebalancing);
+            member.joined = if before.member.protocols.is_empty() { member.joined } else { before.member.joined };
+        }
+        self.rebalance(now);
+        if self.generation == 0 {
+            self.gather(now.at + GATHERING);
+        }
+        let (answer, joined) = oneshot::channel();
+        self.topics.extend(member.topics.iter().cloned());
+        self.seats.insert(id.to_owned(), Seat { member, heard: now.at, waiting: Some(Waiting::Join(answer)), memory });
+        self.end_joining(now);
+        Ok(joined)
+    }
+
+    /// Returns the member's assignment, once the leader has sent all.
+    pub(super) fn sync(
+        &mut self,
+        from: Identity<'_>,
+        assignments: Vec<(&str, &[u8])>,
+        now: Now,
+    ) -> Result<oneshot::Receiver<Result<Bytes>>> {
+        self.hear(from, now)?;
+        if matches!(self.phase, Phase::Joining { .. }) {
+            return Err(Code::Rebalancing.into());
+        }
+        if self.phase != Phase::Stable && from.member == self.leader {
+            for (id, assignment) in assignments {
+                let Some(seat) = self.seats.get_mut(id) else { continue };
+                seat.memory.merge(self.memory.try_reserve(assignment.len()).ok_or_else(no_memory)?);
+                seat.member.assignment = Bytes::copy_from_slice(assignment);
+            }
+            self.phase = Phase::Stable;
+        }
+        let (answer, assigned) = oneshot::channel();
+        self.seats.entry(from.member.to_owned()).and_modify(|seat| seat.waiting = Some(Waiting::Sync(answer)));
+        for seat in self.seats.values_mut().filter(|_| self.phase == Phase::Stable) {
+            if let Some(Waiting::Sync(answer)) = seat.waiting.take() {
+                seat.heard = now.at;
+                let _ = answer.send(Ok(seat.member.assignment.clone()));
+            }
+        }
+        Ok(assigned)
+    }
+
+    pub(super) fn heartbeat(&mut self, from: Identity<'_>, now: Now) -> Result<()> {
+        self.hear(from, now)?;
+        if matches!(self.phase, Phase::Joining { .. }) { Err(Code::Rebalancing.into()) } else { Ok(()) }
+    }
+
+    /// A client that is no member may commit while the group has none.
+    pub(super) fn may_commit(&mut self, from: Identity<'_>, now: Now) -> Result<()> {
+        if from.generation < 0 && self.is_empty() {
+            return Ok(());
+        }
+        self.hear(from, now)?;
+        if matches!(self.phase, Phase::Syncing { .. }) { Err(Code::Rebalancing.into()) } else { Ok(()) }
+    }
+
+    pub(super) fn leave(&mut self, id: &str, instance: Option<&str>, now: Now) -> Result<()> {
+        let id = if id.is_empty() { self.twin(id, instance).unwrap_or_default() } else { id.to_owned() };
+        self.seats.remove(&id).ok_or(Code::UnknownMember)?.refuse(Code::UnknownMember);
+        self.rebalance(now);
+        self.end_joining(now);
+        Ok(())
+    }
+
+    /// Removes the members that are silent, or too late for a rebalance.
+    pub(super) fn tick(&mut self, now: Now) {
+        let longest = self.seats.values().map(|seat| seat.member.rebalance).max().unwrap_or_default();
+        let is_late =
+            matches!(self.phase, Phase::Joining { since, .. } | Phase::Syncing { since } if now.at >= since + longest);
+        let before = self.seats.len();
+        self.seats.retain(|_, seat| seat.waiting.is_some() || !is_late && now.at < seat.heard + seat.member.session);
+        if self.seats.len() < before {
+            self.rebalance(now);
+        }
+        self.end_joining(now);
+    }
+
+    /// The other member that has this instance.
+    fn twin(&self, id: &str, instance: Option<&str>) -> Option<String> {
+        let instance = instance?;
+        self.members()
+            .find(|(other, member)| *other != id && member.instance.as_deref() == Some(instance))
+            .map(|(id, _)| id.clone())
+    }
+
+    /// Checks that a request is from a member of this generation, and renews its session.
+    fn hear(&mut self, from: Identity<'_>, now: Now) -> Result<()> {
+        let is_heir = self.generation == 0 && now.is_taking_over && from.generation > 0 && !from.member.is_empty();
+        if !self.seats.contains_key(from.member) {
+            match self.twin(from.member, from.instance) {
+                Some(_) => return Err(Code::FencedInstance.into()),
+                None if is_heir => self.adopt(from, now)?,
+                None => return Err(Code::UnknownMember.into()),
+            }
+        }
+        if from.generation != self.generation && self.generation > 0 {
+            return Err(Code::IllegalGeneration.into());
+        }
+        self.seats.entry(from.member.to_owned()).and_modify(|seat| seat.heard = now.at);
+        Ok(())
+    }
+
+    /// Takes over a member of the last coordinator. It may commit, and then has to join.
+    fn adopt(&mut self, from: Identity<'_>, now: Now) -> Result<()> {
+        let instance = from.instance.map(str::to_owned);
+        let member = Member { instance, session: ADOPTED_SESSION, rebalance: ADOPTED_REBALANCE, ..Member::default() };
+        let memory = self.memory.try_reserve(member.bytes() + from.member.len()).ok_or_else(no_memory)?;
+        self.rebalance(now);
+        self.gather(now.at + GATHERING_MAX);
+        self.seats.insert(from.member.to_owned(), Seat { member, heard: now.at, waiting: None, memory });
+        Ok(())
+    }
+
+    fn rebalance(&mut self, now: Now) {
+        if !matches!(self.phase, Phase::Joining { .. }) {
+            for seat in self.seats.values_mut().filter(|seat| seat.waiting.is_some()) {
+                seat.heard = now.at;
+                seat.refuse(Code::Rebalancing);
+            }
+            self.phase = Phase::Joining { since: now.at, not_before: now.at };
+        }
+    }
+
+    fn gather(&mut self, until: Instant) {
+        if let Phase::Joining { since, not_before } = &mut self.phase {
+            *not_before = until.min(*since + GATHERING_MAX).max(*not_before);
+        }
+    }
+
+    /// Begins the next generation if all members have joined.
+    fn end_joining(&mut self, now: Now) {
+        let is_due = matches!(self.phase, Phase::Joining { not_before, .. } if now.at >= not_before);
+        let Some(first) =
+            self.seats.keys().next().filter(|_| is_due && self.seats.values().all(|seat| seat.waiting.is_some()))
+        else {
+            return;
+        };
+        if !self.seats.contains_key(&self.leader) {
+            self.leader = first.clone();
+        }
+        let is_common = |name: &&String| self.members().all(|(_, member)| member.subscription(name).is_some());
+        let common = self.seats[&self.leader].member.protocols.iter().map(|(name, _)| name).find(is_common);
+        self.protocol = common.cloned().unwrap_or_default();
+        self.generation = self.generation.saturating_add(1).max(now.generation);
+        self.phase = Phase::Syncing { since: now.at };
+        self.topics = self.members().flat_map(|(_, member)| member.topics.iter().cloned()).collect();
+        let subscription = |member: &Member| member.subscription(&self.protocol).cloned().unwrap_or_default();
+        let mut all = Vec::from_iter(
+            self.members().map(|(id, member)| (id.clone(), member.instance.clone(), subscription(member))),
+        );
+        for (id, seat) in &mut self.seats {
+            let members = if *id == self.leader { std::mem::take(&mut all) } else { Vec::new() };
+            let joined = Joined {
+                generation: self.generation,
+                protocol: self.protocol.clone(),
+                leader: self.leader.clone(),
+                members,
+            };
+            seat.heard = now.at;
+            if let Some(Waiting::Join(answer)) = seat.waiting.take() {
+                let _ = answer.send(Ok(joined));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod group_test;

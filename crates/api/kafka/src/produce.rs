@@ -1,0 +1,261 @@
+//! Writes the batches of producers.
+//!
+//! ```text
+//!   batch ──► in order? ──────────────► divide ──► a part to each shard ──► all written: the answer
+//!             the connection knows,       ▲            │ a shard is closed
+//!             or else the shards ─────────┴────────────┘
+//! ```
+//! In a topic, a batch goes to the shard of its partition. In another stream the MD5 of each key decides, as for all other
+//! writers, so a batch has a part for several shards. Each part has the producer's [`sequence`], and so each shard knows a
+//! retry of its part.
+//!
+//! Holds: no part of a batch is written before all parts of its predecessor are, on whichever node either arrives.
+
+mod divide;
+mod sequence;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures::future::join_all;
+use futures::{StreamExt, TryStreamExt};
+use kafka_protocol::messages::produce_request::PartitionProduceData;
+use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
+use kafka_protocol::messages::{
+    InitProducerIdRequest, InitProducerIdResponse, ProduceRequest, ProduceResponse, ProducerId,
+};
+use parking_lot::Mutex;
+use thalweg_catalog::{FeatureLevel, Shard, Stream};
+use thalweg_memory::{Purpose, Reservation};
+use thalweg_proto::convert::{sequence_number, to_shard_ref};
+use thalweg_proto::errors::Reason;
+use thalweg_proto::v1::position::At;
+use thalweg_proto::v1::{DescribeProducerRequest, ProducerTag};
+use thalweg_types::{Partition, RecordBatch, ShardId, StreamId};
+use tokio::time::Instant;
+
+use crate::connection::{Session, serving, stream_name};
+use crate::failure::{Code, Failure, Result};
+use crate::first_bits;
+use crate::read::Shards;
+use crate::wire::batch::Batch;
+use divide::Division;
+use sequence::{Known, Numbered, Start};
+
+/// The partitions that producers see in a stream that is no topic. The number is fixed, so that a key stays in its
+/// partition, and thus in order, while the shards change.
+pub(crate) const WRITE_PARTITIONS: u32 = 6;
+/// Batches of a request, and questions to shards, that are under way at the same time.
+const CALLS_MAX: usize = 64;
+/// Producers and partitions that a connection remembers. For others, the shards are asked.
+const REMEMBERED_MAX: usize = 16_384;
+/// A shard that closed earlier is not asked about a producer. No client retries for so long.
+const CLOSED_SHARDS_MS: u64 = 3_600_000;
+/// Shorter than clients wait by default, so that they get the reason.
+const TIMEOUT_MAX: Duration = Duration::from_secs(20);
+const TIMEOUT_MIN: Duration = Duration::from_secs(1);
+
+/// What a connection knows of its producers.
+pub(crate) struct Producers {
+    /// The id and the sequence for batches that have none, so that the node's own retries write nothing twice.
+    random: u128,
+    records: AtomicU64,
+    known: Mutex<BTreeMap<(StreamId, u128), Known>>,
+}
+
+impl Producers {
+    pub(crate) fn new(random: u128) -> Producers {
+        Producers { random, records: AtomicU64::new(0), known: Mutex::default() }
+    }
+}
+
+/// One batch on its way.
+struct Write<'s> {
+    session: &'s Session,
+    stream: Arc<Stream>,
+    partition: Partition,
+    batch: Batch,
+    /// Stands for the producer, its epoch and the partition.
+    producer: u128,
+    deadline: Instant,
+}
+
+impl Session {
+    pub(crate) fn init_producer(&self, request: &InitProducerIdRequest) -> InitProducerIdResponse {
+        let id = match request.transactional_id.as_ref().filter(|id| !id.is_empty()) {
+            Some(_) => Err(Failure::no_transactions()),
+            None => self.permit(Code::ClusterDenied, &[], None).map(|()| (self.front.draw() as u64 >> 1) as i64),
+        };
+        InitProducerIdResponse::default().with_error_code(self.code(&id)).with_producer_id(ProducerId(id.unwrap_or(-1)))
+    }
+
+    /// `None` if the producer wants no answer. It can then only learn of a failure by the end of its connection.
+    pub(crate) async fn produce(&self, request: ProduceRequest) -> Result<Option<ProduceResponse>, String> {
+        let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64).clamp(TIMEOUT_MIN, TIMEOUT_MAX);
+        let catalog = self.catalog_with(request.topic_data.iter().map(|topic| topic.name.as_str())).await;
+        let (deadline, mut responses) = (Instant::now() + timeout, Vec::new());
+        let mut writes = Vec::new();
+        for (place, topic) in request.topic_data.into_iter().enumerate() {
+            let stream = stream_name(&topic.name).and_then(|name| {
+                self.permit(Code::TopicDenied, &[&["PutRecords"]], Some(&name))?;
+                check_request(request.acks, catalog.feature_level())?;
+                serving(&catalog, &name)
+            });
+            responses.push(TopicProduceResponse::default().with_name(topic.name));
+            writes.extend(topic.partition_data.into_iter().map(|data| (place, stream.clone(), data)));
+        }
+        let written = futures::stream::iter(writes).map(|(place, stream, data)| async move {
+            let answer = PartitionProduceResponse::default().with_index(data.index).with_log_start_offset(-1);
+            let offset = async { Write::new(self, stream?, data, deadline)?.run().await }.await;
+            let (code, why) = self.code_and_text(&offset);
+            let offset = offset.ok().flatten().map_or(-1, |offset| offset as i64);
+            (place, answer.with_error_code(code).with_error_message(why).with_base_offset(offset))
+        });
+        let written: Vec<_> = written.buffered(CALLS_MAX).collect().await;
+        if request.acks == 0 {
+            let has_failed = written.iter().any(|(_, answer)| answer.error_code != 0);
+            return if has_failed { Err("records with `acks=0` were not written".to_owned()) } else { Ok(None) };
+        }
+        written.into_iter().for_each(|(place, answer)| responses[place].partition_responses.push(answer));
+        Ok(Some(ProduceResponse::default().with_responses(responses)))
+    }
+}
+
+fn check_request(acks: i16, level: FeatureLevel) -> Result<()> {
+    match acks {
+        _ if level < FeatureLevel::MANAGED_JOBS => {
+            Err(Code::LeaderNotAvailable.because("Kafka's clients need a newer version on all nodes"))
+        }
+        -1..=1 => Ok(()),
+        _ => Err(Code::InvalidAcks.because("`acks` is 0, 1 or all")),
+    }
+}
+
+impl<'s> Write<'s> {
+    fn new(
+        session: &'s Session,
+        stream: Arc<Stream>,
+        data: PartitionProduceData,
+        deadline: Instant,
+    ) -> Result<Write<'s>> {
+        let count = stream.settings.partitions.map_or(WRITE_PARTITIONS, |partitions| partitions.0);
+        let partition = crate::read::partition(&stream, count, data.index)?;
+        let batch = Batch::parse(&data.records.unwrap_or_default())?;
+        let id = batch
+            .producer
+            .map_or(session.producers.random, |(id, epoch)| (id as u128) << 16 | u128::from(epoch as u16));
+        let producer = first_bits(&[&id.to_le_bytes()[..], &partition.to_le_bytes()].concat());
+        Ok(Write { session, stream, partition, batch, producer, deadline })
+    }
+
+    /// Returns the offset of its first record, in a topic.
+    async fn run(mut self) -> Result<Option<u64>> {
+        let (key, producers) = ((self.stream.id, self.producer), &self.session.producers);
+        let known = producers.known.lock().get(&key).copied();
+        let (first, count) = (self.batch.first_sequence, self.batch.record_count);
+        let start = match (self.batch.producer, known) {
+            (Some(_), Some(Known::Written(last))) if last.is_followed_by(first) => Ok(Start::new(last.next(count))),
+            (Some(_), _) => self.ask_shards(|windows| sequence::judge(first, count, known, windows)).await,
+            (None, _) => {
+                Ok(Start::new(Numbered::at(producers.records.fetch_add(count.into(), Ordering::Relaxed), count)))
+            }
+        };
+        let numbered = start.as_ref().map_or(Numbered::at(first as u64, count), |start| start.numbered);
+        let outcome = async { self.write(start?).await }.await;
+        if self.batch.producer.is_some() {
+            let mut remembered = producers.known.lock();
+            if remembered.len() >= REMEMBERED_MAX {
+                remembered.pop_first();
+            }
+            remembered.insert(key, Known::after(known, numbered, outcome.is_ok()));
+        }
+        outcome
+    }
+
+    fn left(&self) -> Duration {
+        self.deadline.saturating_duration_since(Instant::now())
+    }
+
+    /// Decides by what the shards know of the producer: all that may have a part of its last batches.
+    async fn ask_shards(&self, decide: impl FnOnce(&sequence::Windows) -> Result<Start>) -> Result<Start> {
+        let node = &self.session.front.parts.node;
+        let shards = match self.stream.settings.partitions {
+            Some(_) => Vec::from_iter(self.stream.shards_of_partition(self.partition)),
+            None => self.stream.visible_shards().collect(),
+        };
+        let since = Some(node.clock.now().minus_ms(CLOSED_SHARDS_MS));
+        let (old, asked) = shards
+            .into_iter()
+            .partition::<Vec<&Shard>, _>(|shard| shard.closed_at().is_some() && shard.closed_at() < since);
+        let calls = &node.client.partitions(&self.stream.name, self.left());
+        let asks = Vec::from_iter(asked.into_iter().map(|shard| {
+            let (id, range) = (shard.id, shard.range);
+            let request = DescribeProducerRequest {
+                shard: Some(to_shard_ref(self.stream.id, id)),
+                producer_id: self.producer.to_le_bytes().to_vec().into(),
+            };
+            async move { calls.producer(request).await.map(|window| (id, range, window)) }
+        }));
+        let shards = futures::stream::iter(asks).buffered(CALLS_MAX).try_collect().await?;
+        let unasked_until = old.iter().filter_map(|shard| shard.closed_at()).fold(self.stream.trimmed_until, Ord::max);
+        decide(&sequence::Windows { shards, unasked_until })
+    }
+
+    /// Writes the parts that no shard has yet.
+    async fn write(&mut self, mut start: Start) -> Result<Option<u64>> {
+        loop {
+            let (parts, _memory) = self.divide(&start).await?;
+            let tag = ProducerTag {
+                producer_id: self.producer.to_le_bytes().to_vec().into(),
+                sequence: start.numbered.tag(),
+                has_gaps: true,
+                is_retry: false,
+            };
+            let client = &self.session.front.parts.node.client;
+            let appends = parts
+                .iter()
+                .map(|(shard, part)| client.append_numbered(&self.stream.name, *shard, part, &tag, self.left()));
+            let (mut place, mut closed) = (start.written.first().map(|(shard, _, index)| (*shard, *index)), None);
+            for ((shard, _), answer) in parts.iter().zip(join_all(appends).await) {
+                match answer {
+                    Ok(answer) if answer.first_offset.is_some() => return Ok(answer.first_offset),
+                    Ok(answer) => place = Some((*shard, sequence_number(&answer.first_sequence_number)?.raft_index())),
+                    Err(failed) if failed.error.reason() == Some(Reason::ShardClosed) => closed = Some(*shard),
+                    Err(failed) if failed.perhaps_applied => {
+                        return Err(Code::TimedOut.because(failed.error.to_string()));
+                    }
+                    Err(failed) => return Err(failed.error.into()),
+                }
+            }
+            let Some(closed) = closed else { return self.offset_at(place).await };
+            self.stream = self.session.after_closing(&self.stream, closed, self.deadline).await?;
+            start = self.ask_shards(|windows| Ok(windows.start(start.numbered))).await?;
+        }
+    }
+
+    async fn divide(&self, start: &Start) -> Result<(Vec<(ShardId, RecordBatch)>, Reservation)> {
+        let division = Division { stream: &self.stream, partition: self.partition, producer: self.producer, start };
+        let share = self.session.front.parts.memory.share(Purpose::PlainRecords);
+        let parts = division.parts(&self.batch)?;
+        let bytes = parts.iter().map(|(_, part)| part.bytes().len()).sum();
+        if let Some(memory) = share.try_reserve(bytes) {
+            return Ok((parts, memory));
+        }
+        // A small batch may unpack to a large one, so it waits as it came.
+        drop(parts);
+        let memory = tokio::time::timeout_at(self.deadline, share.reserve(bytes)).await;
+        let memory = memory.map_err(|_| Code::TimedOut.because("the node has no memory for more records"))?;
+        Ok((division.parts(&self.batch)?, memory))
+    }
+
+    /// The offset of a batch that an earlier attempt has written.
+    async fn offset_at(&self, place: Option<(ShardId, u64)>) -> Result<Option<u64>> {
+        let shard = place.and_then(|(shard, index)| Some((self.stream.shards.get(shard)?, index)));
+        let Some((shard, index)) = shard.filter(|_| self.stream.settings.partitions.is_some()) else { return Ok(None) };
+        let offsets =
+            Shards::new(self.session, self.stream.clone()).offsets(shard, self.partition, At::AtIndex(index)).await?;
+        Ok(Some(offsets.start))
+    }
+}

@@ -1,0 +1,111 @@
+//! Turns a batch of Kafka into one batch for each shard. Pure.
+//!
+//! Holds: every attempt gives a record the same hash key, so a shard's part is the same on every node. A batch with a record
+//! that cannot be written has no parts at all.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+
+use thalweg_catalog::Stream;
+use thalweg_types::limits::PARTITION_KEY_CHARS_MAX;
+use thalweg_types::{
+    AttributeError, AttributeView, BatchBuilder, BatchError, HashKey, Marks, OriginalKey, Partition, RecordBatch,
+    RecordRef, ShardId,
+};
+
+use super::sequence::Start;
+use crate::failure::{Code, Failure, Result};
+use crate::wire::batch::Batch;
+
+/// About how many more bytes a record takes here than in Kafka's batch.
+const RECORD_OVERHEAD_BYTES: usize = 48;
+
+/// What decides where the records of a batch go.
+pub(super) struct Division<'d> {
+    pub(super) stream: &'d Stream,
+    pub(super) partition: Partition,
+    pub(super) producer: u128,
+    pub(super) start: &'d Start,
+}
+
+impl Division<'_> {
+    /// The parts for the open shards, without the records that other shards have. They are compressed if the batch was.
+    pub(super) fn parts(&self, batch: &Batch) -> Result<Vec<(ShardId, RecordBatch)>> {
+        let unpacked = batch.unpack()?;
+        // The first key of the partition will do, because no shard ends within it. It also compresses well.
+        let explicit_hash_key =
+            self.stream.settings.partitions.map(|partitions| partitions.range(self.partition).start());
+        let shards = if explicit_hash_key.is_some() { 1 } else { self.stream.shards.open_count().max(1) };
+        let capacity =
+            (unpacked.len() + (batch.record_count as usize).min(unpacked.len() / 7) * RECORD_OVERHEAD_BYTES) / shards;
+        let (without_key, limit) = (self.key_of_keyless(), self.stream.record_bytes_max as usize);
+        let (mut parts, mut attributes, mut digest) = (BTreeMap::new(), Vec::new(), String::new());
+        batch.each(&unpacked, |record, headers| {
+            let (partition_key, key) = match record.key {
+                Some(key) => partition_key(key, &mut digest),
+                None => (&*without_key, OriginalKey::Null),
+            };
+            let marks = Marks {
+                producer_time_ms: Some(record.time_ms).filter(|time| *time != -1),
+                key,
+                is_tombstone: record.value.is_none(),
+            };
+            let attributes =
+                AttributeView::encode(&mut attributes, marks, headers.iter().copied()).map_err(BatchError::from)?;
+            let record =
+                RecordRef { partition_key, explicit_hash_key, attributes, data: record.value.unwrap_or_default() };
+            if record.counted_bytes() > limit {
+                return Err(BatchError::RecordTooLarge { bytes: record.counted_bytes(), limit }.into());
+            }
+            let hash_key = record.hash_key();
+            if self.start.written.iter().any(|(_, range, _)| range.contains(hash_key)) {
+                return Ok(());
+            }
+            let shard = self.stream.shard_for(hash_key).ok_or(Code::LeaderNotAvailable)?;
+            Ok(parts
+                .entry(shard.id)
+                .or_insert_with(|| BatchBuilder::with_capacity(capacity))
+                .push_ref(record, hash_key)?)
+        })?;
+        let packed = |part: RecordBatch| if batch.is_compressed() { part.into_compressed() } else { part };
+        Ok(parts.into_iter().filter_map(|(shard, part)| Some((shard, packed(part.finish()?)))).collect())
+    }
+
+    /// In a topic, records without a key share one, so that handlers keep the order of the partition. Elsewhere each batch has
+    /// its own, which spreads them over the shards.
+    fn key_of_keyless(&self) -> String {
+        match self.stream.settings.partitions {
+            Some(_) => format!("p{}", self.partition),
+            None => format!("{:x}", self.producer as u64 ^ self.start.numbered.tag()),
+        }
+    }
+}
+
+/// The key itself if it can be a partition key, and otherwise its MD5 in hex.
+fn partition_key<'k>(key: &'k [u8], digest: &'k mut String) -> (&'k str, OriginalKey<'k>) {
+    let fits = |key: &&str| {
+        !key.is_empty() && (key.len() <= PARTITION_KEY_CHARS_MAX || key.chars().count() <= PARTITION_KEY_CHARS_MAX)
+    };
+    if let Some(key) = str::from_utf8(key).ok().filter(fits) {
+        return (key, OriginalKey::PartitionKey);
+    }
+    digest.clear();
+    let _ = write!(digest, "{:032x}", HashKey::of_bytes(key).0);
+    (digest, OriginalKey::Binary(key))
+}
+
+impl From<BatchError> for Failure {
+    fn from(error: BatchError) -> Failure {
+        match error {
+            BatchError::RecordTooLarge { bytes, limit } => Code::TooLarge.because(format!(
+                "a record has {bytes} bytes, and the stream allows {limit}: see `thalweg stream set --help`"
+            )),
+            BatchError::Full { .. } => {
+                Code::TooLarge.because("a batch may have 10 MiB before compression: lower `batch.size`")
+            }
+            BatchError::Attributes(AttributeError::TooLarge) => Code::InvalidRecord
+                .because("the headers of a record, and its key if that is not a short text, may have 64 KiB together"),
+            error => Code::InvalidRecord.because(error.to_string()),
+        }
+    }
+}

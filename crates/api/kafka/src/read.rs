@@ -1,0 +1,209 @@
+//! Reads topics: [`fetch`] returns records by offset, and ListOffsets finds offsets.
+//!
+//! A partition is a chain of shards, from the oldest that is retained to the open one. The catalog says at which offset each
+//! begins, so Kafka's clients never see a split or a merge.
+
+mod fetch;
+mod records;
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
+use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use thalweg_access::READ_RECORDS;
+use thalweg_catalog::{Catalog, Shard, Stream};
+use thalweg_client::partitions::PartitionCalls;
+use thalweg_proto::convert::to_shard_ref;
+use thalweg_proto::v1::position::At;
+use thalweg_proto::v1::{FindOffsetsRequest, FindOffsetsResponse, FindTimeRequest, Position};
+use thalweg_types::{Partition, Partitions, ShardId};
+use tokio::time::Instant;
+
+use crate::connection::{Session, serving, stream_name};
+use crate::failure::{Code, Result};
+pub(crate) use fetch::Bookmarks;
+
+/// How long a call tries to reach the leader of a shard. An election takes less.
+pub(crate) const SHARD_TIMEOUT: Duration = Duration::from_secs(8);
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+
+/// A stream with partitions.
+#[derive(Clone)]
+pub(crate) struct Topic {
+    pub(crate) stream: Arc<Stream>,
+    pub(crate) partitions: Partitions,
+}
+
+impl Topic {
+    pub(crate) fn of(stream: Arc<Stream>) -> Result<Topic> {
+        let name = &stream.name;
+        let refusal = || {
+            Code::InvalidTopic.because(format!(
+                "stream `{name}` has no partitions, so Kafka's clients can only write to it: to read with them, write to a \
+                 stream of `thalweg stream create NAME --partitions 12`"
+            ))
+        };
+        Ok(Topic { partitions: stream.settings.partitions.ok_or_else(refusal)?, stream })
+    }
+
+    pub(crate) fn partition(&self, given: i32) -> Result<Partition> {
+        partition(&self.stream, self.partitions.0, given)
+    }
+}
+
+/// One of `count` partitions of a stream.
+pub(crate) fn partition(stream: &Stream, count: u32, given: i32) -> Result<Partition> {
+    let unknown = || {
+        Code::UnknownTopic.because(format!(
+            "stream `{}` has the partitions 0 to {}, not {given}",
+            stream.name,
+            count - 1
+        ))
+    };
+    Partition::try_from(given).ok().filter(|partition| u32::from(*partition) < count).ok_or_else(unknown)
+}
+
+impl Session {
+    /// A topic that the caller may read.
+    pub(crate) fn readable(&self, catalog: &Catalog, name: &str) -> Result<Topic> {
+        let name = stream_name(name)?;
+        self.permit(Code::TopicDenied, READ_RECORDS, Some(&name))?;
+        Topic::of(serving(catalog, &name)?)
+    }
+
+    pub(crate) fn shard_calls(&self, stream: &Stream) -> PartitionCalls {
+        self.front.parts.node.client.partitions(&stream.name, SHARD_TIMEOUT)
+    }
+
+    /// The stream when the catalog has the children of a shard that is sealed.
+    pub(crate) async fn after_closing(
+        &self,
+        stream: &Stream,
+        shard: ShardId,
+        deadline: Instant,
+    ) -> Result<Arc<Stream>> {
+        let mut catalog = self.front.parts.node.catalog.clone();
+        let is_open = |stream: &Arc<Stream>| stream.shards.get(shard).is_some_and(Shard::is_open);
+        let closed = catalog.wait_for(|catalog| !catalog.stream_by_id(stream.id).is_some_and(is_open));
+        let catalog =
+            tokio::time::timeout_at(deadline, closed).await.ok().and_then(|closed| Some(closed.ok()?.clone()));
+        let catalog =
+            catalog.ok_or_else(|| Code::TimedOut.because(format!("{shard} of `{}` is being replaced", stream.name)))?;
+        Ok(catalog.stream_by_id(stream.id).filter(|stream| stream.serves()).ok_or(Code::UnknownTopic)?.clone())
+    }
+
+    pub(crate) async fn list_offsets(&self, request: ListOffsetsRequest) -> ListOffsetsResponse {
+        let catalog = self.catalog_with(request.topics.iter().map(|topic| topic.name.as_str())).await;
+        let mut topics = Vec::new();
+        for asked in request.topics {
+            let topic = stream_name(&asked.name).and_then(|name| {
+                // As in Kafka, a tool that shows lag needs no right to read.
+                self.permit(Code::TopicDenied, crate::metadata::KNOWS_STREAM, Some(&name))?;
+                Topic::of(serving(&catalog, &name)?)
+            });
+            let mut finders = topic.map(|topic| ([(); 2].map(|()| Shards::new(self, topic.stream.clone())), topic));
+            let mut partitions = Vec::new();
+            for wanted in asked.partitions {
+                let found = async {
+                    let ([earliest, latest], topic) = finders.as_mut().map_err(|failure| failure.clone())?;
+                    let partition = topic.partition(wanted.partition_index)?;
+                    match wanted.timestamp {
+                        LATEST => Ok((latest.end(partition).await? as i64, -1)),
+                        EARLIEST => Ok((earliest.first(partition, |_| At::TrimHorizon(true)).await? as i64, -1)),
+                        time_ms => earliest.first_since(partition, time_ms).await,
+                    }
+                };
+                let found = found.await;
+                let answer = ListOffsetsPartitionResponse::default().with_error_code(self.code(&found));
+                let (offset, time_ms) = found.unwrap_or((-1, -1));
+                partitions.push(
+                    answer.with_partition_index(wanted.partition_index).with_offset(offset).with_timestamp(time_ms),
+                );
+            }
+            topics.push(ListOffsetsTopicResponse::default().with_name(asked.name).with_partitions(partitions));
+        }
+        ListOffsetsResponse::default().with_topics(topics)
+    }
+}
+
+/// Finds the offsets of a topic at one position. It asks each shard once, for all its partitions.
+pub(crate) struct Shards<'s> {
+    session: &'s Session,
+    stream: Arc<Stream>,
+    answers: BTreeMap<ShardId, Result<FindOffsetsResponse>>,
+}
+
+impl<'s> Shards<'s> {
+    pub(crate) fn new(session: &'s Session, stream: Arc<Stream>) -> Shards<'s> {
+        Shards { session, stream, answers: BTreeMap::new() }
+    }
+
+    /// The offsets of a partition in a shard, from the position to the end.
+    pub(crate) async fn offsets(&mut self, shard: &Shard, partition: Partition, at: At) -> Result<Range<u64>> {
+        let answer = match self.answers.entry(shard.id) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(unknown) => {
+                let request = FindOffsetsRequest {
+                    shard: Some(to_shard_ref(self.stream.id, shard.id)),
+                    position: Some(Position { at: Some(at) }),
+                };
+                unknown.insert(self.session.shard_calls(&self.stream).offsets(request).await.map_err(Into::into))
+            }
+        };
+        let answer = answer.as_ref().map_err(Clone::clone)?;
+        let place =
+            self.stream.settings.partitions.map_or(0, |all| usize::from(partition - all.of(shard.range.start())));
+        Ok(*answer.offsets.get(place).ok_or(Code::Unknown)?..*answer.ends.get(place).ok_or(Code::Unknown)?)
+    }
+
+    /// The offset after the newest record.
+    async fn end(&mut self, partition: Partition) -> Result<u64> {
+        loop {
+            let stream = self.stream.clone();
+            let open = stream.shards_of_partition(partition).next().ok_or(Code::LeaderNotAvailable)?;
+            let end = self.offsets(open, partition, At::Latest(true)).await?.end;
+            if !self.answers[&open.id].as_ref().is_ok_and(|answer| answer.is_sealed) {
+                return Ok(end);
+            }
+            self.stream = self.session.after_closing(&stream, open.id, Instant::now() + SHARD_TIMEOUT).await?;
+        }
+    }
+
+    /// The offset of the first record that follows the position of any shard, or the end.
+    pub(crate) async fn first(&mut self, partition: Partition, at: impl Fn(ShardId) -> At) -> Result<u64> {
+        let (stream, mut end) = (self.stream.clone(), 0);
+        for shard in oldest_first(&stream, partition) {
+            let offsets = self.offsets(shard, partition, at(shard.id)).await?;
+            if !offsets.is_empty() {
+                return Ok(offsets.start);
+            }
+            end = offsets.end;
+        }
+        Ok(end)
+    }
+
+    /// The offset and the time of the first record whose time is not below this one, or -1 for both.
+    async fn first_since(&self, partition: Partition, time_ms: i64) -> Result<(i64, i64)> {
+        for shard in oldest_first(&self.stream, partition) {
+            let request = FindTimeRequest {
+                shard: Some(to_shard_ref(self.stream.id, shard.id)),
+                partition: partition.into(),
+                time_ms,
+            };
+            let found = self.session.shard_calls(&self.stream).first_since(request).await?;
+            if let Some(offset) = found.offset {
+                return Ok((offset as i64, found.time_ms));
+            }
+        }
+        Ok((-1, -1))
+    }
+}
+
+fn oldest_first(stream: &Stream, partition: Partition) -> impl Iterator<Item = &Shard> {
+    Vec::from_iter(stream.shards_of_partition(partition)).into_iter().rev()
+}

@@ -1,0 +1,211 @@
+//! The messages that the front knows, and the checks before one is decoded. Pure.
+//!
+//! The crate `kafka-protocol` decodes and encodes messages. It allocates what a list claims to have, so a [`shape`] is
+//! checked first. Record [`batch`]es are read and written here, because that crate keeps only one header of each name and
+//! [unpacks](codecs) without a bound.
+//!
+//! The versions end before the protocol's compact encoding. Clients ask which ones a server has, and all still know these.
+
+pub(crate) mod batch;
+mod codecs;
+pub(crate) mod consumer;
+mod shape;
+
+use std::ops::RangeInclusive;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use kafka_protocol::messages::ApiKey;
+use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
+
+use shape::Field::{self, Blob, Fixed, List, Since, Text, Until};
+
+/// One kind of request.
+pub(crate) struct Api {
+    pub(crate) key: ApiKey,
+    pub(crate) name: &'static str,
+    pub(crate) versions: RangeInclusive<i16>,
+    shape: &'static [Field],
+}
+
+macro_rules! apis {
+    ($($key:ident $versions:expr, $shape:expr;)*) => {
+        pub(crate) const APIS: &[Api] =
+            &[$(Api { key: ApiKey::$key, name: stringify!($key), versions: $versions, shape: &$shape },)*];
+    };
+}
+
+const NUMBERS: Field = List(&[Fixed(4)]);
+const NAMES: Field = List(&[Text]);
+
+apis! {
+    Produce 3..=8, [Text, Fixed(6), List(&[Text, List(&[Fixed(4), Blob])])];
+    Fetch 4..=11, [
+        Fixed(17),
+        Since(7, &Fixed(8)),
+        List(&[Text, List(&[Fixed(16), Since(5, &Fixed(8)), Since(9, &Fixed(4))])]),
+        Since(7, &List(&[Text, NUMBERS])),
+        Since(11, &Text),
+    ];
+    ListOffsets 1..=5, [Fixed(4), Since(2, &Fixed(1)), List(&[Text, List(&[Fixed(12), Since(4, &Fixed(4))])])];
+    Metadata 0..=8, [NAMES, Since(4, &Fixed(1)), Since(8, &Fixed(2))];
+    OffsetCommit 2..=7, [
+        Text,
+        Fixed(4),
+        Text,
+        Since(7, &Text),
+        Until(4, &Fixed(8)),
+        List(&[Text, List(&[Fixed(12), Since(6, &Fixed(4)), Text])]),
+    ];
+    OffsetFetch 1..=5, [Text, List(&[Text, NUMBERS])];
+    FindCoordinator 0..=2, [Text, Since(1, &Fixed(1))];
+    JoinGroup 0..=5, [Text, Fixed(4), Since(1, &Fixed(4)), Text, Since(5, &Text), Text, List(&[Text, Blob])];
+    Heartbeat 0..=3, [Text, Fixed(4), Text, Since(3, &Text)];
+    LeaveGroup 0..=3, [Text, Until(2, &Text), Since(3, &List(&[Text, Text]))];
+    SyncGroup 0..=3, [Text, Fixed(4), Text, Since(3, &Text), List(&[Text, Blob])];
+    DescribeGroups 0..=4, [NAMES, Since(3, &Fixed(1))];
+    ListGroups 0..=2, [];
+    SaslHandshake 0..=1, [Text];
+    ApiVersions 0..=3, [];
+    CreateTopics 2..=4, [List(&[Text, Fixed(6), List(&[Fixed(4), NUMBERS]), List(&[Text, Text])]), Fixed(5)];
+    DeleteTopics 1..=3, [NAMES, Fixed(4)];
+    InitProducerId 0..=1, [Text, Fixed(4)];
+    DescribeConfigs 1..=3, [List(&[Fixed(1), Text, NAMES]), Fixed(1), Since(3, &Fixed(1))];
+    SaslAuthenticate 0..=1, [Blob];
+    CreatePartitions 0..=1, [List(&[Text, Fixed(4), List(&[NUMBERS])]), Fixed(5)];
+    DeleteGroups 0..=1, [NAMES];
+}
+
+/// A request whose header is read.
+pub(crate) struct Request {
+    pub(crate) api: &'static Api,
+    pub(crate) version: i16,
+    pub(crate) client_id: StrBytes,
+    correlation_id: i32,
+    body: Bytes,
+}
+
+impl Request {
+    /// Reads the header. The error says why the connection has to end.
+    pub(crate) fn parse(mut frame: Bytes) -> Result<Request, String> {
+        let header = kafka_protocol::messages::RequestHeader::decode(&mut frame, 1);
+        let header = header.map_err(|_| "it is not Kafka's protocol".to_owned())?;
+        let (key, version) = (header.request_api_key, header.request_api_version);
+        let api =
+            APIS.iter().find(|api| api.key as i16 == key).ok_or_else(|| format!("request {key} is not supported"))?;
+        // A client asks for the versions in its own newest one.
+        if !api.versions.contains(&version) && api.key != ApiKey::ApiVersions {
+            return Err(format!("version {version} of {} is not supported: upgrade the client", api.name));
+        }
+        let client_id = header.client_id.unwrap_or_default();
+        Ok(Request { api, version, client_id, correlation_id: header.correlation_id, body: frame })
+    }
+
+    /// The message. Its texts and blobs share the memory of the frame.
+    pub(crate) fn decode<M: Decodable>(&self) -> Result<M, String> {
+        let malformed = |why: &dyn std::fmt::Display| format!("a request {} is malformed: {why}", self.api.name);
+        shape::check(&self.body, self.api.shape, self.version).map_err(|why| malformed(&why))?;
+        M::decode(&mut self.body.clone(), self.version).map_err(|error| malformed(&error))
+    }
+
+    /// The frame with an answer in this version.
+    pub(crate) fn answer(&self, message: &impl Encodable, version: i16) -> Result<Bytes, String> {
+        let failed = |error| format!("the answer to {} cannot be encoded: {error}", self.api.name);
+        let bytes = message.compute_size(version).map_err(failed)? + size_of::<i32>();
+        let mut frame = BytesMut::with_capacity(size_of::<i32>() + bytes);
+        frame.put_u32(bytes as u32);
+        frame.put_i32(self.correlation_id);
+        message.encode(&mut frame, version).map_err(failed)?;
+        Ok(frame.freeze())
+    }
+}
+
+/// Text for a message.
+pub(crate) fn text(text: impl Into<String>) -> StrBytes {
+    StrBytes::from_string(text.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::messages::*;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// How many bytes the library leaves, if it decodes the message.
+    fn rest(api: &Api, version: i16, body: &[u8]) -> Option<usize> {
+        macro_rules! by_key {
+            ($($key:ident $message:ident)*) => {{
+                let mut body = Bytes::copy_from_slice(body);
+                let is_decoded = match api.key {
+                    $(ApiKey::$key => $message::decode(&mut body, version).is_ok(),)*
+                    ApiKey::ApiVersions => true,
+                    key => panic!("{key:?} is not tested"),
+                };
+                is_decoded.then_some(body.len())
+            }};
+        }
+        by_key!(
+            Produce ProduceRequest Fetch FetchRequest ListOffsets ListOffsetsRequest Metadata MetadataRequest
+            OffsetCommit OffsetCommitRequest OffsetFetch OffsetFetchRequest FindCoordinator FindCoordinatorRequest
+            JoinGroup JoinGroupRequest Heartbeat HeartbeatRequest LeaveGroup LeaveGroupRequest SyncGroup SyncGroupRequest
+            DescribeGroups DescribeGroupsRequest ListGroups ListGroupsRequest SaslHandshake SaslHandshakeRequest
+            CreateTopics CreateTopicsRequest DeleteTopics DeleteTopicsRequest InitProducerId InitProducerIdRequest
+            DescribeConfigs DescribeConfigsRequest SaslAuthenticate SaslAuthenticateRequest
+            CreatePartitions CreatePartitionsRequest DeleteGroups DeleteGroupsRequest
+        )
+    }
+
+    /// A message whose numbers would be huge lists if a decoder took them for counts.
+    fn example(fields: &[Field], version: i16) -> Vec<u8> {
+        let bytes = |field: &Field| match *field {
+            Fixed(bytes) => vec![0x7f; bytes],
+            Text => vec![0, 1, b't'],
+            Blob => vec![0, 0, 0, 1, 9],
+            List(inner) => [vec![0, 0, 0, 2], example(inner, version).repeat(2)].concat(),
+            Since(first, field) if version >= first => example(&[*field], version),
+            Until(last, field) if version <= last => example(&[*field], version),
+            Since(..) | Until(..) => Vec::new(),
+        };
+        fields.iter().flat_map(bytes).collect()
+    }
+
+    #[test]
+    fn each_shape_is_what_the_library_decodes() {
+        for (api, version) in APIS.iter().flat_map(|api| api.versions.clone().map(move |version| (api, version))) {
+            let body = example(api.shape, version);
+            assert_eq!(shape::check(&body, api.shape, version), Ok(()));
+            assert_eq!(rest(api, version, &body), Some(0), "{} {version}", api.name);
+        }
+    }
+
+    #[test]
+    fn a_list_that_claims_billions_of_entries_takes_no_memory() {
+        let frame = [&[0, 3, 0, 4, 0, 0, 0, 1, 0, 0][..], &i32::MAX.to_be_bytes(), &[0]].concat();
+        let error = Request::parse(frame.into()).unwrap().decode::<MetadataRequest>().unwrap_err();
+        assert_eq!(error, "a request Metadata is malformed: its lists have more than 100,000 entries");
+    }
+
+    proptest! {
+        #[test]
+        fn a_changed_message_is_refused_or_decoded_whole(
+            api: prop::sample::Index,
+            version in 0i16..12,
+            changes in prop::collection::vec(any::<(prop::sample::Index, u8)>(), 0..4),
+        ) {
+            let api = api.get(APIS);
+            let version = version.clamp(*api.versions.start(), *api.versions.end());
+            let mut body = example(api.shape, version);
+            for (at, byte) in changes.iter().take(body.len()) {
+                *at.get_mut(&mut body) = *byte;
+            }
+            if shape::check(&body, api.shape, version).is_ok() {
+                rest(api, version, &body);
+            }
+        }
+
+        #[test]
+        fn arbitrary_frames_never_panic(frame: Vec<u8>) {
+            let _ = Request::parse(frame.into());
+        }
+    }
+}

@@ -1,0 +1,310 @@
+//! Kafka's record batches, in their version 2. Big endian; `v` is a number in zigzag encoding of variable length.
+//!
+//! ```text
+//!   0 first offset i64     17 crc32c of bytes 21..    35 highest time i64     53 first sequence i32
+//!   8 length of 12.. i32   21 attributes i16          43 producer i64         57 record count i32
+//!  12 leader epoch i32     23 last offset - first     51 epoch i16            61 the records, perhaps compressed
+//!  16 version i8 = 2       27 first time i64
+//! record: length v │ 0 u8 │ time - first v │ offset - first v │ key │ value │ count v: [name │ value] …
+//! key, value, name: length v, or -1 for null │ bytes
+//! ```
+
+use std::borrow::Cow;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use thalweg_types::limits::{BATCH_RECORDS_MAX, HEADERS_MAX};
+use thalweg_types::{AttributeError, Header, crc32c};
+
+use super::codecs;
+use crate::failure::{Code, Failure, Result};
+
+const HEADER_BYTES: usize = 61;
+const LENGTH_END: usize = 12;
+const CHECKED_FROM: usize = 21;
+const VERSION: u8 = 2;
+const CODEC_BITS: i16 = 0b111;
+const TRANSACTION_BITS: i16 = 0b11_0000;
+/// An answer begins a new batch after this many bytes, because clients unpack a batch at once.
+const WRITTEN_BYTES_MAX: usize = 256 * 1024;
+
+/// A record without its headers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct KafkaRecord<'a> {
+    /// -1 for none.
+    pub(crate) time_ms: i64,
+    pub(crate) key: Option<&'a [u8]>,
+    pub(crate) value: Option<&'a [u8]>,
+}
+
+/// A batch as a producer has sent it, with a correct checksum.
+#[derive(Clone, Debug)]
+pub(crate) struct Batch {
+    /// Its id and its epoch, if it is idempotent.
+    pub(crate) producer: Option<(i64, i16)>,
+    pub(crate) first_sequence: i32,
+    pub(crate) record_count: u32,
+    codec: i16,
+    first_time_ms: i64,
+    records: Bytes,
+}
+
+fn invalid(what: &str) -> Failure {
+    Code::InvalidRecord.because(format!("the record batch is malformed: {what}"))
+}
+
+impl Batch {
+    pub(crate) fn parse(bytes: &Bytes) -> Result<Batch> {
+        let mut header = bytes.get(8..HEADER_BYTES).ok_or_else(|| invalid("it is too short"))?;
+        let (length, _epoch, version, checksum) =
+            (header.get_u32(), header.get_i32(), header.get_u8(), header.get_u32());
+        if version != VERSION || length as usize != bytes.len() - LENGTH_END {
+            return Err(invalid("a partition takes one batch of version 2 at a time"));
+        }
+        if checksum != crc32c(&bytes[CHECKED_FROM..]) {
+            return Err(Code::CorruptMessage.because("the checksum of the record batch is wrong"));
+        }
+        let (attributes, _last, first_time_ms, _highest) =
+            (header.get_i16(), header.get_i32(), header.get_i64(), header.get_i64());
+        let (id, epoch, first_sequence, record_count) =
+            (header.get_i64(), header.get_i16(), header.get_i32(), header.get_u32());
+        if attributes & TRANSACTION_BITS != 0 {
+            return Err(Failure::no_transactions());
+        }
+        if !(1..=BATCH_RECORDS_MAX).contains(&(record_count as usize)) {
+            return Err(invalid("its record count is out of range"));
+        }
+        let producer = (id >= 0 && first_sequence >= 0).then_some((id, epoch));
+        let (codec, records) = (attributes & CODEC_BITS, bytes.slice(HEADER_BYTES..));
+        Ok(Batch { producer, first_sequence, record_count, codec, first_time_ms, records })
+    }
+
+    pub(crate) fn is_compressed(&self) -> bool {
+        self.codec != 0
+    }
+
+    /// The encoded records, for [`Batch::each`].
+    pub(crate) fn unpack(&self) -> Result<Cow<'_, [u8]>> {
+        codecs::unpack(self.codec, &self.records)
+    }
+
+    /// Visits all records with their headers, up to the first failure.
+    pub(crate) fn each<'r>(
+        &self,
+        mut records: &'r [u8],
+        mut visit: impl FnMut(KafkaRecord<'r>, &[Header<'r>]) -> Result<()>,
+    ) -> Result<()> {
+        let mut headers = Vec::new();
+        for _ in 0..self.record_count {
+            let bytes = take_bytes(&mut records).flatten();
+            let record = bytes.and_then(|bytes| self.record(bytes, &mut headers));
+            if headers.len() > HEADERS_MAX {
+                return Err(Code::InvalidRecord.because(AttributeError::HeaderCount.to_string()));
+            }
+            visit(
+                record.ok_or_else(|| invalid("a record is cut off, or the name of a header is not UTF-8"))?,
+                &headers,
+            )?;
+        }
+        if records.is_empty() { Ok(()) } else { Err(invalid("bytes follow its last record")) }
+    }
+
+    fn record<'r>(&self, mut from: &'r [u8], headers: &mut Vec<Header<'r>>) -> Option<KafkaRecord<'r>> {
+        let from = &mut from;
+        let (_attributes, time, _offset) = (from.try_get_u8().ok()?, take_number(from)?, take_number(from)?);
+        let (key, value) = (take_bytes(from)?, take_bytes(from)?);
+        headers.clear();
+        for _ in 0..take_number(from)?.min(HEADERS_MAX as i64 + 1) {
+            headers.push(Header { name: str::from_utf8(take_bytes(from)??).ok()?, value: take_bytes(from)? });
+        }
+        from.is_empty().then_some(KafkaRecord { time_ms: self.first_time_ms.wrapping_add(time), key, value })
+    }
+}
+
+fn take_number(from: &mut &[u8]) -> Option<i64> {
+    let mut bits = 0;
+    for shift in (0..64).step_by(7) {
+        let byte = *from.split_off_first()?;
+        bits |= u64::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Some((bits >> 1) as i64 ^ -((bits & 1) as i64));
+        }
+    }
+    None
+}
+
+fn take_bytes<'r>(from: &mut &'r [u8]) -> Option<Option<&'r [u8]>> {
+    match take_number(from)? {
+        -1 => Some(None),
+        length => from.split_off(..usize::try_from(length).ok()?).map(Some),
+    }
+}
+
+/// Writes the records of one partition as batches.
+#[derive(Default)]
+pub(crate) struct BatchWriter {
+    bytes: BytesMut,
+    open: Option<OpenBatch>,
+}
+
+struct OpenBatch {
+    start: usize,
+    first_offset: u64,
+    count: u32,
+    first_time_ms: i64,
+    highest_time_ms: i64,
+}
+
+impl BatchWriter {
+    pub(crate) fn reserve(&mut self, bytes: usize) {
+        self.bytes.reserve(bytes);
+    }
+
+    pub(crate) fn push<'h>(
+        &mut self,
+        offset: u64,
+        record: KafkaRecord<'_>,
+        headers: impl Iterator<Item = Header<'h>> + Clone,
+    ) {
+        let continues = |open: &OpenBatch| {
+            open.first_offset + u64::from(open.count) == offset && self.bytes.len() - open.start < WRITTEN_BYTES_MAX
+        };
+        if !self.open.as_ref().is_some_and(continues) {
+            self.close();
+        }
+        let (to, time_ms) = (&mut self.bytes, record.time_ms);
+        let open = self.open.get_or_insert_with(|| {
+            to.put_bytes(0, HEADER_BYTES);
+            let start = to.len() - HEADER_BYTES;
+            OpenBatch { start, first_offset: offset, count: 0, first_time_ms: time_ms, highest_time_ms: time_ms }
+        });
+        let (time, place) = (time_ms.wrapping_sub(open.first_time_ms), i64::from(open.count));
+        let add = |(count, bytes), header: Header<'_>| {
+            (count + 1, bytes + size(Some(header.name.as_bytes())) + size(header.value))
+        };
+        let (header_count, header_bytes) = headers.clone().fold((0, 0), add);
+        let numbers = [time, place, header_count].map(number_size).iter().sum::<usize>();
+        put_number(to, (1 + numbers + size(record.key) + size(record.value) + header_bytes) as i64);
+        to.put_u8(0);
+        put_number(to, time);
+        put_number(to, place);
+        put_bytes(to, record.key);
+        put_bytes(to, record.value);
+        put_number(to, header_count);
+        for header in headers {
+            put_bytes(to, Some(header.name.as_bytes()));
+            put_bytes(to, header.value);
+        }
+        open.count += 1;
+        open.highest_time_ms = open.highest_time_ms.max(time_ms);
+    }
+
+    fn close(&mut self) {
+        let Some(open) = self.open.take() else { return };
+        let batch = &mut self.bytes[open.start..];
+        let length = (batch.len() - LENGTH_END) as u32;
+        let mut header = &mut batch[..HEADER_BYTES];
+        header.put_u64(open.first_offset);
+        header.put_u32(length);
+        header.put_i32(-1);
+        header.put_u8(VERSION);
+        // The checksum follows below, and the batch has no attributes.
+        header.put_bytes(0, size_of::<u32>() + size_of::<i16>());
+        header.put_u32(open.count - 1);
+        header.put_i64(open.first_time_ms);
+        header.put_i64(open.highest_time_ms);
+        // No producer, epoch or sequence.
+        header.put_bytes(0xff, size_of::<i64>() + size_of::<i16>() + size_of::<i32>());
+        header.put_u32(open.count);
+        let checksum = crc32c(&batch[CHECKED_FROM..]);
+        batch[CHECKED_FROM - size_of::<u32>()..CHECKED_FROM].copy_from_slice(&checksum.to_be_bytes());
+    }
+
+    pub(crate) fn finish(mut self) -> Bytes {
+        self.close();
+        self.bytes.freeze()
+    }
+}
+
+fn zigzag(number: i64) -> u64 {
+    ((number << 1) ^ (number >> 63)) as u64
+}
+
+fn number_size(number: i64) -> usize {
+    (zigzag(number) | 1).ilog2() as usize / 7 + 1
+}
+
+fn size(bytes: Option<&[u8]>) -> usize {
+    bytes.map_or(1, |bytes| number_size(bytes.len() as i64) + bytes.len())
+}
+
+fn put_number(to: &mut BytesMut, number: i64) {
+    let mut bits = zigzag(number);
+    while bits >= 0x80 {
+        to.put_u8(bits as u8 | 0x80);
+        bits >>= 7;
+    }
+    to.put_u8(bits as u8);
+}
+
+fn put_bytes(to: &mut BytesMut, bytes: Option<&[u8]>) {
+    put_number(to, bytes.map_or(-1, |bytes| bytes.len() as i64));
+    to.extend_from_slice(bytes.unwrap_or_default());
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::records::RecordBatchDecoder;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    type Given = (i64, Option<Vec<u8>>, Option<Vec<u8>>, Vec<(String, Option<Vec<u8>>)>);
+
+    fn any_records() -> impl Strategy<Value = Vec<Given>> {
+        let headers = prop::collection::vec(("[ab]?", any::<Option<Vec<u8>>>()), 0..3);
+        prop::collection::vec((-1i64..1 << 30, any::<Option<Vec<u8>>>(), any::<Option<Vec<u8>>>(), headers), 1..6)
+    }
+
+    fn written(records: &[Given], offsets: impl Iterator<Item = u64>) -> Bytes {
+        let mut writer = BatchWriter::default();
+        for (offset, (time_ms, key, value, headers)) in offsets.zip(records) {
+            let record = KafkaRecord { time_ms: *time_ms, key: key.as_deref(), value: value.as_deref() };
+            writer.push(offset, record, headers.iter().map(|(name, value)| Header { name, value: value.as_deref() }));
+        }
+        writer.finish()
+    }
+
+    fn read(bytes: &Bytes) -> Result<Vec<Given>> {
+        let (batch, mut records) = (Batch::parse(bytes)?, Vec::new());
+        batch.each(&batch.unpack()?, |KafkaRecord { time_ms, key, value }, headers| {
+            let headers = headers.iter().map(|header| (header.name.to_owned(), header.value.map(Vec::from)));
+            records.push((time_ms, key.map(Vec::from), value.map(Vec::from), headers.collect()));
+            Ok(())
+        })?;
+        Ok(records)
+    }
+
+    proptest! {
+        #[test]
+        fn records_read_back_with_null_and_repeated_headers(records in any_records()) {
+            prop_assert_eq!(read(&written(&records, 7..)), Ok(records));
+        }
+
+        #[test]
+        fn another_decoder_finds_the_offsets_also_across_a_jump(records in any_records(), jump in 0u64..5) {
+            let offsets = || (0..).map(|nth| if nth < jump { nth } else { nth + (1 << 50) });
+            let found = RecordBatchDecoder::decode_all(&mut written(&records, offsets())).unwrap();
+            let found = found.into_iter().flat_map(|set| set.records).map(|it| (it.offset as u64, it.timestamp, it.value.map(Vec::from)));
+            prop_assert!(found.eq(offsets().zip(records).map(|(offset, it)| (offset, it.0, it.2))));
+        }
+
+        #[test]
+        fn a_changed_batch_with_a_right_checksum_never_panics(records in any_records(), at: prop::sample::Index, byte: u8) {
+            let mut bytes = written(&records, 0..).to_vec();
+            *at.get_mut(&mut bytes) = byte;
+            let checksum = crc32c(&bytes[CHECKED_FROM..]);
+            bytes[CHECKED_FROM - 4..CHECKED_FROM].copy_from_slice(&checksum.to_be_bytes());
+            let _ = read(&bytes.into());
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! What consumers tell each other through the coordinator. All versions of both messages begin alike.
+
+use bytes::Buf;
+
+/// The topics of a member's subscription; `None` if the bytes are none.
+pub(crate) fn subscribed_topics(mut subscription: &[u8]) -> Option<Vec<&str>> {
+    subscription.try_get_i16().ok()?;
+    list(&mut subscription, name)
+}
+
+/// The partitions of each topic in a member's assignment.
+pub(crate) fn assigned_partitions(mut assignment: &[u8]) -> Option<Vec<(&str, Vec<i32>)>> {
+    assignment.try_get_i16().ok()?;
+    list(&mut assignment, |from| Some((name(from)?, list(from, |from| from.try_get_i32().ok())?)))
+}
+
+fn list<'b, T>(from: &mut &'b [u8], entry: impl Fn(&mut &'b [u8]) -> Option<T>) -> Option<Vec<T>> {
+    (0..from.try_get_i32().ok()?).map(|_| entry(from)).collect()
+}
+
+fn name<'b>(from: &mut &'b [u8]) -> Option<&'b str> {
+    let length = usize::from(from.try_get_u16().ok()?);
+    str::from_utf8(from.split_off(..length)?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn later_fields_are_ignored() {
+        assert_eq!(subscribed_topics(b"\0\x03\0\0\0\x02\0\x01a\0\x01b and more"), Some(vec!["a", "b"]));
+        assert_eq!(assigned_partitions(b"\0\x01\0\0\0\x01\0\x01a\0\0\0\x01\0\0\0\x07?"), Some(vec![("a", vec![7])]));
+    }
+
+    proptest! {
+        #[test]
+        fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(prop_oneof![Just(0u8), 0u8..3, any::<u8>()], 0..40)) {
+            let _ = (subscribed_topics(&bytes), assigned_partitions(&bytes));
+        }
+    }
+}
