@@ -48,7 +48,11 @@ async fn a_standby_that_is_forced_open_without_some_shards_gets_their_records_as
     // The removal is refused until the controller has noticed that the node is gone.
     let removal = tokio::spawn({
         let b = b.clone();
-        async move { eventually("the node is removed", PATIENCE, async || b.cluster().remove(lost).await.ok()).await }
+        async move {
+            while b.cluster().remove(lost).await.is_err() {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        }
     });
     assert!(!open(&b, true).await.complete);
     let (of_a, kept) = (all(&a, &orders()).await, all(&b, &orders()).await);
