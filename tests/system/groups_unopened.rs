@@ -46,6 +46,7 @@ impl Setting {
             partition_key: "k".to_owned(),
             data: vec![7; 1000].into(),
             explicit_hash_key: HashKey(hash_key).to_string(),
+            ..PutRecord::default()
         };
         let request = PutRequest {
             stream_name: STREAM.to_owned(),

@@ -24,6 +24,7 @@ mod groups_heartbeats;
 mod groups_packed;
 mod groups_scale;
 mod groups_unopened;
+mod headers;
 mod health;
 mod identity;
 mod lease_tables;

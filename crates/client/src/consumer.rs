@@ -39,9 +39,9 @@ pub use user_records::{UserRecordBatch, UserRecordConsumer};
 
 use crate::routing::RoutingError;
 pub use crate::shard::read::ConsumedRecord;
-use crate::user_record::unpack_all;
+use crate::user_record::{UserRecord, unpack_all};
 
-/// Consecutive records of one shard.
+/// Consecutive records of one shard. For their headers, see [`ConsumerBuilder::start_user_records`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumedBatch {
     /// The shard.
@@ -92,9 +92,17 @@ pub enum ConsumeError {
     },
 }
 
+/// A [`ConsumedBatch`] whose records have their attributes, and are not unpacked.
+struct ShardBatch {
+    shard: ShardId,
+    records: Vec<UserRecord>,
+    millis_behind_latest: u64,
+    progress: ShardProgress,
+}
+
 /// A batch in the queue, with its buffer space.
 struct Queued {
-    batch: ConsumedBatch,
+    batch: ShardBatch,
     /// The hash key range of its shard.
     range: HashRange,
     _room: OwnedSemaphorePermit,
@@ -143,7 +151,7 @@ impl Consumer {
 
 impl Consumer {
     /// The next batch, and the hash key range of its shard.
-    fn poll_batch(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<(ConsumedBatch, HashRange), ConsumeError>>> {
+    fn poll_batch(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<(ShardBatch, HashRange), ConsumeError>>> {
         let Some(queued) = ready!(self.queue.poll_recv(cx)) else { return Poll::Ready(None) };
         let batch = queued.map(|queued| (queued.batch, queued.range));
         match &batch {
@@ -160,10 +168,12 @@ impl Stream for Consumer {
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         loop {
             let Some(next) = ready!(self.poll_batch(cx)) else { return Poll::Ready(None) };
-            let (mut batch, range) = next?;
-            if !self.whole_records {
-                batch.records = unpack_all(batch.records, &range);
-            }
+            let (ShardBatch { shard, records, millis_behind_latest, progress }, range) = next?;
+            let records = match self.whole_records {
+                true => records.into_iter().map(ConsumedRecord::from).collect(),
+                false => unpack_all(records, &range),
+            };
+            let mut batch = ConsumedBatch { shard, records, millis_behind_latest, progress };
             self.skips.apply(batch.shard, &mut batch.records, |record| record.sequence_number.raft_index());
             // A packed record may contain none.
             if batch.records.is_empty() && batch.progress != ShardProgress::Finished {

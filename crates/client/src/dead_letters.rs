@@ -17,13 +17,13 @@ use std::collections::{BTreeMap, VecDeque};
 pub use thalweg_lanes::Cause;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_types::limits::RECORD_BYTES_MAX;
-use thalweg_types::{HashRange, Record, SequenceNumber, ShardId, StreamName};
+use thalweg_types::{Attributes, HashRange, Record, SequenceNumber, ShardId, StreamName};
 
 pub use self::letter::DeadLetter;
 pub use self::plan::{PutBackOptions, PutBackPlan, UnknownOrigin};
 use crate::{
-    AppendError, CallError, Client, ConsumeError, ConsumedRecord, Consumer, CreateStream, EndPosition, GroupStart,
-    Position, ProduceError, ReadError, ReadOptions, ShardStart, StartPosition, UserRecord,
+    AppendError, CallError, Client, ConsumeError, CreateStream, EndPosition, GroupStart, Position, ProduceError,
+    ReadError, ReadOptions, ShardStart, StartPosition, UserRecord, UserRecordConsumer,
 };
 
 /// The consumer group of a dead-letter stream whose positions are behind the letters that were put back.
@@ -95,9 +95,9 @@ pub struct PutBack {
 /// The letters that existed when reading began, and were not put back. Made by [`DeadLetters::waiting`].
 #[derive(Debug)]
 pub struct WaitingLetters {
-    consumer: Consumer,
+    consumer: UserRecordConsumer,
     put_back: BTreeMap<ShardId, SequenceNumber>,
-    records: VecDeque<ConsumedRecord>,
+    records: VecDeque<UserRecord>,
     others: u64,
 }
 
@@ -134,22 +134,32 @@ impl DeadLetters {
     }
 
     /// Writes letters, and returns when all are durable. A letter that is too large for the stream is written without
-    /// its data. After an error some of the letters may be written.
+    /// its data, and then without its headers. After an error some of the letters may be written.
     pub async fn write(&self, letters: Vec<DeadLetter>) -> Result<(), WireError> {
-        let failed = |error: &ProduceError| {
-            WireError::new(error.reason(), format!("cannot write dead letters to `{}`: {error}", self.stream))
-        };
-        let records = letters.iter().map(DeadLetter::encode).collect();
-        let Err(error) = self.client.append(&self.stream, records).await else { return Ok(()) };
-        let mut shortened = Vec::new();
+        let mut letters = self.write_fitting(letters).await?;
+        letters.iter_mut().for_each(|letter| letter.has_data = false);
+        let letters = self.write_fitting(letters).await?;
+        let written = self.client.append(&self.stream, letters.iter().map(DeadLetter::encode).collect()).await;
+        written.map(drop).map_err(|error| self.not_written(error.first()))
+    }
+
+    /// Returns the letters that are too large.
+    async fn write_fitting(&self, letters: Vec<DeadLetter>) -> Result<Vec<DeadLetter>, WireError> {
+        let records = letters.iter().map(DeadLetter::encode_with_attributes).collect();
+        let Err(error) = self.client.append_with(&self.stream, records).await else { return Ok(Vec::new()) };
+        let mut too_large = Vec::new();
         for (letter, outcome) in letters.into_iter().zip(error.outcomes) {
             match outcome {
                 Ok(_) => {}
-                Err(ProduceError::TooLarge { .. }) => shortened.push(DeadLetter { has_data: false, ..letter }.encode()),
-                Err(error) => return Err(failed(&error)),
+                Err(ProduceError::TooLarge { .. }) => too_large.push(letter),
+                Err(error) => return Err(self.not_written(&error)),
             }
         }
-        self.client.append(&self.stream, shortened).await.map(drop).map_err(|error| failed(error.first()))
+        Ok(too_large)
+    }
+
+    fn not_written(&self, error: &ProduceError) -> WireError {
+        WireError::new(error.reason(), format!("cannot write dead letters to `{}`: {error}", self.stream))
     }
 
     /// Reads the letters that were not put back, those of one key in order.
@@ -166,7 +176,7 @@ impl DeadLetters {
         }
         let put_back = put_back.into_iter().filter_map(|shard| Some((shard.shard, shard.position?))).collect();
         let consumer = self.client.consumer(&self.stream).from(StartPosition::TrimHorizon).until(EndPosition::Now);
-        let consumer = consumer.whole_records().start().await?;
+        let consumer = consumer.whole_records().start_user_records().await?;
         Ok(WaitingLetters { consumer, put_back, records: VecDeque::new(), others: 0 })
     }
 
@@ -182,7 +192,7 @@ impl DeadLetters {
     pub async fn put_back_planned(&self, plan: &PutBackPlan) -> Result<PutBack, DeadLetterError> {
         let (mut waiting, mut report) = (self.waiting().await?, PutBack::default());
         loop {
-            let mut records: BTreeMap<StreamName, Vec<Record>> = BTreeMap::new();
+            let mut records: BTreeMap<StreamName, Vec<(Record, Attributes)>> = BTreeMap::new();
             let (mut positions, mut letters, mut bytes) = (BTreeMap::new(), 0, 0);
             while letters < STEP_LETTERS
                 && bytes < STEP_BYTES
@@ -198,13 +208,17 @@ impl DeadLetters {
                     continue;
                 }
                 let stream = plan.options.to.as_ref().unwrap_or(&letter.stream).clone();
-                let Some(UserRecord { partition_key, explicit_hash_key, data, .. }) = self.record_of(letter).await?
+                let Some(UserRecord { partition_key, explicit_hash_key, data, attributes, .. }) =
+                    self.record_of(letter).await?
                 else {
                     report.expired += 1;
                     continue;
                 };
-                (bytes, report.records) = (bytes + data.len(), report.records + 1);
-                records.entry(stream).or_default().push(Record { partition_key, explicit_hash_key, data });
+                (bytes, report.records) = (bytes + data.len() + attributes.counted_bytes(), report.records + 1);
+                records
+                    .entry(stream)
+                    .or_default()
+                    .push((Record { partition_key, explicit_hash_key, data }, attributes));
             }
             if letters == 0 {
                 return Ok(PutBack { others: waiting.others, ..report });
@@ -212,7 +226,10 @@ impl DeadLetters {
             // Before the records, so that a caller without the right to keep positions writes nothing.
             self.client.groups().create(&self.stream, PUT_BACK_GROUP, GroupStart::TrimHorizon).await?;
             for (stream, records) in records {
-                self.client.append(&stream, records).await.map_err(|error| DeadLetterError::Append(stream, error))?;
+                self.client
+                    .append_with(&stream, records)
+                    .await
+                    .map_err(|error| DeadLetterError::Append(stream, error))?;
             }
             self.save(positions).await?;
         }
@@ -233,15 +250,19 @@ impl DeadLetters {
         }
         let UserRecord { shard, sequence_number, sub_sequence_number, .. } = letter.record;
         let options = ReadOptions { max_bytes: 1, ..ReadOptions::default() };
-        let page = match self.client.read_page(&letter.stream, shard, Position::At(sequence_number), options).await {
+        let page = match self
+            .client
+            .read_page_with_headers(&letter.stream, shard, Position::At(sequence_number), options)
+            .await
+        {
             Err(ReadError::Refused { error, .. }) if error.reason == Reason::ShardNotFound => return Ok(None),
             page => page?,
         };
         let found = page.records.into_iter().find(|record| record.sequence_number == sequence_number);
         Ok(found.and_then(|found| match sub_sequence_number {
-            None => Some(found.into()),
+            None => Some(found),
             Some(_) => {
-                let mut packed = UserRecord::of(found, &HashRange::FULL).records.into_iter();
+                let mut packed = found.unpack(&HashRange::FULL).records.into_iter();
                 packed.find(|record| record.sub_sequence_number == sub_sequence_number)
             }
         }))
@@ -252,11 +273,12 @@ impl WaitingLetters {
     /// The next letter, with its sequence number in the dead-letter stream; `None` after the last one.
     pub async fn next(&mut self) -> Option<Result<(SequenceNumber, DeadLetter), ConsumeError>> {
         loop {
-            while let Some(ConsumedRecord { shard, sequence_number, data, .. }) = self.records.pop_front() {
+            while let Some(record) = self.records.pop_front() {
+                let UserRecord { shard, sequence_number, .. } = record;
                 if self.put_back.get(&shard).is_some_and(|last| sequence_number <= *last) {
                     continue;
                 }
-                match DeadLetter::decode(&data) {
+                match DeadLetter::of_record(&record) {
                     Some(letter) => return Some(Ok((sequence_number, letter))),
                     None => self.others += 1,
                 }

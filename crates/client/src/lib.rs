@@ -131,5 +131,6 @@ pub use thalweg_proto::v1::{
 pub use thalweg_proto::wire;
 pub use thalweg_tls::TlsFiles;
 pub use thalweg_types::{
-    HashKey, HashRange, NodeId, Partitions, Record, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis,
+    AttributeError, AttributeView, Attributes, HashKey, HashRange, Header, Marks, NodeId, OriginalKey, Partitions,
+    Record, SequenceNumber, ShardId, StreamId, StreamName, TRACEPARENT, UnixMillis,
 };

@@ -17,6 +17,7 @@ mod batch;
 mod builder;
 mod compression;
 mod failure_kind;
+mod headers;
 mod limits;
 mod node_stream;
 mod shard_queue;
@@ -35,11 +36,12 @@ use std::time::Duration;
 
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_types::limits::{PARTITION_KEY_CHARS_MAX, RECORD_BYTES_MAX};
-use thalweg_types::{Record, SequenceNumber, ShardId, StreamName};
+use thalweg_types::{Attributes, Record, SequenceNumber, ShardId, StreamName};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, TryAcquireError, mpsc, oneshot};
 use tokio::time::Instant;
 
 pub use builder::ProducerBuilder;
+use headers::{Extras, TraceHook};
 use ticket::{Counters, DeliveryGroup, DeliveryResult, Pending, Ticket};
 
 /// The place of a written record.
@@ -64,7 +66,7 @@ pub enum ProduceError {
     /// The record is larger than its stream allows.
     #[error("record has {bytes} bytes of data and partition key, limit {limit}")]
     TooLarge {
-        /// Data and key bytes.
+        /// Bytes of its data, key and headers.
         bytes: usize,
         /// The stream's limit.
         limit: usize,
@@ -147,6 +149,7 @@ pub struct Producer {
     delivery_deadline: Duration,
     commands: mpsc::UnboundedSender<Offer>,
     counters: Arc<Counters>,
+    trace: Option<TraceHook>,
 }
 
 /// Records on their way to the worker.
@@ -154,6 +157,9 @@ enum Offer {
     One(Pending),
     Many(Vec<Pending>),
 }
+
+/// A record that is not accepted yet.
+type Outgoing = (Record, Option<Box<Extras>>);
 
 /// Buffer space that each record takes besides its own bytes.
 const RECORD_OVERHEAD_BYTES: usize = 128;
@@ -167,6 +173,12 @@ impl Producer {
     /// Waits for buffer space, then accepts the record. The returned [`Delivery`] waits for its sequence number.
     /// Records are written in the order in which this returns.
     pub async fn send(&self, record: Record) -> Result<Delivery, ProduceError> {
+        self.send_with(record, Attributes::NONE).await
+    }
+
+    /// As [`Producer::send`], with headers and the producer's time. They count towards the size of the record.
+    pub async fn send_with(&self, record: Record, attributes: Attributes) -> Result<Delivery, ProduceError> {
+        let record = (record, Extras::of(attributes, self.trace()));
         check(&record)?;
         let room = self.room.clone().acquire_many_owned(self.room_for(&record)).await;
         self.enqueue(record, room.map_err(|_| ProduceError::Closed)?)
@@ -175,6 +187,19 @@ impl Producer {
     /// As [`Producer::send`] for many records, with one wait for buffer space. They reach each shard together. If a
     /// record cannot be written, only that record fails.
     pub async fn send_all(&self, records: Vec<Record>) -> Result<Deliveries, ProduceError> {
+        let trace = self.trace();
+        let outgoing = |record| (record, Extras::of(Attributes::NONE, trace.clone()));
+        self.send_together(records.into_iter().map(outgoing).collect()).await
+    }
+
+    /// As [`Producer::send_all`], with the headers and the producer's time of each record.
+    pub async fn send_all_with(&self, records: Vec<(Record, Attributes)>) -> Result<Deliveries, ProduceError> {
+        let trace = self.trace();
+        let outgoing = |(record, attributes)| (record, Extras::of(attributes, trace.clone()));
+        self.send_together(records.into_iter().map(outgoing).collect()).await
+    }
+
+    async fn send_together(&self, records: Vec<Outgoing>) -> Result<Deliveries, ProduceError> {
         let bytes: usize = records.iter().map(|record| self.room_for(record) as usize).sum();
         let room = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.room_bytes);
         let room = self.room.clone().acquire_many_owned(room).await.map_err(|_| ProduceError::Closed)?;
@@ -186,8 +211,9 @@ impl Producer {
             let bytes = self.room_for(&record);
             match check(&record) {
                 Ok(()) => {
+                    let (record, extras) = record;
                     let (hash_key, ticket) = (record.hash_key(), Ticket::of(group.clone(), place, bytes, deadline));
-                    sent.push(Pending { record, hash_key, ticket });
+                    sent.push(Pending { record, extras, hash_key, ticket });
                 }
                 Err(error) => group.note(place, bytes, Err(error)),
             }
@@ -198,6 +224,12 @@ impl Producer {
 
     /// As [`Producer::send`], but fails at once if there is no free buffer space.
     pub fn try_send(&self, record: Record) -> Result<Delivery, ProduceError> {
+        self.try_send_with(record, Attributes::NONE)
+    }
+
+    /// As [`Producer::try_send`], with headers and the producer's time.
+    pub fn try_send_with(&self, record: Record, attributes: Attributes) -> Result<Delivery, ProduceError> {
+        let record = (record, Extras::of(attributes, self.trace()));
         check(&record)?;
         let room = self.room.clone().try_acquire_many_owned(self.room_for(&record)).map_err(|error| match error {
             TryAcquireError::NoPermits => ProduceError::Full { limit_bytes: self.room_bytes as usize },
@@ -206,17 +238,24 @@ impl Producer {
         self.enqueue(record, room)
     }
 
-    fn room_for(&self, record: &Record) -> u32 {
-        let bytes = u32::try_from(record.counted_bytes() + RECORD_OVERHEAD_BYTES).unwrap_or(u32::MAX);
+    fn trace(&self) -> Option<String> {
+        self.trace.as_ref().and_then(|current| current.0())
+    }
+
+    fn room_for(&self, (record, extras): &Outgoing) -> u32 {
+        let bytes = record.counted_bytes() + extras.as_ref().map_or(0, |extras| extras.buffered_bytes());
+        let bytes = u32::try_from(bytes + RECORD_OVERHEAD_BYTES).unwrap_or(u32::MAX);
         bytes.min(self.room_bytes)
     }
 
-    fn enqueue(&self, record: Record, room: OwnedSemaphorePermit) -> Result<Delivery, ProduceError> {
+    fn enqueue(&self, (record, extras): Outgoing, room: OwnedSemaphorePermit) -> Result<Delivery, ProduceError> {
         let (reply, outcome) = oneshot::channel();
         let deadline = Instant::now() + self.delivery_deadline;
         let hash_key = record.hash_key();
         let ticket = Ticket::new(reply, deadline, Some(room), self.counters.clone());
-        self.commands.send(Offer::One(Pending { record, hash_key, ticket })).map_err(|_| ProduceError::Closed)?;
+        self.commands
+            .send(Offer::One(Pending { record, extras, hash_key, ticket }))
+            .map_err(|_| ProduceError::Closed)?;
         Ok(Delivery { outcome })
     }
 
@@ -243,12 +282,12 @@ impl Producer {
     }
 }
 
-fn check(record: &Record) -> Result<(), ProduceError> {
+fn check((record, extras): &Outgoing) -> Result<(), ProduceError> {
     let chars = record.partition_key.chars().count();
     if chars == 0 || chars > PARTITION_KEY_CHARS_MAX {
         return Err(ProduceError::PartitionKey { chars });
     }
-    let bytes = record.counted_bytes();
+    let bytes = record.counted_bytes() + extras.as_ref().map_or(0, |extras| extras.attributes.counted_bytes());
     if bytes > RECORD_BYTES_MAX {
         return Err(ProduceError::TooLarge { bytes, limit: RECORD_BYTES_MAX });
     }

@@ -6,10 +6,13 @@
 
 use bytes::Bytes;
 use thalweg_proto::aggregated::{PackedRecord, unpack};
+use thalweg_proto::attributes;
 use thalweg_proto::convert::{optional_hash_key, sequence_number};
 use thalweg_proto::errors::WireError;
 use thalweg_proto::v1;
-use thalweg_types::{HashKey, HashRange, RecordView, SequenceNumber, ShardId, UnixMillis};
+use thalweg_types::{
+    Attributes, HashKey, HashRange, Header, RecordView, SequenceNumber, ShardId, TRACEPARENT, UnixMillis,
+};
 
 use crate::shard::read::ConsumedRecord;
 
@@ -34,6 +37,8 @@ pub struct UserRecord {
     pub explicit_hash_key: Option<HashKey>,
     /// Its payload.
     pub data: Bytes,
+    /// Its headers and its producer's time. A packed record has those of the record that contains it.
+    pub attributes: Attributes,
 }
 
 /// The user records of one record.
@@ -57,6 +62,7 @@ impl UserRecord {
     pub fn from_wire(shard: ShardId, record: v1::WorkRecord) -> Result<UserRecord, WireError> {
         Ok(UserRecord {
             shard,
+            attributes: attributes::of_work(&record)?,
             sequence_number: sequence_number(&record.sequence_number)?,
             sub_sequence_number: record.sub_sequence_number,
             arrived: UnixMillis(record.arrived_ms),
@@ -66,33 +72,74 @@ impl UserRecord {
         })
     }
 
+    /// Its headers in their order. A name may occur several times.
+    pub fn headers(&self) -> impl Iterator<Item = Header<'_>> + Clone {
+        self.attributes.view().headers()
+    }
+
+    /// The value of its last header with this name.
+    pub fn header(&self, name: &str) -> Option<&[u8]> {
+        self.attributes.view().header(name)
+    }
+
+    /// The time that its producer gave, in milliseconds since the epoch.
+    pub fn producer_time_ms(&self) -> Option<i64> {
+        self.attributes.view().marks().producer_time_ms
+    }
+
+    /// The context of the trace in which it was written: see [`ProducerBuilder::traceparent`](crate::ProducerBuilder::traceparent).
+    pub fn traceparent(&self) -> Option<&str> {
+        str::from_utf8(self.header(TRACEPARENT)?).ok()
+    }
+
+    /// Bytes that count towards size limits: the data, the partition key and the attributes.
+    pub fn counted_bytes(&self) -> usize {
+        self.data.len() + self.partition_key.len() + self.attributes.counted_bytes()
+    }
+
     /// What a filter sees of it.
     pub fn view(&self) -> RecordView<'_> {
-        RecordView { shard: self.shard, arrived: self.arrived, partition_key: &self.partition_key, data: &self.data }
+        RecordView {
+            shard: self.shard,
+            arrived: self.arrived,
+            partition_key: &self.partition_key,
+            attributes: self.attributes.view(),
+            data: &self.data,
+        }
     }
 
     /// Bytes of the record in a gRPC message, at most.
     pub fn message_bytes(&self) -> usize {
-        self.data.len() + self.partition_key.len() + UserRecord::OVERHEAD_BYTES
+        // Attributes take up to a quarter more in a message than in a batch.
+        self.counted_bytes() + self.attributes.counted_bytes().div_ceil(4) + UserRecord::OVERHEAD_BYTES
     }
 
     /// The user records in a record of the shard that has, or had, this range.
     pub fn of(record: ConsumedRecord, range: &HashRange) -> UserRecords {
-        UserRecord::packed_in(&record, range)
-            .unwrap_or_else(|| UserRecords { records: vec![UserRecord::from(record)], misplaced: 0 })
+        UserRecord::from(record).unpack(range)
     }
 
     /// The user records that are packed in a record of the shard that has, or had, this range; `None` if the record was
     /// written alone. That costs only a look at its first bytes.
     pub fn packed_in(record: &ConsumedRecord, range: &HashRange) -> Option<UserRecords> {
-        let packed = unpack(&record.data)?;
-        let (all, by_library) = (packed.len(), is_placed_by_library(record, &packed));
+        thalweg_types::looks_packed(&record.data).then(|| UserRecord::from(record.clone()).parts(range))?
+    }
+
+    /// As [`UserRecord::of`], for a record that was read with its headers.
+    pub fn unpack(self, range: &HashRange) -> UserRecords {
+        self.parts(range).unwrap_or_else(|| UserRecords { records: vec![self], misplaced: 0 })
+    }
+
+    /// As [`UserRecord::packed_in`], for a record that was read with its headers.
+    pub fn parts(&self, range: &HashRange) -> Option<UserRecords> {
+        let packed = unpack(&self.data)?;
+        let (all, by_library) = (packed.len(), is_placed_by_library(self, &packed));
         let placed = (0u32..).zip(packed).filter(|(_, packed)| !by_library || range.contains(packed.hash_key()));
-        let records: Vec<_> = placed.map(|(place, packed)| UserRecord::packed(record, place, packed)).collect();
+        let records: Vec<_> = placed.map(|(place, packed)| UserRecord::packed(self, place, packed)).collect();
         Some(UserRecords { misplaced: all - records.len(), records })
     }
 
-    fn packed(record: &ConsumedRecord, place: u32, packed: PackedRecord) -> UserRecord {
+    fn packed(record: &UserRecord, place: u32, packed: PackedRecord) -> UserRecord {
         let PackedRecord { partition_key, explicit_hash_key, data } = packed;
         UserRecord {
             shard: record.shard,
@@ -102,6 +149,7 @@ impl UserRecord {
             partition_key: partition_key.to_string(),
             explicit_hash_key,
             data,
+            attributes: record.attributes.clone(),
         }
     }
 }
@@ -117,12 +165,13 @@ impl From<ConsumedRecord> for UserRecord {
             partition_key: record.partition_key,
             explicit_hash_key: record.explicit_hash_key,
             data: record.data,
+            attributes: Attributes::NONE,
         }
     }
 }
 
 impl From<UserRecord> for ConsumedRecord {
-    /// Without the sub-sequence number.
+    /// Without the sub-sequence number and the attributes.
     fn from(record: UserRecord) -> ConsumedRecord {
         ConsumedRecord {
             shard: record.shard,
@@ -144,6 +193,7 @@ impl From<UserRecord> for v1::WorkRecord {
             data: record.data,
             explicit_hash_key: record.explicit_hash_key.map(|key| key.to_string()).unwrap_or_default(),
             sub_sequence_number: record.sub_sequence_number,
+            ..attributes::to_work(record.attributes.view())
         }
     }
 }
@@ -151,18 +201,18 @@ impl From<UserRecord> for v1::WorkRecord {
 /// Whether the Kinesis Producer Library has chosen the shard of a packed record, and so writes again what it has
 /// misplaced. It places the record by the hash key of the first one in it. A stream with the distribution `AUTO` draws
 /// another hash key, and the record keeps that one when the distribution changes.
-fn is_placed_by_library(record: &ConsumedRecord, packed: &[PackedRecord]) -> bool {
+fn is_placed_by_library(record: &UserRecord, packed: &[PackedRecord]) -> bool {
     let is_chosen = |first: &PackedRecord| record.explicit_hash_key == Some(first.hash_key());
     record.partition_key == LIBRARY_KEY && packed.first().is_some_and(is_chosen)
 }
 
 /// Replaces packed records by the user records in them.
-pub(crate) fn unpack_all(records: Vec<ConsumedRecord>, range: &HashRange) -> Vec<ConsumedRecord> {
+pub(crate) fn unpack_all(records: Vec<UserRecord>, range: &HashRange) -> Vec<ConsumedRecord> {
     let mut unpacked = Vec::with_capacity(records.len());
     for record in records {
-        match UserRecord::packed_in(&record, range) {
+        match record.parts(range) {
             Some(packed) => unpacked.extend(packed.records.into_iter().map(ConsumedRecord::from)),
-            None => unpacked.push(record),
+            None => unpacked.push(record.into()),
         }
     }
     unpacked
@@ -211,5 +261,12 @@ mod tests {
         for record in [packed_under("a", Some(7)), packed_under("k", Some(5)), packed_under("k", None)] {
             assert_eq!(returned(record, &range), (vec![0, 1, 2], 0));
         }
+    }
+
+    #[test]
+    fn packed_records_have_the_headers_of_the_record_that_contains_them() {
+        let attributes = Attributes::NONE.with_header(Header::new(TRACEPARENT, "00-1")).unwrap();
+        let parts = UserRecord { attributes, ..packed_under("k", None).into() }.unpack(&HashRange::FULL).records;
+        assert_eq!(Vec::from_iter(parts.iter().map(UserRecord::traceparent)), [Some("00-1"); 3]);
     }
 }

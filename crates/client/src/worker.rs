@@ -36,7 +36,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use thalweg_proto::errors::WireError;
 use thalweg_proto::v1::Join;
-use thalweg_types::{SequenceNumber, ShardId, StreamName};
+use thalweg_types::{Attributes, SequenceNumber, ShardId, StreamName};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
@@ -145,15 +145,19 @@ pub struct GroupBatch {
     pub millis_behind_latest: u64,
     /// Of each record, its number in the one that it was packed in.
     pub(crate) sub_sequence_numbers: Vec<Option<u32>>,
+    /// Of each record, its attributes. It ends with the last record that has any.
+    pub(crate) attributes: Vec<Attributes>,
 }
 
 impl GroupBatch {
-    /// The records with their sub-sequence numbers, for [`Worker::done_up_to`].
+    /// The records with their headers, and with their sub-sequence numbers for [`Worker::done_up_to`].
     pub fn into_user_records(self) -> impl Iterator<Item = UserRecord> {
-        self.records
-            .into_iter()
-            .zip(self.sub_sequence_numbers)
-            .map(|(record, sub_sequence_number)| UserRecord { sub_sequence_number, ..UserRecord::from(record) })
+        let mut attributes = self.attributes.into_iter();
+        self.records.into_iter().zip(self.sub_sequence_numbers).map(move |(record, sub_sequence_number)| UserRecord {
+            sub_sequence_number,
+            attributes: attributes.next().unwrap_or_default(),
+            ..UserRecord::from(record)
+        })
     }
 
     /// The same records in batches of at most `records_max`.
@@ -161,13 +165,23 @@ impl GroupBatch {
         if self.records.len() <= records_max {
             return VecDeque::from([self]);
         }
-        let GroupBatch { lease, shard, token, records, millis_behind_latest, sub_sequence_numbers } = self;
+        let GroupBatch { lease, shard, token, records, millis_behind_latest, sub_sequence_numbers, attributes } = self;
+        let mut attributes = attributes.into_iter();
         let (mut records, mut numbers) = (records.into_iter(), sub_sequence_numbers.into_iter());
         let mut batches = VecDeque::with_capacity(records.len().div_ceil(records_max));
         while records.len() > 0 {
             let records = records.by_ref().take(records_max).collect();
             let sub_sequence_numbers = numbers.by_ref().take(records_max).collect();
-            batches.push_back(GroupBatch { lease, shard, token, records, millis_behind_latest, sub_sequence_numbers });
+            let attributes = attributes.by_ref().take(records_max).collect();
+            batches.push_back(GroupBatch {
+                lease,
+                shard,
+                token,
+                records,
+                millis_behind_latest,
+                sub_sequence_numbers,
+                attributes,
+            });
         }
         batches
     }

@@ -41,7 +41,7 @@ pub async fn produce(world: Arc<World>, number: u32) {
         let plain = |record: thalweg_client::Record| PutRecord {
             partition_key: record.partition_key,
             data: record.data,
-            explicit_hash_key: String::new(),
+            ..PutRecord::default()
         };
         let request = PutRequest {
             stream_name: stream().to_string(),

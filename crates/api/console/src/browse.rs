@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use thalweg_client::{Position, ReadOptions, ReadPage, ShardId, StreamDescription};
+use thalweg_client::{Position, ReadOptions, ReadPage, ShardId, StreamDescription, UserRecord};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub(crate) use self::place::{Direction, Place};
@@ -36,7 +36,7 @@ const DOWNLOADS_MAX: usize = 4;
 const USUAL_LAG_MS: u64 = 1_000;
 
 /// Whether a page is empty although the shard may have more: its replica is catching up, or has no leader.
-pub(crate) fn is_from_stale_replica(page: &ReadPage) -> bool {
+pub(crate) fn is_from_stale_replica(page: &ReadPage<UserRecord>) -> bool {
     page.records.is_empty() && page.end.is_none() && page.millis_behind_latest > USUAL_LAG_MS
 }
 
@@ -48,11 +48,16 @@ pub(crate) trait Source: Sync {
         shard: ShardId,
         at: Position,
         max_bytes: u32,
-    ) -> impl Future<Output = Result<(ReadPage, f64), PageError>> + Send;
+    ) -> impl Future<Output = Result<(ReadPage<UserRecord>, f64), PageError>> + Send;
 }
 
 impl Source for (&Visit, &StreamDescription) {
-    async fn page(&self, shard: ShardId, at: Position, max_bytes: u32) -> Result<(ReadPage, f64), PageError> {
+    async fn page(
+        &self,
+        shard: ShardId,
+        at: Position,
+        max_bytes: u32,
+    ) -> Result<(ReadPage<UserRecord>, f64), PageError> {
         let (visit, stream) = self;
         let _room = visit.console.reading().pages.acquire().await;
         let options = ReadOptions { incarnation: Some(stream.id), max_bytes, ..ReadOptions::default() };

@@ -5,6 +5,7 @@
 //! and [`traffic`] shows what is written to it. [`health`] shows how a reader is, [`chart`] draws a history, and
 //! [`excerpt`] has the data of records in lists.
 
+pub(crate) mod attributes;
 pub(crate) mod chart;
 pub(crate) mod command;
 pub(crate) mod data;

@@ -73,7 +73,9 @@ async fn run(
             }
             Err(error) => {
                 let refused = Some(failure(&error, error.perhaps_applied()));
-                let _ = responses.send(Ok(PutResponse { number, refused, ..PutResponse::default() })).await;
+                let _ = responses
+                    .send(Ok(PutResponse { number, refused, keeps_headers: true, ..PutResponse::default() }))
+                    .await;
             }
         }
     }

@@ -6,6 +6,7 @@ use thalweg_client::{
     StartPosition, UserRecordBatch, UserRecordConsumer,
 };
 use thalweg_node_handles::NodeHandles;
+use thalweg_proto::attributes;
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::{CallerPermit, RecordUse};
@@ -130,8 +131,16 @@ async fn read(
 /// Drops the records that do not pass. The positions stay, because they count all records of a batch.
 fn apply(filter: &Filter, response: &mut FollowResponse) {
     let shard = ShardId(response.positions.first().map_or(0, |position| position.shard));
-    response.records.retain(|WorkRecord { arrived_ms, partition_key, data, .. }| {
-        filter.passes(RecordView { shard, arrived: UnixMillis(*arrived_ms), partition_key, data })
+    response.records.retain(|record| {
+        let WorkRecord { arrived_ms, partition_key, data, .. } = record;
+        let attributes = attributes::of_work(record).expect("they are those of a stored record");
+        filter.passes(RecordView {
+            shard,
+            arrived: UnixMillis(*arrived_ms),
+            partition_key,
+            attributes: attributes.view(),
+            data,
+        })
     });
 }
 

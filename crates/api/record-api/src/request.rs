@@ -2,23 +2,34 @@
 
 use std::time::Duration;
 
+use thalweg_proto::attributes;
 use thalweg_proto::convert::{optional_hash_key, stream_name};
-use thalweg_proto::errors::{Reason, WireError};
-use thalweg_proto::v1::{ProducerTag, PutFailure, PutRecord, PutRequest, PutResult, error};
-use thalweg_types::limits::PARTITION_KEY_CHARS_MAX;
-use thalweg_types::{HashKey, Record, StreamName};
+use thalweg_proto::errors::{Reason, WireError, not_upgraded};
+use thalweg_proto::v1::{Header, ProducerTag, PutFailure, PutRecord, PutRequest, PutResult, error};
+use thalweg_types::limits::{BATCH_BYTES_MAX, PARTITION_KEY_CHARS_MAX, RECORD_BYTES_MAX};
+use thalweg_types::{Attributes, HashKey, Record, RecordRef, StreamName};
 
 use crate::size;
 
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 const TIMEOUT_MAX: Duration = Duration::from_secs(60);
+/// Bytes of the header of a batch.
+const BATCH_HEADER_BYTES: usize = 64;
 
 /// A record of a request, with its place there.
 #[derive(Clone, Debug)]
 pub(crate) struct Placed {
     pub(crate) place: usize,
     pub(crate) record: Record,
+    pub(crate) attributes: Attributes,
     pub(crate) hash_key: HashKey,
+}
+
+impl Placed {
+    /// The record with its attributes.
+    pub(crate) fn whole(&self) -> RecordRef<'_> {
+        RecordRef::of(&self.record, self.attributes.view())
+    }
 }
 
 /// A request that may be carried out.
@@ -32,6 +43,8 @@ pub(crate) struct Put {
     pub(crate) records: Vec<Placed>,
     /// One for each record. So far only those that cannot be written have theirs.
     pub(crate) results: Vec<Option<PutResult>>,
+    /// The places of the records with a `traceparent`, and that text.
+    traces: Vec<(usize, String)>,
 }
 
 impl Put {
@@ -58,30 +71,85 @@ impl Put {
             return Err(invalid(text));
         }
         let (mut records, mut results) = (Vec::with_capacity(count), vec![None; count]);
-        for (place, record) in request.records.into_iter().enumerate() {
+        let mut traces = Vec::new();
+        for (place, mut record) in request.records.into_iter().enumerate() {
+            if !record.traceparent.is_empty() {
+                traces.push((place, std::mem::take(&mut record.traceparent)));
+            }
             match placed(place, record) {
                 Ok(record) => records.push(record),
                 Err(error) => results[place] = Some(failed(&error, false)),
             }
         }
-        Ok(Put { stream, tag, timeout, records, results })
+        let put = Put { stream, tag, timeout, records, results, traces };
+        if count > 1 && put.batch_bytes() > BATCH_BYTES_MAX {
+            let bytes = put.batch_bytes();
+            let text = format!("the records take {bytes} bytes with their headers; they may take {BATCH_BYTES_MAX}");
+            return Err(invalid(format!("{text}: send fewer at a time")));
+        }
+        Ok(put)
+    }
+
+    /// The size of a batch with all records.
+    fn batch_bytes(&self) -> usize {
+        BATCH_HEADER_BYTES + self.records.iter().map(|one| one.whole().encoded_bytes()).sum::<usize>()
+    }
+
+    /// Whether a record has headers or its producer's time.
+    pub(crate) fn has_attributes(&self) -> bool {
+        self.records.iter().any(|one| !one.attributes.view().is_empty())
+    }
+
+    /// Takes out the records with attributes, for a cluster that does not know them yet.
+    pub(crate) fn refuse_attributes(&mut self) {
+        let refusal = not_upgraded(Reason::InvalidArgument, "records with headers or a producer's time");
+        for Placed { place, .. } in self.records.extract_if(.., |one| !one.attributes.view().is_empty()) {
+            self.results[place] = Some(failed(&refusal, false));
+        }
+    }
+
+    /// Makes a header of each `traceparent` for which its record and the request have room. `limit` is that of a record.
+    pub(crate) fn add_traces(&mut self, limit: usize) {
+        if self.traces.is_empty() {
+            return;
+        }
+        // A batch may be larger by 64 KiB. That covers the length that precedes new attributes, in the last record too.
+        let mut spare_bytes = RECORD_BYTES_MAX.saturating_sub(self.batch_bytes());
+        for (place, trace) in std::mem::take(&mut self.traces) {
+            let Ok(at) = self.records.binary_search_by_key(&place, |one| one.place) else { continue };
+            let one = &mut self.records[at];
+            let before = one.whole().encoded_bytes();
+            let allowed = spare_bytes.min(limit.saturating_sub(one.whole().counted_bytes()));
+            if let Some(traced) = one.attributes.traced(&trace, allowed) {
+                one.attributes = traced;
+                spare_bytes = spare_bytes.saturating_sub(one.whole().encoded_bytes() - before);
+            }
+        }
     }
 
     /// Takes out the records that are larger than their stream allows.
     pub(crate) fn refuse_above(&mut self, limit: usize) {
-        for Placed { place, record, .. } in self.records.extract_if(.., |one| one.record.counted_bytes() > limit) {
+        for Placed { place, record, attributes, .. } in
+            self.records.extract_if(.., |one| one.whole().counted_bytes() > limit)
+        {
             let (data, key) = (record.data.len(), record.partition_key.len());
+            let parts = match attributes.counted_bytes() {
+                0 => format!("{data} of data and {key} of partition key"),
+                headers => format!("{data} of data, {key} of partition key and {headers} of headers"),
+            };
             let text = format!(
-                "the record has {} bytes ({data} of data and {key} of partition key); the stream allows {limit}",
-                data + key
+                "the record has {} bytes ({parts}); the stream allows {limit}",
+                data + key + attributes.counted_bytes()
             );
             self.results[place] = Some(failed(&invalid(text), false));
         }
     }
 }
 
+/// Bytes that count towards the size of a request. Its client need not know how a batch frames them.
 pub(crate) fn bytes_of(record: &PutRecord) -> usize {
-    record.data.len() + record.partition_key.len()
+    let of_header = |header: &Header| header.name.len() + header.value.as_ref().map_or(0, |value| value.len());
+    record.data.len() + record.partition_key.len() + record.headers.iter().map(of_header).sum::<usize>()
 }
 
 fn placed(place: usize, record: PutRecord) -> Result<Placed, WireError> {
@@ -95,8 +163,9 @@ fn placed(place: usize, record: PutRecord) -> Result<Placed, WireError> {
         }
     }
     let explicit_hash_key = optional_hash_key(&record.explicit_hash_key)?;
+    let attributes = attributes::of_put(&record)?;
     let record = Record { partition_key: record.partition_key, explicit_hash_key, data: record.data };
-    Ok(Placed { place, hash_key: record.hash_key(), record })
+    Ok(Placed { place, hash_key: record.hash_key(), record, attributes })
 }
 
 fn invalid(text: impl Into<String>) -> WireError {
@@ -156,5 +225,49 @@ mod tests {
         for reason in Reason::ALL {
             assert!(error::Reason::from_str_name(reason.as_str()).is_some(), "{reason} is missing in error.proto");
         }
+    }
+
+    fn with_headers(count: usize) -> PutRecord {
+        let headers = vec![Header { name: "n".to_owned(), value: None }; count];
+        PutRecord { partition_key: "k".to_owned(), headers, traceparent: "00-1".to_owned(), ..PutRecord::default() }
+    }
+
+    fn put(records: Vec<PutRecord>) -> Result<Put, WireError> {
+        Put::of(PutRequest { records, ..request(&[]) })
+    }
+
+    fn message(put: &Put, place: usize) -> String {
+        put.results[place].clone().unwrap().failure.unwrap().message
+    }
+
+    #[test]
+    fn headers_that_are_too_many_too_large_or_too_new_fail_their_record_alone() {
+        let mut put = put([129, 100, 1, 0].map(with_headers).into()).unwrap();
+        put.refuse_above(500);
+        put.refuse_attributes();
+        assert!(message(&put, 0).contains("may have 128 headers"));
+        assert!(message(&put, 1).contains("701 of headers"));
+        assert!(message(&put, 2).contains("upgrade them"));
+        assert_eq!(Vec::from_iter(put.records.iter().map(|one| one.place)), [3]);
+    }
+
+    #[test]
+    fn a_trace_is_left_out_where_it_has_no_room() {
+        let large = PutRecord { data: vec![0; 1_990].into(), ..with_headers(0) };
+        let mut put = put(vec![with_headers(0), with_headers(128), large]).unwrap();
+        put.add_traces(2_000);
+        let traces = put.records.iter().map(|one| one.attributes.view().header("traceparent"));
+        assert_eq!(Vec::from_iter(traces), [Some(&b"00-1"[..]), None, None]);
+    }
+
+    #[test]
+    fn the_records_of_a_request_fit_into_one_batch_with_their_headers_and_traces() {
+        let data = Record::new("k", vec![0; RECORD_BYTES_MAX / 2_000 - 130]).data;
+        let records = |headers| vec![PutRecord { data: data.clone(), ..with_headers(headers) }; 2_000];
+        assert!(put(records(128)).unwrap_err().message.contains("send fewer at a time"));
+        let mut put = put(records(16)).unwrap();
+        put.add_traces(RECORD_BYTES_MAX);
+        let traced = put.records.iter().filter(|one| one.attributes.view().header("traceparent").is_some()).count();
+        assert!((1..2_000).contains(&traced) && put.batch_bytes() <= BATCH_BYTES_MAX, "{traced}");
     }
 }

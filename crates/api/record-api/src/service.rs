@@ -16,7 +16,7 @@ use thalweg_proto::v1::{FollowRequest, FollowResponse, PutRequest, PutResponse, 
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::catalog::{find_stream, must_be_upgraded};
+use crate::catalog::{find_stream, knows_headers, must_be_upgraded, wait_for_headers};
 use crate::request::{Placed, Put, complete, failed};
 use crate::turns::Turns;
 use crate::writer::Writer;
@@ -58,9 +58,16 @@ impl Shared {
         let stream = find_stream(&self.node, &put.stream).await?;
         permit.check(stream.id, RecordUse::Append)?;
         put.refuse_above(stream.record_bytes_max as usize);
-        let bytes = put.records.iter().map(|one| one.record.counted_bytes()).sum::<usize>();
+        if put.has_attributes() {
+            wait_for_headers(&self.node).await;
+        }
+        match knows_headers(&self.node) {
+            true => put.add_traces(stream.record_bytes_max as usize),
+            false => put.refuse_attributes(),
+        }
+        let bytes = put.records.iter().map(|one| one.whole().counted_bytes()).sum::<usize>();
         let advised = self.advice(&stream);
-        let response = move |results| PutResponse { number, results, refused: None, advised };
+        let response = move |results| PutResponse { number, results, refused: None, advised, keeps_headers: true };
         if let Some(tag) = put.tag.take() {
             must_be_upgraded(&self.node).await?;
             let began = Instant::now();
@@ -75,9 +82,9 @@ impl Shared {
         }
         let Put { timeout, records, mut results, .. } = put;
         let (places, records): (Vec<usize>, Vec<_>) =
-            records.into_iter().map(|Placed { place, record, .. }| (place, record)).unzip();
+            records.into_iter().map(|Placed { place, record, attributes, .. }| (place, (record, attributes))).unzip();
         let deliveries =
-            self.producers.of(&stream.name, stream.id).send_all(records).await.map_err(|error| to_wire(&error))?;
+            self.producers.of(&stream.name, stream.id).send_all_with(records).await.map_err(|error| to_wire(&error))?;
         Ok(Box::pin(async move {
             let delivered = tokio::time::timeout(timeout, deliveries).await;
             let late = || Err(ProduceError::OutcomeUnknown { last: format!("no answer within {timeout:?}") });

@@ -18,7 +18,10 @@ use thalweg_node_handles::{CATALOG_DELAY_MAX, NodeHandles};
 use thalweg_proto::convert::sequence_number;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::{AppendResponse, ProducerTag, PutResult};
-use thalweg_types::{BatchBuilder, HashKey, HashRange, RecordBatch, SequenceNumber, ShardId, UnixMillis};
+use thalweg_types::{
+    AttributeView, BatchBuilder, HashKey, HashRange, Header, RecordBatch, SequenceNumber, ShardId, TRACEPARENT,
+    UnixMillis,
+};
 use tokio::time::Instant;
 
 use crate::request::{Placed, Put, complete, failed};
@@ -232,19 +235,20 @@ impl Context {
                 max_bytes: READ_BYTES,
                 wait: self.left().min(READ_WAIT),
             };
-            let read = self.node.client.read_page(&self.stream.name, part.shard, position, options);
+            let read = self.node.client.read_page_with_headers(&self.stream.name, part.shard, position, options);
             let page = match tokio::time::timeout(self.left(), read).await {
                 Ok(Ok(page)) => page,
                 Ok(Err(error)) => return Err(WireError::new(Reason::Unavailable, error.to_string())),
                 Err(_) => return Err(self.too_late("its records to be compared")),
             };
-            for (stored, Placed { record, .. }) in page.records.iter().zip(&part.records[compared..]) {
+            for (stored, Placed { record, attributes, .. }) in page.records.iter().zip(&part.records[compared..]) {
                 if stored.sequence_number != first.later_in_batch(compared as u32) {
                     return Ok(true);
                 }
                 let is_same = stored.partition_key == record.partition_key
                     && stored.explicit_hash_key == record.explicit_hash_key
-                    && stored.data == record.data;
+                    && stored.data == record.data
+                    && is_same_but_for_trace(stored.attributes.view(), attributes.view());
                 if !is_same {
                     return Ok(false);
                 }
@@ -287,12 +291,18 @@ impl Context {
 /// All records fit into one batch, because the check of the request bounds their number and size. Nodes that know the
 /// numbers of requests also know compressed batches.
 fn pack(records: &[Placed]) -> RecordBatch {
-    let bytes = records.iter().map(|one| one.record.counted_bytes() + 32).sum::<usize>();
+    let bytes = records.iter().map(|one| one.whole().counted_bytes() + 32).sum::<usize>();
     let mut batch = BatchBuilder::with_capacity(bytes + 64);
     for one in records {
-        batch.push_hashed(&one.record, one.hash_key).expect("the request was checked");
+        batch.push_ref(one.whole(), one.hash_key).expect("the request was checked");
     }
     batch.finish().expect("a shard gets at least one record").into_compressed()
+}
+
+/// Whether an attempt has added a `traceparent` depends on the limits and the feature level of its time.
+fn is_same_but_for_trace(one: AttributeView<'_>, other: AttributeView<'_>) -> bool {
+    let is_given = |header: &Header<'_>| header.name != TRACEPARENT;
+    one.marks() == other.marks() && one.headers().filter(is_given).eq(other.headers().filter(is_given))
 }
 
 fn not_open() -> WireError {
@@ -314,7 +324,12 @@ mod tests {
     use super::*;
 
     fn part(shard: u32, range: HashRange, places: &[usize]) -> Part {
-        let placed = |place: &usize| Placed { place: *place, record: Record::new("k", "x"), hash_key: HashKey::MIN };
+        let placed = |place: &usize| Placed {
+            attributes: Default::default(),
+            place: *place,
+            record: Record::new("k", "x"),
+            hash_key: HashKey::MIN,
+        };
         Part { shard: ShardId(shard), range, records: places.iter().map(placed).collect(), turns: Vec::new() }
     }
 

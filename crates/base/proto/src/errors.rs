@@ -25,6 +25,8 @@ pub const META_LEADER: &str = "leader";
 pub const META_REFUSAL: &str = "refusal";
 /// Metadata key: the error is about tiered records, so every replica would return it.
 pub const META_TIERED: &str = "tiered";
+/// Metadata key: the cluster does not use the features of this version yet.
+pub const META_NOT_UPGRADED: &str = "not_upgraded";
 const META_APPLIED: &str = "applied";
 /// Metadata key: the id of the request, which finds it in the logs of the nodes.
 const META_REQUEST_ID: &str = "request_id";
@@ -219,6 +221,7 @@ pub fn not_upgraded(reason: Reason, what: &str) -> WireError {
     let cause = "not all nodes are upgraded, or the way back is still open";
     let remedy = "upgrade them, and try again after `rollback_window`";
     WireError::new(reason, format!("{what} need a newer version on all nodes: {remedy} ({cause})"))
+        .with(META_NOT_UPGRADED, "true")
 }
 
 /// Whether the node has no such method. Its router answers without a text, its check of access keys with one.

@@ -6,6 +6,7 @@
 //! shape in which errors travel ([`errors`]).
 
 pub mod aggregated;
+pub mod attributes;
 mod codec;
 pub mod convert;
 pub mod credentials;

@@ -7,6 +7,7 @@
 //! record belongs to), [`SequenceNumber`] (the position of a record), [`RecordBatch`] (the encoding of
 //! records), [`Clock`] (the only source of time).
 
+mod attribute_fields;
 mod backoff;
 mod batch;
 mod bucket;
@@ -24,6 +25,7 @@ mod shard_id;
 mod stream_name;
 mod visible;
 
+pub use attribute_fields::{AttributeFields, HeaderFields};
 pub use backoff::Backoff;
 pub use batch::compression;
 pub use batch::{

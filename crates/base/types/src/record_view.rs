@@ -1,6 +1,6 @@
 //! A stored record, borrowed.
 
-use crate::{ShardId, UnixMillis};
+use crate::{AttributeView, ShardId, UnixMillis};
 
 /// What a filter sees of a record.
 #[derive(Clone, Copy, Debug)]
@@ -11,6 +11,8 @@ pub struct RecordView<'r> {
     pub arrived: UnixMillis,
     /// The column `_key`.
     pub partition_key: &'r str,
+    /// The source of `header(…)` and of the column `_producer_time`.
+    pub attributes: AttributeView<'r>,
     /// The column `_data`, and the source of all members.
     pub data: &'r [u8],
 }

@@ -11,6 +11,7 @@ use super::checkpoint::ShardProgress;
 use crate::client::Client;
 use crate::routing::Routing;
 use crate::shard::read::{Position, ReadError, ReadOptions, ReadPage, read_page};
+use crate::user_record::UserRecord;
 
 /// The pause before a replica that lacks records is asked again.
 const LAGGING_PAUSE: Duration = Duration::from_millis(20);
@@ -38,6 +39,15 @@ impl Pages {
         position: Position,
         max_bytes: u32,
     ) -> Result<Option<ReadPage>, ConsumeError> {
+        self.read_of(shard, position, max_bytes).await
+    }
+
+    async fn read_of<R: From<UserRecord>>(
+        &self,
+        shard: ShardId,
+        position: Position,
+        max_bytes: u32,
+    ) -> Result<Option<ReadPage<R>>, ConsumeError> {
         let options = ReadOptions { incarnation: Some(self.stream), max_bytes, ..ReadOptions::default() };
         match read_page(&self.client, &self.routing, shard, position, options).await {
             Ok(page) => Ok(Some(page)),
@@ -62,10 +72,31 @@ impl Pages {
         end: u64,
         max_bytes: u32,
     ) -> Result<Option<ReadPage>, ConsumeError> {
+        self.read_up_to_of(shard, position, end, max_bytes).await
+    }
+
+    /// As [`Pages::read_up_to`], with the headers and the producer's time of each record.
+    pub async fn read_with_headers_up_to(
+        &self,
+        shard: ShardId,
+        position: Position,
+        end: u64,
+        max_bytes: u32,
+    ) -> Result<Option<ReadPage<UserRecord>>, ConsumeError> {
+        self.read_up_to_of(shard, position, end, max_bytes).await
+    }
+
+    async fn read_up_to_of<R: From<UserRecord>>(
+        &self,
+        shard: ShardId,
+        position: Position,
+        end: u64,
+        max_bytes: u32,
+    ) -> Result<Option<ReadPage<R>>, ConsumeError> {
         let patience = self.client.request_timeout();
         let give_up_at = Instant::now() + patience;
         loop {
-            let Some(page) = self.read(shard, position, max_bytes).await? else { return Ok(None) };
+            let Some(page) = self.read_of(shard, position, max_bytes).await? else { return Ok(None) };
             if !page.records.is_empty() || page.end.is_some() || page.next_index >= end {
                 return Ok(Some(page));
             }

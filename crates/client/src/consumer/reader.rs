@@ -10,9 +10,10 @@ use tokio::sync::{Semaphore, mpsc};
 
 use super::checkpoint::ShardProgress;
 use super::pages::Pages;
-use super::{ConsumeError, ConsumedBatch, Queued};
+use super::{ConsumeError, Queued, ShardBatch};
 use crate::shard::read::{Position, ReadPage};
 use crate::shard::tail::{Tail, TailError, TailOptions};
+use crate::user_record::UserRecord;
 
 /// What all readers of a consumer share.
 pub(super) struct ReaderContext {
@@ -62,13 +63,13 @@ pub(super) async fn read_up_to(
     end: u64,
 ) -> Result<ReaderEnd, ConsumeError> {
     while !matches!(position, Position::Index(next) if next >= end) {
-        let page = context.pages.read_up_to(shard, position, end, context.page_bytes).await?;
+        let page = context.pages.read_with_headers_up_to(shard, position, end, context.page_bytes).await?;
         let Some(mut page) = page else { return Ok(ReaderEnd::Finished) };
         let is_closed = page.end.take().is_some();
         page.next_index = if is_closed { end } else { page.next_index.min(end) };
         position = Position::Index(page.next_index);
         page.records.retain(|record| record.sequence_number.raft_index() < end);
-        let bytes = page.records.iter().map(|record| record.data.len() + record.partition_key.len()).sum();
+        let bytes = page.records.iter().map(UserRecord::counted_bytes).sum();
         context.deliver(page, range, bytes).await;
     }
     Ok(ReaderEnd::Reached)
@@ -76,14 +77,14 @@ pub(super) async fn read_up_to(
 
 impl ReaderContext {
     /// Queues a page when there is buffer space.
-    async fn deliver(&self, page: ReadPage, range: HashRange, bytes: usize) {
+    async fn deliver(&self, page: ReadPage<UserRecord>, range: HashRange, bytes: usize) {
         let ended = page.end.is_some();
         if page.records.is_empty() && !ended {
             return;
         }
         let progress = if ended { ShardProgress::Finished } else { ShardProgress::ReadTo(page.next_index) };
         let ReadPage { shard, records, millis_behind_latest, .. } = page;
-        let batch = ConsumedBatch { shard, records, millis_behind_latest, progress };
+        let batch = ShardBatch { shard, records, millis_behind_latest, progress };
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).clamp(1, self.room_bytes);
         let room = self.room.clone().acquire_many_owned(bytes).await;
         let room = room.expect("the semaphore is never closed");

@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use futures::Stream;
 use thalweg_types::{HashRange, ShardId};
 
-use super::{BatchStart, Checkpoint, ConsumeError, ConsumedBatch, Consumer, ShardProgress};
+use super::{BatchStart, Checkpoint, ConsumeError, Consumer, ShardBatch, ShardProgress};
 use crate::user_record::{UserRecord, UserRecords};
 
 /// Consecutive user records of one shard.
@@ -31,17 +31,17 @@ pub struct UserRecordBatch {
 }
 
 impl UserRecordBatch {
-    fn of(batch: ConsumedBatch, range: &HashRange, whole_records: bool) -> UserRecordBatch {
-        let ConsumedBatch { shard, records, millis_behind_latest, progress } = batch;
+    fn of(batch: ShardBatch, range: &HashRange, whole_records: bool) -> UserRecordBatch {
+        let ShardBatch { shard, records, millis_behind_latest, progress } = batch;
         let (mut unpacked, mut misplaced) = (Vec::with_capacity(records.len()), 0);
         for record in records {
-            let packed = if whole_records { None } else { UserRecord::packed_in(&record, range) };
+            let packed = if whole_records { None } else { record.parts(range) };
             match packed {
                 Some(UserRecords { records, misplaced: more }) => {
                     unpacked.extend(records);
                     misplaced += more;
                 }
-                None => unpacked.push(record.into()),
+                None => unpacked.push(record),
             }
         }
         UserRecordBatch { shard, records: unpacked, misplaced, skipped: 0, millis_behind_latest, progress }

@@ -70,7 +70,7 @@ impl DeadLetters {
             report.expired += 1;
             return Ok(None);
         };
-        let reason = if record.data.len() > CALLED_BYTES_MAX {
+        let reason = if record.data.len() + record.attributes.counted_bytes() > CALLED_BYTES_MAX {
             "a record of more than 4 MB can only be put back into a stream".to_owned()
         } else {
             let call = self.client.triggers().call(&trigger.name, record).await?;

@@ -1,4 +1,4 @@
-//! The stored format of a dead letter: one JSON object, under the partition key of its record.
+//! The stored format of a dead letter: one JSON object, under the partition key of its record, and with its attributes.
 //!
 //! Holds: data of any bytes comes back unchanged. A reader ignores members that it does not know, and refuses another
 //! version.
@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use base64_simd::STANDARD as BASE64;
 use serde::{Deserialize, Serialize};
 use thalweg_lanes::{Cause, GivenUp};
-use thalweg_types::{Record, StreamName, UnixMillis};
+use thalweg_types::{Attributes, Marks, Record, StreamName, UnixMillis};
 
 use crate::user_record::UserRecord;
 
@@ -57,6 +57,9 @@ struct Stored<'a> {
     data: Option<Cow<'a, str>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     data_base64: Option<String>,
+    /// The letter has data, so it cannot have this mark of its record.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    tombstone: bool,
 }
 
 impl DeadLetter {
@@ -72,7 +75,21 @@ impl DeadLetter {
         CAUSES.iter().find(|(cause, _)| *cause == self.cause).map_or("", |(_, name)| name)
     }
 
-    /// The record for the dead-letter stream.
+    /// The record for the dead-letter stream, and its attributes.
+    pub(super) fn encode_with_attributes(&self) -> (Record, Attributes) {
+        (self.encode(), with_tombstone(&self.record.attributes, false))
+    }
+
+    /// The letter in a record of a dead-letter stream, with the headers of the record that was given up; `None` if it is no
+    /// dead letter of this version.
+    pub fn of_record(stored: &UserRecord) -> Option<DeadLetter> {
+        let mut letter = DeadLetter::decode(&stored.data)?;
+        let is_tombstone = letter.record.attributes.view().marks().is_tombstone;
+        letter.record.attributes = with_tombstone(&stored.attributes, is_tombstone);
+        Some(letter)
+    }
+
+    /// The record for the dead-letter stream. [`DeadLetters::write`](super::DeadLetters::write) adds the headers.
     pub fn encode(&self) -> Record {
         let record = &self.record;
         // JSON needs six bytes for most control characters.
@@ -93,11 +110,12 @@ impl DeadLetter {
             attempts: self.attempts,
             data: text.filter(|_| self.has_data).map(Cow::from),
             data_base64: (self.has_data && text.is_none()).then(|| BASE64.encode_to_string(&record.data)),
+            tombstone: record.attributes.view().marks().is_tombstone,
         };
         Record::new(&*record.partition_key, serde_json::to_vec(&stored).expect("texts and numbers are JSON"))
     }
 
-    /// The letter in the data of a record; `None` if it is no dead letter of this version.
+    /// The letter in the data of a record, without headers; `None` if it is no dead letter of this version.
     pub fn decode(data: &[u8]) -> Option<DeadLetter> {
         let stored = serde_json::from_slice::<Stored<'_>>(data).ok().filter(|stored| stored.dead_letter == VERSION)?;
         let data = match (stored.data, stored.data_base64) {
@@ -117,6 +135,7 @@ impl DeadLetter {
                 partition_key: stored.partition_key.into_owned(),
                 explicit_hash_key: stored.hash_key.map(|key| key.parse()).transpose().ok()?,
                 data: data.unwrap_or_default().into(),
+                attributes: with_tombstone(&Attributes::NONE, stored.tombstone),
             },
             cause: CAUSES.iter().find(|(_, name)| *name == stored.cause)?.0,
             reason: stored.reason.into_owned(),
@@ -125,10 +144,15 @@ impl DeadLetter {
     }
 }
 
+fn with_tombstone(attributes: &Attributes, is_tombstone: bool) -> Attributes {
+    let view = attributes.view();
+    Attributes::new(Marks { is_tombstone, ..view.marks() }, view.headers()).expect("the mark takes no further bytes")
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use thalweg_types::{HashKey, SequenceNumber, ShardId};
+    use thalweg_types::{HashKey, Header, OriginalKey, SequenceNumber, ShardId};
 
     use super::*;
 
@@ -142,6 +166,7 @@ mod tests {
             partition_key: "k".to_owned(),
             explicit_hash_key: None,
             data: data.into(),
+            attributes: Attributes::NONE,
         };
         let given_up = GivenUp { record, cause: Cause::Failed, reason: "no".into(), attempts: 3 };
         DeadLetter::new(&"orders".parse().unwrap(), "billing", given_up)
@@ -171,5 +196,16 @@ mod tests {
         assert_eq!(DeadLetter::decode(stored.replace(r#""dead_letter":1"#, r#""dead_letter":2"#).as_bytes()), None);
         let without_data = DeadLetter { has_data: false, ..letter };
         assert!(!DeadLetter::decode(&without_data.encode().data).unwrap().has_data);
+    }
+
+    #[test]
+    fn a_letter_keeps_the_attributes_of_its_record_but_is_no_tombstone() {
+        let mut given = letter(Vec::new());
+        let marks = Marks { producer_time_ms: Some(7), key: OriginalKey::Null, is_tombstone: true };
+        given.record.attributes = Attributes::new(marks, [Header::new("a", b"\xff")]).unwrap();
+        let (Record { data, .. }, attributes) = given.encode_with_attributes();
+        assert_eq!(attributes.view().marks(), Marks { is_tombstone: false, ..marks });
+        let stored = UserRecord { data, attributes, ..given.record.clone() };
+        assert_eq!(DeadLetter::of_record(&stored), Some(given));
     }
 }

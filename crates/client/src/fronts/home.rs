@@ -15,6 +15,7 @@ use tonic::{Request, Response, Status};
 
 use crate::client::Client;
 use crate::shard::read::{Position, ReadError, ReadOptions, ReadPage, decode, request};
+use crate::user_record::UserRecord;
 
 /// A replica that takes longer is waiting for its leader, or for a repair.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
@@ -40,21 +41,21 @@ impl Client {
         let _ = self.home().set(Home { address, read: Box::new(read) });
     }
 
-    /// As [`Client::read_page`], for a reader whose last page has shown that more follow.
+    /// As [`Client::read_page_with_headers`], for a reader whose last page has shown that more follow.
     pub async fn read_backlog_page(
         &self,
         stream: &StreamName,
         shard: ShardId,
         position: Position,
         options: ReadOptions,
-    ) -> Result<ReadPage, ReadError> {
+    ) -> Result<ReadPage<UserRecord>, ReadError> {
         if let Some(incarnation) = options.incarnation
             && let Some(page) = self.page_at_home(incarnation, shard, position, options.max_bytes).await
             && let Ok(page) = decode(shard, page, 0)
         {
             return Ok(page);
         }
-        self.read_page(stream, shard, position, options).await
+        self.read_page_with_headers(stream, shard, position, options).await
     }
 
     /// The address of the node in whose process this client runs.

@@ -6,8 +6,9 @@ use bytes::Bytes;
 use thalweg_proto::v1;
 use thalweg_types::{BatchError, BatchSummary, RecordBatch, SequenceNumber, ShardId, UnixMillis};
 
-use crate::shard::read::{ConsumedRecord, ReadPage, decode, records_of};
+use crate::shard::read::{ReadPage, decode, records_of};
 use crate::shard::tail::{Tail, TailError};
+use crate::user_record::UserRecord;
 
 /// The size of a page from the node's own replica while batches stay unopened. A tail at a leader holds as much in its
 /// window. Opened records can take many times their size, so their pages stay small.
@@ -27,7 +28,7 @@ pub struct UnopenedBatch {
 
 impl UnopenedBatch {
     /// Its records.
-    pub fn open(&self) -> Result<Vec<ConsumedRecord>, BatchError> {
+    pub fn open(&self) -> Result<Vec<UserRecord>, BatchError> {
         Ok(records_of(&RecordBatch::parse(self.bytes.clone())?, self.first, self.arrived).collect())
     }
 }
@@ -43,7 +44,7 @@ impl Tail {
     pub async fn next_unopened(
         &mut self,
         may_stay: impl Fn(&BatchSummary) -> bool + Sync,
-    ) -> Option<Result<(ReadPage, Vec<UnopenedBatch>), TailError>> {
+    ) -> Option<Result<(ReadPage<UserRecord>, Vec<UnopenedBatch>), TailError>> {
         let decode_rest = |shard, mut page: v1::ReadResponse, from_index| {
             let unopened = unopened(shard, &page, from_index, &may_stay);
             if unopened.is_some() {
@@ -100,7 +101,7 @@ mod tests {
     fn unopened_batches_have_the_records_of_their_page() {
         let batches = unopened(SHARD, &page(), 4, &|_| true).unwrap();
         let records: Vec<_> = batches.iter().flat_map(|batch| batch.open().unwrap()).collect();
-        assert_eq!(records, decode(SHARD, page(), 4).unwrap().records);
+        assert_eq!(records, decode::<UserRecord>(SHARD, page(), 4).unwrap().records);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use thalweg_types::{Record, StreamName};
+use thalweg_types::{Attributes, Record, StreamName};
 
 use crate::client::Client;
 use crate::producer::{ProduceError, Producer, RecordPosition};
@@ -43,10 +43,29 @@ impl Client {
     /// Appends records to the shards of their keys, and waits until all are durable or `request_timeout` has passed.
     /// Records of one partition key keep their order.
     pub async fn append(&self, stream: &StreamName, records: Vec<Record>) -> Result<Vec<RecordPosition>, AppendError> {
+        self.append_each(stream, records, |record| (record, Attributes::NONE)).await
+    }
+
+    /// As [`Client::append`], with the headers and the producer's time of each record.
+    pub async fn append_with(
+        &self,
+        stream: &StreamName,
+        records: Vec<(Record, Attributes)>,
+    ) -> Result<Vec<RecordPosition>, AppendError> {
+        self.append_each(stream, records, std::convert::identity).await
+    }
+
+    async fn append_each<R>(
+        &self,
+        stream: &StreamName,
+        records: Vec<R>,
+        parts: fn(R) -> (Record, Attributes),
+    ) -> Result<Vec<RecordPosition>, AppendError> {
         let producer = self.appender(stream);
         let mut deliveries = Vec::with_capacity(records.len());
         for record in records {
-            deliveries.push(producer.send(record).await);
+            let (record, attributes) = parts(record);
+            deliveries.push(producer.send_with(record, attributes).await);
         }
         let mut outcomes = Vec::with_capacity(deliveries.len());
         for delivery in deliveries {

@@ -1,19 +1,21 @@
 //! One batch for one shard: packing it, reporting the positions of its records, unpacking it again. Pure.
 //!
-//! Holds: the bytes of a batch never change between its first attempt and its last.
+//! Holds: the bytes of a batch never change between its first attempt and its last, unless the cluster refuses its
+//! attributes.
 
 use std::collections::VecDeque;
 
 use thalweg_proto::origin::RequestId;
-use thalweg_types::{BatchBuilder, Record, RecordBatch, SequenceNumber, ShardId};
+use thalweg_types::{BatchBuilder, RecordBatch, RecordRef, SequenceNumber, ShardId};
 use tokio::time::Instant;
 
+use super::headers::{self, Extras};
 use super::limits::ProducerLimits;
 use super::ticket::{Pending, Ticket};
 use super::{ProduceError, RecordPosition};
 
-/// Largest frame of a record, without data and key.
-const FRAME_BYTES: usize = 23;
+/// Largest frame of a record, without data, key and attributes.
+const FRAME_BYTES: usize = 27;
 /// Bytes of a batch's header.
 const HEADER_BYTES: usize = 64;
 /// Most request ids that travel with a batch. They serve the log of a failed batch, and a busy one has hundreds.
@@ -41,6 +43,10 @@ pub(super) struct Batch {
     pub(super) sequence: u64,
     pub(super) bytes: RecordBatch,
     tickets: Vec<Ticket>,
+    /// The places of the records that got a trace, with what they had before.
+    traced: Vec<(usize, Box<Extras>)>,
+    /// Whether the application has given attributes to a record.
+    pub(super) has_given_attributes: bool,
     pub(super) flight: SendState,
     /// Whether an earlier attempt is perhaps applied.
     pub(super) perhaps_applied: bool,
@@ -49,29 +55,53 @@ pub(super) struct Batch {
 }
 
 /// Packs a batch from the front of a queue; `None` if the queue is empty.
-pub(super) fn pack(queue: &mut VecDeque<Pending>, queued_bytes: &mut usize, limits: &ProducerLimits) -> Option<Batch> {
+pub(super) fn pack(
+    queue: &mut VecDeque<Pending>,
+    queued_bytes: &mut usize,
+    limits: &ProducerLimits,
+    adds_traces: bool,
+) -> Option<Batch> {
     let capacity = limits.batch_bytes.min(*queued_bytes + queue.len() * FRAME_BYTES + HEADER_BYTES);
     let mut builder = BatchBuilder::with_capacity(capacity);
     let mean_bytes = *queued_bytes / queue.len().max(1) + FRAME_BYTES;
     let mut tickets = Vec::with_capacity(queue.len().min(capacity.div_ceil(mean_bytes)));
+    let mut traced = Vec::new();
+    let mut has_given_attributes = false;
     while let Some(next) = queue.front() {
-        let bytes = next.record.counted_bytes();
+        let given = next.whole();
+        let with_trace = next.extras.as_ref().filter(|_| adds_traces).and_then(|extras| extras.traced());
+        let record =
+            with_trace.as_ref().map_or(given, |attributes| RecordRef { attributes: attributes.view(), ..given });
+        let bytes = record.counted_bytes();
         let room = tickets.is_empty() || builder.byte_count() + bytes + FRAME_BYTES <= limits.batch_bytes;
         if !room || tickets.len() >= limits.batch_records {
             break;
         }
-        let pushed = builder.push_hashed(&next.record, next.hash_key);
+        let pushed = builder.push_ref(record, next.hash_key);
+        has_given_attributes |= !given.attributes.is_empty();
+        *queued_bytes -= given.counted_bytes();
         let Some(taken) = queue.pop_front() else { break };
-        *queued_bytes -= bytes;
         match pushed {
-            Ok(()) => tickets.push(taken.ticket),
+            Ok(()) => {
+                traced.extend(with_trace.and(taken.extras).map(|extras| (tickets.len(), extras)));
+                tickets.push(taken.ticket);
+            }
             // The size was checked when the record was sent. If it is wrong here, only this record fails.
             Err(_) => taken.ticket.resolve(Err(ProduceError::TooLarge { bytes, limit: limits.batch_bytes })),
         }
     }
     let deadline = tickets.iter().map(|ticket| ticket.deadline).min()?;
     let bytes = builder.finish()?;
-    Some(Batch { sequence: 0, bytes, tickets, flight: SendState::Waiting, perhaps_applied: false, deadline })
+    Some(Batch {
+        sequence: 0,
+        bytes,
+        tickets,
+        traced,
+        has_given_attributes,
+        flight: SendState::Waiting,
+        perhaps_applied: false,
+        deadline,
+    })
 }
 
 impl Batch {
@@ -112,10 +142,23 @@ impl Batch {
 
     /// The records in order, to pack them for other shards.
     pub(super) fn unpack(self) -> impl Iterator<Item = Pending> {
-        let records: Vec<Record> = self.bytes.records().collect();
-        records.into_iter().zip(self.tickets).map(|(record, ticket)| {
-            let hash_key = record.hash_key();
-            Pending { record, hash_key, ticket }
+        let mut traced = self.traced.into_iter().peekable();
+        let records = self.bytes.records().with_attributes().zip(self.tickets).enumerate();
+        records.map(move |(place, ((record, attributes), ticket))| {
+            let before = traced.next_if(|(at, _)| *at == place).map(|(_, extras)| extras);
+            let extras = before.or_else(|| Extras::of(attributes, None));
+            Pending { hash_key: record.hash_key(), record, extras, ticket }
         })
+    }
+
+    /// The same batch without traces. Records with attributes of the application fail; `None` if no other one is left.
+    pub(super) fn without_attributes(self, limits: &ProducerLimits) -> Option<Batch> {
+        let Batch { sequence, perhaps_applied, .. } = self;
+        let (mut kept, refused): (VecDeque<_>, VecDeque<_>) =
+            self.unpack().partition(|pending| pending.whole().attributes.is_empty());
+        refused.into_iter().for_each(|pending| pending.ticket.resolve(Err(headers::refusal())));
+        let mut bytes = kept.iter().map(Pending::counted_bytes).sum();
+        // They all fit, because they did with their attributes.
+        Some(Batch { sequence, perhaps_applied, ..pack(&mut kept, &mut bytes, limits, false)? })
     }
 }

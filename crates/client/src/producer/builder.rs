@@ -7,6 +7,7 @@ use thalweg_types::limits::{BATCH_BYTES_MAX, BATCH_RECORDS_MAX};
 use thalweg_types::{StreamId, StreamName};
 use tokio::sync::{Semaphore, mpsc};
 
+use super::headers::TraceHook;
 use super::limits::{IN_FLIGHT_MAX, ProducerLimits};
 use super::ticket::Counters;
 use super::{Producer, worker};
@@ -20,6 +21,7 @@ pub struct ProducerBuilder {
     since: Option<StreamId>,
     limits: ProducerLimits,
     max_buffered_bytes: usize,
+    trace: Option<TraceHook>,
 }
 
 impl Client {
@@ -40,7 +42,7 @@ impl ProducerBuilder {
             attempt_timeout: client.request_timeout(),
             delivery_deadline: Duration::from_secs(120),
         };
-        ProducerBuilder { client, stream, since: None, limits, max_buffered_bytes: 32 * 1024 * 1024 }
+        ProducerBuilder { client, stream, since: None, limits, max_buffered_bytes: 32 * 1024 * 1024, trace: None }
     }
 
     /// Writes to this incarnation of the stream or to a later one. Nodes that still know an earlier stream of the name are
@@ -102,6 +104,16 @@ impl ProducerBuilder {
         self
     }
 
+    /// Calls `current` in the task that sends a record, for the context of its trace as W3C's Trace Context defines it. That
+    /// becomes the header `traceparent`, unless the record has that header or no room for it, or the cluster does not know
+    /// headers yet. So it never makes a record fail. Handlers get it from
+    /// [`UserRecord::traceparent`](crate::UserRecord::traceparent).
+    #[must_use]
+    pub fn traceparent(mut self, current: impl Fn() -> Option<String> + Send + Sync + 'static) -> Self {
+        self.trace = Some(TraceHook(Arc::new(current)));
+        self
+    }
+
     /// Starts the producer. Must be called within a tokio runtime.
     pub fn build(mut self) -> Producer {
         if !self.limits.idempotent {
@@ -112,6 +124,13 @@ impl ProducerBuilder {
         let delivery_deadline = self.limits.delivery_deadline;
         worker::start(&self.client, (&self.stream, self.since), self.limits, queue, room.clone());
         let room_bytes = self.max_buffered_bytes as u32;
-        Producer { room, room_bytes, delivery_deadline, commands, counters: Arc::new(Counters::default()) }
+        Producer {
+            room,
+            room_bytes,
+            delivery_deadline,
+            commands,
+            counters: Arc::new(Counters::default()),
+            trace: self.trace,
+        }
     }
 }

@@ -29,3 +29,7 @@ pub(super) const ATTEMPT_GRACE: Duration = Duration::from_secs(2);
 pub(super) const SUSPECT_FOR: Duration = Duration::from_secs(1);
 /// When to retry a shard that refused a batch as closed but is open in every later image.
 pub(super) const SEALED_RETRY: Duration = Duration::from_secs(1);
+/// How long records with attributes are retried while the cluster does not know those. A new cluster needs a moment.
+pub(super) const ATTRIBUTE_PATIENCE: Duration = Duration::from_secs(3);
+/// How long batches have no traces after such a refusal.
+pub(super) const TRACE_PAUSE: Duration = Duration::from_secs(5);

@@ -95,7 +95,7 @@ impl Story {
             explicit_hash_key: Some(hash_key),
             ..Record::new(name.clone(), self.serial.to_be_bytes().to_vec())
         };
-        self.state.offer(Pending { record, hash_key, ticket }, self.now);
+        self.state.offer(Pending { record, extras: None, hash_key, ticket }, self.now);
         self.outcomes.push((self.serial, name, outcome));
         self.serial += 1;
     }

@@ -16,17 +16,19 @@
 mod ends;
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::time::Duration;
 
 use thalweg_proto::errors::{Reason, WireError};
-use thalweg_types::{HashRange, ProducerId, RecordBatch, SequenceNumber, ShardId};
+use thalweg_types::{HashRange, ProducerId, RecordBatch, SequenceNumber, ShardId, is_extended};
 use tokio::time::Instant;
 
 use super::ProduceError;
 use super::batch::{Batch, SendState, pack};
 use super::compression::Compression;
 use super::failure_kind::AppendFailureKind;
-use super::limits::{ProducerLimits, SEALED_RETRY};
+use super::headers;
+use super::limits::{ATTRIBUTE_PATIENCE, ProducerLimits, SEALED_RETRY, TRACE_PAUSE};
 use super::ticket::Pending;
 use crate::transport::backoff::Backoff;
 
@@ -71,6 +73,8 @@ pub(super) struct ShardQueue {
     last_error: String,
     /// The last refusal, if the disk of the shard's leader was full.
     disk_full: Option<WireError>,
+    /// When the cluster has refused attributes for the first time, and for the last.
+    attributes_refused: Option<Range<Instant>>,
 }
 
 impl ShardQueue {
@@ -93,11 +97,12 @@ impl ShardQueue {
             resume_at: now,
             last_error: "no answer has come".to_owned(),
             disk_full: None,
+            attributes_refused: None,
         }
     }
 
     pub(super) fn push(&mut self, pending: Pending) {
-        self.queued_bytes += pending.record.counted_bytes();
+        self.queued_bytes += pending.counted_bytes();
         self.queue.push_back(pending);
     }
 
@@ -124,7 +129,7 @@ impl ShardQueue {
         let next = self.unacked.iter().position(|batch| batch.is_waiting() && (open || batch.perhaps_applied));
         match next {
             Some(at) => self.unacked.range(at..).all(Batch::is_waiting).then_some(at),
-            None if open && self.may_pack(limits) => self.pack(limits),
+            None if open && self.may_pack(limits) => self.pack(now, limits),
             None => None,
         }
     }
@@ -137,8 +142,9 @@ impl ShardQueue {
         idle || full
     }
 
-    fn pack(&mut self, limits: &ProducerLimits) -> Option<usize> {
-        let mut batch = pack(&mut self.queue, &mut self.queued_bytes, limits)?;
+    fn pack(&mut self, now: Instant, limits: &ProducerLimits) -> Option<usize> {
+        let adds_traces = self.attributes_refused.as_ref().is_none_or(|refused| now >= refused.end + TRACE_PAUSE);
+        let mut batch = pack(&mut self.queue, &mut self.queued_bytes, limits, adds_traces)?;
         if limits.compressed {
             batch.bytes = self.compression.apply(batch.bytes);
         }
@@ -192,6 +198,9 @@ impl ShardQueue {
         let alone = matches!(batch.flight, SendState::Sent { alone: true, .. });
         batch.flight = SendState::Waiting;
         match failure_kind {
+            _ if is_extended(batch.bytes.bytes()) && headers::is_too_new(&error) => {
+                self.leave_out_attributes(at, now, limits);
+            }
             AppendFailureKind::Elsewhere(hint) => self.switch_node(hint.as_deref(), now),
             AppendFailureKind::Later => self.pause(now),
             AppendFailureKind::Closed => self.seal(at, now),
@@ -207,6 +216,23 @@ impl ShardQueue {
                 self.give_up(at, &unknown(&self.last_error))
             }
         }
+    }
+
+    /// The cluster does not know attributes. A batch that is perhaps applied must keep all its records.
+    fn leave_out_attributes(&mut self, at: usize, now: Instant, limits: &ProducerLimits) {
+        let since = self.attributes_refused.as_ref().map_or(now, |refused| refused.start);
+        self.attributes_refused = Some(since..now);
+        let Batch { has_given_attributes, perhaps_applied, .. } = self.unacked[at];
+        match has_given_attributes {
+            true if now < since + ATTRIBUTE_PATIENCE => {}
+            true if perhaps_applied => self.give_up(at, &unknown(&self.last_error)),
+            _ => {
+                if let Some(batch) = self.unacked.remove(at).and_then(|batch| batch.without_attributes(limits)) {
+                    self.unacked.insert(at, batch);
+                }
+            }
+        }
+        self.pause(now);
     }
 
     /// The connection of an attempt is lost. `sent` says whether the request may have arrived.

@@ -17,6 +17,7 @@ use thalweg_proto::convert::{sequence_number, to_producer_tag, to_shard_ref};
 use thalweg_proto::errors::WireError;
 use thalweg_proto::v1::append_stream_response::Outcome;
 use thalweg_proto::v1::{AppendFailure, AppendRequest, AppendResponse, AppendStreamRequest, AppendStreamResponse};
+use thalweg_types::limits::RECORD_BYTES_MAX;
 use thalweg_types::{ProducerId, ShardId, StreamId, StreamName};
 use tokio::time::Instant;
 
@@ -137,11 +138,14 @@ impl ProducerState {
     }
 
     /// Queues a record for its shard, or behind earlier records of its range that wait for a closed shard.
-    fn place(&mut self, pending: Pending, now: Instant) {
+    fn place(&mut self, mut pending: Pending, now: Instant) {
         let Some(image) = self.image.as_ref() else { return self.wait_for_route(pending) };
-        let (bytes, limit) = (pending.record.counted_bytes(), image.stream().record_bytes_max as usize);
+        let (bytes, limit) = (pending.counted_bytes(), image.stream().record_bytes_max as usize);
         if limit > 0 && bytes > limit {
             return pending.ticket.resolve(Err(ProduceError::TooLarge { bytes, limit }));
+        }
+        if let Some(extras) = &mut pending.extras {
+            extras.spare_bytes = if limit > 0 { limit } else { RECORD_BYTES_MAX }.saturating_sub(bytes);
         }
         let key = pending.hash_key;
         // The oldest shard first: shard ids rise with creation.

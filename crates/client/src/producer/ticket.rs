@@ -7,10 +7,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use thalweg_proto::origin::{Origin, RequestId};
-use thalweg_types::{HashKey, Record};
+use thalweg_types::{AttributeView, HashKey, Record, RecordRef};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
 
+use super::headers::Extras;
 use super::{CloseReport, ProduceError, RecordPosition};
 
 /// The outcome of one record.
@@ -19,8 +20,21 @@ pub(super) type DeliveryResult = Result<RecordPosition, ProduceError>;
 /// A record that is not in a batch yet.
 pub(super) struct Pending {
     pub(super) record: Record,
+    pub(super) extras: Option<Box<Extras>>,
     pub(super) hash_key: HashKey,
     pub(super) ticket: Ticket,
+}
+
+impl Pending {
+    /// The record with its attributes.
+    pub(super) fn whole(&self) -> RecordRef<'_> {
+        let attributes = self.extras.as_ref().map_or_else(AttributeView::default, |extras| extras.attributes.view());
+        RecordRef::of(&self.record, attributes)
+    }
+
+    pub(super) fn counted_bytes(&self) -> usize {
+        self.whole().counted_bytes()
+    }
 }
 
 /// Where to report the outcome of a record, and its deadline.

@@ -23,6 +23,7 @@ use crate::transport::backoff::Backoff;
 use crate::transport::call::ask_at;
 use crate::transport::connect::MESSAGE_BYTES_MAX;
 use crate::transport::retry::{CATALOG_DELAY_MAX, Idempotency, RetryDecision, may_be_outdated, retry_decision};
+use crate::user_record::UserRecord;
 
 /// How long a second node may take after an empty page that may lack records.
 const SECOND_NODE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -75,13 +76,14 @@ pub struct ConsumedRecord {
     pub data: Bytes,
 }
 
-/// Consecutive committed records of one shard.
+/// Consecutive committed records of one shard. A page with headers has [`UserRecord`]s, which are not unpacked yet: see
+/// [`UserRecord::unpack`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReadPage {
+pub struct ReadPage<R = ConsumedRecord> {
     /// The shard.
     pub shard: ShardId,
     /// Records in order; may be empty.
-    pub records: Vec<ConsumedRecord>,
+    pub records: Vec<R>,
     /// Where to continue: [`Position::Index`] of this value.
     pub next_index: u64,
     /// How far the end of this page is behind the newest record; 0 at the end of the shard.
@@ -92,7 +94,7 @@ pub struct ReadPage {
     pub shard_created: UnixMillis,
 }
 
-impl ReadPage {
+impl<R> ReadPage<R> {
     /// A sequence number between the last record before [`next_index`](Self::next_index) and the next one. No
     /// record has it, because no batch is full enough. Reading after it or at it continues at the same place, at
     /// any time and at every replica. It rises with `next_index`, also if there are no records.
@@ -154,17 +156,21 @@ pub(crate) fn may_lack_records(page: &v1::ReadResponse) -> bool {
 }
 
 /// Decodes a page. Leaves out batches below `from_index`, which were delivered before.
-pub(crate) fn decode(shard: ShardId, wire: v1::ReadResponse, from_index: u64) -> Result<ReadPage, String> {
+pub(crate) fn decode<R: From<UserRecord>>(
+    shard: ShardId,
+    wire: v1::ReadResponse,
+    from_index: u64,
+) -> Result<ReadPage<R>, String> {
     decode_up_to(shard, wire, from_index, usize::MAX)
 }
 
 /// As [`decode`], for at most `records_max` records. A page that is cut continues at the batch that it cuts.
-fn decode_up_to(
+fn decode_up_to<R: From<UserRecord>>(
     shard: ShardId,
     wire: v1::ReadResponse,
     from_index: u64,
     records_max: usize,
-) -> Result<ReadPage, String> {
+) -> Result<ReadPage<R>, String> {
     let created = UnixMillis(wire.shard_created_ms);
     let mut records = Vec::new();
     for stored in wire.batches.into_iter().filter(|stored| stored.index >= from_index) {
@@ -178,7 +184,7 @@ fn decode_up_to(
                 let end = None;
                 return Ok(ReadPage { shard, records, next_index, millis_behind_latest, end, shard_created: created });
             }
-            records.push(record);
+            records.push(record.into());
         }
     }
     let end = wire.end.map(|end| end.child_shards.into_iter().map(ShardId).collect());
@@ -192,15 +198,17 @@ pub(crate) fn records_of(
     batch: &RecordBatch,
     first: SequenceNumber,
     arrived: UnixMillis,
-) -> impl Iterator<Item = ConsumedRecord> {
+) -> impl Iterator<Item = UserRecord> {
     let shard = first.shard();
-    (0u32..).zip(batch.records()).map(move |(place, record)| ConsumedRecord {
+    (0u32..).zip(batch.records().with_attributes()).map(move |(place, (record, attributes))| UserRecord {
         shard,
         sequence_number: first.later_in_batch(place),
+        sub_sequence_number: None,
         arrived,
         partition_key: record.partition_key,
         explicit_hash_key: record.explicit_hash_key,
         data: record.data,
+        attributes,
     })
 }
 
@@ -216,7 +224,18 @@ impl Client {
         read_page(self, &self.routing(stream), shard, position, options).await
     }
 
-    /// As [`Client::read_page`], for a reader that gives way to writers. It asks a follower first, which may lack the newest
+    /// As [`Client::read_page`], with the headers and the producer's time of each record.
+    pub async fn read_page_with_headers(
+        &self,
+        stream: &StreamName,
+        shard: ShardId,
+        position: Position,
+        options: ReadOptions,
+    ) -> Result<ReadPage<UserRecord>, ReadError> {
+        read_page(self, &self.routing(stream), shard, position, options).await
+    }
+
+    /// As [`Client::read_page_with_headers`], for a reader that gives way to writers. It asks a follower first, which may lack the newest
     /// records. It also returns the share of its time that the node has lately spent on new records, from 0 to 1.
     pub async fn browse_page(
         &self,
@@ -224,7 +243,7 @@ impl Client {
         shard: ShardId,
         position: Position,
         options: ReadOptions,
-    ) -> Result<(ReadPage, f64), ReadError> {
+    ) -> Result<(ReadPage<UserRecord>, f64), ReadError> {
         let (routing, limit) = (self.routing(stream), MESSAGE_BYTES_MAX);
         let wanted = PageRequest {
             client: self,
@@ -282,13 +301,13 @@ fn message_bytes(batch_bytes: u32) -> usize {
 }
 
 /// As [`Client::read_page`], with a routing that the caller holds.
-pub(crate) async fn read_page(
+pub(crate) async fn read_page<R: From<UserRecord>>(
     client: &Client,
     routing: &Routing,
     shard: ShardId,
     position: Position,
     options: ReadOptions,
-) -> Result<ReadPage, ReadError> {
+) -> Result<ReadPage<R>, ReadError> {
     let wire = fetch_page(client, routing, shard, position, options).await?;
     decode(shard, wire, 0).map_err(|what| ReadError::BadAnswer { shard, what })
 }

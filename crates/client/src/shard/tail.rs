@@ -38,6 +38,7 @@ use crate::transport::backoff::Backoff;
 use crate::transport::retry::{
     CATALOG_DELAY_MAX, Idempotency, RetryDecision, leader_hint, may_be_outdated, retry_decision,
 };
+use crate::user_record::UserRecord;
 use backlog::Backlog;
 use open::{OpenTail, TailAttempt, TailFailure};
 use route::Route;
@@ -152,7 +153,7 @@ pub struct Tail {
 }
 
 /// Decodes a page of a shard without the batches below an index, and adds what the caller wants to know of it.
-type Decode<'a, T> = dyn Fn(ShardId, v1::ReadResponse, u64) -> Result<(ReadPage, T), String> + Sync + 'a;
+type Decode<'a, R, T> = dyn Fn(ShardId, v1::ReadResponse, u64) -> Result<(ReadPage<R>, T), String> + Sync + 'a;
 
 enum TailStage {
     Opening(BoxFuture<'static, Result<OpenTail, TailFailure>>),
@@ -203,6 +204,15 @@ impl Tail {
     /// The next page. `None` after a page with [`ReadPage::end`] and after an error. The call may be dropped before
     /// it returns, and repeated.
     pub async fn next(&mut self) -> Option<Result<ReadPage, TailError>> {
+        self.next_of().await
+    }
+
+    /// As [`Tail::next`], with the headers and the producer's time of each record.
+    pub async fn next_with_headers(&mut self) -> Option<Result<ReadPage<UserRecord>, TailError>> {
+        self.next_of().await
+    }
+
+    async fn next_of<R: From<UserRecord>>(&mut self) -> Option<Result<ReadPage<R>, TailError>> {
         loop {
             match self.next_sized().await? {
                 Ok((page, _)) if !self.options.heartbeats && page.records.is_empty() && page.end.is_none() => {}
@@ -229,7 +239,7 @@ impl Tail {
     }
 
     /// The next page, also if it is empty, and the size of its batches in bytes.
-    pub(crate) async fn next_sized(&mut self) -> Option<Result<(ReadPage, usize), TailError>> {
+    pub(crate) async fn next_sized<R: From<UserRecord>>(&mut self) -> Option<Result<(ReadPage<R>, usize), TailError>> {
         self.next_decoded(&|shard, page: v1::ReadResponse, from_index| {
             let bytes = page.batches.iter().map(|stored| uncompressed_len(&stored.batch)).sum::<usize>();
             Ok((decode(shard, page, from_index)?, bytes))
@@ -238,7 +248,10 @@ impl Tail {
     }
 
     /// The next page that `decode` accepts. One that it refuses counts as damaged, and is read from another node.
-    pub(crate) async fn next_decoded<T>(&mut self, decode: &Decode<'_, T>) -> Option<Result<(ReadPage, T), TailError>> {
+    pub(crate) async fn next_decoded<R, T>(
+        &mut self,
+        decode: &Decode<'_, R, T>,
+    ) -> Option<Result<(ReadPage<R>, T), TailError>> {
         loop {
             let broken = match &mut self.stage {
                 TailStage::Ended => return None,
@@ -297,11 +310,11 @@ impl Tail {
         (has_replica && self.options.subscriber.is_none()).then(|| TailStage::AtHome(Box::pin(reading)))
     }
 
-    fn take_from_node<T>(
+    fn take_from_node<R, T>(
         &mut self,
         page: v1::ReadResponse,
-        decode: &Decode<'_, T>,
-    ) -> Result<(ReadPage, T), TailFailure> {
+        decode: &Decode<'_, R, T>,
+    ) -> Result<(ReadPage<R>, T), TailFailure> {
         let is_behind = is_part_of_backlog(&page) && page.end.is_none();
         let taken = self.take(page, decode).map_err(|what| self.damaged(what))?;
         if self.backlog.on_page(is_behind)
@@ -313,7 +326,11 @@ impl Tail {
     }
 
     /// Without an intact page, the tail returns to the leader.
-    fn take_from_home<T>(&mut self, page: Option<v1::ReadResponse>, decode: &Decode<'_, T>) -> Option<(ReadPage, T)> {
+    fn take_from_home<R, T>(
+        &mut self,
+        page: Option<v1::ReadResponse>,
+        decode: &Decode<'_, R, T>,
+    ) -> Option<(ReadPage<R>, T)> {
         let taken = page.and_then(|page| self.take(page, decode).ok());
         if matches!(self.stage, TailStage::Ended) {
             return taken;
@@ -328,7 +345,7 @@ impl Tail {
         taken
     }
 
-    fn take<T>(&mut self, page: v1::ReadResponse, decode: &Decode<'_, T>) -> Result<(ReadPage, T), String> {
+    fn take<R, T>(&mut self, page: v1::ReadResponse, decode: &Decode<'_, R, T>) -> Result<(ReadPage<R>, T), String> {
         let from_index = match self.position {
             Position::Index(index) => index,
             _ => 0,

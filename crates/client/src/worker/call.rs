@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::work_response::What;
 use thalweg_proto::v1::{Ack, Join, Leased, Release, Revoking, WorkRecord, WorkRequest, WorkResponse, work_request};
-use thalweg_types::ShardId;
+use thalweg_types::{Attributes, ShardId};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -186,14 +186,15 @@ impl Call<'_> {
                 let unknown = || WireError::new(Reason::Internal, "a batch belongs to no lease");
                 let (shard, token) = self.leases.lock().shard(batch.lease).ok_or_else(unknown)?;
                 let sub_sequence_numbers = batch.records.iter().map(|record| record.sub_sequence_number).collect();
-                let records = batch.records.into_iter().map(|record| consumed(shard, record));
+                let (records, attributes) = consumed(shard, batch.records)?;
                 let batch = GroupBatch {
                     lease: LeaseId { call: self.number, lease: batch.lease },
                     shard,
                     token,
-                    records: records.collect::<Result<_, _>>()?,
+                    records,
                     millis_behind_latest: batch.millis_behind_latest,
                     sub_sequence_numbers,
+                    attributes,
                 };
                 self.inbox.push(batch);
             }
@@ -238,6 +239,17 @@ fn request(what: work_request::What) -> WorkRequest {
     WorkRequest { what: Some(what) }
 }
 
-fn consumed(shard: ShardId, record: WorkRecord) -> Result<ConsumedRecord, WireError> {
-    UserRecord::from_wire(shard, record).map(ConsumedRecord::from)
+/// The records of a message, and their attributes up to the last record that has any.
+fn consumed(shard: ShardId, received: Vec<WorkRecord>) -> Result<(Vec<ConsumedRecord>, Vec<Attributes>), WireError> {
+    let mut records = Vec::with_capacity(received.len());
+    let mut attributes = Vec::new();
+    for record in received {
+        let mut record = UserRecord::from_wire(shard, record)?;
+        if !record.attributes.view().is_empty() {
+            attributes.resize(records.len(), Attributes::NONE);
+            attributes.push(std::mem::take(&mut record.attributes));
+        }
+        records.push(record.into());
+    }
+    Ok((records, attributes))
 }

@@ -79,8 +79,16 @@ mod tests {
 
     fn batch(call: u64) -> GroupBatch {
         let lease = LeaseId { call, lease: 1 };
-        let (records, sub_sequence_numbers) = Default::default();
-        GroupBatch { lease, shard: ShardId(0), token: 1, records, millis_behind_latest: 0, sub_sequence_numbers }
+        let (records, sub_sequence_numbers, attributes) = Default::default();
+        GroupBatch {
+            lease,
+            shard: ShardId(0),
+            token: 1,
+            records,
+            millis_behind_latest: 0,
+            sub_sequence_numbers,
+            attributes,
+        }
     }
 
     #[tokio::test]

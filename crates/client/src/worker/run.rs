@@ -155,7 +155,11 @@ impl<E> Run<E> {
         let (source, token, millis_behind_latest) = (batch.lease, batch.token, batch.millis_behind_latest);
         let (now, time) = (self.began.elapsed(), SystemClock.now());
         for record in batch.into_user_records() {
-            let (lane, position, bytes) = (record.partition_key.clone(), RecordPlace::from(&record), record.data.len());
+            let (lane, position, bytes) = (
+                record.partition_key.clone(),
+                RecordPlace::from(&record),
+                record.data.len() + record.attributes.counted_bytes(),
+            );
             let age = Duration::from_millis(time.0.saturating_sub(record.arrived.0));
             let record = GroupRecord { record, token, millis_behind_latest };
             self.lanes.add(Incoming { lane, source, position, bytes, age, record }, now);

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use thalweg_catalog::DestinationKind;
-use thalweg_client::{ConsumedRecord, HashRange, SequenceNumber, UserRecord};
+use thalweg_client::{HashRange, SequenceNumber, UserRecord};
 use thalweg_formats::{FolderRules, Format, ObjectRecord, ObjectWriter, ParquetWriter, Selector};
 use thalweg_memory::Loan;
 use thalweg_types::UnixMillis;
@@ -155,7 +155,7 @@ impl Contents {
     /// it stops when the contents are [full](Self::is_full). Records that are packed in others are taken apart.
     pub(crate) fn add(
         &mut self,
-        records: Vec<ConsumedRecord>,
+        records: Vec<UserRecord>,
         range: &HashRange,
         bytes_max: Option<u64>,
     ) -> Option<SequenceNumber> {
@@ -166,15 +166,15 @@ impl Contents {
             }
             last = Some(record.sequence_number);
             self.oldest = Some(self.oldest.map_or(record.arrived, |oldest| oldest.min(record.arrived)));
-            match UserRecord::packed_in(&record, range) {
+            match record.parts(range) {
                 packed if !self.definition.unpack.is_none() => {
-                    let records = packed.map_or_else(|| vec![record.into()], |packed| packed.records);
+                    let records = packed.map_or_else(|| vec![record], |packed| packed.records);
                     let parts = Parts::of(records, &self.definition.unpack);
                     self.add_failed(parts.failed);
                     parts.records.into_iter().for_each(|record| self.add_one(record));
                 }
                 Some(packed) => packed.records.into_iter().for_each(|record| self.add_one(record)),
-                None => self.add_one(record.into()),
+                None => self.add_one(record),
             }
         }
         last
@@ -365,9 +365,10 @@ impl Folders {
     }
 }
 
-/// The memory of a record, and of what is made of it: a row, a request or a line of the error output.
+/// The memory of a record, and of what is made of it: a row, a request or a line of the error output. Attributes
+/// grow most in JSON.
 fn kept_bytes(record: &UserRecord) -> u64 {
-    RECORD_BYTES + 2 * (record.data.len() + record.partition_key.len()) as u64
+    RECORD_BYTES + 2 * (record.counted_bytes() + 3 * record.attributes.counted_bytes()) as u64
 }
 
 /// Returns by how many bytes the object has grown, before compression.
@@ -381,6 +382,7 @@ fn write(writer: &mut ObjectWriter, format: Format, record: &UserRecord) -> u64 
         shard: record.shard,
         arrived: record.arrived,
         partition_key: &record.partition_key,
+        attributes: record.attributes.view(),
         data: &record.data,
     });
     (writer.raw_bytes() - before) as u64

@@ -110,6 +110,7 @@ impl Failed {
             sequence_number: Some(record.sequence_number.to_string()),
             sub_sequence_number: record.sub_sequence_number,
             pass,
+            attributes: record.attributes.clone(),
         };
         failed.to_line() + "\n"
     }

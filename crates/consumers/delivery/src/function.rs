@@ -175,7 +175,7 @@ mod tests {
             Box::pin(std::future::ready(function(records)))
         });
         let source = Source::new("archive", &"orders".parse().unwrap(), &Account::default());
-        let records: Vec<UserRecord> = (0..count).map(|index| record(index, 0, "x").into()).collect();
+        let records: Vec<UserRecord> = (0..count).map(|index| record(index, 0, "x")).collect();
         let mut verdicts = Verdicts::new();
         let judged = Transformer { call, source, iceberg_table: None, retries: 2 }.judge(&records, &mut verdicts).await;
         let calls = calls.lock().clone();

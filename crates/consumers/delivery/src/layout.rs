@@ -124,7 +124,7 @@ impl Accepts {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TableOptions {
-    /// Leaves out the columns with the time, the key and the position of a record.
+    /// Leaves out the columns with the time, the key, the position and the headers of a record.
     pub only_columns: bool,
     /// Which members of records fill the columns.
     pub matching: Matching,
@@ -205,7 +205,10 @@ pub(crate) fn table(
     columns: &TableColumns,
     definition: &Definition,
 ) -> (Vec<Bytes>, Vec<Failed>) {
-    let schema = columns.schema(&records, definition.table.record_columns());
+    let mut schema = columns.schema(&records, definition.table.record_columns());
+    if !definition.table.only_columns {
+        schema = schema.with_attributes_of(records.iter().map(|record| record.attributes.view()));
+    }
     let options = definition.table.parquet(definition.compression);
     let (mut writer, mut failed) = (ParquetWriter::new(&schema, options), Vec::new());
     for record in records {
@@ -215,6 +218,7 @@ pub(crate) fn table(
             shard: record.shard,
             arrived: record.arrived,
             partition_key: &record.partition_key,
+            attributes: record.attributes.view(),
             data: &record.data,
         });
         if let Err(unfit) = added {

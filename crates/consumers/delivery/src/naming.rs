@@ -117,7 +117,7 @@ mod tests {
 
     fn errors(prefix: &str, delivery: &str) -> Vec<String> {
         let definition = Definition { to: "s3://lake/".into(), errors: prefix.into(), ..Definition::default() };
-        let failed = |cause| Failed::new(record(0, 0, "").into(), cause, String::new());
+        let failed = |cause| Failed::new(record(0, 0, ""), cause, String::new());
         let naming = Naming { delivery: delivery.to_owned(), ..naming(&definition) };
         naming.errors(Cause::ALL.map(failed).into(), None).into_iter().map(|object| object.name).collect()
     }

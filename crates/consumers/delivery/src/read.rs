@@ -54,7 +54,7 @@ impl Reader<'_> {
         let left = |bytes: u64| bytes_max.unwrap_or(u64::MAX).saturating_sub(bytes);
         let mut part = ReadPart { last: None, is_end: false };
         let first = self.options(left(contents.bytes()), Duration::ZERO);
-        let mut page = self.client.read_page(&self.stream.name, shard, position, first).await?;
+        let mut page = self.client.read_page_with_headers(&self.stream.name, shard, position, first).await?;
         loop {
             let mut records = std::mem::take(&mut page.records);
             let newest = records.last().map(|record| record.sequence_number);

@@ -265,6 +265,7 @@ pub(crate) fn record(failed: FailedRecord) -> UserRecord {
     };
     let mut record = UserRecord::from(whole);
     record.sub_sequence_number = failed.sub_sequence_number;
+    record.attributes = failed.attributes;
     record
 }
 

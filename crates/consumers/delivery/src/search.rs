@@ -257,8 +257,7 @@ mod tests {
     fn a_record_that_has_waited_goes_to_the_index_of_its_own_day() {
         let to = "opensearch+http://search/orders-!{timestamp:yyyy-MM-dd}".to_owned();
         let naming = naming(&Definition { to, ..Definition::default() });
-        let lines =
-            String::from_utf8(body(Action::Index, &naming, &[&record(1, 2 * 86_400_000, "{}").into()])).unwrap();
+        let lines = String::from_utf8(body(Action::Index, &naming, &[&record(1, 2 * 86_400_000, "{}")])).unwrap();
         assert!(lines.contains(r#""_index":"orders-1970-01-03""#) && lines.contains(r#""_id":"archive:"#), "{lines}");
     }
 }

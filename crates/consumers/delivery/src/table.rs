@@ -208,13 +208,10 @@ impl Table<'_> {
 
 impl Rows {
     fn of(mut contents: Contents) -> Rows {
-        let record = |UserRecord { sequence_number, sub_sequence_number, arrived, partition_key, data, .. }| Record {
-            sequence_number,
-            sub_sequence_number,
-            arrived,
-            partition_key,
-            data,
-        };
+        let record =
+            |UserRecord { sequence_number, sub_sequence_number, arrived, partition_key, attributes, data, .. }| {
+                Record { sequence_number, sub_sequence_number, arrived, partition_key, attributes, data }
+            };
         let records = contents.take_records().unwrap_or_default().into_iter().map(record).collect();
         Rows { records, originals: contents.take_originals(), failed: contents.into_failed() }
     }
@@ -234,7 +231,7 @@ impl Rows {
         let reasons: BTreeMap<usize, String> =
             refusals.into_iter().map(|refusal| (refusal.index, refusal.reason)).collect();
         let failed = |(index, mut reason): (usize, String)| {
-            let Record { sequence_number, sub_sequence_number, arrived, partition_key, data } =
+            let Record { sequence_number, sub_sequence_number, arrived, partition_key, attributes, data } =
                 self.records.get(index)?.clone();
             let shard = sequence_number.shard();
             let mut record = UserRecord::from(ConsumedRecord {
@@ -246,6 +243,7 @@ impl Rows {
                 data,
             });
             record.sub_sequence_number = sub_sequence_number;
+            record.attributes = attributes;
             if let Some(original) = self.originals.get(&record_id(&record)) {
                 record.data = original.clone();
             }

@@ -1,13 +1,13 @@
 //! Records and names for the tests of this crate.
 
-use thalweg_client::ConsumedRecord;
+use thalweg_client::{ConsumedRecord, UserRecord};
 use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
 
 use crate::definition::{Definition, Parsed};
 use crate::naming::Naming;
 
 /// The record of this log index, which arrived so many milliseconds after 1970 began.
-pub(crate) fn record(index: u64, arrived_ms: u64, data: &str) -> ConsumedRecord {
+pub(crate) fn record(index: u64, arrived_ms: u64, data: &str) -> UserRecord {
     let (shard, arrived) = (ShardId(0), UnixMillis(arrived_ms));
     ConsumedRecord {
         shard,
@@ -17,6 +17,7 @@ pub(crate) fn record(index: u64, arrived_ms: u64, data: &str) -> ConsumedRecord 
         explicit_hash_key: None,
         data: data.to_owned().into(),
     }
+    .into()
 }
 
 /// The settings of the delivery `archive`.

@@ -149,6 +149,5 @@ fn unpack(record: &WorkRecord, shard: ShardId, range: &HashRange) -> Option<Vec<
     if !thalweg_types::looks_packed(&record.data) {
         return None;
     }
-    let record = UserRecord::from_wire(shard, record.clone()).ok()?.into();
-    Some(UserRecord::packed_in(&record, range)?.records)
+    Some(UserRecord::from_wire(shard, record.clone()).ok()?.parts(range)?.records)
 }

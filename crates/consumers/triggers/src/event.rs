@@ -5,7 +5,7 @@
 use std::io::Write;
 
 use base64_simd::STANDARD as BASE64;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 use thalweg_client::UserRecord;
 use thalweg_lambda::Account;
@@ -32,10 +32,20 @@ pub(crate) fn body_bytes(record: &UserRecord, protocol: Protocol, stream: &Strea
     };
     let in_base64 = BASE64.encoded_length(record.data.len());
     let rest = match protocol {
-        Protocol::Webhook => WEBHOOK_MEMBERS_BYTES_MAX + std::str::from_utf8(&record.data).map_or(in_base64, escaped),
+        Protocol::Webhook => {
+            WEBHOOK_MEMBERS_BYTES_MAX
+                + attribute_members(record).map_or(0, |it| Value::from(it).to_string().len())
+                + std::str::from_utf8(&record.data).map_or(in_base64, escaped)
+        }
         Protocol::Function => EVENT_MEMBERS_BYTES_MAX + stream.as_str().len() + in_base64,
     };
     escaped(&record.partition_key) + rest
+}
+
+/// The members for the headers and the producer's time of a record, if it has any.
+fn attribute_members(record: &UserRecord) -> Option<Map<String, Value>> {
+    let attributes = Some(record.attributes.view()).filter(|attributes| !attributes.is_empty())?;
+    if let Value::Object(members) = json!(thalweg_formats::attribute_fields(attributes)) { Some(members) } else { None }
 }
 
 /// The trigger that makes a call.
@@ -95,6 +105,9 @@ impl Origin {
             if let Some(key) = record.explicit_hash_key {
                 object["hash_key"] = key.to_string().into();
             }
+            for (name, value) in attribute_members(record).unwrap_or_default() {
+                object[name] = value;
+            }
             match std::str::from_utf8(&record.data) {
                 Ok(text) => object["data"] = text.into(),
                 Err(_) => object["data_base64"] = BASE64.encode_to_string(&record.data).into(),
@@ -136,7 +149,7 @@ impl Origin {
 #[cfg(test)]
 pub(crate) mod tests {
     use thalweg_client::ConsumedRecord;
-    use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
+    use thalweg_types::{Header, SequenceNumber, ShardId, UnixMillis};
 
     use super::*;
 
@@ -190,6 +203,7 @@ pub(crate) mod tests {
             let mut record = record(1, data);
             record.partition_key = "\u{1}".repeat(256);
             record.sub_sequence_number = Some(999_999);
+            record.attributes = record.attributes.with_header(Header::new("\u{1}", data)).unwrap();
             record.explicit_hash_key = Some(thalweg_types::HashKey(u128::MAX));
             for records in [vec![&record], vec![&record; 999]] {
                 let counted =
@@ -206,5 +220,15 @@ pub(crate) mod tests {
         let id = origin("s", 1).call_id(&[&one, &two]);
         assert_eq!(id, origin("s", 1).call_id(&[&one, &two]));
         assert!(id != origin("s", 1).call_id(&[&one]) && id != origin("s", 2).call_id(&[&one, &two]));
+    }
+
+    #[test]
+    fn a_webhook_gets_headers_where_there_are_any_and_the_event_of_lambda_stays() {
+        let (plain, mut tagged) = (record(1, b"hi"), record(1, b"hi"));
+        tagged.attributes = tagged.attributes.with_header(Header::new("id", b"\xff")).unwrap();
+        let body: Value = serde_json::from_slice(&origin("s", 1).webhook_body(&[&tagged, &plain])).unwrap();
+        assert_eq!(body["records"][0]["headers"], json!([{"name": "id", "value_base64": "/w=="}]));
+        assert_eq!(body["records"][1].get("headers"), None);
+        assert_eq!(origin("s", 1).lambda_event(&[&tagged]), origin("s", 1).lambda_event(&[&plain]));
     }
 }

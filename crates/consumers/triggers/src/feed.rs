@@ -50,10 +50,9 @@ pub(crate) struct Page {
 }
 
 impl Page {
-    fn of(page: ReadPage, range: &HashRange) -> Page {
+    fn of(page: ReadPage<UserRecord>, range: &HashRange) -> Page {
         let has_more = !page.records.is_empty() && page.millis_behind_latest > 0;
-        let records =
-            page.records.into_iter().map(|record| (record.sequence_number, UserRecord::of(record, range).records));
+        let records = page.records.into_iter().map(|record| (record.sequence_number, record.unpack(range).records));
         Page { records: records.collect(), is_last: page.end.is_some(), next_index: page.next_index, has_more }
     }
 
@@ -73,7 +72,7 @@ impl Page {
 }
 
 fn record_bytes(record: &UserRecord) -> usize {
-    record.data.len() + record.partition_key.len() + RECORD_OVERHEAD_BYTES
+    record.counted_bytes() + RECORD_OVERHEAD_BYTES
 }
 
 /// Reads one shard.
@@ -131,7 +130,7 @@ impl<'a> Feed<'a> {
             };
             *tail = Some((node.client.tail(stream, self.shard, Position::Index(index), options), turn));
         }
-        let page = Page::of(tail.as_mut()?.0.next().await?.ok()?, &self.range);
+        let page = Page::of(tail.as_mut()?.0.next_with_headers().await?.ok()?, &self.range);
         self.announce(page.next_index);
         let bytes = page.bytes();
         if bytes > TAIL_PAGE_BYTES_MAX {
@@ -165,7 +164,7 @@ impl<'a> Feed<'a> {
         let Setup { node, stream, stream_id, .. } = self.setup;
         let options = ReadOptions { incarnation: Some(*stream_id), max_bytes: PAGE_BYTES, wait: Duration::ZERO };
         let client = node.client.with_request_timeout(READ_TIMEOUT);
-        let page = client.read_page(stream, self.shard, position, options).await;
+        let page = client.read_page_with_headers(stream, self.shard, position, options).await;
         page.map(|page| Page::of(page, &self.range)).map_err(|error| error.to_string())
     }
 
@@ -183,7 +182,10 @@ impl<'a> Feed<'a> {
             let page = page.as_ref().filter(|page| page.reaches(*id));
             *record = page.ok_or("the replica that was read does not have the records yet")?.get(*id).cloned();
             // Without a copy, the record would keep its whole batch in memory.
-            record.iter_mut().for_each(|record| record.data = record.data.to_vec().into());
+            if let Some(record) = record {
+                record.data = record.data.to_vec().into();
+                record.attributes = record.attributes.view().to_owned();
+            }
         }
         Ok(())
     }

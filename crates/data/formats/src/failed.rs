@@ -8,7 +8,9 @@ use base64_simd::STANDARD as BASE64;
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
-use thalweg_types::UnixMillis;
+use thalweg_types::{AttributeFields, Attributes, UnixMillis};
+
+use crate::attributes::{attribute_fields, of_fields};
 
 /// A record that could not be delivered, and why.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,6 +35,8 @@ pub struct FailedRecord {
     pub sub_sequence_number: Option<u32>,
     /// For a table: the pass of the delivery over its stream in which the record has failed.
     pub pass: Option<u64>,
+    /// Its headers and its producer's time.
+    pub attributes: Attributes,
 }
 
 /// The line is not one of an error output.
@@ -44,6 +48,9 @@ pub enum FailedRecordError {
     /// Its data is damaged.
     #[error("`rawData` is not base64, so the record cannot be read")]
     Data,
+    /// Its headers are damaged.
+    #[error("`recordAttributes` cannot be read: {0}")]
+    Attributes(String),
 }
 
 /// The members of a line, in the order in which AWS writes them.
@@ -70,6 +77,8 @@ struct Line {
     sub_sequence_number: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     delivery_pass: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    record_attributes: Option<AttributeFields>,
     /// Sequence number and place, with a dot between them. Only lines about HTTP endpoints have it.
     #[serde(skip_serializing)]
     data_id: Option<String>,
@@ -89,6 +98,7 @@ impl FailedRecord {
             sequence_number: self.sequence_number.clone(),
             sub_sequence_number: self.sub_sequence_number,
             delivery_pass: self.pass,
+            record_attributes: Some(self.attributes.view()).filter(|it| !it.is_empty()).map(attribute_fields),
             data_id: None,
         };
         serde_json::to_string(&line).expect("texts and numbers can be written")
@@ -110,6 +120,8 @@ impl FailedRecord {
             sequence_number: line.sequence_number.or(id),
             sub_sequence_number: line.sub_sequence_number,
             pass: line.delivery_pass,
+            attributes: of_fields(&line.record_attributes.unwrap_or_default())
+                .map_err(FailedRecordError::Attributes)?,
         })
     }
 }
@@ -195,6 +207,7 @@ mod tests {
                 sequence_number: texts.3,
                 sub_sequence_number: numbers.3,
                 pass: numbers.4,
+                attributes: numbers.4.map(|_| crate::attributes::tests::example()).unwrap_or_default(),
             };
             let line = record.to_line();
             prop_assert!(!line.contains('\n'));

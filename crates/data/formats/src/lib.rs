@@ -15,6 +15,7 @@
 //! random texts come from a number of the caller, and the time zones are part of the program. A record that does not
 //! fit a schema changes nothing and stops nothing.
 
+mod attributes;
 mod choice;
 mod content;
 mod failed;
@@ -26,6 +27,7 @@ mod schema;
 mod table_writer;
 mod value;
 
+pub use attributes::{AttributeColumn, attribute_fields, header_text, headers_json, producer_micros};
 pub use choice::ChoiceError;
 pub use content::{
     Compression, DecodeError, Decompress, Extract, Format, ObjectRecord, ObjectWriter, Split, Unpack, UnpackError,

@@ -10,9 +10,9 @@ use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::types::TypePtr;
 use serde::{Deserialize, Serialize};
 
-use crate::ObjectRecord;
 use crate::rows::{Cell, Columns, Leaf, Matching, Place, Unfit};
 use crate::schema::{RecordColumn, Schema, message};
+use crate::{AttributeColumn, ObjectRecord, headers_json, producer_micros};
 
 /// Records of this length together form a row group, which a reader can skip as a whole.
 const GROUP_BYTES: usize = 64 * 1024 * 1024;
@@ -63,6 +63,7 @@ impl From<ParquetCompression> for ParquetOptions {
 pub struct ParquetWriter {
     pub(crate) columns: Columns,
     record_columns: Vec<(RecordColumn, Leaf)>,
+    attribute_columns: Vec<(AttributeColumn, Leaf)>,
     file: SerializedFileWriter<Vec<u8>>,
     raw_bytes: usize,
     records: u64,
@@ -82,7 +83,9 @@ impl ParquetWriter {
         let message = message(schema).expect("the schema has been checked");
         let columns = Columns::new(schema.columns(), (!schema.is_inferred).then_some(&options.matching));
         let leaf = |column: &RecordColumn| (*column, Leaf::new(&column.kind()));
-        ParquetWriter::of_columns(message, columns, schema.record_columns().iter().map(leaf).collect(), &options)
+        let record_columns = schema.record_columns().iter().map(leaf).collect();
+        let attribute_columns = schema.attribute_columns.iter().map(|it| (*it, Leaf::new(&it.kind()))).collect();
+        ParquetWriter { attribute_columns, ..ParquetWriter::of_columns(message, columns, record_columns, &options) }
     }
 
     /// `message` has the `columns`, and then the `record_columns`.
@@ -106,6 +109,7 @@ impl ParquetWriter {
         ParquetWriter {
             columns,
             record_columns,
+            attribute_columns: Vec::new(),
             file: SerializedFileWriter::new(Vec::new(), message, Arc::new(properties)).expect(IN_MEMORY),
             raw_bytes: 0,
             records: 0,
@@ -120,6 +124,13 @@ impl ParquetWriter {
         let rows = self.columns.add_record(record.data)?;
         for (column, leaf) in &mut self.record_columns {
             std::iter::repeat_n(cell(*column, record), rows).for_each(|cell| leaf.push(cell, Default::default()));
+        }
+        for (column, leaf) in &mut self.attribute_columns {
+            let cell = match column {
+                AttributeColumn::Headers => headers_json(record.attributes).map(Cell::text),
+                AttributeColumn::ProducerTime => producer_micros(record.attributes).map(Cell::Int64),
+            };
+            std::iter::repeat_n(cell, rows).for_each(|cell| leaf.push_optional(cell));
         }
         self.group_rows += rows;
         self.records += 1;
@@ -170,6 +181,7 @@ impl ParquetWriter {
         };
         columns.write(&rows, &mut write);
         record_columns.iter_mut().for_each(|(_, leaf)| write(leaf, &rows));
+        self.attribute_columns.iter_mut().for_each(|(_, leaf)| write(leaf, &rows));
         group.close().expect(IN_MEMORY);
         self.group_bytes = 0;
     }

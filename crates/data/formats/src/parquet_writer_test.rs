@@ -3,7 +3,7 @@
 use parquet::file::reader::{FileReader, SerializedFileReader};
 use proptest::prelude::*;
 use serde_json::{Value, json};
-use thalweg_types::{ShardId, UnixMillis};
+use thalweg_types::{AttributeView, ShardId, UnixMillis};
 
 use super::*;
 use crate::schema::{ColumnType, Inference, KeptColumns};
@@ -20,6 +20,7 @@ fn record(data: &[u8]) -> ObjectRecord<'_> {
         shard: ShardId(1),
         arrived: UnixMillis(1_565_382_027_500),
         partition_key: "k",
+        attributes: AttributeView::default(),
         data,
     }
 }
@@ -197,4 +198,24 @@ fn large_objects_have_several_row_groups() {
     let (file, failures) = file(&schema("a:string", &[]), ParquetCompression::Zstd, &vec![long; 70]);
     assert_eq!(failures, []);
     assert_eq!(SerializedFileReader::new(file).unwrap().metadata().num_row_groups(), 2);
+}
+
+#[test]
+fn a_file_has_columns_for_the_attributes_that_its_records_have() {
+    let attributes = crate::attributes::tests::example();
+    let records =
+        [ObjectRecord { attributes: attributes.view(), ..record(br#"{"a":1}{"a":2}"#) }, record(br#"{"a":3}"#)];
+    let written = |columns, records: &[ObjectRecord<'_>]| {
+        let schema = schema(columns, &[]).with_attributes_of(records.iter().map(|record| record.attributes));
+        let mut writer = ParquetWriter::new(&schema, ParquetCompression::None);
+        records.iter().for_each(|record| writer.add(record).unwrap());
+        rows(writer.finish().concat().into())
+    };
+    let all = written("a:int", &records);
+    let start =
+        format!(r#"{{a: 2, _headers: "{}", _producer_time: 1970-01-01 00:00:01.5"#, crate::attributes::tests::HEADERS);
+    assert!(all[1].starts_with(&start), "{all:?}");
+    assert_eq!(all[2], "{a: 3, _headers: null, _producer_time: null}");
+    assert_eq!(written("a:int", &records[1..]), ["{a: 3}"]);
+    assert_eq!(written("a:int,_Headers:int", &records)[2], "{a: 3, _Headers: null, _producer_time: null}");
 }

@@ -12,6 +12,10 @@ mod widen;
 
 use std::collections::BTreeSet;
 
+use thalweg_types::AttributeView;
+
+use crate::AttributeColumn;
+
 pub use column::{Column, ColumnType, RecordColumn};
 pub use error::SchemaError;
 pub use field::{Field, FieldType};
@@ -32,6 +36,7 @@ const COLUMNS_MAX: usize = 2_000;
 pub struct Schema {
     columns: Vec<Column>,
     record_columns: Vec<RecordColumn>,
+    pub(crate) attribute_columns: Vec<AttributeColumn>,
     /// Whether the columns follow from the records. Then no member is left out, and no value is converted.
     pub(crate) is_inferred: bool,
 }
@@ -49,7 +54,18 @@ impl Schema {
         }
         let names = record_columns.iter().map(|column| column.name()).collect();
         check_names(&columns, names)?;
-        Ok(Schema { columns, record_columns, is_inferred: false })
+        Ok(Schema { columns, record_columns, attribute_columns: Vec::new(), is_inferred: false })
+    }
+
+    /// The same with the columns that these attributes fill, unless a column of the records has that name.
+    #[must_use]
+    pub fn with_attributes_of<'a>(mut self, records: impl Iterator<Item = AttributeView<'a>> + Clone) -> Schema {
+        let is_wanted = |column: &AttributeColumn| {
+            records.clone().any(|attributes| column.is_filled_by(attributes))
+                && !self.columns.iter().any(|own| own.name.eq_ignore_ascii_case(column.name()))
+        };
+        self.attribute_columns = AttributeColumn::ALL.into_iter().filter(is_wanted).collect();
+        self
     }
 
     /// The columns that records fill.

@@ -145,6 +145,7 @@ mod tests {
         for value in values {
             let data = format!(r#"{{"a":{value}}}"#);
             writer.add(&ObjectRecord {
+                attributes: Default::default(),
                 sequence_number: "1",
                 sub_sequence_number: None,
                 shard: ShardId(0),

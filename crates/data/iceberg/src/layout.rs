@@ -109,6 +109,7 @@ impl Layout {
                     shard: record.sequence_number.shard(),
                     arrived: record.arrived,
                     partition_key: &record.partition_key,
+                    attributes: record.attributes.view(),
                     data,
                 });
                 encoded.refused.extend(added.err().map(|unfit| Refusal { index, reason: unfit.to_string() }));

@@ -122,7 +122,13 @@ impl Converted {
             let data = object.as_written().as_bytes();
             picked.clear();
             layout.picker.pick(data, picked).map_err(|unfit| unfit.to_string())?;
-            let view = RecordView { shard, arrived: record.arrived, partition_key: &record.partition_key, data };
+            let view = RecordView {
+                shard,
+                arrived: record.arrived,
+                partition_key: &record.partition_key,
+                attributes: record.attributes.view(),
+                data,
+            };
             self.add_row(layout, picked, layout.delete_where.as_ref().is_some_and(|filter| filter.passes(view)))?;
         }
         if self.objects.is_empty() { Err(Unfit::NoObject { found: "empty" }.to_string()) } else { Ok(()) }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
+use thalweg_types::{Attributes, SequenceNumber, ShardId, UnixMillis};
 
 use crate::SinkError;
 use crate::coverage::{Coverage, Covered};
@@ -21,6 +21,8 @@ pub struct Record {
     pub arrived: UnixMillis,
     /// Its partition key.
     pub partition_key: String,
+    /// Its headers and its producer's time.
+    pub attributes: Attributes,
     /// Its content.
     pub data: Bytes,
 }

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
-use thalweg_formats::{ColumnType, Json, Number, Scalar, data_text};
+use thalweg_formats::{ColumnType, Json, Number, Scalar, data_text, producer_micros};
 
 use crate::like::Pattern;
 use thalweg_types::RecordView;
@@ -25,6 +25,9 @@ pub(crate) enum Operand {
     Key,
     Shard,
     Data,
+    ProducerTime,
+    /// The last header with this name.
+    Header(String),
     /// The place of a member of the record in the picker, and the way from there into nested objects.
     Member(usize, Vec<String>),
 }
@@ -91,6 +94,8 @@ impl Operand {
             Operand::Key => Value::Text(record.partition_key.into()),
             Operand::Shard => Value::Text(record.shard.to_string().into()),
             Operand::Data => Value::Text(data_text(record.data)),
+            Operand::ProducerTime => Value::Time(producer_micros(record.attributes)?),
+            Operand::Header(name) => Value::Text(data_text(record.attributes.header(name)?)),
             Operand::Member(place, path) => {
                 let value = path.iter().try_fold((row.member)(*place), |value, name| value.get_in_any_case(name));
                 Value::Member(value.filter(|value| !value.is_null())?)

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use thalweg_types::{ShardId, UnixMillis};
+use thalweg_types::{Attributes, Header, Marks, ShardId, UnixMillis};
 
 use super::*;
 
@@ -10,8 +10,18 @@ const ORDER: &str = r#"{"status": "failed", "total": 12.5, "id": 900719925474099
     "customer": {"landCode": "de"}, "at": "2026-12-20T06:00:00Z"}"#;
 
 fn passes(filter: &str, data: &str) -> bool {
+    passes_with(filter, data, &Attributes::NONE)
+}
+
+fn passes_with(filter: &str, data: &str, attributes: &Attributes) -> bool {
     let (shard, arrived) = (ShardId(3), UnixMillis(1_797_748_598_000));
-    let record = RecordView { shard, arrived, partition_key: "customer-7", data: data.as_bytes() };
+    let record = RecordView {
+        shard,
+        arrived,
+        partition_key: "customer-7",
+        attributes: attributes.view(),
+        data: data.as_bytes(),
+    };
     filter.parse::<Filter>().unwrap().passes(record)
 }
 
@@ -32,6 +42,25 @@ fn comparisons_of_key_time_and_members_hold_as_in_a_query() {
     ] {
         assert!(passes(filter, ORDER), "{filter}");
         assert!(!passes(&format!("NOT ({filter})"), ORDER), "{filter}");
+    }
+}
+
+#[test]
+fn headers_and_the_time_of_the_producer_are_compared_and_are_null_where_missing() {
+    let headers =
+        [Header::new("tenant", "a"), Header::new("tenant", "b"), Header::new("n", "12"), Header::new("id", b"\xff")];
+    let attributes = Attributes::new(Marks { producer_time_ms: Some(1_500), ..Marks::default() }, headers).unwrap();
+    for filter in [
+        "header('tenant') = 'b' AND HEADER('Tenant') IS NULL",
+        "9 < header('n') AND header('n') LIKE '1%'",
+        r"header('id') IN ('\xff')",
+        "_producer_time = '1970-01-01T00:00:01.5Z'",
+    ] {
+        assert!(passes_with(filter, ORDER, &attributes), "{filter}");
+        assert!(!passes(filter, ORDER) && !passes(&format!("NOT ({filter})"), ORDER), "{filter}");
+    }
+    for filter in ["header(tenant) = 'b'", "header('a', 'b') = 'b'", "header(DISTINCT 'a') = 'b'", "lower('a') = 'b'"] {
+        assert!(matches!(filter.parse::<Filter>(), Err(FilterError::Unsupported(_))), "{filter}");
     }
 }
 

@@ -2,7 +2,9 @@
 
 use std::cmp::Ordering;
 
-use sqlparser::ast::{self, BinaryOperator, DataType, Expr, Ident, UnaryOperator};
+use sqlparser::ast::{
+    self, BinaryOperator, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, UnaryOperator,
+};
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Token, Tokenizer};
@@ -29,8 +31,9 @@ pub enum FilterError {
     Syntax(String),
     /// It has more than comparisons.
     #[error(
-        "a filter cannot evaluate `{}`: it compares a member, _key, _time, _shard or _data with a constant, by =, <>, <, <=, \
-         >, >=, IN, BETWEEN, LIKE or IS NULL; a text needs single quotes",
+        "a filter cannot evaluate `{}`: it compares a member, _key, _time, _shard, _data, _producer_time or \
+         header('NAME') with a constant, by =, <>, <, <=, >, >=, IN, BETWEEN, LIKE or IS NULL; a text needs single \
+         quotes",
         visible(.0)
     )]
     Unsupported(String),
@@ -96,7 +99,7 @@ impl Members {
                 let (Constant::Text(pattern), operand) = (constant(pattern)?, self.operand(expr)?) else {
                     return Err(unsupported(expression));
                 };
-                if operand == Operand::Time {
+                if matches!(operand, Operand::Time | Operand::ProducerTime) {
                     return Err(unsupported(expression));
                 }
                 negated_if(*negated, Condition::Like(operand, Pattern::new(&pattern).ok_or(FilterError::Size)?))
@@ -123,8 +126,8 @@ impl Members {
     fn compare(&mut self, operand: &Expr, accepts: Accepts, other: &Expr) -> Result<Condition, FilterError> {
         let operand = self.operand(operand)?;
         let constant = match (&operand, constant(other)?) {
-            (Operand::Time, Constant::Text(text)) => time(&text)?,
-            (Operand::Time, Constant::Number(_) | Constant::Boolean(_)) => {
+            (Operand::Time | Operand::ProducerTime, Constant::Text(text)) => time(&text)?,
+            (Operand::Time | Operand::ProducerTime, Constant::Number(_) | Constant::Boolean(_)) => {
                 return Err(FilterError::Time(other.to_string()));
             }
             (_, constant) => constant,
@@ -140,10 +143,12 @@ impl Members {
                 "_key" => Operand::Key,
                 "_shard" => Operand::Shard,
                 "_data" => Operand::Data,
+                "_producer_time" => Operand::ProducerTime,
                 "_seq" | "_error" => return Err(unsupported(expression)),
                 _ => self.member(name, &[]),
             }),
             Expr::CompoundIdentifier(names) if !names.is_empty() => Ok(self.member(&names[0], &names[1..])),
+            Expr::Function(call) => header_name(call).map(Operand::Header).ok_or_else(|| unsupported(expression)),
             _ => Err(unsupported(expression)),
         }
     }
@@ -156,6 +161,15 @@ impl Members {
         });
         Operand::Member(place, path.iter().map(|name| name.value.clone()).collect())
     }
+}
+
+/// The name in `header('NAME')`.
+fn header_name(call: &ast::Function) -> Option<String> {
+    let FunctionArguments::List(list) = &call.args else { return None };
+    let [FunctionArg::Unnamed(FunctionArgExpr::Expr(argument))] = &list.args[..] else { return None };
+    // The text shows anything else that the call has, such as DISTINCT or OVER.
+    let is_plain = call.to_string().eq_ignore_ascii_case(&format!("header({argument})"));
+    if let (true, Ok(Constant::Text(name))) = (is_plain, constant(argument)) { Some(name) } else { None }
 }
 
 type Accepts = fn(Ordering) -> bool;

@@ -146,7 +146,8 @@ async fn list(LsArgs { stream, limit, connect, output }: LsArgs) -> anyhow::Resu
             if found > limit {
                 break;
             }
-            let object: Value = serde_json::from_slice(&letter.encode().data)?;
+            let mut object: Value = serde_json::from_slice(&letter.encode().data)?;
+            super::tail::add_attributes(&mut object, letter.record.attributes.view());
             listing.push(cells(&letter), object);
         }
         tell_others(waiting.others(), stream);

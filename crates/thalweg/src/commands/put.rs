@@ -7,6 +7,7 @@
 //! records that were written, that were certainly not written, and whose outcome is unknown, and the
 //! place where the command stopped.
 
+mod headers;
 mod keys;
 mod notes;
 mod objects;
@@ -22,9 +23,10 @@ use clap::{Args, ValueEnum};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use thalweg_cli::unread;
-use thalweg_client::{Client, Delivery, HashKey, ProduceError, Producer, Record, Routing};
+use thalweg_client::{Attributes, Client, Delivery, HashKey, ProduceError, Producer, Record, Routing};
 use thalweg_input::duration;
 use thalweg_input::lines::SavedAs;
+use thalweg_types::{Clock, SystemClock};
 use tokio::sync::{mpsc, watch};
 
 use super::signals::Signals;
@@ -32,6 +34,7 @@ use crate::cli::{ConnectArgs, Format, OutputArgs};
 use crate::exit::{Exit, Failure};
 use crate::names::{self, StreamArg};
 use crate::output::tell;
+use headers::HeaderArgs;
 use keys::{KeyFrom, Keys};
 use notes::Failures;
 use objects::Object;
@@ -97,6 +100,8 @@ pub(crate) struct PutArgs {
     /// Explicit hash key that selects the shard, instead of the hash of the partition key
     #[arg(long, value_name = "HASH_KEY", value_parser = names::hash_key)]
     hash_key: Option<HashKey>,
+    #[command(flatten)]
+    headers: HeaderArgs,
     /// How long to retry each record; without it --timeout counts [default: 30s]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     deadline: Option<Duration>,
@@ -111,7 +116,7 @@ pub(crate) struct PutArgs {
 enum InputForm {
     /// The data of a record
     Data,
-    /// A JSON object as `thalweg tail -o json` prints it, with the keys and the data of a record
+    /// A JSON object as `thalweg tail -o json` prints it, with the keys, the headers and the data of a record
     Json,
 }
 
@@ -127,18 +132,19 @@ pub(crate) async fn run(args: PutArgs) -> anyhow::Result<()> {
     if args.key_from != KeyFrom::Prefix && args.separator != SEPARATOR_DEFAULT {
         tell("warning: --separator has no effect without --key-from prefix");
     }
+    let attributes = args.headers.attributes(SystemClock.now())?;
     let mut signals = Signals::listen();
     let connection = tokio::select! {
         connection = args.connect.open_for(&args.stream) => connection?,
         () = signals.next() => return Err(Failure::new(Exit::Interrupted, "interrupted; nothing was sent").into()),
     };
     let doing = format!("writing to `{}`", args.stream);
-    connection.attend(doing, write(connection.watcher(), args, &mut signals)).await?;
+    connection.attend(doing, write(connection.watcher(), args, attributes, &mut signals)).await?;
     unread::warn("the records came from arguments or files; `--file -` takes its lines");
     Ok(())
 }
 
-async fn write(client: &Client, args: PutArgs, signals: &mut Signals) -> anyhow::Result<()> {
+async fn write(client: &Client, args: PutArgs, attributes: Attributes, signals: &mut Signals) -> anyhow::Result<()> {
     let deadline = args.connect.patience(args.deadline, DEADLINE_DEFAULT);
     let format = args.output.format();
     // On a terminal, print positions only for records from the command line: a file may have thousands.
@@ -153,6 +159,7 @@ async fn write(client: &Client, args: PutArgs, signals: &mut Signals) -> anyhow:
         source,
         input: args.input,
         keys: Keys::new(args.key, args.key_from, separator, args.hash_key, StdRng::from_os_rng()),
+        attributes,
         producer: client.producer(&args.stream).delivery_deadline(deadline).build(),
         routing: client.routing(&args.stream),
         deadline,
@@ -203,6 +210,8 @@ struct Writer {
     source: Source,
     input: InputForm,
     keys: Keys,
+    /// Those of the command line.
+    attributes: Attributes,
     producer: Producer,
     routing: Routing,
     deadline: Duration,
@@ -227,7 +236,7 @@ impl Writer {
                 continue;
             }
             let written = match data.and_then(|data| self.record(data)) {
-                Ok(record) => self.send(place.clone(), record).await,
+                Ok((record, attributes)) => self.send(place.clone(), record, attributes).await,
                 Err(bad) => Err(StopReason::BadRecord(place, bad.into())),
             };
             match written {
@@ -246,25 +255,24 @@ impl Writer {
     }
 
     /// The record that a line or an argument stands for. Keys from the command line count before those of an object.
-    fn record(&mut self, input: Bytes) -> Result<Record, Failure> {
+    fn record(&mut self, input: Bytes) -> Result<(Record, Attributes), Failure> {
         match self.input {
-            InputForm::Data => self.keys.record(input),
+            InputForm::Data => Ok((self.keys.record(input)?, self.attributes.clone())),
             InputForm::Json => {
-                let Object { partition_key, hash_key, data } = Object::parse(&input)?;
+                let Object { partition_key, hash_key, attributes, data } = Object::parse(&input)?;
                 let mut record = self.keys.record(data)?;
                 if let Some(key) = partition_key.filter(|_| !self.keys.are_constant()) {
                     record.partition_key = key;
                 }
                 record.explicit_hash_key = record.explicit_hash_key.or(hash_key);
-                Ok(record)
+                Ok((record, headers::merged(&attributes, &self.attributes, !self.keys.are_constant())?))
             }
         }
     }
 
     /// Refuses a record that is larger than its stream allows. The producer notices this only after it has accepted
     /// the records behind it.
-    async fn check_size(&self, place: &InputPlace, record: &Record) -> Result<(), StopReason> {
-        let bytes = record.counted_bytes();
+    async fn check_size(&self, place: &InputPlace, bytes: usize) -> Result<(), StopReason> {
         if bytes <= RECORD_BYTES_MAX_LEAST {
             return Ok(());
         }
@@ -277,11 +285,11 @@ impl Writer {
         }
     }
 
-    async fn send(&mut self, place: InputPlace, record: Record) -> Result<(), StopReason> {
-        self.check_size(&place, &record).await?;
+    async fn send(&mut self, place: InputPlace, record: Record, attributes: Attributes) -> Result<(), StopReason> {
+        self.check_size(&place, record.counted_bytes() + attributes.counted_bytes()).await?;
         // Reserve the slot in the report first, so that no await separates sending a record from counting it.
         let slot = self.sent.reserve().await.map_err(|_| StopReason::Unprinted)?;
-        match self.producer.send(record).await {
+        match self.producer.send_with(record, attributes).await {
             Ok(delivery) => {
                 slot.send((place.clone(), delivery));
                 self.last = Some(place);

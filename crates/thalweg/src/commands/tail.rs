@@ -13,9 +13,7 @@ mod template;
 use std::io::IsTerminal;
 
 use clap::Args;
-use thalweg_client::{
-    ConsumedRecord, EndPosition, HashRange, ShardId, StartPosition, TailOptions, UserRecord, UserRecords,
-};
+use thalweg_client::{EndPosition, HashRange, ShardId, StartPosition, TailOptions, UserRecord, UserRecords};
 use thalweg_input::time::{self, Moment};
 use thalweg_sql_filter::Filter;
 use thalweg_types::{Clock, SystemClock, UnixMillis};
@@ -27,8 +25,8 @@ use crate::names::{self, StreamArg};
 use crate::output::tell;
 use crate::start::{Start, position_help};
 use page_through::find_shard;
-pub(super) use print::object;
 use print::{Form, Printer};
+pub(super) use print::{add_attributes, object};
 use template::Template;
 
 /// Arguments of `thalweg tail`.
@@ -80,7 +78,8 @@ pub(crate) struct TailArgs {
     /// Output format [default: text on a terminal, JSON lines otherwise]
     #[arg(short, long, value_enum)]
     output: Option<Form>,
-    /// A line for each record, with {time}, {key}, {shard}, {seq}, {data}, or a member of JSON such as {data.items.0.price}.
+    /// A line for each record, with {time}, {key}, {shard}, {seq}, {data}, a member of JSON such as {data.items.0.price},
+    /// {header.NAME} or {producer_time}.
     /// \t is a tab, \n a line end, and {{ and }} are braces
     #[arg(long, value_name = "TEMPLATE", conflicts_with = "output")]
     format: Option<Template>,
@@ -100,16 +99,16 @@ struct RecordFilter {
 
 impl RecordFilter {
     /// Returns the records of a page that are to be printed. `range` is the hash key range of their shard.
-    fn pass(&mut self, page: Vec<ConsumedRecord>, range: &HashRange) -> Vec<UserRecord> {
+    fn pass(&mut self, page: Vec<UserRecord>, range: &HashRange) -> Vec<UserRecord> {
         let mut passed = Vec::new();
         for record in page {
             match self.unpacks {
                 true => {
-                    let UserRecords { records, misplaced, .. } = UserRecord::of(record, range);
+                    let UserRecords { records, misplaced, .. } = record.unpack(range);
                     self.note_misplaced(misplaced);
                     passed.extend(self.wanted(records));
                 }
-                false => passed.extend(self.wanted(vec![record.into()])),
+                false => passed.extend(self.wanted(vec![record])),
             }
         }
         passed
@@ -234,7 +233,7 @@ async fn follow_shard(
         connection.wait(format!("looking for {shard}"), find_shard(client, &args.stream, shard)).await?;
     let options = TailOptions { incarnation: Some(incarnation), heartbeats: false, ..TailOptions::default() };
     let mut tail = client.tail(&args.stream, shard, args.from.of_shard(shard, now), options);
-    while let Some(page) = connection.attend(following(args), tail.next()).await {
+    while let Some(page) = connection.attend(following(args), tail.next_with_headers()).await {
         let page = page?;
         printer.print(&sieve.pass(page.records, &range))?;
         if sieve.is_done() {

@@ -152,6 +152,7 @@ mod tests {
             shard: ShardId(0),
             arrived: UnixMillis(0),
             partition_key: "customer-7",
+            attributes: Default::default(),
             data: data.as_bytes(),
         };
         Filter::new(None, Some(text)).unwrap().accepts(record)

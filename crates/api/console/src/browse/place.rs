@@ -5,7 +5,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use thalweg_client::{ConsumedRecord, UnixMillis};
+use thalweg_client::{UnixMillis, UserRecord};
 
 /// Where a record is, or a point between records: arrival, shard, log index, number in the batch, number in a packed record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,7 +32,7 @@ impl Place {
         Place([time.0, 0, 0, 0, 0])
     }
 
-    pub(super) fn of(record: &ConsumedRecord, packed: u32) -> Place {
+    pub(super) fn of(record: &UserRecord, packed: u32) -> Place {
         let number = record.sequence_number;
         Place([record.arrived.0, record.shard.0.into(), number.raft_index(), number.record().into(), packed.into()])
     }

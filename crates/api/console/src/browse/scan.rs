@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use parking_lot::Mutex;
-use thalweg_client::{ConsumedRecord, SequenceNumber, ShardDescription, ShardId, UserRecord};
+use thalweg_client::{SequenceNumber, ShardDescription, ShardId, UserRecord};
 use thalweg_types::RecordView;
 use tokio::time::Instant;
 
@@ -128,14 +128,12 @@ impl Scan<'_> {
         rows: &Mutex<BTreeMap<Rank, Row>>,
     ) -> Option<(ShardId, PageError)> {
         let shard = reader.shard;
-        let look =
-            |record: ConsumedRecord| match self.unpacks.then(|| UserRecord::packed_in(&record, &shard.range)).flatten()
-            {
-                None => self.offer(rows, &record, None, &record.partition_key, &record.data),
-                Some(packed) => packed.records.iter().for_each(|inner| {
-                    self.offer(rows, &record, inner.sub_sequence_number, &inner.partition_key, &inner.data);
-                }),
-            };
+        let look = |record: UserRecord| match self.unpacks.then(|| record.parts(&shard.range)).flatten() {
+            None => self.offer(rows, &record, None, &record.partition_key, &record.data),
+            Some(packed) => packed.records.iter().for_each(|inner| {
+                self.offer(rows, &record, inner.sub_sequence_number, &inner.partition_key, &inner.data);
+            }),
+        };
         let error = reader.step(source, look).await.err()?;
         reader.frontier = None;
         Some((shard.id, error))
@@ -145,7 +143,7 @@ impl Scan<'_> {
     fn offer(
         &self,
         rows: &Mutex<BTreeMap<Rank, Row>>,
-        record: &ConsumedRecord,
+        record: &UserRecord,
         packed: Option<u32>,
         key: &str,
         data: &[u8],
@@ -158,6 +156,7 @@ impl Scan<'_> {
                 shard: record.shard,
                 arrived: record.arrived,
                 partition_key: key,
+                attributes: record.attributes.view(),
                 data,
             })
         {

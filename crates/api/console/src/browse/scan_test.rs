@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
-use thalweg_client::{HashRange, Position, ReadPage, UnixMillis};
+use thalweg_client::{ConsumedRecord, HashRange, Position, ReadPage, UnixMillis};
 
 use super::*;
 
@@ -11,23 +11,25 @@ const CREATED: UnixMillis = UnixMillis(1_000);
 const READ_TIME: Duration = Duration::from_millis(10);
 
 /// The records of each shard, and its write load. A shard without records is refused.
-struct Shards(Vec<Vec<ConsumedRecord>>, f64);
+struct Shards(Vec<Vec<UserRecord>>, f64);
 
 /// A batch: log entries without records before it, milliseconds since the previous one, records, and their size in KiB.
 type Batch = (u64, u64, u32, usize);
 
-fn shard(shard: ShardId, batches: &[Batch]) -> Vec<ConsumedRecord> {
+fn shard(shard: ShardId, batches: &[Batch]) -> Vec<UserRecord> {
     let (mut index, mut arrived, mut records) = (0, CREATED, Vec::new());
     let zeros = Bytes::from(vec![0; 300 * 1_024]);
     for &(gap, later, count, kib) in batches {
         (index, arrived) = (index + 1 + gap, UnixMillis(arrived.0 + later));
-        records.extend((0..count).map(|number| ConsumedRecord {
-            shard,
-            sequence_number: SequenceNumber::new(CREATED, shard, index, number, arrived),
-            arrived,
-            partition_key: ((index + u64::from(number)) % 3).to_string(),
-            explicit_hash_key: None,
-            data: zeros.slice(..kib * 1_024),
+        records.extend((0..count).map(|number| {
+            UserRecord::from(ConsumedRecord {
+                shard,
+                sequence_number: SequenceNumber::new(CREATED, shard, index, number, arrived),
+                arrived,
+                partition_key: ((index + u64::from(number)) % 3).to_string(),
+                explicit_hash_key: None,
+                data: zeros.slice(..kib * 1_024),
+            })
         }));
     }
     records
@@ -52,12 +54,17 @@ fn description(id: u32) -> ShardDescription {
 }
 
 impl Source for Shards {
-    async fn page(&self, shard: ShardId, at: Position, max_bytes: u32) -> Result<(ReadPage, f64), PageError> {
+    async fn page(
+        &self,
+        shard: ShardId,
+        at: Position,
+        max_bytes: u32,
+    ) -> Result<(ReadPage<UserRecord>, f64), PageError> {
         tokio::time::sleep(READ_TIME).await;
         let all = &self.0[shard.0 as usize];
-        let index = |record: &ConsumedRecord| record.sequence_number.raft_index();
+        let index = |record: &UserRecord| record.sequence_number.raft_index();
         let mut next_index = index(all.last().ok_or_else(|| PageError::unavailable("no replica answers"))?) + 1;
-        let (mut records, mut bytes) = (Vec::<ConsumedRecord>::new(), 0);
+        let (mut records, mut bytes) = (Vec::<UserRecord>::new(), 0);
         for record in all.iter().filter(|record| match at {
             Position::Index(from) => index(record) >= from,
             Position::AtTime(time) => record.arrived >= time,
@@ -81,7 +88,12 @@ impl Source for Shards {
 struct Lagging(Shards, u64);
 
 impl Source for Lagging {
-    async fn page(&self, shard: ShardId, at: Position, max_bytes: u32) -> Result<(ReadPage, f64), PageError> {
+    async fn page(
+        &self,
+        shard: ShardId,
+        at: Position,
+        max_bytes: u32,
+    ) -> Result<(ReadPage<UserRecord>, f64), PageError> {
         let (page, write_load) = self.0.page(shard, at, max_bytes).await?;
         Ok((ReadPage { millis_behind_latest: self.1, ..page }, write_load))
     }

@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use thalweg_client::{ConsumedRecord, Position, ShardDescription, UnixMillis};
+use thalweg_client::{Position, ShardDescription, UnixMillis, UserRecord};
 
 use super::place::{Direction, Place, Rank};
 use super::{Source, is_from_stale_replica};
@@ -67,7 +67,7 @@ impl<'s> ShardReader<'s> {
     pub(super) async fn step(
         &mut self,
         source: &impl Source,
-        look: impl Fn(ConsumedRecord) + Send,
+        look: impl Fn(UserRecord) + Send,
     ) -> Result<(), PageError> {
         let left = match self.left.clone() {
             Some(left) => left,
@@ -90,7 +90,7 @@ impl<'s> ShardReader<'s> {
             for record in page.records.into_iter().filter(|record| record.sequence_number.raft_index() < wanted.end) {
                 let ranks = [0, u32::MAX].map(|packed| Some(self.direction.rank(Place::of(&record, packed))));
                 furthest = furthest.max(ranks[0]).max(ranks[1]);
-                bytes += (record.data.len() + record.partition_key.len()) as u64;
+                bytes += record.counted_bytes() as u64;
                 look(record);
             }
         }

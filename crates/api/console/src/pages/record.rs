@@ -10,7 +10,7 @@ use crate::query::Link;
 use crate::view::data::Form;
 use crate::view::layout::Frame;
 use crate::view::parts::{self, fact};
-use crate::view::{traffic, units};
+use crate::view::{attributes, traffic, units};
 use crate::visit::Visit;
 
 /// The page of a record, or of the one with this number inside it.
@@ -39,12 +39,9 @@ async fn find(visit: &Visit, name: &StreamName) -> Result<UserRecord, PageError>
         .next()
         .filter(|first| position != Position::At(number) || first.sequence_number == number);
     let found = match visit.query.parsed::<u32>("inner")? {
-        None => first.map(UserRecord::from),
+        None => first,
         inner => first.and_then(|first| {
-            UserRecord::of(first, &HashRange::FULL)
-                .records
-                .into_iter()
-                .find(|record| record.sub_sequence_number == inner)
+            first.unpack(&HashRange::FULL).records.into_iter().find(|record| record.sub_sequence_number == inner)
         }),
     };
     found.ok_or_else(|| PageError::not_found(format!("stream `{name}` has no such record; it may have expired")))
@@ -84,7 +81,9 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
             @if let Some(inner) = record.sub_sequence_number { (fact("Packed by the KPL as", inner)) }
             @if let Some(key) = record.explicit_hash_key { (fact("Explicit hash key", html! { code { (key) } })) }
             (fact("Size", units::count(record.data.len(), "byte")))
+            (attributes::facts(record.attributes.view()))
         }
+        (attributes::headers(record.attributes.view()))
         nav.switch aria-label="Form of the data" {
             @for other in forms {
                 a href=(visit.query.link("record").without(&["done"]).with("as", other.name())) aria-current=[(*other == form).then_some("page")] { (other.name()) }

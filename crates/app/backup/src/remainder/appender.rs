@@ -10,7 +10,7 @@ use std::time::Duration;
 use sha2::{Digest, Sha256};
 use thalweg_client::{CallError, Client, HashRange, Reason, Record, ShardId, StreamName, WireError};
 use thalweg_proto::v1::ProducerTag;
-use thalweg_types::{BatchBuilder, RecordBatch};
+use thalweg_types::{Attributes, BatchBuilder, RecordBatch, RecordRef};
 use tokio::time::Instant;
 
 use crate::BackupError;
@@ -20,6 +20,8 @@ const RESHARD_PAUSE: Duration = Duration::from_millis(100);
 
 /// The shards that records have passed, and the one that gets them.
 type Way = Vec<ShardId>;
+/// A record with its attributes.
+type Whole = (Record, Attributes);
 
 pub(super) struct Appender<'a> {
     client: &'a Client,
@@ -45,7 +47,7 @@ impl<'a> Appender<'a> {
 
     /// Appends the batch that has this index in the source.
     pub(super) async fn append(&mut self, index: u64, batch: &RecordBatch) -> Result<(), BackupError> {
-        let mut waiting = self.divide(&[], batch.records().collect()).await?;
+        let mut waiting = self.divide(&[], batch.records().with_attributes().collect()).await?;
         while let Some((way, records)) = waiting.pop_first() {
             if self.closed.contains(&way) || !self.send(index, &way, &records).await? {
                 waiting.extend(self.divide(&way, records).await?);
@@ -56,10 +58,15 @@ impl<'a> Appender<'a> {
     }
 
     /// Returns false if the shard is closed, and does not have the records.
-    async fn send(&self, index: u64, way: &[ShardId], records: &[Record]) -> Result<bool, BackupError> {
+    async fn send(&self, index: u64, way: &[ShardId], records: &[Whole]) -> Result<bool, BackupError> {
         let mut batch = BatchBuilder::with_capacity(0);
         let damaged = |error| BackupError::Damaged { object: self.origin.clone(), what: format!("{error}") };
-        records.iter().try_for_each(|record| batch.push(record)).map_err(damaged)?;
+        records
+            .iter()
+            .try_for_each(|(record, attributes)| {
+                batch.push_ref(RecordRef::of(record, attributes.view()), record.hash_key())
+            })
+            .map_err(damaged)?;
         let (Some(batch), Some(shard)) = (batch.finish(), way.last()) else { return Ok(true) };
         let producer =
             way.iter().fold(Sha256::new_with_prefix(&self.origin), |hash, id| hash.chain_update(id.0.to_le_bytes()));
@@ -73,11 +80,7 @@ impl<'a> Appender<'a> {
     }
 
     /// The records by their next step after `way`. Waits for shards that are not known yet.
-    async fn divide(
-        &mut self,
-        way: &[ShardId],
-        records: Vec<Record>,
-    ) -> Result<BTreeMap<Way, Vec<Record>>, BackupError> {
+    async fn divide(&mut self, way: &[ShardId], records: Vec<Whole>) -> Result<BTreeMap<Way, Vec<Whole>>, BackupError> {
         let deadline = Instant::now() + self.client.request_timeout();
         loop {
             if let Some(divided) = divided(&self.shards, way, &records) {
@@ -101,10 +104,10 @@ impl<'a> Appender<'a> {
 }
 
 /// The records by the first shard after `way` that has their key; `None` if one has no such shard.
-fn divided(shards: &[(ShardId, HashRange)], way: &[ShardId], records: &[Record]) -> Option<BTreeMap<Way, Vec<Record>>> {
-    let mut divided = BTreeMap::<Way, Vec<Record>>::new();
+fn divided(shards: &[(ShardId, HashRange)], way: &[ShardId], records: &[Whole]) -> Option<BTreeMap<Way, Vec<Whole>>> {
+    let mut divided = BTreeMap::<Way, Vec<Whole>>::new();
     for record in records {
-        let key = record.hash_key();
+        let key = record.0.hash_key();
         let (shard, _) = shards.iter().find(|(id, range)| Some(id) > way.last() && range.contains(key))?;
         divided.entry([way, &[*shard]].concat()).or_default().push(record.clone());
     }
@@ -121,8 +124,8 @@ mod tests {
     fn records_pass_the_shards_of_their_key_from_the_oldest_on() {
         let halves = HashRange::tile(2);
         let shards = [(ShardId(5), halves[0]), (ShardId(6), halves[1]), (ShardId(7), HashRange::FULL)];
-        let records =
-            [0, u128::MAX].map(|key| Record { explicit_hash_key: Some(HashKey(key)), ..Record::new("k", "v") });
+        let records = [0, u128::MAX]
+            .map(|key| (Record { explicit_hash_key: Some(HashKey(key)), ..Record::new("k", "v") }, Attributes::NONE));
         let ways =
             |way: &[ShardId], records| divided(&shards, way, records).map(|ways| ways.into_keys().collect::<Vec<_>>());
         assert_eq!(ways(&[], &records), Some(vec![vec![ShardId(5)], vec![ShardId(6)]]));

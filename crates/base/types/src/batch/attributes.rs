@@ -110,6 +110,26 @@ impl Attributes {
         Attributes::new(self.view().marks(), self.view().headers().chain([header]))
     }
 
+    /// The same, with this time of the producer, in milliseconds since the epoch.
+    pub fn with_producer_time_ms(&self, time: i64) -> Result<Attributes, AttributeError> {
+        Attributes::new(Marks { producer_time_ms: Some(time), ..self.view().marks() }, self.view().headers())
+    }
+
+    /// The same with the header [`TRACEPARENT`]. `None` if they have that header, or if they would outgrow their limits or
+    /// grow by more than `spare_bytes`.
+    pub fn traced(&self, traceparent: &str, spare_bytes: usize) -> Option<Attributes> {
+        if traceparent.is_empty() || self.view().headers().any(|header| header.name == TRACEPARENT) {
+            return None;
+        }
+        let traced = self.with_header(Header::new(TRACEPARENT, traceparent)).ok()?;
+        (traced.0.len() - self.0.len() <= spare_bytes).then_some(traced)
+    }
+
+    /// Bytes that count towards the size of the record.
+    pub fn counted_bytes(&self) -> usize {
+        self.0.len()
+    }
+
     /// Borrows them.
     pub fn view(&self) -> AttributeView<'_> {
         AttributeView(&self.0)
@@ -310,5 +330,15 @@ pub(super) mod tests {
         let first = Attributes::NONE.with_header(Header::new("a", "1")).unwrap();
         assert_eq!(first.with_header(Header::new("a", "2")).unwrap().view().header("a"), Some(&b"2"[..]));
         assert_eq!(Attributes::new(Marks::default(), []), Ok(Attributes::NONE));
+    }
+
+    #[test]
+    fn a_trace_is_added_only_where_it_fits_and_replaces_none() {
+        let traced = Attributes::NONE.traced("00-1", 22).unwrap();
+        assert_eq!((traced.view().header(TRACEPARENT), traced.counted_bytes()), (Some(&b"00-1"[..]), 22));
+        assert_eq!(Attributes::NONE.traced("00-1", 21), None);
+        assert_eq!(traced.traced("00-2", usize::MAX), None);
+        let full = Attributes::new(Marks::default(), [Header::new("n", ""); HEADERS_MAX]).unwrap();
+        assert_eq!(full.traced("00-1", usize::MAX), None);
     }
 }

@@ -1,6 +1,6 @@
 //! What the header of a batch tells, for a node that passes the batch on without decompressing it.
 
-use super::{BatchError, check_checksum, check_header, compression, record_count};
+use super::{BatchError, check_checksum, check_header, compression, is_extended, record_count};
 
 /// The first bytes of a record in which the Kinesis Producer Library has packed others.
 pub const PACKED_MAGIC: [u8; 4] = [0xf3, 0x89, 0x9a, 0xc2];
@@ -23,6 +23,8 @@ pub struct BatchSummary {
     pub uncompressed_len: usize,
     /// False if the packer says that the Kinesis Producer Library has packed no other records into any of them.
     pub may_have_packed: bool,
+    /// Whether it may have attributes or offsets, which readers of earlier releases cannot open.
+    pub is_extended: bool,
 }
 
 impl BatchSummary {
@@ -40,6 +42,7 @@ impl BatchSummary {
             record_count: record_count(batch),
             uncompressed_len: compression::uncompressed_len(batch),
             may_have_packed: batch[FLAGS_AT] & FLAG_NONE_PACKED == 0,
+            is_extended: is_extended(batch),
         })
     }
 }
@@ -58,7 +61,12 @@ mod tests {
     #[test]
     fn a_compressed_batch_has_the_summary_of_the_plain_one() {
         let plain = batch(&[&[7; 1000], b"x"]);
-        let summary = BatchSummary { record_count: 2, uncompressed_len: plain.bytes().len(), may_have_packed: false };
+        let summary = BatchSummary {
+            record_count: 2,
+            uncompressed_len: plain.bytes().len(),
+            may_have_packed: false,
+            is_extended: false,
+        };
         assert_eq!(BatchSummary::of(plain.bytes()), Ok(summary));
         assert_eq!(BatchSummary::of(plain.into_compressed().bytes()), Ok(summary));
     }

@@ -28,7 +28,7 @@ impl ShardQueue {
         while self.queue.front().is_some_and(|pending| pending.ticket.deadline <= now) {
             let error = self.overdue(limits);
             let Some(pending) = self.queue.pop_front() else { break };
-            self.queued_bytes -= pending.record.counted_bytes();
+            self.queued_bytes -= pending.counted_bytes();
             pending.ticket.resolve(Err(error));
         }
     }

@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use thalweg_client::{ConsumedRecord, HashRange, Position, TailError, TailOptions, UnopenedBatch, UserRecord};
+use thalweg_client::{HashRange, Position, TailError, TailOptions, UnopenedBatch, UserRecord};
 use thalweg_proto::v1::work_response::What;
 use thalweg_proto::v1::{Batch, WorkRecord};
 use thalweg_sql_filter::Filter;
@@ -56,7 +56,9 @@ impl Lease {
         let mut tail = tail_from(position);
         let passes_on = self.opens_batches && filter.is_none();
         let may_stay = |summary: &BatchSummary| {
+            // Members open only the batches of the first releases, without attributes.
             passes_on
+                && !summary.is_extended
                 && (self.whole_records || !summary.may_have_packed)
                 && opened_bytes(summary) <= self.message_bytes_max()
         };
@@ -91,7 +93,7 @@ impl Lease {
     }
 
     /// Sends records as soon as the client has room for them.
-    async fn deliver(&self, records: Vec<ConsumedRecord>, filter: Option<&Filter>, millis_behind_latest: u64) {
+    async fn deliver(&self, records: Vec<UserRecord>, filter: Option<&Filter>, millis_behind_latest: u64) {
         let range = self.image.stream.visible_shard(self.shard).map_or(HashRange::FULL, |shard| shard.range);
         let newest = records.last().map_or(0, |record| record.arrived.0);
         let mut prepared = Vec::with_capacity(records.len());
@@ -204,21 +206,15 @@ impl Lease {
     }
 
     /// Appends a record as the client gets it, or those that are packed in it, if they pass the filter.
-    fn prepare(
-        &self,
-        record: ConsumedRecord,
-        range: &HashRange,
-        filter: Option<&Filter>,
-        prepared: &mut Vec<Prepared>,
-    ) {
+    fn prepare(&self, record: UserRecord, range: &HashRange, filter: Option<&Filter>, prepared: &mut Vec<Prepared>) {
         let (number, before) = (record.sequence_number, prepared.len());
         let mut add = |record: UserRecord| {
             if filter.is_none_or(|filter| filter.passes(record.view())) {
                 prepared.push(self.sized(record));
             }
         };
-        match if self.whole_records { None } else { UserRecord::packed_in(&record, range) } {
-            None => add(record.into()),
+        match if self.whole_records { None } else { record.parts(range) } {
+            None => add(record),
             Some(packed) => packed.records.into_iter().for_each(add),
         }
         match prepared[before..].last_mut() {

@@ -22,7 +22,7 @@ fn json(a: &str, b: &str) -> String {
 }
 
 /// The objects as storage has them, and the number of records in the error output.
-fn stored(definition: &Definition, records: Vec<ConsumedRecord>) -> (BTreeMap<String, String>, usize) {
+fn stored(definition: &Definition, records: Vec<UserRecord>) -> (BTreeMap<String, String>, usize) {
     let mut contents = Contents::new(&parsed(definition));
     contents.add(records, &HashRange::FULL, None);
     let (objects, failed) = contents.into_objects(&naming(definition));
@@ -122,4 +122,17 @@ proptest! {
         let lines: Vec<&str> = objects.values().flat_map(|text| text.lines()).collect();
         prop_assert_eq!((lines.len(), lines.iter().collect::<BTreeSet<_>>().len()), (values.len(), values.len()));
     }
+}
+
+#[test]
+fn headers_reach_json_lines_and_come_back_from_the_error_output() {
+    let mut tagged = record(1, 0, "{}");
+    tagged.attributes = tagged.attributes.with_header(thalweg_types::Header::new("tenant", "7")).unwrap();
+    let definition =
+        Definition { format: crate::layout::Layout::JsonLines, partition_by: BTreeMap::new(), ..to("s3://lake/all/") };
+    let (objects, _) = stored(&definition, vec![tagged.clone(), record(2, 0, "{}")]);
+    let has_header = |line: &str| line.contains(r#""headers":[{"name":"tenant","value":"7"}]"#);
+    assert_eq!(Vec::from_iter(objects.values().flat_map(|object| object.lines()).map(has_header)), [true, false]);
+    let line = Failed::new(tagged.clone(), Cause::Format, String::new()).line(None);
+    assert_eq!(crate::retry::record(thalweg_formats::FailedRecord::from_line(line.as_bytes()).unwrap()), tagged);
 }

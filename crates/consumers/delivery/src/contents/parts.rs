@@ -59,7 +59,7 @@ impl Parts {
 }
 
 fn memory_bytes(record: &UserRecord) -> usize {
-    RECORD_BYTES as usize + record.partition_key.len() + record.data.len()
+    RECORD_BYTES as usize + record.counted_bytes()
 }
 
 fn numbered(record: &UserRecord, unpack: &Unpack) -> Result<Vec<UserRecord>, (Cause, String)> {
@@ -99,7 +99,7 @@ mod tests {
     const UNPACK: Unpack = Unpack { decompress: Some(Decompress::Gzip), extract: None, split: Some(Split::Json) };
 
     fn packed(number: Option<u32>, text: &str) -> UserRecord {
-        let mut record = UserRecord::from(record(1, 0, ""));
+        let mut record = record(1, 0, "");
         record.sub_sequence_number = number;
         record.data = gzip(text.as_bytes()).into();
         record

@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn a_wrong_answer_concerns_only_its_record() {
-        let records: Vec<UserRecord> = (0..7).map(|index| record(index, 0, "x").into()).collect();
+        let records: Vec<UserRecord> = (0..7).map(|index| record(index, 0, "x")).collect();
         let id = |index: usize| record_id(&records[index]);
         let keys = json!({"partitionKeys": {"customer": 42, "unusable": "a\nb"}});
         let answer = json!({"records": [
@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn a_record_for_another_table_or_operation_is_not_appended() {
-        let record: UserRecord = record(0, 0, "x").into();
+        let record: UserRecord = record(0, 0, "x");
         let is_appended = |route: Value| {
             let returned =
                 json!({"recordId": record_id(&record), "result": "Ok", "data": "", "metadata": {"otfMetadata": route}});
@@ -192,7 +192,7 @@ mod tests {
     proptest! {
         #[test]
         fn an_answer_that_does_not_name_a_record_never_loses_it(answer in r#"(\{"records":)?[\[\]{}",:a-z0-9]{0,20}"#) {
-            let verdicts = verdicts(answer.as_bytes(), &[&record(0, 0, "x").into()], 1, None);
+            let verdicts = verdicts(answer.as_bytes(), &[&record(0, 0, "x")], 1, None);
             let is_failed = matches!(verdicts[..], [Verdict::Failed { cause: Cause::MissingRecordId, .. }]);
             prop_assert!(is_failed);
         }

@@ -127,6 +127,7 @@ mod tests {
         for (number, data) in records.iter().enumerate() {
             let sequence_number = number.to_string();
             writer.add(&ObjectRecord {
+                attributes: Default::default(),
                 sequence_number: &sequence_number,
                 sub_sequence_number: None,
                 shard: ShardId(0),

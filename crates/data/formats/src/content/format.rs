@@ -19,7 +19,8 @@ pub enum Format {
     Lines,
     /// One JSON object a record, on a line of its own, with the members that `thalweg tail -o json` prints: `shard`,
     /// `sequence_number`, `sub_sequence_number` of a record that a producer library packed, `arrived`,
-    /// `partition_key`, and `data` or `data_base64`. Unlike there, `data` is the JSON value if the record is JSON. If
+    /// `partition_key`, its attributes if it has any,
+    /// and `data` or `data_base64`. Unlike there, `data` is the JSON value if the record is JSON. If
     /// it is other text, `data` is that text; if it is not UTF-8, `data_base64` has its bytes.
     JsonLines,
 }

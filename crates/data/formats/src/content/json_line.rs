@@ -27,6 +27,14 @@ pub(super) fn write(line: &mut Vec<u8>, record: &ObjectRecord<'_>) {
     append(line, format_args!(",\"arrived\":\"{:.3}\"", arrived.unwrap_or(Timestamp::MAX)));
     line.extend_from_slice(b",\"partition_key\":");
     text(line, record.partition_key);
+    if !record.attributes.is_empty() {
+        // The members of this object continue those of the line.
+        let object =
+            serde_json::to_vec(&crate::attribute_fields(record.attributes)).expect("texts and numbers are JSON");
+        let members = &object[1..object.len() - 1];
+        line.extend((!members.is_empty()).then_some(b','));
+        line.extend_from_slice(members);
+    }
     data(line, record.data);
     line.extend_from_slice(b"}\n");
 }
@@ -134,11 +142,16 @@ impl<'de> Visitor<'de> for Readable {
 mod tests {
     use proptest::prelude::*;
     use serde_json::{Value, json};
-    use thalweg_types::{ShardId, UnixMillis};
+    use thalweg_types::{AttributeView, ShardId, UnixMillis};
 
     use super::*;
+    use crate::attributes::tests::{HEADERS, example};
 
     fn line(data: &[u8], partition_key: &str) -> String {
+        line_with(data, partition_key, AttributeView::default())
+    }
+
+    fn line_with(data: &[u8], partition_key: &str, attributes: AttributeView<'_>) -> String {
         let mut line = Vec::new();
         let record = ObjectRecord {
             sequence_number: "495",
@@ -146,6 +159,7 @@ mod tests {
             shard: ShardId(2),
             arrived: UnixMillis(1_500),
             partition_key,
+            attributes,
             data,
         };
         write(&mut line, &record);
@@ -190,5 +204,14 @@ mod tests {
         fn text_that_looks_like_json_gives_a_line_that_can_be_read(data in r#"[\[\]{}",:0-9eE.\\u\n -]{0,12}"#) {
             prop_assert!(serde_json::from_str::<Value>(&line(data.as_bytes(), "k")).is_ok());
         }
+    }
+
+    #[test]
+    fn a_line_has_the_headers_and_the_time_of_its_record() {
+        let line = line_with(b"1", "k", example().view());
+        assert!(
+            line.ends_with(&format!("\"k\",\"headers\":{HEADERS},\"producer_time_ms\":1500,\"data\":1}}\n")),
+            "{line}"
+        );
     }
 }

@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use bytes::Bytes;
-use thalweg_types::{ShardId, UnixMillis};
+use thalweg_types::{AttributeView, ShardId, UnixMillis};
 
 use super::encoder::Encoder;
 use super::{Compression, Format, json_line, line_break};
@@ -24,6 +24,8 @@ pub struct ObjectRecord<'a> {
     pub arrived: UnixMillis,
     /// Its partition key.
     pub partition_key: &'a str,
+    /// Its headers and its producer's time.
+    pub attributes: AttributeView<'a>,
     /// Its content.
     pub data: &'a [u8],
 }

@@ -118,6 +118,14 @@ impl Leaf {
         self.places.push(Place::End(Levels { definition, ..levels }));
     }
 
+    /// Adds a cell or a null to a column at the top of a file.
+    pub(crate) fn push_optional(&mut self, cell: Option<Cell>) {
+        match cell {
+            Some(cell) => self.push(cell, Levels::default()),
+            None => self.places.push(Place::End(Levels::default())),
+        }
+    }
+
     /// Keeps what the current record has added, or removes it.
     pub(crate) fn end_record(&mut self, keeps: bool) {
         self.places.end_record(keeps);

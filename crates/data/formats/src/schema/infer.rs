@@ -101,7 +101,12 @@ impl Inference {
     /// An inferred schema without the columns that these records leave empty.
     pub fn filled(&self, schema: &Schema) -> Schema {
         let columns = choose::filled(&schema.columns, &self.records);
-        Schema { columns, record_columns: schema.record_columns.clone(), is_inferred: true }
+        Schema {
+            columns,
+            record_columns: schema.record_columns.clone(),
+            attribute_columns: Vec::new(),
+            is_inferred: true,
+        }
     }
 
     fn forget_rare_names(&mut self) {
@@ -118,6 +123,6 @@ impl KeptColumns {
     /// The schema of the next files, with the record columns for which these were [widened](Inference::widen).
     pub fn schema(&self, record_columns: &[RecordColumn]) -> Schema {
         let columns = if self.columns.is_empty() { vec![choose::rest()] } else { self.columns.clone() };
-        Schema { columns, record_columns: record_columns.to_vec(), is_inferred: true }
+        Schema { columns, record_columns: record_columns.to_vec(), attribute_columns: Vec::new(), is_inferred: true }
     }
 }

@@ -17,7 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use thalweg_proto::receipt::Receipt;
-use thalweg_types::{Record, UnixMillis};
+use thalweg_types::{Attributes, Record, UnixMillis};
 use tokio::sync::{mpsc, oneshot};
 
 use self::plan::{Plan, Windows};
@@ -75,6 +75,7 @@ pub(crate) struct Delivery {
     pub(crate) place: Place,
     pub(crate) batch: EntryFacts,
     pub(crate) record: Record,
+    pub(crate) attributes: Attributes,
     pub(crate) state: OpenRecord,
     pub(crate) reason: String,
     /// See [`goes_alone`](super::rules::goes_alone).

@@ -4,11 +4,14 @@
 use bytes::Bytes;
 use thalweg_memory::{Purpose, Reservation};
 use thalweg_types::compression::uncompressed_len;
-use thalweg_types::{Record, RecordBatch};
+use thalweg_types::{Attributes, Record, RecordBatch};
 
 use crate::command::EntryFacts;
 use crate::read::{DataEntry, ReadError, data_from};
 use crate::replica::Replica;
+
+/// A record with its attributes.
+type Decoded = (Record, Attributes);
 
 /// Consecutive batches of the log.
 pub(super) struct Window {
@@ -16,7 +19,7 @@ pub(super) struct Window {
     page_bytes: usize,
     /// The log index from which no batch is missing.
     from: u64,
-    batches: Vec<(DataEntry, Option<Vec<Record>>)>,
+    batches: Vec<(DataEntry, Option<Vec<Decoded>>)>,
     /// About the memory of all batches when they are decoded.
     bytes: usize,
     permit: Option<Reservation>,
@@ -34,11 +37,11 @@ impl Window {
         &mut self,
         replica: &Replica,
         index: u64,
-    ) -> Result<Option<(EntryFacts, &[Record])>, ReadError> {
+    ) -> Result<Option<(EntryFacts, &[Decoded])>, ReadError> {
         if index < self.from || self.batches.last().is_none_or(|(last, _)| last.facts.index < index) {
             let page = data_from(replica, index, self.page_bytes).await?;
             let memory = |entry: &DataEntry| {
-                uncompressed_len(&entry.batch) + entry.facts.record_count as usize * size_of::<Record>()
+                uncompressed_len(&entry.batch) + entry.facts.record_count as usize * size_of::<Decoded>()
             };
             (self.from, self.bytes, self.permit) = (index, page.entries.iter().map(memory).sum(), None);
             self.read_bytes = self.read_bytes.saturating_add(self.bytes);
@@ -64,7 +67,7 @@ impl Window {
     }
 }
 
-fn decode(index: u64, batch: Bytes) -> Result<Vec<Record>, ReadError> {
+fn decode(index: u64, batch: Bytes) -> Result<Vec<Decoded>, ReadError> {
     let batch = RecordBatch::parse(batch).map_err(|error| ReadError::Corrupt { index, reason: error.to_string() })?;
-    Ok(batch.records().collect())
+    Ok(batch.records().with_attributes().collect())
 }

@@ -258,7 +258,7 @@ fn to_failure(index: u32, error: ReceiptError) -> v1::FailedReceipt {
 }
 
 fn to_message(delivery: Delivery, generation: u64, spec: &ReplicaSpec) -> v1::ReceivedRecord {
-    let Delivery { place, batch, record, state, reason, is_alone } = delivery;
+    let Delivery { place, batch, record, attributes, state, reason, is_alone } = delivery;
     let (shard, received_ms) = (spec.shard, state.received);
     let receipt = Receipt { is_dead_letter: state.is_dead, shard, generation, place: place.0, received_ms };
     let record = v1::WorkRecord {
@@ -267,7 +267,7 @@ fn to_message(delivery: Delivery, generation: u64, spec: &ReplicaSpec) -> v1::Re
         partition_key: record.partition_key,
         data: record.data,
         explicit_hash_key: record.explicit_hash_key.map(|key| key.to_string()).unwrap_or_default(),
-        sub_sequence_number: None,
+        ..thalweg_proto::attributes::to_work(attributes.view())
     };
     v1::ReceivedRecord {
         receipt: receipt.to_string(),

@@ -1,11 +1,12 @@
 //! Records as JSON objects, in the form in which `tail -o json` prints them.
 //!
-//! Holds: what `tail` prints becomes the same record again, with its keys and bytes. Other fields have no effect.
+//! Holds: what `tail` prints becomes the same record again, with its keys, headers and bytes. Other fields have no effect.
 
 use base64_simd::STANDARD as BASE64;
 use bytes::Bytes;
 use serde_json::{Map, Value};
-use thalweg_client::HashKey;
+use thalweg_client::{Attributes, HashKey};
+use thalweg_types::AttributeFields;
 
 use crate::exit::Failure;
 use crate::names;
@@ -15,6 +16,7 @@ use crate::names;
 pub(super) struct Object {
     pub(super) partition_key: Option<String>,
     pub(super) hash_key: Option<HashKey>,
+    pub(super) attributes: Attributes,
     pub(super) data: Bytes,
 }
 
@@ -33,8 +35,22 @@ impl Object {
             (None, None) => return Err(Failure::usage("it has neither `data` nor `data_base64`")),
             (Some(_), Some(_)) => return Err(Failure::usage("it has both `data` and `data_base64`: leave one out")),
         };
-        Ok(Object { partition_key: text(&object, "partition_key")?.map(str::to_owned), hash_key, data })
+        let partition_key = text(&object, "partition_key")?.map(str::to_owned);
+        let attributes = attributes(object)?;
+        if attributes.view().marks().is_tombstone && !data.is_empty() {
+            return Err(Failure::usage("a `tombstone` has no data: leave it out, or make `data` empty"));
+        }
+        Ok(Object { partition_key, hash_key, attributes, data })
     }
+}
+
+fn attributes(mut object: Map<String, Value>) -> Result<Attributes, Failure> {
+    object.retain(|_, value| !value.is_null());
+    let fields: AttributeFields = serde_json::from_value(object.into()).map_err(|error| {
+        let form = r#""headers": [{"name": "a", "value": "b"}], "producer_time_ms": 1797748598000"#;
+        Failure::usage(format!("its headers or its producer's time are not like {form}: {error}"))
+    })?;
+    fields.attributes(|text| BASE64.decode_to_vec(text).ok()).map_err(Failure::usage)
 }
 
 /// The text of a field; `None` if it is missing or null.
@@ -48,7 +64,7 @@ fn text<'o>(object: &'o Map<String, Value>, field: &str) -> Result<Option<&'o st
 
 #[cfg(test)]
 mod tests {
-    use thalweg_client::{ConsumedRecord, SequenceNumber, ShardId, UnixMillis, UserRecord};
+    use thalweg_client::{ConsumedRecord, Header, SequenceNumber, ShardId, UnixMillis, UserRecord};
 
     use super::*;
     use crate::commands::tail;
@@ -57,19 +73,23 @@ mod tests {
     fn what_tail_prints_is_the_same_record_again() {
         for data in [&b"text \xc3\xa9\n"[..], b"\xff\x00", b""] {
             let (shard, arrived) = (ShardId(2), UnixMillis(1_500));
-            let printed = tail::object(&UserRecord::from(ConsumedRecord {
+            let mut record = UserRecord::from(ConsumedRecord {
                 shard,
                 sequence_number: SequenceNumber::new(UnixMillis(1_000), shard, 9, 1, arrived),
                 arrived,
                 partition_key: "k \" é".to_owned(),
                 explicit_hash_key: Some(HashKey(u128::MAX)),
                 data: data.to_vec().into(),
-            }));
+            });
+            let attributes =
+                Attributes::NONE.with_header(Header::new("h", data)).unwrap().with_producer_time_ms(7).unwrap();
+            record.attributes = attributes.clone();
+            let printed = tail::object(&record);
             let object = Object::parse(printed.to_string().as_bytes()).unwrap();
             let partition_key = Some("k \" é".to_owned());
             assert_eq!(
                 object,
-                Object { partition_key, hash_key: Some(HashKey(u128::MAX)), data: data.to_vec().into() }
+                Object { partition_key, hash_key: Some(HashKey(u128::MAX)), attributes, data: data.to_vec().into() }
             );
         }
     }
@@ -83,5 +103,8 @@ mod tests {
         assert!(refused(r#"{"data": {"a": 1}}"#).contains("`data` is not a text: jq's `tojson`"));
         assert!(refused(r#"{"data_base64": "?"}"#).contains("no base64"));
         assert!(refused(r#"{"data": "a", "hash_key": "x"}"#).contains('x'));
+        assert!(refused(r#"{"data": "a", "headers": {"a": "b"}}"#).contains(r#"[{"name": "a", "value": "b"}]"#));
+        assert!(refused(r#"{"data": "a", "headers": [{"name": "a", "value_base64": "?"}]}"#).contains("no base64"));
+        assert!(refused(r#"{"data": "a", "tombstone": true}"#).contains("has no data"));
     }
 }

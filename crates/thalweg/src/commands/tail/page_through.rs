@@ -53,7 +53,7 @@ pub(super) async fn run(
         let mut position = args.from.of_shard(shard.id, now);
         // Nothing follows the newest record, and only a majority knows which it is.
         while (end, position) != (None, Position::Latest) {
-            let page = client.read_page(&args.stream, shard.id, position, options).await?;
+            let page = client.read_page_with_headers(&args.stream, shard.id, position, options).await?;
             let is_at_end = end.is_some_and(|end| page.next_index >= end);
             let is_last = page.end.is_some() || page.records.is_empty() || is_at_end;
             printer.print(&sieve.pass(page.records, &shard.range))?;

@@ -5,7 +5,8 @@ use std::io::{IsTerminal, Write};
 use base64_simd::STANDARD as BASE64;
 use clap::ValueEnum;
 use serde_json::{Value, json};
-use thalweg_client::UserRecord;
+use thalweg_client::{AttributeView, UserRecord};
+use thalweg_types::AttributeFields;
 
 use super::template::Template;
 use crate::human;
@@ -13,7 +14,7 @@ use crate::human;
 /// How to print records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Form {
-    /// Time, shard, key and data
+    /// Time, shard, key, headers and data
     Text,
     /// One JSON object a line; data that is not UTF-8 comes as `data_base64`
     Json,
@@ -60,6 +61,10 @@ fn render(form: Form, record: &UserRecord, out: &mut Vec<u8>) {
             let (time, shard, key) =
                 (human::instant(record.arrived), record.shard, record.partition_key.escape_debug());
             out.extend_from_slice(format!("{time}  {shard}  {key}  ").as_bytes());
+            for header in record.headers() {
+                let value = header.value.map(|value| format!("={}", shown(value))).unwrap_or_default();
+                out.extend_from_slice(format!("[{}{value}]  ", shown(header.name.as_bytes())).as_bytes());
+            }
             out.extend_from_slice(shown(&record.data).as_bytes());
         }
     }
@@ -91,11 +96,21 @@ pub(crate) fn object(record: &UserRecord) -> Value {
     if let Some(key) = record.explicit_hash_key {
         object["hash_key"] = Value::from(key.to_string());
     }
+    add_attributes(&mut object, record.attributes.view());
     match std::str::from_utf8(&record.data) {
         Ok(text) => object["data"] = Value::from(text),
         Err(_) => object["data_base64"] = Value::from(BASE64.encode_to_string(&record.data)),
     }
     object
+}
+
+/// Adds the members for the headers and the producer's time, if there are any.
+pub(crate) fn add_attributes(object: &mut Value, attributes: AttributeView<'_>) {
+    if !attributes.is_empty()
+        && let Value::Object(members) = json!(AttributeFields::of(attributes, |bytes| BASE64.encode_to_string(bytes)))
+    {
+        members.into_iter().for_each(|(name, value)| object[name] = value);
+    }
 }
 
 #[cfg(test)]

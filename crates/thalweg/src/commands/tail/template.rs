@@ -8,12 +8,12 @@ use std::str::FromStr;
 
 use serde_json::value::RawValue;
 use thalweg_client::UserRecord;
-use thalweg_types::visible;
+use thalweg_types::{UnixMillis, visible};
 
 use super::print::shown;
 use crate::human;
 
-const FIELDS: &str = "{time}, {key}, {shard}, {seq}, {data} or {data.MEMBER}";
+const FIELDS: &str = "{time}, {key}, {shard}, {seq}, {data}, {data.MEMBER}, {header.NAME} or {producer_time}";
 const ESCAPES: [(&str, char); 5] = [("{{", '{'), ("}}", '}'), (r"\t", '\t'), (r"\n", '\n'), (r"\\", '\\')];
 
 /// Each field with the text before it, and the text after the last field.
@@ -31,6 +31,8 @@ enum Field {
     SequenceNumber,
     Data,
     Member(Vec<String>),
+    Header(String),
+    ProducerTime,
 }
 
 impl FromStr for Template {
@@ -87,6 +89,8 @@ impl Field {
             ["shard"] => Field::Shard,
             ["seq" | "sequence_number"] => Field::SequenceNumber,
             ["data"] => Field::Data,
+            ["producer_time"] => Field::ProducerTime,
+            ["header" | "headers", name @ ..] if !name.is_empty() => Field::Header(name.join(".")),
             _ if name.contains('[') => return Err("name an element with a dot, as in {data.items.0}".to_owned()),
             ["data", path @ ..] if !path.contains(&"") => {
                 Field::Member(path.iter().map(|&step| step.to_owned()).collect())
@@ -99,6 +103,12 @@ impl Field {
         let text = match self {
             Field::Data => return Cow::Borrowed(&record.data[..]),
             Field::Key => return Cow::Borrowed(record.partition_key.as_bytes()),
+            Field::Header(name) => return Cow::Borrowed(record.header(name).unwrap_or_default()),
+            Field::ProducerTime => {
+                let shown =
+                    |ms: i64| u64::try_from(ms).map_or_else(|_| ms.to_string(), |ms| human::instant(UnixMillis(ms)));
+                record.producer_time_ms().map(shown).unwrap_or_default()
+            }
             Field::Time => human::instant(record.arrived),
             Field::Shard => record.shard.to_string(),
             Field::SequenceNumber => record.sequence_number.to_string(),

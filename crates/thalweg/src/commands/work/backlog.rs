@@ -44,7 +44,7 @@ impl Backlog {
     pub(super) fn add(&mut self, batch: GroupBatch) {
         let (source, now, time) = (batch.lease, self.began.elapsed(), SystemClock.now());
         for record in batch.into_user_records() {
-            let (position, bytes) = (RecordPlace::from(&record), record.data.len());
+            let (position, bytes) = (RecordPlace::from(&record), record.data.len() + record.attributes.counted_bytes());
             let age = Duration::from_millis(time.0.saturating_sub(record.arrived.0));
             self.lanes.add(Incoming { lane: (), source, position, bytes, age, record }, now);
         }

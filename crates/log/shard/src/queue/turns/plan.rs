@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use bytes::Bytes;
 use thalweg_catalog::FeatureLevel;
 use thalweg_proto::receipt::{RECEIPTS_MAX, Receipt};
-use thalweg_types::{ReaderCounts, ReaderError, Record, Tally, UnixMillis};
+use thalweg_types::{Attributes, ReaderCounts, ReaderError, Record, Tally, UnixMillis};
 
 use super::{Answer, Call, Delivery, QueueError, Settled, Take};
 use crate::command::EntryFacts;
@@ -303,17 +303,18 @@ impl<'r> Plan<'r> {
     fn deliver(
         &mut self,
         taken: &mut Taken,
-        (place, batch, record): (Place, EntryFacts, &Record),
+        (place, batch, (record, attributes)): (Place, EntryFacts, &(Record, Attributes)),
         (state, reason): (OpenRecord, String),
     ) -> bool {
-        let (Take { limit, hidden_ms, .. }, bytes) = (taken.take, record.counted_bytes());
+        let (Take { limit, hidden_ms, .. }, bytes) = (taken.take, record.counted_bytes() + attributes.counted_bytes());
         if taken.deliveries.len() >= limit || (taken.bytes > 0 && taken.bytes + bytes > TAKE_BYTES_MAX) {
             return false;
         }
         // A part of the batch would keep all of it in memory until the answer is sent.
         let record = Record { data: Bytes::copy_from_slice(&record.data), ..record.clone() };
+        let attributes = attributes.view().to_owned();
         let state = state.delivered(self.at.0, hidden_ms);
-        taken.deliveries.push(Delivery { place, batch, record, state, reason, is_alone: false });
+        taken.deliveries.push(Delivery { place, batch, record, attributes, state, reason, is_alone: false });
         (taken.bytes, self.bytes) = (taken.bytes + bytes, self.bytes + bytes);
         let is_counted = self.counts_answers && !state.is_dead;
         self.act(place, if is_counted { Action::DeliverCounted { hidden_ms } } else { Action::Deliver { hidden_ms } });

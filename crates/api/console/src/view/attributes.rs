@@ -1,0 +1,65 @@
+//! Shows the headers of a record, its producer's time, and what only records of Kafka have.
+
+use maud::{Markup, html};
+use thalweg_types::{AttributeView, Marks, OriginalKey, UnixMillis};
+
+use super::parts::{self, fact};
+use super::{text, units};
+
+/// The end of the year 9999. A later time is shown as its number.
+const TIME_MS_MAX: i64 = 253_402_000_000_000;
+
+/// Entries for a list of facts.
+pub(crate) fn facts(attributes: AttributeView<'_>) -> Markup {
+    let Marks { producer_time_ms, key, is_tombstone } = attributes.marks();
+    html! {
+        @match producer_time_ms {
+            Some(time @ 0..=TIME_MS_MAX) => { (fact("Producer's time", units::exact_instant(UnixMillis(time.cast_unsigned())))) }
+            Some(time) => { (fact("Producer's time", format!("{time} ms since 1970"))) }
+            None => {}
+        }
+        @match key {
+            OriginalKey::Binary(key) => { (fact("Key in Kafka", value(Some(key)))) }
+            OriginalKey::Null => { (fact("Key in Kafka", value(None))) }
+            OriginalKey::PartitionKey => {}
+        }
+        @if is_tombstone { (fact("Value in Kafka", value(None))) }
+    }
+}
+
+/// A table of the headers, if there are any.
+pub(crate) fn headers(attributes: AttributeView<'_>) -> Markup {
+    let rows = html! {
+        @for header in attributes.headers() {
+            tr { th.wrap scope="row" { (text::line(header.name)) } td.wrap { (value(header.value)) } }
+        }
+    };
+    html! { @if attributes.headers().next().is_some() { (parts::table("Headers", &["Header", "Value"], rows)) } }
+}
+
+fn value(bytes: Option<&[u8]>) -> Markup {
+    html! {
+        @match bytes.map(|bytes| str::from_utf8(bytes).map_err(|_| bytes)) {
+            Some(Ok(value)) => { (text::line(value)) }
+            Some(Err(bytes)) => { span.faint { "bytes " } code { @for byte in bytes { (format!("{byte:02x} ")) } } }
+            None => { span.faint { "null" } }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use thalweg_types::{Attributes, Header};
+
+    use super::*;
+
+    #[test]
+    fn headers_cannot_become_markup_and_bytes_are_shown_in_hex() {
+        let given = [Header::new("<b>", "<i>\u{202e}"), Header::new("id", b"\xff\0")];
+        let shown = headers(Attributes::new(Marks::default(), given).unwrap().view()).into_string();
+        for part in ["&lt;b&gt;", "&lt;i&gt;", "U+202E", "ff 00"] {
+            assert!(shown.contains(part), "{part} in {shown}");
+        }
+        assert_eq!(headers(AttributeView::default()).into_string(), "");
+    }
+}

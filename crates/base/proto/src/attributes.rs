@@ -1,0 +1,60 @@
+//! The headers and the producer's time of a record, to and from the messages that carry single records.
+
+use bytes::Bytes;
+use thalweg_types::{AttributeView, Attributes, Header, Marks, OriginalKey};
+
+use crate::errors::{Reason, WireError};
+use crate::v1;
+
+/// The attributes of a record that is written, without its `traceparent`.
+pub fn of_put(record: &v1::PutRecord) -> Result<Attributes, WireError> {
+    checked(Marks { producer_time_ms: record.producer_time_ms, ..Marks::default() }, &record.headers)
+}
+
+/// The attributes of a record that is read. The message does not tell that a record of Kafka had no key.
+pub fn of_work(record: &v1::WorkRecord) -> Result<Attributes, WireError> {
+    let key = record.binary_key.as_deref().map_or(OriginalKey::PartitionKey, OriginalKey::Binary);
+    checked(
+        Marks { producer_time_ms: record.producer_time_ms, key, is_tombstone: record.is_tombstone },
+        &record.headers,
+    )
+}
+
+/// A message with these attributes, and no other field.
+pub fn to_work(attributes: AttributeView<'_>) -> v1::WorkRecord {
+    if attributes.is_empty() {
+        return v1::WorkRecord::default();
+    }
+    let Marks { producer_time_ms, key, is_tombstone } = attributes.marks();
+    let header =
+        |Header { name, value }| v1::Header { name: name.to_owned(), value: value.map(Bytes::copy_from_slice) };
+    v1::WorkRecord {
+        headers: attributes.headers().map(header).collect(),
+        producer_time_ms,
+        binary_key: if let OriginalKey::Binary(key) = key { Some(Bytes::copy_from_slice(key)) } else { None },
+        is_tombstone,
+        ..v1::WorkRecord::default()
+    }
+}
+
+fn checked(marks: Marks<'_>, headers: &[v1::Header]) -> Result<Attributes, WireError> {
+    if headers.is_empty() && marks == Marks::default() {
+        return Ok(Attributes::NONE);
+    }
+    let headers = headers.iter().map(|header| Header { name: &header.name, value: header.value.as_deref() });
+    Attributes::new(marks, headers).map_err(|error| WireError::new(Reason::InvalidArgument, error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn attributes_come_back_from_their_message() {
+        let marks = Marks { producer_time_ms: Some(-1), key: OriginalKey::Binary(b"\xff"), is_tombstone: true };
+        let headers = [Header::new("a", b"\xff\0"), Header::new("a", ""), Header { name: "null", value: None }];
+        for attributes in [Attributes::new(marks, headers).unwrap(), Attributes::NONE] {
+            assert_eq!(of_work(&to_work(attributes.view())), Ok(attributes));
+        }
+    }
+}
