@@ -12,6 +12,7 @@ mod alternatives;
 mod conditions;
 pub(crate) mod function;
 mod functions;
+mod headers;
 mod joins;
 pub(crate) mod literals;
 mod meaning;
@@ -36,6 +37,7 @@ use datafusion::execution::context::{SessionContext, SessionState};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::parser::Statement as Parsed;
 use datafusion::sql::sqlparser::ast::Statement;
+use thalweg_formats::AttributeColumn;
 
 pub(crate) use zone::{SessionZone, Zone};
 
@@ -69,6 +71,11 @@ pub(crate) async fn plan(state: &SessionState, mut statement: Parsed, zone: &Zon
         planned = state.statement_to_plan(statement).await;
     }
     alternatives::check_unions(planned?)
+}
+
+/// The columns for attributes that the tables of a statement need.
+pub(crate) fn attribute_columns(statement: &mut Parsed) -> Vec<AttributeColumn> {
+    tree_of(statement).map(headers::named).unwrap_or_default()
 }
 
 fn tree_of(statement: &mut Parsed) -> Option<&mut Statement> {

@@ -10,8 +10,8 @@ use datafusion::common::runtime::SpawnedTask;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use thalweg_client::consumer::Pages;
 use thalweg_client::{
-    Client, ConsumedRecord, HashRange, ListShards, Position, ReadPage, ShardDescription, ShardId, StreamDescription,
-    StreamName, UnixMillis, UserRecord,
+    Client, HashRange, ListShards, Position, ReadPage, ShardDescription, ShardId, StreamDescription, StreamName,
+    UnixMillis, UserRecord,
 };
 use thalweg_schedules::Cut;
 
@@ -65,7 +65,7 @@ impl Log {
 
     /// The index of the first record that arrived at `time` or later; `end` if there is none before it.
     pub(crate) async fn index_at(&self, shard: ShardId, time: UnixMillis, end: u64) -> Result<u64, SqlError> {
-        let page = self.pages.read_up_to(shard, Position::AtTime(time), end, 1).await?;
+        let page = self.pages.read_with_headers_up_to(shard, Position::AtTime(time), end, 1).await?;
         Ok(page.and_then(|page| first_index(&page)).map_or(end, |index| index.min(end)))
     }
 
@@ -83,12 +83,14 @@ impl Log {
         shard: ShardId,
         indexes: Range<u64>,
         bytes: u32,
-    ) -> Result<Option<ReadPage>, SqlError> {
+    ) -> Result<Option<ReadPage<UserRecord>>, SqlError> {
         if indexes.is_empty() {
             return Ok(None);
         }
         let position = if indexes.start == 0 { Position::TrimHorizon } else { Position::Index(indexes.start) };
-        let Some(mut page) = self.pages.read_up_to(shard, position, indexes.end, bytes).await? else { return Ok(None) };
+        let Some(mut page) = self.pages.read_with_headers_up_to(shard, position, indexes.end, bytes).await? else {
+            return Ok(None);
+        };
         page.records.retain(|record| record.sequence_number.raft_index() < indexes.end);
         page.next_index = page.next_index.min(indexes.end);
         Ok(Some(page).filter(|page| !page.records.is_empty()))
@@ -108,7 +110,7 @@ impl Log {
     }
 
     /// The records of a span, page by page. The next page is fetched while the caller works on this one.
-    pub(crate) fn read(&self, span: &Span) -> impl Stream<Item = Result<Vec<ConsumedRecord>, SqlError>> + use<> {
+    pub(crate) fn read(&self, span: &Span) -> impl Stream<Item = Result<Vec<UserRecord>, SqlError>> + use<> {
         let (log, shard, Range { start, end }) = (self.clone(), span.shard, span.indexes.clone());
         let fetch = move |from: u64, bytes: u32| {
             let log = log.clone();
@@ -125,20 +127,20 @@ impl Log {
     }
 }
 
-fn first_index(page: &ReadPage) -> Option<u64> {
+fn first_index(page: &ReadPage<UserRecord>) -> Option<u64> {
     page.records.first().map(|record| record.sequence_number.raft_index())
 }
 
-pub(crate) fn data_bytes(records: &[ConsumedRecord]) -> usize {
-    records.iter().map(|record| record.data.len() + record.partition_key.len()).sum()
+pub(crate) fn data_bytes(records: &[UserRecord]) -> usize {
+    records.iter().map(UserRecord::counted_bytes).sum()
 }
 
 /// The records as applications wrote them.
-pub(crate) fn unpacked(records: Vec<ConsumedRecord>, range: HashRange) -> impl Iterator<Item = UserRecord> {
+pub(crate) fn unpacked(records: Vec<UserRecord>, range: HashRange) -> impl Iterator<Item = UserRecord> {
     records.into_iter().flat_map(move |record| {
-        let (alone, packed) = match UserRecord::packed_in(&record, &range) {
+        let (alone, packed) = match record.parts(&range) {
             Some(packed) => (None, packed.records),
-            None => (Some(record.into()), Vec::new()),
+            None => (Some(record), Vec::new()),
         };
         alone.into_iter().chain(packed)
     })

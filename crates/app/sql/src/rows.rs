@@ -10,7 +10,7 @@ use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, String
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::arrow::error::ArrowError;
 use thalweg_client::{UnixMillis, UserRecord};
-use thalweg_formats::{Column, ColumnType, Picked, Picker, data_text};
+use thalweg_formats::{AttributeColumn, Column, ColumnType, Picked, Picker, data_text, headers_json, producer_micros};
 
 use crate::SqlError;
 use crate::arrays::{self, Remarks, UTC};
@@ -23,11 +23,15 @@ pub(crate) const SHARD: &str = "_shard";
 pub(crate) const SEQ: &str = "_seq";
 pub(crate) const DATA: &str = "_data";
 pub(crate) const ERROR: &str = "_error";
+const HEADERS: &str = AttributeColumn::Headers.name();
+const PRODUCER_TIME: &str = AttributeColumn::ProducerTime.name();
 /// The columns that every table has, after those of its records.
 pub(crate) const RECORD_COLUMNS: [&str; 6] = [TIME, KEY, SHARD, SEQ, DATA, ERROR];
 
 pub(crate) const BATCH_ROWS: usize = 8_192;
 const BATCH_BYTES: usize = 4 * 1024 * 1024;
+/// Most bytes of headers in the rows of one record, each of which repeats them.
+const REPEATED_HEADER_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The schema of a table whose records have these columns.
 pub(crate) fn schema(columns: &[Column]) -> SchemaRef {
@@ -36,6 +40,13 @@ pub(crate) fn schema(columns: &[Column]) -> SchemaRef {
         _ => Field::new(name, DataType::Utf8, matches!(name, DATA | ERROR)),
     };
     Arc::new(Schema::new(columns.iter().map(arrays::field).chain(RECORD_COLUMNS.map(own)).collect::<Vec<_>>()))
+}
+
+/// The same schema with these columns, unless a column of the records has that name.
+pub(crate) fn with_attributes(schema: SchemaRef, columns: &[AttributeColumn]) -> SchemaRef {
+    let added = columns.iter().filter(|column| schema.column_with_name(column.name()).is_none());
+    let added = added.map(|column| Arc::new(Field::new(column.name(), arrays::data_type(&column.kind()), true)));
+    Arc::new(Schema::new(schema.fields().iter().cloned().chain(added).collect::<Vec<_>>()))
 }
 
 /// What a scan makes of each record.
@@ -49,6 +60,7 @@ pub(crate) struct Projection {
     pub(crate) picker: Picker,
     /// Whether a column may have another name than its member, such as `E__2`.
     pub(crate) has_numbered_names: bool,
+    has_headers: bool,
 }
 
 /// Rows with the columns of a scan.
@@ -65,7 +77,15 @@ impl Projection {
             all.iter().filter(|column| needs_all || has(&column.name.to_lowercase())).cloned().collect();
         let picker = Picker::of_columns(all, &columns);
         let has_numbered_names = all.iter().any(|column| column.name.contains("__"));
-        Projection { decoder: (!all.is_empty()).then(|| decoder.clone()), schema, columns, picker, has_numbered_names }
+        let has_headers = has(HEADERS);
+        Projection {
+            has_headers,
+            decoder: (!all.is_empty()).then(|| decoder.clone()),
+            schema,
+            columns,
+            picker,
+            has_numbered_names,
+        }
     }
 }
 
@@ -108,7 +128,13 @@ impl Rows {
             None => self.reasons.push(None),
         }
         let rows = self.reasons.len() - self.records.len();
-        self.bytes += record.data.len();
+        let header_bytes = if self.projection.has_headers { rows * record.attributes.counted_bytes() } else { 0 };
+        if header_bytes > REPEATED_HEADER_BYTES_MAX {
+            let number = record.sequence_number;
+            let text = format!("record {number} has {rows} rows, too many to repeat its headers in each");
+            return Err(SqlError::Invalid(format!("{text}: choose other records by _time, _shard or _key")));
+        }
+        self.bytes += record.data.len() + header_bytes;
         let further = (rows > 1).then(|| {
             // If each row repeated the data, memory would grow with the square of the record's size.
             let mut further = record.clone();
@@ -179,6 +205,11 @@ fn record_column(name: &str, records: &[UserRecord], reasons: &[Option<String>])
         SHARD => texts(|record| record.shard.to_string().into()),
         SEQ => texts(|record| record.sequence_number.to_string().into()),
         DATA => texts(|record| data_text(&record.data)),
+        HEADERS => Arc::new(records.iter().map(|it| headers_json(it.attributes.view())).collect::<StringArray>()),
+        PRODUCER_TIME => {
+            let micros = records.iter().map(|record| producer_micros(record.attributes.view()));
+            Arc::new(micros.collect::<TimestampMicrosecondArray>().with_timezone(UTC))
+        }
         _ => errors(reasons),
     }
 }

@@ -23,6 +23,7 @@ use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use futures::TryStreamExt;
 use parking_lot::Mutex;
 use thalweg_client::{Client, StreamName};
+use thalweg_formats::AttributeColumn;
 
 use crate::arrays::UTC;
 use crate::catalog::{Histories, Streams};
@@ -215,11 +216,11 @@ impl Session {
         limits::tables::check(&statement)?;
         let is_show_tables =
             matches!(&statement, Parsed::Statement(it) if matches!(**it, ast::Statement::ShowTables { .. }));
-        let statement = if is_show_tables { Session::parse(LIST_STREAMS)?.remove(0) } else { statement };
+        let mut statement = if is_show_tables { Session::parse(LIST_STREAMS)?.remove(0) } else { statement };
         let state = self.datafusion.state();
         let tables = state.resolve_table_references(&statement)?;
         let is_listing = tables.iter().any(|table| matches!(table.schema(), Some("information_schema" | "pg_catalog")));
-        self.begin(is_listing);
+        self.begin(is_listing, dialect::attribute_columns(&mut statement));
         if is_listing {
             self.streams.list().await?;
         }
@@ -230,8 +231,8 @@ impl Session {
     }
 
     /// Lets the scans that follow look for the ends of the shards anew.
-    pub(crate) fn begin(&self, is_listing: bool) {
-        *self.context.statement.lock() = Arc::new(Statement { is_listing, ..Statement::default() });
+    pub(crate) fn begin(&self, is_listing: bool, attribute_columns: Vec<AttributeColumn>) {
+        *self.context.statement.lock() = Arc::new(Statement { is_listing, attribute_columns, ..Statement::default() });
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicBool;
 
 use parking_lot::Mutex;
 use thalweg_client::{ShardId, StreamId, StreamName};
+use thalweg_formats::AttributeColumn;
 use thalweg_types::visible;
 
 use crate::schedule::Missed;
@@ -69,6 +70,8 @@ pub(crate) struct Statement {
     pub(crate) ends: Mutex<BTreeMap<(StreamId, ShardId), u64>>,
     /// Whether it describes all tables. One that cannot be read is then left out.
     pub(crate) is_listing: bool,
+    /// The columns that its tables have beside the usual ones.
+    pub(crate) attribute_columns: Vec<AttributeColumn>,
     /// Whether it reads numbers of a column that may turn out too narrow.
     pub(crate) may_widen: AtomicBool,
 }

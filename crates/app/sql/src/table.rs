@@ -92,7 +92,8 @@ impl StreamTable {
         let is_inferred_for_good =
             context.window.is_some() && given.columns.is_none() && matches!(decoder, Decoder::Json);
         let untyped = if is_inferred_for_good { untyped::names(&columns, &sample.records) } else { BTreeSet::new() };
-        let (schema, is_placed_by_key) = (rows::schema(&columns), sample.is_placed_by_key);
+        let schema = rows::with_attributes(rows::schema(&columns), &context.statement().attribute_columns);
+        let is_placed_by_key = sample.is_placed_by_key;
         let (decoder, archive) = (Arc::new(decoder), archive.map(Arc::new));
         Ok(StreamTable {
             context,

@@ -8,7 +8,7 @@ use datafusion::prelude::SessionContext;
 use datafusion_postgres::datafusion_pg_functions;
 
 use super::function::Function;
-use super::{SessionZone, patterns, texts, times};
+use super::{SessionZone, headers, patterns, texts, times};
 
 pub(super) fn register(session: &mut SessionContext, zone: &SessionZone) -> Result<()> {
     datafusion_pg_functions::register_all(session);
@@ -21,6 +21,7 @@ pub(super) fn register(session: &mut SessionContext, zone: &SessionZone) -> Resu
     session.register_udf(Function::new("format", DataType::Utf8, texts::format).into());
     session
         .register_udf(Function::new("to_varchar", DataType::Utf8, texts::cut).with_arguments(2).named_as_cast().into());
+    session.register_udf(headers::function().into());
     session.register_udf(times::rounding().into());
     session.register_udf(Function::identity("labelled").into());
     session.register_udf(Function::identity("subscript").named_as_cast().into());

@@ -250,6 +250,7 @@ fn respelled(expression: &mut Expr) -> Option<Expr> {
             let (name, arguments) = call(expression)?;
             let sql = match (&*name, arguments.len()) {
                 ("date", 1) => "$1::date",
+                ("header", 1) => "header($1, _headers)",
                 ("localtimestamp", 0) => "now()::timestamp",
                 ("timezone", 2) => "at_time_zone($2, $1)",
                 ("date_trunc", 3) => "at_time_zone(date_trunc($1, at_time_zone($2::timestamptz, $3)), $3)",

@@ -10,7 +10,7 @@ use datafusion::arrow::compute::kernels::zip::zip;
 use datafusion::arrow::compute::{cast, is_null};
 use datafusion::arrow::datatypes::{DataType, Field, Fields, Int64Type};
 use datafusion::arrow::error::ArrowError;
-use thalweg_formats::{Column, ColumnType, Json, Picked, Picker, REST};
+use thalweg_formats::{AttributeColumn, Column, ColumnType, Json, Picked, Picker, REST};
 
 use crate::arrays::{self, Remarks};
 use crate::output::json_values;
@@ -21,7 +21,10 @@ use crate::widening::is_number;
 pub(super) fn columns(fixed: &[Column], objects: &[Fields]) -> Vec<Column> {
     let mut found = Vec::new();
     let fields = objects.iter().flatten().filter(|field| !RECORD_COLUMNS.contains(&field.name().as_str()));
-    fields.for_each(|field| merge(&mut found, arrays::column(field), false));
+    let is_attribute =
+        |column: &Column| AttributeColumn::ALL.iter().any(|it| it.name() == column.name && it.kind() == column.kind);
+    let members = fields.map(|field| arrays::column(field)).filter(|column| !is_attribute(column));
+    members.for_each(|column| merge(&mut found, column, false));
     let mut columns = fixed.to_vec();
     found.into_iter().for_each(|column| merge(&mut columns, column, true));
     columns
