@@ -30,7 +30,7 @@ type inbox struct {
 type delivery struct {
 	lease  *lease
 	record *Record
-	// The length of the data, which the program may replace.
+	// The length of the data and the headers, which the program may replace.
 	bytes int32
 	// A handler has it, or has had it.
 	isTaken bool
@@ -176,7 +176,8 @@ func (in *inbox) receive(to *lease, records []Record) {
 	to.unacked = slices.Grow(to.unacked, len(records))
 	for i := range records {
 		records[i].Shard, records[i].Token, records[i].delivery = to.shard, to.token, &deliveries[i]
-		deliveries[i] = delivery{lease: to, record: &records[i], bytes: int32(len(records[i].Data))}
+		bytes := len(records[i].Data) + records[i].attributes.memory()
+		deliveries[i] = delivery{lease: to, record: &records[i], bytes: int32(bytes)}
 		to.unacked = append(to.unacked, &deliveries[i])
 	}
 	in.lanes.add(to.unacked[len(to.unacked)-len(records):])

@@ -14,7 +14,7 @@ const (
 	busyRequests, busyRecords = 2, 1000
 	// A shard recognises a repeated request as long as at most 15 later ones were sent.
 	laterMax = 15
-	// What a record needs in memory besides its data and partition key.
+	// What a record needs in memory besides its data, partition key and headers.
 	recordOverhead = 256
 	// Failed records that unseenFailure looks at.
 	failuresKept = 1000
@@ -106,7 +106,8 @@ func (o *outbox) add(record *thalwegv1.PutRecord, err *Error, onlyIfRoom bool) (
 	defer o.mu.Unlock()
 	made := &Result{
 		done: make(chan struct{}), record: record, deadline: time.Now().Add(o.timeout),
-		bytes: len(record.GetData()) + len(record.GetPartitionKey()) + recordOverhead,
+		bytes: len(record.GetData()) + len(record.GetPartitionKey()) + attributeBytes(record) +
+			len(record.GetTraceparent()) + recordOverhead,
 	}
 	switch {
 	case err != nil:

@@ -57,6 +57,8 @@ func (o *outbox) receive(call *putCall, response *thalwegv1.PutResponse, request
 			o.settle(request.results[i], Position{}, newError(ErrOutcomeUnknown, true, "the node has not told the outcome"))
 		case results[i].GetFailure() != nil:
 			o.settle(request.results[i], Position{}, failureOf(results[i].GetFailure(), requestID))
+		case !response.GetKeepsHeaders() && hasAttributes(request.message.GetRecords()[i]):
+			o.settle(request.results[i], Position{}, errHeadersLost(results[i], requestID))
 		default:
 			position := Position{Shard: results[i].GetShard(), SequenceNumber: results[i].GetSequenceNumber()}
 			o.settle(request.results[i], position, nil)
@@ -154,6 +156,14 @@ func (o *outbox) expire(now time.Time) time.Duration {
 		next = earliest(next, o.waiting[0].deadline)
 	}
 	return next.Sub(now)
+}
+
+// errHeadersLost is for a record that a node of a release without headers has written.
+func errHeadersLost(written *thalwegv1.PutResult, requestID string) *Error {
+	made := newError(ErrInvalidArgument, true, fmt.Sprintf("the record is written as %s of shard %d, but without its headers "+
+		"and its producer's time, which the node does not know: upgrade all nodes", written.GetSequenceNumber(), written.GetShard()))
+	made.RequestID = requestID
+	return made
 }
 
 func errSilent() *Error { return newError(ErrTimeout, true, "the node did not answer in time") }

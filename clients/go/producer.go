@@ -38,6 +38,8 @@ type Producer struct {
 	Timeout time.Duration
 	// MaxBufferedBytes bounds the records without an outcome. If there are more, Send waits. Default: 32 MiB.
 	MaxBufferedBytes int
+	// Tracing gives each record of Send and Put the trace of its context. Default: none.
+	Tracing *Tracing
 
 	opening sync.Once
 	outbox  *outbox
@@ -62,6 +64,9 @@ func (p *Producer) Send(ctx context.Context, record *Record) *Result {
 	message, err := messageOf(record)
 	if err == nil && ctx.Err() != nil {
 		err = contextEnded(ctx, false)
+	}
+	if err == nil {
+		message.Traceparent = p.Tracing.traceparentOf(ctx)
 	}
 	made, room := p.opened().add(message, err, false)
 	noteForwarded(ctx, made)
@@ -249,7 +254,10 @@ func messageOf(record *Record) (*thalwegv1.PutRecord, *Error) {
 	if count := utf8.RuneCountInString(record.PartitionKey); count < 1 || count > keyCharactersMax {
 		return nil, invalid("the partition key has %d characters: give it 1 to %d", count, keyCharactersMax)
 	}
-	if size := len(record.PartitionKey) + len(record.Data); size > recordBytesMax {
+	if err := record.attributes.putInto(made); err != nil {
+		return nil, err
+	}
+	if size := len(record.PartitionKey) + len(record.Data) + attributeBytes(made); size > recordBytesMax {
 		return nil, invalid("the record has %d bytes, and no stream takes more than %d: split it, or write where its data is",
 			size, recordBytesMax)
 	}

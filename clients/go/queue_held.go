@@ -72,7 +72,7 @@ func (h *held) arrive(received *thalwegv1.ReceivedRecord, work *queueWork) {
 		record := &records[i]
 		record.BehindLatest, record.ReceiveCount = 0, int(received.GetReceiveCount())
 		record.queued = &queued{work: work, receipt: made}
-		made.bytes += len(record.Data) + len(record.PartitionKey)
+		made.bytes += len(record.Data) + len(record.PartitionKey) + record.attributes.memory()
 		h.waiting = append(h.waiting, record)
 	}
 	h.receipts[made] = true

@@ -7,7 +7,7 @@ import (
 	"thalweg/internal/thalwegv1"
 )
 
-// Record is a record of a stream. To write one, set PartitionKey and Data.
+// Record is a record of a stream. To write one, set PartitionKey and Data. SetHeaders and SetProducerTime add more.
 type Record struct {
 	// PartitionKey determines the shard. Records of one key stay in the order in which they were written.
 	PartitionKey string
@@ -19,9 +19,9 @@ type Record struct {
 
 	// A worker and a reader set the fields below.
 
-	Shard uint32
 	// SequenceNumber is the position in the shard.
 	SequenceNumber string
+	Shard          uint32
 	// SubSequenceNumber tells records apart that the Kinesis Producer Library has packed into one: they have the same
 	// SequenceNumber. Others have 0.
 	SubSequenceNumber uint32
@@ -36,8 +36,9 @@ type Record struct {
 	// ReceiveCount tells how often a queue has handed the record out: 1 the first time. Other records have 0.
 	ReceiveCount int
 
-	delivery *delivery
-	queued   *queued
+	attributes *attributes
+	delivery   *delivery
+	queued     *queued
 }
 
 // Ack notes that the record is handled, so that it is not delivered again. It may be called from any goroutine, in any
@@ -69,6 +70,7 @@ func recordsOf(messages []*thalwegv1.WorkRecord, shard uint32, millisBehindLates
 			SequenceNumber:    one.GetSequenceNumber(),
 			SubSequenceNumber: one.GetSubSequenceNumber(),
 			Arrived:           timeOf(one.GetArrivedMs()),
+			attributes:        attributesOf(one),
 		}
 	}
 	setBehindLatest(records, millisBehindLatest)

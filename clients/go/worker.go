@@ -59,6 +59,8 @@ type Worker struct {
 	// ConnectTimeout is when a new worker gives up that reaches no node. Later it connects again for as long as it takes,
 	// and logs a warning each time. Default: 10 s.
 	ConnectTimeout time.Duration
+	// Tracing gives the handler of Run a context in the trace in which its record was written. Default: none.
+	Tracing *Tracing
 
 	// Queue tells that Group names a queue. The worker creates it if it is missing. Member, ConcurrentKeys and MaxShards
 	// have no meaning then.
@@ -85,7 +87,9 @@ func (w Worker) Run(ctx context.Context, handle func(context.Context, *Record) e
 	if handle == nil {
 		return errNoHandler()
 	}
-	return w.run(ctx, 1, func(ctx context.Context, records []*Record) error { return handle(ctx, records[0]) })
+	return w.run(ctx, 1, func(ctx context.Context, records []*Record) error {
+		return handle(w.Tracing.continued(ctx, records[0]), records[0])
+	})
 }
 
 // RunBatches is like Run for programs that handle many records in one step. A batch has the records that are there, at

@@ -1773,7 +1773,7 @@ type Batch struct {
 	// How far the last of them is behind the newest record of the shard.
 	MillisBehindLatest uint64 `protobuf:"varint,3,opt,name=millis_behind_latest,json=millisBehindLatest,proto3" json:"millis_behind_latest,omitempty"`
 	// In place of `records`, and only for a member that `opens_batches`. The node still opens a batch if it has to filter,
-	// unpack or divide it.
+	// unpack or divide it, and every extended one.
 	Unopened      []*UnopenedBatch `protobuf:"bytes,4,rep,name=unopened,proto3" json:"unopened,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1912,8 +1912,16 @@ type WorkRecord struct {
 	// Set if the Kinesis Producer Library has packed the record into another one: its place in there, from 0. Places are
 	// missing where a record belongs to another shard, to which the library writes it again.
 	SubSequenceNumber *uint32 `protobuf:"varint,6,opt,name=sub_sequence_number,json=subSequenceNumber,proto3,oneof" json:"sub_sequence_number,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// In the order in which they were written. Packed records have those of the record that contains them.
+	Headers []*Header `protobuf:"bytes,7,rep,name=headers,proto3" json:"headers,omitempty"`
+	// The time that its producer gave, in milliseconds since the epoch.
+	ProducerTimeMs *int64 `protobuf:"varint,8,opt,name=producer_time_ms,json=producerTimeMs,proto3,oneof" json:"producer_time_ms,omitempty"`
+	// The key of a record of Kafka that is not 1 to 256 characters. The partition key is its MD5 in hex then.
+	BinaryKey []byte `protobuf:"bytes,9,opt,name=binary_key,json=binaryKey,proto3,oneof" json:"binary_key,omitempty"`
+	// Whether a producer of Kafka wrote it with the value null. Its data is empty then.
+	IsTombstone   bool `protobuf:"varint,10,opt,name=is_tombstone,json=isTombstone,proto3" json:"is_tombstone,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WorkRecord) Reset() {
@@ -1988,6 +1996,89 @@ func (x *WorkRecord) GetSubSequenceNumber() uint32 {
 	return 0
 }
 
+func (x *WorkRecord) GetHeaders() []*Header {
+	if x != nil {
+		return x.Headers
+	}
+	return nil
+}
+
+func (x *WorkRecord) GetProducerTimeMs() int64 {
+	if x != nil && x.ProducerTimeMs != nil {
+		return *x.ProducerTimeMs
+	}
+	return 0
+}
+
+func (x *WorkRecord) GetBinaryKey() []byte {
+	if x != nil {
+		return x.BinaryKey
+	}
+	return nil
+}
+
+func (x *WorkRecord) GetIsTombstone() bool {
+	if x != nil {
+		return x.IsTombstone
+	}
+	return false
+}
+
+// A record has at most 128 headers with 64 KiB together, which count towards its size. A name may occur several times.
+type Header struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 256 bytes.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Absent for Kafka's null.
+	Value         []byte `protobuf:"bytes,2,opt,name=value,proto3,oneof" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Header) Reset() {
+	*x = Header{}
+	mi := &file_thalweg_v1_groups_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Header) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Header) ProtoMessage() {}
+
+func (x *Header) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_groups_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Header.ProtoReflect.Descriptor instead.
+func (*Header) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *Header) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Header) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
 // Another member gets the shard. No further batches of the lease come. It ends when all its records are acknowledged,
 // when the client releases it, or when the time is over.
 type Revoking struct {
@@ -2000,7 +2091,7 @@ type Revoking struct {
 
 func (x *Revoking) Reset() {
 	*x = Revoking{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[24]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2012,7 +2103,7 @@ func (x *Revoking) String() string {
 func (*Revoking) ProtoMessage() {}
 
 func (x *Revoking) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[24]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2025,7 +2116,7 @@ func (x *Revoking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoking.ProtoReflect.Descriptor instead.
 func (*Revoking) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{24}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Revoking) GetLease() uint64 {
@@ -2053,7 +2144,7 @@ type Lost struct {
 
 func (x *Lost) Reset() {
 	*x = Lost{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[25]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2065,7 +2156,7 @@ func (x *Lost) String() string {
 func (*Lost) ProtoMessage() {}
 
 func (x *Lost) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[25]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2078,7 +2169,7 @@ func (x *Lost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lost.ProtoReflect.Descriptor instead.
 func (*Lost) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{25}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Lost) GetLease() uint64 {
@@ -2107,7 +2198,7 @@ type Committed struct {
 
 func (x *Committed) Reset() {
 	*x = Committed{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[26]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2119,7 +2210,7 @@ func (x *Committed) String() string {
 func (*Committed) ProtoMessage() {}
 
 func (x *Committed) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[26]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2132,7 +2223,7 @@ func (x *Committed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Committed.ProtoReflect.Descriptor instead.
 func (*Committed) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{26}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Committed) GetLease() uint64 {
@@ -2159,7 +2250,7 @@ type Finished struct {
 
 func (x *Finished) Reset() {
 	*x = Finished{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[27]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2171,7 +2262,7 @@ func (x *Finished) String() string {
 func (*Finished) ProtoMessage() {}
 
 func (x *Finished) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[27]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2184,7 +2275,7 @@ func (x *Finished) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finished.ProtoReflect.Descriptor instead.
 func (*Finished) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{27}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Finished) GetLease() uint64 {
@@ -2205,7 +2296,7 @@ type PeekDeadLettersRequest struct {
 
 func (x *PeekDeadLettersRequest) Reset() {
 	*x = PeekDeadLettersRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[28]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2217,7 +2308,7 @@ func (x *PeekDeadLettersRequest) String() string {
 func (*PeekDeadLettersRequest) ProtoMessage() {}
 
 func (x *PeekDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[28]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2230,7 +2321,7 @@ func (x *PeekDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*PeekDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{28}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PeekDeadLettersRequest) GetQueue() string {
@@ -2257,7 +2348,7 @@ type PeekDeadLettersResponse struct {
 
 func (x *PeekDeadLettersResponse) Reset() {
 	*x = PeekDeadLettersResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[29]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2269,7 +2360,7 @@ func (x *PeekDeadLettersResponse) String() string {
 func (*PeekDeadLettersResponse) ProtoMessage() {}
 
 func (x *PeekDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[29]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2282,7 +2373,7 @@ func (x *PeekDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*PeekDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{29}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PeekDeadLettersResponse) GetLetters() []*PeekedDeadLetter {
@@ -2306,7 +2397,7 @@ type PeekedDeadLetter struct {
 
 func (x *PeekedDeadLetter) Reset() {
 	*x = PeekedDeadLetter{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[30]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2318,7 +2409,7 @@ func (x *PeekedDeadLetter) String() string {
 func (*PeekedDeadLetter) ProtoMessage() {}
 
 func (x *PeekedDeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[30]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2331,7 +2422,7 @@ func (x *PeekedDeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekedDeadLetter.ProtoReflect.Descriptor instead.
 func (*PeekedDeadLetter) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{30}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PeekedDeadLetter) GetSequenceNumber() string {
@@ -2376,7 +2467,7 @@ type QueueSettings struct {
 
 func (x *QueueSettings) Reset() {
 	*x = QueueSettings{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[31]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2388,7 +2479,7 @@ func (x *QueueSettings) String() string {
 func (*QueueSettings) ProtoMessage() {}
 
 func (x *QueueSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[31]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2401,7 +2492,7 @@ func (x *QueueSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueSettings.ProtoReflect.Descriptor instead.
 func (*QueueSettings) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{31}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *QueueSettings) GetVisibilityMs() uint64 {
@@ -2431,7 +2522,7 @@ type QueueTiming struct {
 
 func (x *QueueTiming) Reset() {
 	*x = QueueTiming{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[32]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2443,7 +2534,7 @@ func (x *QueueTiming) String() string {
 func (*QueueTiming) ProtoMessage() {}
 
 func (x *QueueTiming) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[32]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2456,7 +2547,7 @@ func (x *QueueTiming) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueTiming.ProtoReflect.Descriptor instead.
 func (*QueueTiming) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{32}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *QueueTiming) GetDelayMs() uint64 {
@@ -2493,7 +2584,7 @@ type Queue struct {
 
 func (x *Queue) Reset() {
 	*x = Queue{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[33]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2505,7 +2596,7 @@ func (x *Queue) String() string {
 func (*Queue) ProtoMessage() {}
 
 func (x *Queue) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[33]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2518,7 +2609,7 @@ func (x *Queue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Queue.ProtoReflect.Descriptor instead.
 func (*Queue) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{33}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Queue) GetName() string {
@@ -2610,7 +2701,7 @@ type CreateQueueRequest struct {
 
 func (x *CreateQueueRequest) Reset() {
 	*x = CreateQueueRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[34]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2622,7 +2713,7 @@ func (x *CreateQueueRequest) String() string {
 func (*CreateQueueRequest) ProtoMessage() {}
 
 func (x *CreateQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[34]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2635,7 +2726,7 @@ func (x *CreateQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateQueueRequest.ProtoReflect.Descriptor instead.
 func (*CreateQueueRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{34}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CreateQueueRequest) GetQueue() string {
@@ -2698,7 +2789,7 @@ type CreateQueueResponse struct {
 
 func (x *CreateQueueResponse) Reset() {
 	*x = CreateQueueResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[35]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2710,7 +2801,7 @@ func (x *CreateQueueResponse) String() string {
 func (*CreateQueueResponse) ProtoMessage() {}
 
 func (x *CreateQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[35]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2723,7 +2814,7 @@ func (x *CreateQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateQueueResponse.ProtoReflect.Descriptor instead.
 func (*CreateQueueResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{35}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CreateQueueResponse) GetQueue() *Queue {
@@ -2753,7 +2844,7 @@ type UpdateQueueRequest struct {
 
 func (x *UpdateQueueRequest) Reset() {
 	*x = UpdateQueueRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[36]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2765,7 +2856,7 @@ func (x *UpdateQueueRequest) String() string {
 func (*UpdateQueueRequest) ProtoMessage() {}
 
 func (x *UpdateQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[36]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2778,7 +2869,7 @@ func (x *UpdateQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateQueueRequest.ProtoReflect.Descriptor instead.
 func (*UpdateQueueRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{36}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *UpdateQueueRequest) GetQueue() string {
@@ -2825,7 +2916,7 @@ type UpdateQueueResponse struct {
 
 func (x *UpdateQueueResponse) Reset() {
 	*x = UpdateQueueResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[37]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2837,7 +2928,7 @@ func (x *UpdateQueueResponse) String() string {
 func (*UpdateQueueResponse) ProtoMessage() {}
 
 func (x *UpdateQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[37]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2850,7 +2941,7 @@ func (x *UpdateQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateQueueResponse.ProtoReflect.Descriptor instead.
 func (*UpdateQueueResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{37}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *UpdateQueueResponse) GetQueue() *Queue {
@@ -2871,7 +2962,7 @@ type PauseQueueRequest struct {
 
 func (x *PauseQueueRequest) Reset() {
 	*x = PauseQueueRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[38]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2883,7 +2974,7 @@ func (x *PauseQueueRequest) String() string {
 func (*PauseQueueRequest) ProtoMessage() {}
 
 func (x *PauseQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[38]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2896,7 +2987,7 @@ func (x *PauseQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseQueueRequest.ProtoReflect.Descriptor instead.
 func (*PauseQueueRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{38}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PauseQueueRequest) GetQueue() string {
@@ -2922,7 +3013,7 @@ type PauseQueueResponse struct {
 
 func (x *PauseQueueResponse) Reset() {
 	*x = PauseQueueResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[39]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2934,7 +3025,7 @@ func (x *PauseQueueResponse) String() string {
 func (*PauseQueueResponse) ProtoMessage() {}
 
 func (x *PauseQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[39]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2947,7 +3038,7 @@ func (x *PauseQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseQueueResponse.ProtoReflect.Descriptor instead.
 func (*PauseQueueResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{39}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *PauseQueueResponse) GetQueue() *Queue {
@@ -2968,7 +3059,7 @@ type DescribeQueueRequest struct {
 
 func (x *DescribeQueueRequest) Reset() {
 	*x = DescribeQueueRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[40]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2980,7 +3071,7 @@ func (x *DescribeQueueRequest) String() string {
 func (*DescribeQueueRequest) ProtoMessage() {}
 
 func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[40]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2993,7 +3084,7 @@ func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueRequest.ProtoReflect.Descriptor instead.
 func (*DescribeQueueRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{40}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *DescribeQueueRequest) GetQueue() string {
@@ -3025,7 +3116,7 @@ type DescribeQueueResponse struct {
 
 func (x *DescribeQueueResponse) Reset() {
 	*x = DescribeQueueResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[41]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3037,7 +3128,7 @@ func (x *DescribeQueueResponse) String() string {
 func (*DescribeQueueResponse) ProtoMessage() {}
 
 func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[41]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3050,7 +3141,7 @@ func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueResponse.ProtoReflect.Descriptor instead.
 func (*DescribeQueueResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{41}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *DescribeQueueResponse) GetQueue() *Queue {
@@ -3103,7 +3194,7 @@ type QueueCounts struct {
 
 func (x *QueueCounts) Reset() {
 	*x = QueueCounts{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[42]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3115,7 +3206,7 @@ func (x *QueueCounts) String() string {
 func (*QueueCounts) ProtoMessage() {}
 
 func (x *QueueCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[42]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3128,7 +3219,7 @@ func (x *QueueCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueCounts.ProtoReflect.Descriptor instead.
 func (*QueueCounts) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{42}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *QueueCounts) GetVisible() uint64 {
@@ -3190,7 +3281,7 @@ type ListQueuesRequest struct {
 
 func (x *ListQueuesRequest) Reset() {
 	*x = ListQueuesRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[43]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3202,7 +3293,7 @@ func (x *ListQueuesRequest) String() string {
 func (*ListQueuesRequest) ProtoMessage() {}
 
 func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[43]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3215,7 +3306,7 @@ func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesRequest.ProtoReflect.Descriptor instead.
 func (*ListQueuesRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{43}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ListQueuesRequest) GetStreamName() string {
@@ -3234,7 +3325,7 @@ type ListQueuesResponse struct {
 
 func (x *ListQueuesResponse) Reset() {
 	*x = ListQueuesResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[44]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3246,7 +3337,7 @@ func (x *ListQueuesResponse) String() string {
 func (*ListQueuesResponse) ProtoMessage() {}
 
 func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[44]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3259,7 +3350,7 @@ func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesResponse.ProtoReflect.Descriptor instead.
 func (*ListQueuesResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{44}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ListQueuesResponse) GetQueues() []*Queue {
@@ -3279,7 +3370,7 @@ type SeekQueueRequest struct {
 
 func (x *SeekQueueRequest) Reset() {
 	*x = SeekQueueRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[45]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3291,7 +3382,7 @@ func (x *SeekQueueRequest) String() string {
 func (*SeekQueueRequest) ProtoMessage() {}
 
 func (x *SeekQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[45]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3304,7 +3395,7 @@ func (x *SeekQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekQueueRequest.ProtoReflect.Descriptor instead.
 func (*SeekQueueRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{45}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SeekQueueRequest) GetQueue() string {
@@ -3330,7 +3421,7 @@ type SeekQueueResponse struct {
 
 func (x *SeekQueueResponse) Reset() {
 	*x = SeekQueueResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[46]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3342,7 +3433,7 @@ func (x *SeekQueueResponse) String() string {
 func (*SeekQueueResponse) ProtoMessage() {}
 
 func (x *SeekQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[46]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3355,7 +3446,7 @@ func (x *SeekQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekQueueResponse.ProtoReflect.Descriptor instead.
 func (*SeekQueueResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{46}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SeekQueueResponse) GetQueue() *Queue {
@@ -3374,7 +3465,7 @@ type DeleteQueueRequest struct {
 
 func (x *DeleteQueueRequest) Reset() {
 	*x = DeleteQueueRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[47]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3386,7 +3477,7 @@ func (x *DeleteQueueRequest) String() string {
 func (*DeleteQueueRequest) ProtoMessage() {}
 
 func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[47]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3399,7 +3490,7 @@ func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueRequest.ProtoReflect.Descriptor instead.
 func (*DeleteQueueRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{47}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *DeleteQueueRequest) GetQueue() string {
@@ -3417,7 +3508,7 @@ type DeleteQueueResponse struct {
 
 func (x *DeleteQueueResponse) Reset() {
 	*x = DeleteQueueResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[48]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3429,7 +3520,7 @@ func (x *DeleteQueueResponse) String() string {
 func (*DeleteQueueResponse) ProtoMessage() {}
 
 func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[48]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3442,7 +3533,7 @@ func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueResponse.ProtoReflect.Descriptor instead.
 func (*DeleteQueueResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{48}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{49}
 }
 
 type ReceiveRequest struct {
@@ -3465,7 +3556,7 @@ type ReceiveRequest struct {
 
 func (x *ReceiveRequest) Reset() {
 	*x = ReceiveRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[49]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3477,7 +3568,7 @@ func (x *ReceiveRequest) String() string {
 func (*ReceiveRequest) ProtoMessage() {}
 
 func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[49]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3490,7 +3581,7 @@ func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveRequest.ProtoReflect.Descriptor instead.
 func (*ReceiveRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{49}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ReceiveRequest) GetQueue() string {
@@ -3551,7 +3642,7 @@ type ReceiveResponse struct {
 
 func (x *ReceiveResponse) Reset() {
 	*x = ReceiveResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[50]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3563,7 +3654,7 @@ func (x *ReceiveResponse) String() string {
 func (*ReceiveResponse) ProtoMessage() {}
 
 func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[50]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3576,7 +3667,7 @@ func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveResponse.ProtoReflect.Descriptor instead.
 func (*ReceiveResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{50}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ReceiveResponse) GetRecords() []*ReceivedRecord {
@@ -3630,7 +3721,7 @@ type ReceivedRecord struct {
 
 func (x *ReceivedRecord) Reset() {
 	*x = ReceivedRecord{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[51]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3642,7 +3733,7 @@ func (x *ReceivedRecord) String() string {
 func (*ReceivedRecord) ProtoMessage() {}
 
 func (x *ReceivedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[51]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3655,7 +3746,7 @@ func (x *ReceivedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceivedRecord.ProtoReflect.Descriptor instead.
 func (*ReceivedRecord) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{51}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ReceivedRecord) GetReceipt() string {
@@ -3720,7 +3811,7 @@ type AckRequest struct {
 
 func (x *AckRequest) Reset() {
 	*x = AckRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[52]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3732,7 +3823,7 @@ func (x *AckRequest) String() string {
 func (*AckRequest) ProtoMessage() {}
 
 func (x *AckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[52]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3745,7 +3836,7 @@ func (x *AckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckRequest.ProtoReflect.Descriptor instead.
 func (*AckRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{52}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AckRequest) GetQueue() string {
@@ -3782,7 +3873,7 @@ type ExtendRequest struct {
 
 func (x *ExtendRequest) Reset() {
 	*x = ExtendRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[53]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3794,7 +3885,7 @@ func (x *ExtendRequest) String() string {
 func (*ExtendRequest) ProtoMessage() {}
 
 func (x *ExtendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[53]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3807,7 +3898,7 @@ func (x *ExtendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendRequest.ProtoReflect.Descriptor instead.
 func (*ExtendRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{53}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ExtendRequest) GetQueue() string {
@@ -3856,7 +3947,7 @@ type RejectRequest struct {
 
 func (x *RejectRequest) Reset() {
 	*x = RejectRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[54]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3868,7 +3959,7 @@ func (x *RejectRequest) String() string {
 func (*RejectRequest) ProtoMessage() {}
 
 func (x *RejectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[54]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3881,7 +3972,7 @@ func (x *RejectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectRequest.ProtoReflect.Descriptor instead.
 func (*RejectRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{54}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RejectRequest) GetQueue() string {
@@ -3937,7 +4028,7 @@ type RestoreRequest struct {
 
 func (x *RestoreRequest) Reset() {
 	*x = RestoreRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[55]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3949,7 +4040,7 @@ func (x *RestoreRequest) String() string {
 func (*RestoreRequest) ProtoMessage() {}
 
 func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[55]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3962,7 +4053,7 @@ func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRequest.ProtoReflect.Descriptor instead.
 func (*RestoreRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{55}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RestoreRequest) GetQueue() string {
@@ -3989,7 +4080,7 @@ type ReceiptsResponse struct {
 
 func (x *ReceiptsResponse) Reset() {
 	*x = ReceiptsResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[56]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4001,7 +4092,7 @@ func (x *ReceiptsResponse) String() string {
 func (*ReceiptsResponse) ProtoMessage() {}
 
 func (x *ReceiptsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[56]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4014,7 +4105,7 @@ func (x *ReceiptsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiptsResponse.ProtoReflect.Descriptor instead.
 func (*ReceiptsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{56}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ReceiptsResponse) GetFailed() []*FailedReceipt {
@@ -4036,7 +4127,7 @@ type FailedReceipt struct {
 
 func (x *FailedReceipt) Reset() {
 	*x = FailedReceipt{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[57]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4048,7 +4139,7 @@ func (x *FailedReceipt) String() string {
 func (*FailedReceipt) ProtoMessage() {}
 
 func (x *FailedReceipt) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[57]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4061,7 +4152,7 @@ func (x *FailedReceipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailedReceipt.ProtoReflect.Descriptor instead.
 func (*FailedReceipt) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{57}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *FailedReceipt) GetIndex() uint32 {
@@ -4221,7 +4312,7 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"\x15first_sequence_number\x18\x01 \x01(\tR\x13firstSequenceNumber\x12\x1d\n" +
 	"\n" +
 	"arrived_ms\x18\x02 \x01(\x04R\tarrivedMs\x12\x14\n" +
-	"\x05batch\x18\x03 \x01(\fR\x05batch\"\x86\x02\n" +
+	"\x05batch\x18\x03 \x01(\fR\x05batch\"\xce\x03\n" +
 	"\n" +
 	"WorkRecord\x12'\n" +
 	"\x0fsequence_number\x18\x01 \x01(\tR\x0esequenceNumber\x12\x1d\n" +
@@ -4230,8 +4321,20 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"\rpartition_key\x18\x03 \x01(\tR\fpartitionKey\x12\x12\n" +
 	"\x04data\x18\x04 \x01(\fR\x04data\x12*\n" +
 	"\x11explicit_hash_key\x18\x05 \x01(\tR\x0fexplicitHashKey\x123\n" +
-	"\x13sub_sequence_number\x18\x06 \x01(\rH\x00R\x11subSequenceNumber\x88\x01\x01B\x16\n" +
-	"\x14_sub_sequence_number\"A\n" +
+	"\x13sub_sequence_number\x18\x06 \x01(\rH\x00R\x11subSequenceNumber\x88\x01\x01\x12,\n" +
+	"\aheaders\x18\a \x03(\v2\x12.thalweg.v1.HeaderR\aheaders\x12-\n" +
+	"\x10producer_time_ms\x18\b \x01(\x03H\x01R\x0eproducerTimeMs\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"binary_key\x18\t \x01(\fH\x02R\tbinaryKey\x88\x01\x01\x12!\n" +
+	"\fis_tombstone\x18\n" +
+	" \x01(\bR\visTombstoneB\x16\n" +
+	"\x14_sub_sequence_numberB\x13\n" +
+	"\x11_producer_time_msB\r\n" +
+	"\v_binary_key\"A\n" +
+	"\x06Header\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
+	"\x05value\x18\x02 \x01(\fH\x00R\x05value\x88\x01\x01B\b\n" +
+	"\x06_value\"A\n" +
 	"\bRevoking\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x1f\n" +
 	"\vdeadline_ms\x18\x02 \x01(\x04R\n" +
@@ -4444,7 +4547,7 @@ func file_thalweg_v1_groups_proto_rawDescGZIP() []byte {
 }
 
 var file_thalweg_v1_groups_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_thalweg_v1_groups_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
+var file_thalweg_v1_groups_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
 var file_thalweg_v1_groups_proto_goTypes = []any{
 	(GroupShardState)(0),            // 0: thalweg.v1.GroupShardState
 	(ReceiptFailure)(0),             // 1: thalweg.v1.ReceiptFailure
@@ -4472,44 +4575,45 @@ var file_thalweg_v1_groups_proto_goTypes = []any{
 	(*Batch)(nil),                   // 23: thalweg.v1.Batch
 	(*UnopenedBatch)(nil),           // 24: thalweg.v1.UnopenedBatch
 	(*WorkRecord)(nil),              // 25: thalweg.v1.WorkRecord
-	(*Revoking)(nil),                // 26: thalweg.v1.Revoking
-	(*Lost)(nil),                    // 27: thalweg.v1.Lost
-	(*Committed)(nil),               // 28: thalweg.v1.Committed
-	(*Finished)(nil),                // 29: thalweg.v1.Finished
-	(*PeekDeadLettersRequest)(nil),  // 30: thalweg.v1.PeekDeadLettersRequest
-	(*PeekDeadLettersResponse)(nil), // 31: thalweg.v1.PeekDeadLettersResponse
-	(*PeekedDeadLetter)(nil),        // 32: thalweg.v1.PeekedDeadLetter
-	(*QueueSettings)(nil),           // 33: thalweg.v1.QueueSettings
-	(*QueueTiming)(nil),             // 34: thalweg.v1.QueueTiming
-	(*Queue)(nil),                   // 35: thalweg.v1.Queue
-	(*CreateQueueRequest)(nil),      // 36: thalweg.v1.CreateQueueRequest
-	(*CreateQueueResponse)(nil),     // 37: thalweg.v1.CreateQueueResponse
-	(*UpdateQueueRequest)(nil),      // 38: thalweg.v1.UpdateQueueRequest
-	(*UpdateQueueResponse)(nil),     // 39: thalweg.v1.UpdateQueueResponse
-	(*PauseQueueRequest)(nil),       // 40: thalweg.v1.PauseQueueRequest
-	(*PauseQueueResponse)(nil),      // 41: thalweg.v1.PauseQueueResponse
-	(*DescribeQueueRequest)(nil),    // 42: thalweg.v1.DescribeQueueRequest
-	(*DescribeQueueResponse)(nil),   // 43: thalweg.v1.DescribeQueueResponse
-	(*QueueCounts)(nil),             // 44: thalweg.v1.QueueCounts
-	(*ListQueuesRequest)(nil),       // 45: thalweg.v1.ListQueuesRequest
-	(*ListQueuesResponse)(nil),      // 46: thalweg.v1.ListQueuesResponse
-	(*SeekQueueRequest)(nil),        // 47: thalweg.v1.SeekQueueRequest
-	(*SeekQueueResponse)(nil),       // 48: thalweg.v1.SeekQueueResponse
-	(*DeleteQueueRequest)(nil),      // 49: thalweg.v1.DeleteQueueRequest
-	(*DeleteQueueResponse)(nil),     // 50: thalweg.v1.DeleteQueueResponse
-	(*ReceiveRequest)(nil),          // 51: thalweg.v1.ReceiveRequest
-	(*ReceiveResponse)(nil),         // 52: thalweg.v1.ReceiveResponse
-	(*ReceivedRecord)(nil),          // 53: thalweg.v1.ReceivedRecord
-	(*AckRequest)(nil),              // 54: thalweg.v1.AckRequest
-	(*ExtendRequest)(nil),           // 55: thalweg.v1.ExtendRequest
-	(*RejectRequest)(nil),           // 56: thalweg.v1.RejectRequest
-	(*RestoreRequest)(nil),          // 57: thalweg.v1.RestoreRequest
-	(*ReceiptsResponse)(nil),        // 58: thalweg.v1.ReceiptsResponse
-	(*FailedReceipt)(nil),           // 59: thalweg.v1.FailedReceipt
-	nil,                             // 60: thalweg.v1.Queue.TagsEntry
-	nil,                             // 61: thalweg.v1.CreateQueueRequest.TagsEntry
-	nil,                             // 62: thalweg.v1.UpdateQueueRequest.SetTagsEntry
-	(*GroupMember)(nil),             // 63: thalweg.v1.GroupMember
+	(*Header)(nil),                  // 26: thalweg.v1.Header
+	(*Revoking)(nil),                // 27: thalweg.v1.Revoking
+	(*Lost)(nil),                    // 28: thalweg.v1.Lost
+	(*Committed)(nil),               // 29: thalweg.v1.Committed
+	(*Finished)(nil),                // 30: thalweg.v1.Finished
+	(*PeekDeadLettersRequest)(nil),  // 31: thalweg.v1.PeekDeadLettersRequest
+	(*PeekDeadLettersResponse)(nil), // 32: thalweg.v1.PeekDeadLettersResponse
+	(*PeekedDeadLetter)(nil),        // 33: thalweg.v1.PeekedDeadLetter
+	(*QueueSettings)(nil),           // 34: thalweg.v1.QueueSettings
+	(*QueueTiming)(nil),             // 35: thalweg.v1.QueueTiming
+	(*Queue)(nil),                   // 36: thalweg.v1.Queue
+	(*CreateQueueRequest)(nil),      // 37: thalweg.v1.CreateQueueRequest
+	(*CreateQueueResponse)(nil),     // 38: thalweg.v1.CreateQueueResponse
+	(*UpdateQueueRequest)(nil),      // 39: thalweg.v1.UpdateQueueRequest
+	(*UpdateQueueResponse)(nil),     // 40: thalweg.v1.UpdateQueueResponse
+	(*PauseQueueRequest)(nil),       // 41: thalweg.v1.PauseQueueRequest
+	(*PauseQueueResponse)(nil),      // 42: thalweg.v1.PauseQueueResponse
+	(*DescribeQueueRequest)(nil),    // 43: thalweg.v1.DescribeQueueRequest
+	(*DescribeQueueResponse)(nil),   // 44: thalweg.v1.DescribeQueueResponse
+	(*QueueCounts)(nil),             // 45: thalweg.v1.QueueCounts
+	(*ListQueuesRequest)(nil),       // 46: thalweg.v1.ListQueuesRequest
+	(*ListQueuesResponse)(nil),      // 47: thalweg.v1.ListQueuesResponse
+	(*SeekQueueRequest)(nil),        // 48: thalweg.v1.SeekQueueRequest
+	(*SeekQueueResponse)(nil),       // 49: thalweg.v1.SeekQueueResponse
+	(*DeleteQueueRequest)(nil),      // 50: thalweg.v1.DeleteQueueRequest
+	(*DeleteQueueResponse)(nil),     // 51: thalweg.v1.DeleteQueueResponse
+	(*ReceiveRequest)(nil),          // 52: thalweg.v1.ReceiveRequest
+	(*ReceiveResponse)(nil),         // 53: thalweg.v1.ReceiveResponse
+	(*ReceivedRecord)(nil),          // 54: thalweg.v1.ReceivedRecord
+	(*AckRequest)(nil),              // 55: thalweg.v1.AckRequest
+	(*ExtendRequest)(nil),           // 56: thalweg.v1.ExtendRequest
+	(*RejectRequest)(nil),           // 57: thalweg.v1.RejectRequest
+	(*RestoreRequest)(nil),          // 58: thalweg.v1.RestoreRequest
+	(*ReceiptsResponse)(nil),        // 59: thalweg.v1.ReceiptsResponse
+	(*FailedReceipt)(nil),           // 60: thalweg.v1.FailedReceipt
+	nil,                             // 61: thalweg.v1.Queue.TagsEntry
+	nil,                             // 62: thalweg.v1.CreateQueueRequest.TagsEntry
+	nil,                             // 63: thalweg.v1.UpdateQueueRequest.SetTagsEntry
+	(*GroupMember)(nil),             // 64: thalweg.v1.GroupMember
 }
 var file_thalweg_v1_groups_proto_depIdxs = []int32{
 	2,  // 0: thalweg.v1.Group.start:type_name -> thalweg.v1.GroupStart
@@ -4524,7 +4628,7 @@ var file_thalweg_v1_groups_proto_depIdxs = []int32{
 	2,  // 9: thalweg.v1.DescribeGroupRequest.if_moved_to:type_name -> thalweg.v1.GroupStart
 	8,  // 10: thalweg.v1.DescribeGroupRequest.if_shard_moved_to:type_name -> thalweg.v1.ShardStart
 	3,  // 11: thalweg.v1.DescribeGroupResponse.group:type_name -> thalweg.v1.Group
-	63, // 12: thalweg.v1.DescribeGroupResponse.members:type_name -> thalweg.v1.GroupMember
+	64, // 12: thalweg.v1.DescribeGroupResponse.members:type_name -> thalweg.v1.GroupMember
 	15, // 13: thalweg.v1.DescribeGroupResponse.shards:type_name -> thalweg.v1.GroupShard
 	0,  // 14: thalweg.v1.GroupShard.state:type_name -> thalweg.v1.GroupShardState
 	17, // 15: thalweg.v1.WorkRequest.join:type_name -> thalweg.v1.Join
@@ -4533,80 +4637,81 @@ var file_thalweg_v1_groups_proto_depIdxs = []int32{
 	18, // 18: thalweg.v1.WorkRequest.heartbeat:type_name -> thalweg.v1.Heartbeat
 	22, // 19: thalweg.v1.WorkResponse.leased:type_name -> thalweg.v1.Leased
 	23, // 20: thalweg.v1.WorkResponse.batch:type_name -> thalweg.v1.Batch
-	26, // 21: thalweg.v1.WorkResponse.revoking:type_name -> thalweg.v1.Revoking
-	27, // 22: thalweg.v1.WorkResponse.lost:type_name -> thalweg.v1.Lost
-	28, // 23: thalweg.v1.WorkResponse.committed:type_name -> thalweg.v1.Committed
-	29, // 24: thalweg.v1.WorkResponse.finished:type_name -> thalweg.v1.Finished
+	27, // 21: thalweg.v1.WorkResponse.revoking:type_name -> thalweg.v1.Revoking
+	28, // 22: thalweg.v1.WorkResponse.lost:type_name -> thalweg.v1.Lost
+	29, // 23: thalweg.v1.WorkResponse.committed:type_name -> thalweg.v1.Committed
+	30, // 24: thalweg.v1.WorkResponse.finished:type_name -> thalweg.v1.Finished
 	18, // 25: thalweg.v1.WorkResponse.heartbeat:type_name -> thalweg.v1.Heartbeat
 	25, // 26: thalweg.v1.Batch.records:type_name -> thalweg.v1.WorkRecord
 	24, // 27: thalweg.v1.Batch.unopened:type_name -> thalweg.v1.UnopenedBatch
-	32, // 28: thalweg.v1.PeekDeadLettersResponse.letters:type_name -> thalweg.v1.PeekedDeadLetter
-	33, // 29: thalweg.v1.Queue.settings:type_name -> thalweg.v1.QueueSettings
-	2,  // 30: thalweg.v1.Queue.start:type_name -> thalweg.v1.GroupStart
-	60, // 31: thalweg.v1.Queue.tags:type_name -> thalweg.v1.Queue.TagsEntry
-	34, // 32: thalweg.v1.Queue.timing:type_name -> thalweg.v1.QueueTiming
-	33, // 33: thalweg.v1.CreateQueueRequest.settings:type_name -> thalweg.v1.QueueSettings
-	2,  // 34: thalweg.v1.CreateQueueRequest.start:type_name -> thalweg.v1.GroupStart
-	61, // 35: thalweg.v1.CreateQueueRequest.tags:type_name -> thalweg.v1.CreateQueueRequest.TagsEntry
-	34, // 36: thalweg.v1.CreateQueueRequest.timing:type_name -> thalweg.v1.QueueTiming
-	35, // 37: thalweg.v1.CreateQueueResponse.queue:type_name -> thalweg.v1.Queue
-	33, // 38: thalweg.v1.UpdateQueueRequest.settings:type_name -> thalweg.v1.QueueSettings
-	62, // 39: thalweg.v1.UpdateQueueRequest.set_tags:type_name -> thalweg.v1.UpdateQueueRequest.SetTagsEntry
-	34, // 40: thalweg.v1.UpdateQueueRequest.timing:type_name -> thalweg.v1.QueueTiming
-	35, // 41: thalweg.v1.UpdateQueueResponse.queue:type_name -> thalweg.v1.Queue
-	35, // 42: thalweg.v1.PauseQueueResponse.queue:type_name -> thalweg.v1.Queue
-	35, // 43: thalweg.v1.DescribeQueueResponse.queue:type_name -> thalweg.v1.Queue
-	44, // 44: thalweg.v1.DescribeQueueResponse.counts:type_name -> thalweg.v1.QueueCounts
-	35, // 45: thalweg.v1.ListQueuesResponse.queues:type_name -> thalweg.v1.Queue
-	2,  // 46: thalweg.v1.SeekQueueRequest.start:type_name -> thalweg.v1.GroupStart
-	35, // 47: thalweg.v1.SeekQueueResponse.queue:type_name -> thalweg.v1.Queue
-	53, // 48: thalweg.v1.ReceiveResponse.records:type_name -> thalweg.v1.ReceivedRecord
-	25, // 49: thalweg.v1.ReceivedRecord.records:type_name -> thalweg.v1.WorkRecord
-	59, // 50: thalweg.v1.ReceiptsResponse.failed:type_name -> thalweg.v1.FailedReceipt
-	1,  // 51: thalweg.v1.FailedReceipt.failure:type_name -> thalweg.v1.ReceiptFailure
-	4,  // 52: thalweg.v1.GroupService.CreateGroup:input_type -> thalweg.v1.CreateGroupRequest
-	13, // 53: thalweg.v1.GroupService.DescribeGroup:input_type -> thalweg.v1.DescribeGroupRequest
-	6,  // 54: thalweg.v1.GroupService.ListGroups:input_type -> thalweg.v1.ListGroupsRequest
-	9,  // 55: thalweg.v1.GroupService.SeekGroup:input_type -> thalweg.v1.SeekGroupRequest
-	11, // 56: thalweg.v1.GroupService.DeleteGroup:input_type -> thalweg.v1.DeleteGroupRequest
-	16, // 57: thalweg.v1.GroupService.Work:input_type -> thalweg.v1.WorkRequest
-	36, // 58: thalweg.v1.QueueService.CreateQueue:input_type -> thalweg.v1.CreateQueueRequest
-	38, // 59: thalweg.v1.QueueService.UpdateQueue:input_type -> thalweg.v1.UpdateQueueRequest
-	40, // 60: thalweg.v1.QueueService.PauseQueue:input_type -> thalweg.v1.PauseQueueRequest
-	42, // 61: thalweg.v1.QueueService.DescribeQueue:input_type -> thalweg.v1.DescribeQueueRequest
-	45, // 62: thalweg.v1.QueueService.ListQueues:input_type -> thalweg.v1.ListQueuesRequest
-	47, // 63: thalweg.v1.QueueService.SeekQueue:input_type -> thalweg.v1.SeekQueueRequest
-	49, // 64: thalweg.v1.QueueService.DeleteQueue:input_type -> thalweg.v1.DeleteQueueRequest
-	51, // 65: thalweg.v1.QueueService.Receive:input_type -> thalweg.v1.ReceiveRequest
-	54, // 66: thalweg.v1.QueueService.Ack:input_type -> thalweg.v1.AckRequest
-	55, // 67: thalweg.v1.QueueService.Extend:input_type -> thalweg.v1.ExtendRequest
-	56, // 68: thalweg.v1.QueueService.Reject:input_type -> thalweg.v1.RejectRequest
-	57, // 69: thalweg.v1.QueueService.Restore:input_type -> thalweg.v1.RestoreRequest
-	30, // 70: thalweg.v1.QueueService.PeekDeadLetters:input_type -> thalweg.v1.PeekDeadLettersRequest
-	5,  // 71: thalweg.v1.GroupService.CreateGroup:output_type -> thalweg.v1.CreateGroupResponse
-	14, // 72: thalweg.v1.GroupService.DescribeGroup:output_type -> thalweg.v1.DescribeGroupResponse
-	7,  // 73: thalweg.v1.GroupService.ListGroups:output_type -> thalweg.v1.ListGroupsResponse
-	10, // 74: thalweg.v1.GroupService.SeekGroup:output_type -> thalweg.v1.SeekGroupResponse
-	12, // 75: thalweg.v1.GroupService.DeleteGroup:output_type -> thalweg.v1.DeleteGroupResponse
-	21, // 76: thalweg.v1.GroupService.Work:output_type -> thalweg.v1.WorkResponse
-	37, // 77: thalweg.v1.QueueService.CreateQueue:output_type -> thalweg.v1.CreateQueueResponse
-	39, // 78: thalweg.v1.QueueService.UpdateQueue:output_type -> thalweg.v1.UpdateQueueResponse
-	41, // 79: thalweg.v1.QueueService.PauseQueue:output_type -> thalweg.v1.PauseQueueResponse
-	43, // 80: thalweg.v1.QueueService.DescribeQueue:output_type -> thalweg.v1.DescribeQueueResponse
-	46, // 81: thalweg.v1.QueueService.ListQueues:output_type -> thalweg.v1.ListQueuesResponse
-	48, // 82: thalweg.v1.QueueService.SeekQueue:output_type -> thalweg.v1.SeekQueueResponse
-	50, // 83: thalweg.v1.QueueService.DeleteQueue:output_type -> thalweg.v1.DeleteQueueResponse
-	52, // 84: thalweg.v1.QueueService.Receive:output_type -> thalweg.v1.ReceiveResponse
-	58, // 85: thalweg.v1.QueueService.Ack:output_type -> thalweg.v1.ReceiptsResponse
-	58, // 86: thalweg.v1.QueueService.Extend:output_type -> thalweg.v1.ReceiptsResponse
-	58, // 87: thalweg.v1.QueueService.Reject:output_type -> thalweg.v1.ReceiptsResponse
-	58, // 88: thalweg.v1.QueueService.Restore:output_type -> thalweg.v1.ReceiptsResponse
-	31, // 89: thalweg.v1.QueueService.PeekDeadLetters:output_type -> thalweg.v1.PeekDeadLettersResponse
-	71, // [71:90] is the sub-list for method output_type
-	52, // [52:71] is the sub-list for method input_type
-	52, // [52:52] is the sub-list for extension type_name
-	52, // [52:52] is the sub-list for extension extendee
-	0,  // [0:52] is the sub-list for field type_name
+	26, // 28: thalweg.v1.WorkRecord.headers:type_name -> thalweg.v1.Header
+	33, // 29: thalweg.v1.PeekDeadLettersResponse.letters:type_name -> thalweg.v1.PeekedDeadLetter
+	34, // 30: thalweg.v1.Queue.settings:type_name -> thalweg.v1.QueueSettings
+	2,  // 31: thalweg.v1.Queue.start:type_name -> thalweg.v1.GroupStart
+	61, // 32: thalweg.v1.Queue.tags:type_name -> thalweg.v1.Queue.TagsEntry
+	35, // 33: thalweg.v1.Queue.timing:type_name -> thalweg.v1.QueueTiming
+	34, // 34: thalweg.v1.CreateQueueRequest.settings:type_name -> thalweg.v1.QueueSettings
+	2,  // 35: thalweg.v1.CreateQueueRequest.start:type_name -> thalweg.v1.GroupStart
+	62, // 36: thalweg.v1.CreateQueueRequest.tags:type_name -> thalweg.v1.CreateQueueRequest.TagsEntry
+	35, // 37: thalweg.v1.CreateQueueRequest.timing:type_name -> thalweg.v1.QueueTiming
+	36, // 38: thalweg.v1.CreateQueueResponse.queue:type_name -> thalweg.v1.Queue
+	34, // 39: thalweg.v1.UpdateQueueRequest.settings:type_name -> thalweg.v1.QueueSettings
+	63, // 40: thalweg.v1.UpdateQueueRequest.set_tags:type_name -> thalweg.v1.UpdateQueueRequest.SetTagsEntry
+	35, // 41: thalweg.v1.UpdateQueueRequest.timing:type_name -> thalweg.v1.QueueTiming
+	36, // 42: thalweg.v1.UpdateQueueResponse.queue:type_name -> thalweg.v1.Queue
+	36, // 43: thalweg.v1.PauseQueueResponse.queue:type_name -> thalweg.v1.Queue
+	36, // 44: thalweg.v1.DescribeQueueResponse.queue:type_name -> thalweg.v1.Queue
+	45, // 45: thalweg.v1.DescribeQueueResponse.counts:type_name -> thalweg.v1.QueueCounts
+	36, // 46: thalweg.v1.ListQueuesResponse.queues:type_name -> thalweg.v1.Queue
+	2,  // 47: thalweg.v1.SeekQueueRequest.start:type_name -> thalweg.v1.GroupStart
+	36, // 48: thalweg.v1.SeekQueueResponse.queue:type_name -> thalweg.v1.Queue
+	54, // 49: thalweg.v1.ReceiveResponse.records:type_name -> thalweg.v1.ReceivedRecord
+	25, // 50: thalweg.v1.ReceivedRecord.records:type_name -> thalweg.v1.WorkRecord
+	60, // 51: thalweg.v1.ReceiptsResponse.failed:type_name -> thalweg.v1.FailedReceipt
+	1,  // 52: thalweg.v1.FailedReceipt.failure:type_name -> thalweg.v1.ReceiptFailure
+	4,  // 53: thalweg.v1.GroupService.CreateGroup:input_type -> thalweg.v1.CreateGroupRequest
+	13, // 54: thalweg.v1.GroupService.DescribeGroup:input_type -> thalweg.v1.DescribeGroupRequest
+	6,  // 55: thalweg.v1.GroupService.ListGroups:input_type -> thalweg.v1.ListGroupsRequest
+	9,  // 56: thalweg.v1.GroupService.SeekGroup:input_type -> thalweg.v1.SeekGroupRequest
+	11, // 57: thalweg.v1.GroupService.DeleteGroup:input_type -> thalweg.v1.DeleteGroupRequest
+	16, // 58: thalweg.v1.GroupService.Work:input_type -> thalweg.v1.WorkRequest
+	37, // 59: thalweg.v1.QueueService.CreateQueue:input_type -> thalweg.v1.CreateQueueRequest
+	39, // 60: thalweg.v1.QueueService.UpdateQueue:input_type -> thalweg.v1.UpdateQueueRequest
+	41, // 61: thalweg.v1.QueueService.PauseQueue:input_type -> thalweg.v1.PauseQueueRequest
+	43, // 62: thalweg.v1.QueueService.DescribeQueue:input_type -> thalweg.v1.DescribeQueueRequest
+	46, // 63: thalweg.v1.QueueService.ListQueues:input_type -> thalweg.v1.ListQueuesRequest
+	48, // 64: thalweg.v1.QueueService.SeekQueue:input_type -> thalweg.v1.SeekQueueRequest
+	50, // 65: thalweg.v1.QueueService.DeleteQueue:input_type -> thalweg.v1.DeleteQueueRequest
+	52, // 66: thalweg.v1.QueueService.Receive:input_type -> thalweg.v1.ReceiveRequest
+	55, // 67: thalweg.v1.QueueService.Ack:input_type -> thalweg.v1.AckRequest
+	56, // 68: thalweg.v1.QueueService.Extend:input_type -> thalweg.v1.ExtendRequest
+	57, // 69: thalweg.v1.QueueService.Reject:input_type -> thalweg.v1.RejectRequest
+	58, // 70: thalweg.v1.QueueService.Restore:input_type -> thalweg.v1.RestoreRequest
+	31, // 71: thalweg.v1.QueueService.PeekDeadLetters:input_type -> thalweg.v1.PeekDeadLettersRequest
+	5,  // 72: thalweg.v1.GroupService.CreateGroup:output_type -> thalweg.v1.CreateGroupResponse
+	14, // 73: thalweg.v1.GroupService.DescribeGroup:output_type -> thalweg.v1.DescribeGroupResponse
+	7,  // 74: thalweg.v1.GroupService.ListGroups:output_type -> thalweg.v1.ListGroupsResponse
+	10, // 75: thalweg.v1.GroupService.SeekGroup:output_type -> thalweg.v1.SeekGroupResponse
+	12, // 76: thalweg.v1.GroupService.DeleteGroup:output_type -> thalweg.v1.DeleteGroupResponse
+	21, // 77: thalweg.v1.GroupService.Work:output_type -> thalweg.v1.WorkResponse
+	38, // 78: thalweg.v1.QueueService.CreateQueue:output_type -> thalweg.v1.CreateQueueResponse
+	40, // 79: thalweg.v1.QueueService.UpdateQueue:output_type -> thalweg.v1.UpdateQueueResponse
+	42, // 80: thalweg.v1.QueueService.PauseQueue:output_type -> thalweg.v1.PauseQueueResponse
+	44, // 81: thalweg.v1.QueueService.DescribeQueue:output_type -> thalweg.v1.DescribeQueueResponse
+	47, // 82: thalweg.v1.QueueService.ListQueues:output_type -> thalweg.v1.ListQueuesResponse
+	49, // 83: thalweg.v1.QueueService.SeekQueue:output_type -> thalweg.v1.SeekQueueResponse
+	51, // 84: thalweg.v1.QueueService.DeleteQueue:output_type -> thalweg.v1.DeleteQueueResponse
+	53, // 85: thalweg.v1.QueueService.Receive:output_type -> thalweg.v1.ReceiveResponse
+	59, // 86: thalweg.v1.QueueService.Ack:output_type -> thalweg.v1.ReceiptsResponse
+	59, // 87: thalweg.v1.QueueService.Extend:output_type -> thalweg.v1.ReceiptsResponse
+	59, // 88: thalweg.v1.QueueService.Reject:output_type -> thalweg.v1.ReceiptsResponse
+	59, // 89: thalweg.v1.QueueService.Restore:output_type -> thalweg.v1.ReceiptsResponse
+	32, // 90: thalweg.v1.QueueService.PeekDeadLetters:output_type -> thalweg.v1.PeekDeadLettersResponse
+	72, // [72:91] is the sub-list for method output_type
+	53, // [53:72] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_groups_proto_init() }
@@ -4642,17 +4747,18 @@ func file_thalweg_v1_groups_proto_init() {
 		(*WorkResponse_Heartbeat)(nil),
 	}
 	file_thalweg_v1_groups_proto_msgTypes[23].OneofWrappers = []any{}
-	file_thalweg_v1_groups_proto_msgTypes[31].OneofWrappers = []any{}
+	file_thalweg_v1_groups_proto_msgTypes[24].OneofWrappers = []any{}
 	file_thalweg_v1_groups_proto_msgTypes[32].OneofWrappers = []any{}
-	file_thalweg_v1_groups_proto_msgTypes[49].OneofWrappers = []any{}
-	file_thalweg_v1_groups_proto_msgTypes[54].OneofWrappers = []any{}
+	file_thalweg_v1_groups_proto_msgTypes[33].OneofWrappers = []any{}
+	file_thalweg_v1_groups_proto_msgTypes[50].OneofWrappers = []any{}
+	file_thalweg_v1_groups_proto_msgTypes[55].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_groups_proto_rawDesc), len(file_thalweg_v1_groups_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   61,
+			NumMessages:   62,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -34,8 +34,15 @@ type PutRecord struct {
 	Data         []byte `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
 	// Determines the shard in place of the partition key: a number below 2^128, in decimal. Usually empty.
 	ExplicitHashKey string `protobuf:"bytes,3,opt,name=explicit_hash_key,json=explicitHashKey,proto3" json:"explicit_hash_key,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Refused until all nodes know headers. A node that does not know them ignores them: see `keeps_headers`.
+	Headers []*Header `protobuf:"bytes,4,rep,name=headers,proto3" json:"headers,omitempty"`
+	// The time of the event by its producer, in milliseconds since the epoch. Needs the same nodes as `headers`.
+	ProducerTimeMs *int64 `protobuf:"varint,5,opt,name=producer_time_ms,json=producerTimeMs,proto3,oneof" json:"producer_time_ms,omitempty"`
+	// The context of the trace in which the record was written. It becomes the header `traceparent`, unless the record has that
+	// header or no room for it, or the cluster does not know headers yet. So it never makes a record fail.
+	Traceparent   string `protobuf:"bytes,6,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PutRecord) Reset() {
@@ -85,6 +92,27 @@ func (x *PutRecord) GetData() []byte {
 func (x *PutRecord) GetExplicitHashKey() string {
 	if x != nil {
 		return x.ExplicitHashKey
+	}
+	return ""
+}
+
+func (x *PutRecord) GetHeaders() []*Header {
+	if x != nil {
+		return x.Headers
+	}
+	return nil
+}
+
+func (x *PutRecord) GetProducerTimeMs() int64 {
+	if x != nil && x.ProducerTimeMs != nil {
+		return *x.ProducerTimeMs
+	}
+	return 0
+}
+
+func (x *PutRecord) GetTraceparent() string {
+	if x != nil {
+		return x.Traceparent
 	}
 	return ""
 }
@@ -195,7 +223,9 @@ type PutResponse struct {
 	Refused *PutFailure `protobuf:"bytes,3,opt,name=refused,proto3" json:"refused,omitempty"`
 	// Set if the next requests should be larger than 2,000 records and 4 MiB: the stream has many shards and, with
 	// PutStream, the call is fast. From then on, all nodes accept requests of this size.
-	Advised       *PutSize `protobuf:"bytes,4,opt,name=advised,proto3" json:"advised,omitempty"`
+	Advised *PutSize `protobuf:"bytes,4,opt,name=advised,proto3" json:"advised,omitempty"`
+	// False only from a node of a release without headers. It has written the records without theirs.
+	KeepsHeaders  bool `protobuf:"varint,5,opt,name=keeps_headers,json=keepsHeaders,proto3" json:"keeps_headers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -256,6 +286,13 @@ func (x *PutResponse) GetAdvised() *PutSize {
 		return x.Advised
 	}
 	return nil
+}
+
+func (x *PutResponse) GetKeepsHeaders() bool {
+	if x != nil {
+		return x.KeepsHeaders
+	}
+	return false
 }
 
 // The most that a request should have.
@@ -809,11 +846,15 @@ var File_thalweg_v1_plain_proto protoreflect.FileDescriptor
 const file_thalweg_v1_plain_proto_rawDesc = "" +
 	"\n" +
 	"\x16thalweg/v1/plain.proto\x12\n" +
-	"thalweg.v1\x1a\x16thalweg/v1/error.proto\x1a\x17thalweg/v1/groups.proto\"p\n" +
+	"thalweg.v1\x1a\x16thalweg/v1/error.proto\x1a\x17thalweg/v1/groups.proto\"\x84\x02\n" +
 	"\tPutRecord\x12#\n" +
 	"\rpartition_key\x18\x01 \x01(\tR\fpartitionKey\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12*\n" +
-	"\x11explicit_hash_key\x18\x03 \x01(\tR\x0fexplicitHashKey\"\xd1\x01\n" +
+	"\x11explicit_hash_key\x18\x03 \x01(\tR\x0fexplicitHashKey\x12,\n" +
+	"\aheaders\x18\x04 \x03(\v2\x12.thalweg.v1.HeaderR\aheaders\x12-\n" +
+	"\x10producer_time_ms\x18\x05 \x01(\x03H\x00R\x0eproducerTimeMs\x88\x01\x01\x12 \n" +
+	"\vtraceparent\x18\x06 \x01(\tR\vtraceparentB\x13\n" +
+	"\x11_producer_time_ms\"\xd1\x01\n" +
 	"\n" +
 	"PutRequest\x12\x1f\n" +
 	"\vstream_name\x18\x01 \x01(\tR\n" +
@@ -824,12 +865,13 @@ const file_thalweg_v1_plain_proto_rawDesc = "" +
 	"\x06number\x18\x04 \x01(\x04R\x06number\x12\x19\n" +
 	"\bis_retry\x18\x05 \x01(\bR\aisRetry\x12\x1d\n" +
 	"\n" +
-	"timeout_ms\x18\x06 \x01(\rR\ttimeoutMs\"\xb7\x01\n" +
+	"timeout_ms\x18\x06 \x01(\rR\ttimeoutMs\"\xdc\x01\n" +
 	"\vPutResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12/\n" +
 	"\aresults\x18\x02 \x03(\v2\x15.thalweg.v1.PutResultR\aresults\x120\n" +
 	"\arefused\x18\x03 \x01(\v2\x16.thalweg.v1.PutFailureR\arefused\x12-\n" +
-	"\aadvised\x18\x04 \x01(\v2\x13.thalweg.v1.PutSizeR\aadvised\"9\n" +
+	"\aadvised\x18\x04 \x01(\v2\x13.thalweg.v1.PutSizeR\aadvised\x12#\n" +
+	"\rkeeps_headers\x18\x05 \x01(\bR\fkeepsHeaders\"9\n" +
 	"\aPutSize\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\rR\arecords\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\rR\x05bytes\"|\n" +
@@ -902,35 +944,37 @@ var file_thalweg_v1_plain_proto_goTypes = []any{
 	(*FollowEnd)(nil),      // 7: thalweg.v1.FollowEnd
 	(*FollowRequest)(nil),  // 8: thalweg.v1.FollowRequest
 	(*FollowResponse)(nil), // 9: thalweg.v1.FollowResponse
-	(Error_Reason)(0),      // 10: thalweg.v1.Error.Reason
-	(*GroupStart)(nil),     // 11: thalweg.v1.GroupStart
-	(*WorkRecord)(nil),     // 12: thalweg.v1.WorkRecord
+	(*Header)(nil),         // 10: thalweg.v1.Header
+	(Error_Reason)(0),      // 11: thalweg.v1.Error.Reason
+	(*GroupStart)(nil),     // 12: thalweg.v1.GroupStart
+	(*WorkRecord)(nil),     // 13: thalweg.v1.WorkRecord
 }
 var file_thalweg_v1_plain_proto_depIdxs = []int32{
-	0,  // 0: thalweg.v1.PutRequest.records:type_name -> thalweg.v1.PutRecord
-	4,  // 1: thalweg.v1.PutResponse.results:type_name -> thalweg.v1.PutResult
-	5,  // 2: thalweg.v1.PutResponse.refused:type_name -> thalweg.v1.PutFailure
-	3,  // 3: thalweg.v1.PutResponse.advised:type_name -> thalweg.v1.PutSize
-	5,  // 4: thalweg.v1.PutResult.failure:type_name -> thalweg.v1.PutFailure
-	10, // 5: thalweg.v1.PutFailure.reason:type_name -> thalweg.v1.Error.Reason
-	6,  // 6: thalweg.v1.FollowEnd.positions:type_name -> thalweg.v1.FollowPosition
-	11, // 7: thalweg.v1.FollowRequest.start:type_name -> thalweg.v1.GroupStart
-	6,  // 8: thalweg.v1.FollowRequest.positions:type_name -> thalweg.v1.FollowPosition
-	7,  // 9: thalweg.v1.FollowRequest.end:type_name -> thalweg.v1.FollowEnd
-	12, // 10: thalweg.v1.FollowResponse.records:type_name -> thalweg.v1.WorkRecord
-	6,  // 11: thalweg.v1.FollowResponse.positions:type_name -> thalweg.v1.FollowPosition
-	6,  // 12: thalweg.v1.FollowResponse.ends:type_name -> thalweg.v1.FollowPosition
-	1,  // 13: thalweg.v1.PlainRecordService.Put:input_type -> thalweg.v1.PutRequest
-	1,  // 14: thalweg.v1.PlainRecordService.PutStream:input_type -> thalweg.v1.PutRequest
-	8,  // 15: thalweg.v1.PlainRecordService.Follow:input_type -> thalweg.v1.FollowRequest
-	2,  // 16: thalweg.v1.PlainRecordService.Put:output_type -> thalweg.v1.PutResponse
-	2,  // 17: thalweg.v1.PlainRecordService.PutStream:output_type -> thalweg.v1.PutResponse
-	9,  // 18: thalweg.v1.PlainRecordService.Follow:output_type -> thalweg.v1.FollowResponse
-	16, // [16:19] is the sub-list for method output_type
-	13, // [13:16] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	10, // 0: thalweg.v1.PutRecord.headers:type_name -> thalweg.v1.Header
+	0,  // 1: thalweg.v1.PutRequest.records:type_name -> thalweg.v1.PutRecord
+	4,  // 2: thalweg.v1.PutResponse.results:type_name -> thalweg.v1.PutResult
+	5,  // 3: thalweg.v1.PutResponse.refused:type_name -> thalweg.v1.PutFailure
+	3,  // 4: thalweg.v1.PutResponse.advised:type_name -> thalweg.v1.PutSize
+	5,  // 5: thalweg.v1.PutResult.failure:type_name -> thalweg.v1.PutFailure
+	11, // 6: thalweg.v1.PutFailure.reason:type_name -> thalweg.v1.Error.Reason
+	6,  // 7: thalweg.v1.FollowEnd.positions:type_name -> thalweg.v1.FollowPosition
+	12, // 8: thalweg.v1.FollowRequest.start:type_name -> thalweg.v1.GroupStart
+	6,  // 9: thalweg.v1.FollowRequest.positions:type_name -> thalweg.v1.FollowPosition
+	7,  // 10: thalweg.v1.FollowRequest.end:type_name -> thalweg.v1.FollowEnd
+	13, // 11: thalweg.v1.FollowResponse.records:type_name -> thalweg.v1.WorkRecord
+	6,  // 12: thalweg.v1.FollowResponse.positions:type_name -> thalweg.v1.FollowPosition
+	6,  // 13: thalweg.v1.FollowResponse.ends:type_name -> thalweg.v1.FollowPosition
+	1,  // 14: thalweg.v1.PlainRecordService.Put:input_type -> thalweg.v1.PutRequest
+	1,  // 15: thalweg.v1.PlainRecordService.PutStream:input_type -> thalweg.v1.PutRequest
+	8,  // 16: thalweg.v1.PlainRecordService.Follow:input_type -> thalweg.v1.FollowRequest
+	2,  // 17: thalweg.v1.PlainRecordService.Put:output_type -> thalweg.v1.PutResponse
+	2,  // 18: thalweg.v1.PlainRecordService.PutStream:output_type -> thalweg.v1.PutResponse
+	9,  // 19: thalweg.v1.PlainRecordService.Follow:output_type -> thalweg.v1.FollowResponse
+	17, // [17:20] is the sub-list for method output_type
+	14, // [14:17] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_plain_proto_init() }
@@ -940,6 +984,7 @@ func file_thalweg_v1_plain_proto_init() {
 	}
 	file_thalweg_v1_error_proto_init()
 	file_thalweg_v1_groups_proto_init()
+	file_thalweg_v1_plain_proto_msgTypes[0].OneofWrappers = []any{}
 	file_thalweg_v1_plain_proto_msgTypes[7].OneofWrappers = []any{
 		(*FollowEnd_Now)(nil),
 		(*FollowEnd_AtTimestampMs)(nil),
