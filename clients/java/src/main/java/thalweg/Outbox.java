@@ -201,17 +201,26 @@ final class Outbox {
         List<Outcome> outcomes = new ArrayList<>(batch.records.size());
         for (int i = 0; i < batch.records.size(); i++) {
             if (!batch.records.get(i).hasExpired) {
-                outcomes.add(outcome(batch, i, response.getResults(i), requestId));
+                outcomes.add(outcome(batch, i, response, requestId));
             }
         }
         return new Answer(outcomes, Optional.empty());
     }
 
-    private static Outcome outcome(PutBatch batch, int index, PutResult result, String requestId) {
+    private static Outcome outcome(PutBatch batch, int index, PutResponse response, String requestId) {
         PendingRecord record = batch.records.get(index);
-        return result.hasFailure()
-                ? record.failed(failure(result.getFailure(), batch.isPerhapsApplied, requestId))
-                : record.written(new Position(result.getShard(), result.getSequenceNumber()));
+        PutResult result = response.getResults(index);
+        if (result.hasFailure()) {
+            return record.failed(failure(result.getFailure(), batch.isPerhapsApplied, requestId));
+        }
+        if (!response.getKeepsHeaders() && Attributes.areIn(record.message)) {
+            String form =
+                    "the record is written as %s of shard %d, but without its headers and its producer's time, which"
+                            + " the node does not know: upgrade all nodes";
+            String message = form.formatted(result.getSequenceNumber(), result.getShard());
+            return record.failed(Errors.create("INVALID_ARGUMENT", message, true, requestId));
+        }
+        return record.written(new Position(result.getShard(), result.getSequenceNumber()));
     }
 
     private static ThalwegException failure(PutFailure failure, boolean isPerhapsApplied, String requestId) {

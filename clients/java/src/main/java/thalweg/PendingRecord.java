@@ -13,7 +13,7 @@ final class PendingRecord {
     /** In the time of {@link System#nanoTime}. */
     final long deadline;
 
-    /** Data and partition key. */
+    /** Data, partition key and headers. */
     final int bytes;
 
     final Delivery result = new Delivery();
@@ -30,7 +30,8 @@ final class PendingRecord {
     PendingRecord(PutRecord message, long deadline) {
         this.message = message;
         this.deadline = deadline;
-        this.bytes = message.getData().size() + message.getPartitionKeyBytes().size();
+        int attributes = (int) Attributes.bytes(message) + message.getTraceparent().length();
+        this.bytes = message.getData().size() + message.getPartitionKeyBytes().size() + attributes;
     }
 
     /** Notes, in the thread that sends the record, that it gets a result. */

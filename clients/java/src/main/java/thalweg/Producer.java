@@ -1,9 +1,6 @@
 package thalweg;
 
-import com.google.protobuf.ByteString;
 import java.math.BigInteger;
-import java.nio.charset.StandardCharsets;
-import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import thalweg.proto.v1.PutRecord;
@@ -31,9 +28,6 @@ public final class Producer implements AutoCloseable {
     private static final int KEY_CHARACTERS_MAX = 256;
     private static final int DATA_BYTES_MAX = 10 << 20;
     private static final int HASH_KEY_BITS = 128;
-    private static final String NO_KEY =
-            "the partition key is null: give each record one, and random ones if the order does not matter";
-    private static final String NO_DATA = "the data is null: send an empty text or array for a record without data";
 
     private final Buffer buffer;
     private final long timeoutNanos;
@@ -72,7 +66,7 @@ public final class Producer implements AutoCloseable {
      * @return as {@link #send(String, byte[])}
      */
     public CompletableFuture<Position> send(String partitionKey, String text) {
-        return send(partitionKey, Objects.requireNonNull(text, NO_DATA).getBytes(StandardCharsets.UTF_8));
+        return send(new NewRecord(partitionKey, text));
     }
 
     /**
@@ -84,7 +78,7 @@ public final class Producer implements AutoCloseable {
      * @throws IllegalStateException if the producer is closed
      */
     public CompletableFuture<Position> send(String partitionKey, byte[] data) {
-        return send(partitionKey, Optional.empty(), data);
+        return send(new NewRecord(partitionKey, data));
     }
 
     /**
@@ -96,7 +90,25 @@ public final class Producer implements AutoCloseable {
      * @return as {@link #send(String, byte[])}
      */
     public CompletableFuture<Position> send(String partitionKey, BigInteger explicitHashKey, byte[] data) {
-        return send(partitionKey, Optional.of(explicitHashKey), data);
+        return send(new NewRecord(partitionKey, data).explicitHashKey(explicitHashKey));
+    }
+
+    /**
+     * Writes a record that may have headers and a producer's time.
+     *
+     * @param record the record
+     * @return as {@link #send(String, byte[])}
+     */
+    public CompletableFuture<Position> send(NewRecord record) {
+        PutRecord message = record.message.setTraceparent(Tracing.traceparent()).build();
+        Optional<String> fault = fault(message, record.hashKey);
+        PendingRecord pending = new PendingRecord(message, System.nanoTime() + timeoutNanos);
+        if (fault.isPresent()) {
+            buffer.reject(pending, Errors.local("INVALID_ARGUMENT", fault.get()));
+        } else {
+            buffer.send(pending, waits);
+        }
+        return pending.result;
     }
 
     /**
@@ -119,23 +131,9 @@ public final class Producer implements AutoCloseable {
         buffer.close();
     }
 
-    private CompletableFuture<Position> send(String key, Optional<BigInteger> hashKey, byte[] data) {
-        Objects.requireNonNull(key, NO_KEY);
-        Objects.requireNonNull(data, NO_DATA);
-        PutRecord.Builder message = PutRecord.newBuilder().setPartitionKey(key).setData(ByteString.copyFrom(data));
-        hashKey.ifPresent(number -> message.setExplicitHashKey(number.toString()));
-        PendingRecord record = new PendingRecord(message.build(), System.nanoTime() + timeoutNanos);
-        Optional<String> fault = fault(key, hashKey, data);
-        if (fault.isPresent()) {
-            buffer.reject(record, Errors.local("INVALID_ARGUMENT", fault.get()));
-        } else {
-            buffer.send(record, waits);
-        }
-        return record.result;
-    }
-
     /** Why no cluster can accept the record. */
-    private static Optional<String> fault(String key, Optional<BigInteger> hashKey, byte[] data) {
+    private static Optional<String> fault(PutRecord record, Optional<BigInteger> hashKey) {
+        String key = record.getPartitionKey();
         if (key.isEmpty()) {
             return Optional.of("the partition key is empty: give each record a key of 1 to 256 characters");
         }
@@ -144,10 +142,16 @@ public final class Producer implements AutoCloseable {
                     "the partition key has %d characters: use at most 256"
                             .formatted(key.codePointCount(0, key.length())));
         }
-        if (data.length > DATA_BYTES_MAX) {
+        Optional<String> ofAttributes = Attributes.fault(record);
+        if (ofAttributes.isPresent()) {
+            return ofAttributes;
+        }
+        long bytes = record.getData().size() + Attributes.bytes(record);
+        if (bytes > DATA_BYTES_MAX) {
+            String what = Attributes.areIn(record) ? "the data with the headers" : "the data";
             return Optional.of(
-                    "the data has %d bytes: send at most 10 MiB, or only the place where the data is stored"
-                            .formatted(data.length));
+                    "%s has %d bytes: send at most 10 MiB, or only the place where the data is stored"
+                            .formatted(what, bytes));
         }
         return hashKey.filter(number -> number.signum() < 0 || number.bitLength() > HASH_KEY_BITS)
                 .map(number -> "the explicit hash key is %d: use a number from 0 to 2^128 - 1".formatted(number));

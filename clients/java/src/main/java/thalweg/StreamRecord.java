@@ -3,6 +3,7 @@ package thalweg;
 import java.math.BigInteger;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.OptionalInt;
@@ -78,6 +79,73 @@ public final class StreamRecord {
      */
     public Optional<BigInteger> explicitHashKey() {
         return Optional.of(message.getExplicitHashKey()).filter(key -> !key.isEmpty()).map(BigInteger::new);
+    }
+
+    /**
+     * The headers, in the order in which they were written. A name may occur several times.
+     *
+     * @return a list that cannot be changed
+     */
+    public List<RecordHeader> headers() {
+        return message.getHeadersList().stream().map(RecordHeader::new).toList();
+    }
+
+    /**
+     * The value of the last header with a name.
+     *
+     * @param name the name
+     * @return a copy; empty if there is no such header, or if its value is null
+     */
+    public Optional<byte[]> header(String name) {
+        return lastHeader(name).flatMap(RecordHeader::value);
+    }
+
+    /**
+     * As {@link #header}, as UTF-8 text.
+     *
+     * @param name the name
+     * @return the text; empty if there is no such header, or if its value is null
+     */
+    public Optional<String> headerText(String name) {
+        return lastHeader(name).flatMap(RecordHeader::text);
+    }
+
+    private Optional<RecordHeader> lastHeader(String name) {
+        for (int i = message.getHeadersCount() - 1; i >= 0; i--) {
+            if (message.getHeaders(i).getName().equals(name)) {
+                return Optional.of(new RecordHeader(message.getHeaders(i)));
+            }
+        }
+        return Optional.empty();
+    }
+
+    /**
+     * The time of the event.
+     *
+     * @return the time that the producer gave, if it gave one
+     */
+    public Optional<Instant> producerTime() {
+        return message.hasProducerTimeMs()
+                ? Optional.of(Instant.ofEpochMilli(message.getProducerTimeMs()))
+                : Optional.empty();
+    }
+
+    /**
+     * The key that a producer of Kafka gave, if it is not 1 to 256 characters. The partition key is its MD5 then.
+     *
+     * @return a copy
+     */
+    public Optional<byte[]> binaryKey() {
+        return message.hasBinaryKey() ? Optional.of(message.getBinaryKey().toByteArray()) : Optional.empty();
+    }
+
+    /**
+     * Whether a producer of Kafka wrote the record with the value null.
+     *
+     * @return if so, the data is empty
+     */
+    public boolean isTombstone() {
+        return message.getIsTombstone();
     }
 
     /**

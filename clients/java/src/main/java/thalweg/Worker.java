@@ -151,7 +151,8 @@ public final class Worker implements Iterable<StreamRecord>, AutoCloseable {
      */
     public <E extends Exception> void run(Handler<StreamRecord, E> handler) throws E {
         check(handler);
-        new Handling<>(settings, deliveries, 1, (List<StreamRecord> records) -> handler.handle(records.get(0))).run();
+        Handler<List<StreamRecord>, E> ofOne = records -> Tracing.handle(handler, records.get(0));
+        new Handling<>(settings, deliveries, 1, ofOne).run();
     }
 
     /**
