@@ -36,6 +36,7 @@ from thalweg._errors import (
     UnavailableError,
 )
 from thalweg._groups import Group, GroupDescription, Groups, Member, ShardProgress, Start
+from thalweg._headers import Header
 from thalweg._producer import Producer
 from thalweg._queues import DeadLetter, Queue, QueueDescription, Queues
 from thalweg._reader import Reader, read
@@ -56,6 +57,7 @@ __all__ = [
     "GroupDescription",
     "GroupNotFoundError",
     "Groups",
+    "Header",
     "InUseError",
     "InvalidRequestError",
     "Member",

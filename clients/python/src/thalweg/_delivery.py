@@ -42,6 +42,8 @@ class Delivery(Future[Position]):
     _outcome: Position | ThalwegError | None = None
     #: Whether the program has asked for the outcome.
     _is_seen = False
+    #: Whether the program has given the record headers or a time.
+    _has_attributes = False
 
     def __init__(self, content: bytes, counted_bytes: int, deadline: float) -> None:
         """Waits for its request."""

@@ -117,12 +117,14 @@ class Outbox:
         self._on_room: list[Callable[[], None]] = []
         _fork.watch(self, lock)
 
-    def add(self, content: bytes, counted_bytes: int, *, only_if_room: bool) -> Delivery:
+    def add(self, content: bytes, counted_bytes: int, *, only_if_room: bool, has_attributes: bool = False) -> Delivery:
         """Takes an encoded record. If there is too much in the buffer then, the caller has to wait."""
         with self._lock:
             if self._is_closed:
                 raise _errors.InvalidRequestError("the producer is closed", reason="INVALID_ARGUMENT")
             delivery = Delivery(content, counted_bytes, time.monotonic() + self._timeout)
+            if has_attributes:
+                delivery._has_attributes = True
             buffered = self._buffered_bytes + delivery._bytes
             if only_if_room and self._buffered_bytes and buffered > self._max_buffered_bytes:
                 message = (
@@ -258,6 +260,8 @@ class Outbox:
                     request_id=request_id,
                 )
                 outcomes = list(zip(request.deliveries, results + [unknown] * missing, strict=False))[request.expired :]
+                if not response.keeps_headers:
+                    outcomes = _of_old_node(outcomes, request_id)
             self._forget(request)
             # A node that is cut off from the others answers too: it gives up on each record at its deadline.
             if not all(isinstance(outcome, ThalwegError) and _errors.is_transient(outcome) for _, outcome in outcomes):
@@ -417,6 +421,22 @@ def _timeout_ms(deliveries: list[Delivery]) -> int:
 def _repeated(request: _Request) -> bytes:
     """The message of a request that is sent again. In Protobuf, a later field replaces an earlier one."""
     return request.message + PutRequest(is_retry=True, timeout_ms=_timeout_ms(request.deliveries)).SerializeToString()
+
+
+def _of_old_node(outcomes: Outcomes, request_id: str) -> Outcomes:
+    """Fails the records that a node of a release without headers has written without theirs."""
+
+    def lost(written: Position) -> ThalwegError:
+        message = (
+            f"the record is written as {written.sequence_number} of shard {written.shard}, but without its headers and "
+            "its producer's time, which the node does not know: upgrade all nodes"
+        )
+        return _errors.from_reason("INVALID_ARGUMENT", message, perhaps_applied=True, request_id=request_id)
+
+    return [
+        (delivery, lost(outcome) if delivery._has_attributes and isinstance(outcome, Position) else outcome)
+        for delivery, outcome in outcomes
+    ]
 
 
 def _error(failure: PutFailure, request_id: str) -> ThalwegError:

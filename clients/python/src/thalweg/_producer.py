@@ -13,13 +13,15 @@ import logging
 import os
 from concurrent.futures import Future
 from contextlib import suppress
+from datetime import datetime
 from functools import partial
 from types import TracebackType
 
-from thalweg import _forwarded, _put_record
+from thalweg import _forwarded, _headers, _put_record, _tracing
 from thalweg._cluster import Cluster
 from thalweg._delivery import Delivery, Position
 from thalweg._errors import InvalidRequestError, ThalwegError
+from thalweg._headers import Headers
 from thalweg._sender import Sender
 
 _KEY_CHARACTERS_MAX = 256
@@ -100,6 +102,8 @@ class Producer:
         data: bytes | str,
         *,
         explicit_hash_key: int | str | None = None,
+        headers: Headers | None = None,
+        producer_time: datetime | None = None,
         wait: bool = True,
     ) -> Future[Position]:
         """Takes a record, and returns a future with its position. Its `result()` waits until the record is written.
@@ -107,27 +111,46 @@ class Producer:
         partition_key: 1 to 256 characters. Records of one key stay in order.
         data: text is written as UTF-8.
         explicit_hash_key: determines the shard in place of the partition key: a number below 2^128.
+        headers: a dict, or pairs in which a name may repeat; at most 128, with 64 KiB together. Values are as `data`.
+        producer_time: the time of the event, with a time zone. The cluster keeps whole milliseconds.
         wait: whether to wait while the buffer is full. Otherwise `BufferFullError` is raised.
         """
-        sender, delivery = self._add(partition_key, data, explicit_hash_key, only_if_room=not wait)
+        sender, delivery = self._add(
+            partition_key, data, explicit_hash_key, headers, producer_time, only_if_room=not wait
+        )
         sender.wait_for_room(delivery)
         return delivery
 
     async def put(
-        self, partition_key: str, data: bytes | str, *, explicit_hash_key: int | str | None = None
+        self,
+        partition_key: str,
+        data: bytes | str,
+        *,
+        explicit_hash_key: int | str | None = None,
+        headers: Headers | None = None,
+        producer_time: datetime | None = None,
     ) -> Position:
         """Writes a record, for coroutines. Returns its position when it is written, and raises the error if it failed.
 
         Without coroutines, `send(...).result()` does the same.
         """
-        return await (await self.send_async(partition_key, data, explicit_hash_key=explicit_hash_key))
+        outcome = await self.send_async(
+            partition_key, data, explicit_hash_key=explicit_hash_key, headers=headers, producer_time=producer_time
+        )
+        return await outcome
 
     async def send_async(
-        self, partition_key: str, data: bytes | str, *, explicit_hash_key: int | str | None = None
+        self,
+        partition_key: str,
+        data: bytes | str,
+        *,
+        explicit_hash_key: int | str | None = None,
+        headers: Headers | None = None,
+        producer_time: datetime | None = None,
     ) -> asyncio.Future[Position]:
         """As `send`, for coroutines. Nothing is written when it returns: `await` its result too, or use `put`."""
         loop = asyncio.get_running_loop()
-        sender, delivery = self._add(partition_key, data, explicit_hash_key, only_if_room=False)
+        sender, delivery = self._add(partition_key, data, explicit_hash_key, headers, producer_time, only_if_room=False)
         is_forwarded = _forwarded.current.get() is not None
         outcome = _forwarded.AsyncDelivery(delivery) if is_forwarded else asyncio.wrap_future(delivery, loop=loop)
         if not sender.outbox.has_room():
@@ -177,9 +200,21 @@ class Producer:
             _log.warning("a record has failed: %s", error)
 
     def _add(
-        self, partition_key: str, data: bytes | str, explicit_hash_key: int | str | None, *, only_if_room: bool
+        self,
+        partition_key: str,
+        data: bytes | str,
+        explicit_hash_key: int | str | None,
+        headers: Headers | None,
+        producer_time: datetime | None,
+        *,
+        only_if_room: bool,
     ) -> tuple[Sender, Delivery]:
-        record, size = _record(partition_key, data, explicit_hash_key)
+        more, attribute_bytes = b"", 0
+        if headers is not None or producer_time is not None:
+            more, attribute_bytes = _headers.encode(headers, producer_time)
+        if traceparent := _tracing.traceparent():
+            more += _put_record.traceparent(traceparent)
+        record, size = _record(partition_key, data, explicit_hash_key, more, attribute_bytes)
         if self._is_closed:
             raise InvalidRequestError("the producer is closed", reason="INVALID_ARGUMENT")
         sender = self._senders.get(os.getpid())
@@ -187,13 +222,17 @@ class Producer:
             # Several threads may come here. The first one wins, without a lock.
             sender = self._senders.setdefault(os.getpid(), self._new_sender())
         sender.start()
-        delivery = sender.outbox.add(record, size, only_if_room=only_if_room)
+        delivery = sender.outbox.add(
+            record, size + len(traceparent), only_if_room=only_if_room, has_attributes=attribute_bytes > 0
+        )
         _forwarded.note(delivery)
         return sender, delivery
 
 
-def _record(partition_key: str, data: bytes | str, explicit_hash_key: int | str | None) -> tuple[bytes, int]:
-    """The encoded record, and the bytes that count. Refuses what no stream takes."""
+def _record(
+    partition_key: str, data: bytes | str, explicit_hash_key: int | str | None, more: bytes, attribute_bytes: int
+) -> tuple[bytes, int]:
+    """The encoded record, and the bytes that count. Refuses what no stream takes. `more` are further fields."""
     if not isinstance(partition_key, str):
         raise TypeError(f"the partition key is a {type(partition_key).__name__}: give it as a string")
     if not isinstance(data, (bytes, str)):
@@ -202,14 +241,15 @@ def _record(partition_key: str, data: bytes | str, explicit_hash_key: int | str 
         message = f"the partition key has {len(partition_key)} characters: give it 1 to {_KEY_CHARACTERS_MAX}"
         raise InvalidRequestError(message, reason="INVALID_ARGUMENT")
     key, content = partition_key.encode(), data.encode() if isinstance(data, str) else data
-    size = len(key) + len(content)
+    size = len(key) + len(content) + attribute_bytes
     if size > _RECORD_BYTES_MAX:
         message = (
             f"the record has {size} bytes, and no stream takes more than {_RECORD_BYTES_MAX}: split it, or write where "
             "its data is"
         )
         raise InvalidRequestError(message, reason="INVALID_ARGUMENT")
-    return _put_record.encode(key, content, b"" if explicit_hash_key is None else _hash_key(explicit_hash_key)), size
+    hash_key = b"" if explicit_hash_key is None else _hash_key(explicit_hash_key)
+    return _put_record.encode(key, content, hash_key, more), size
 
 
 def _hash_key(given: int | str) -> bytes:

@@ -11,15 +11,22 @@ _RECORDS = b"\x12"
 _PARTITION_KEY = b"\x0a"
 _DATA = b"\x12"
 _EXPLICIT_HASH_KEY = b"\x1a"
+_TRACEPARENT = b"\x32"
 
 
-def encode(partition_key: bytes, data: bytes, explicit_hash_key: bytes = b"") -> bytes:
-    """The same as a serialized `PutRequest` that has only this record."""
+def encode(partition_key: bytes, data: bytes, explicit_hash_key: bytes = b"", more: bytes = b"") -> bytes:
+    """The same as a serialized `PutRequest` that has only this record. `more` are its other fields, serialized."""
     key = _head(_PARTITION_KEY, len(partition_key)) + partition_key
     if explicit_hash_key:
         key += _head(_EXPLICIT_HASH_KEY, len(explicit_hash_key)) + explicit_hash_key
-    before_data = key + _head(_DATA, len(data))
+    before_data = key + more + _head(_DATA, len(data))
     return _head(_RECORDS, len(before_data) + len(data)) + before_data + data
+
+
+def traceparent(text: str) -> bytes:
+    """This field of a record."""
+    value = text.encode()
+    return _head(_TRACEPARENT, len(value)) + value
 
 
 @lru_cache(maxsize=4096)

@@ -9,7 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from datetime import datetime
 
+from thalweg import _headers
 from thalweg._calls import time_of
+from thalweg._headers import Header
 from thalweg._proto.groups_pb2 import WorkRecord
 
 
@@ -39,6 +41,36 @@ class ReadRecord:
     def explicit_hash_key(self) -> str | None:
         """The explicit hash key in decimal, if the record was written with one."""
         return self._messages[self._place].explicit_hash_key or None
+
+    @property
+    def headers(self) -> tuple[Header, ...]:
+        """Pairs of a name and a value, in the order in which they were written. A name may occur several times."""
+        headers = self._messages[self._place].headers
+        return tuple(Header(one.name, one.value if one.HasField("value") else None) for one in headers)
+
+    def header(self, name: str) -> bytes | None:
+        """The value of the last header with this name. `None` if there is none, or if its value is null."""
+        for one in reversed(self._messages[self._place].headers):
+            if one.name == name:
+                return one.value if one.HasField("value") else None
+        return None
+
+    @property
+    def producer_time(self) -> datetime | None:
+        """The time that the producer gave, if it gave one, in UTC."""
+        message = self._messages[self._place]
+        return _headers.time_of(message.producer_time_ms) if message.HasField("producer_time_ms") else None
+
+    @property
+    def binary_key(self) -> bytes | None:
+        """The key that a producer of Kafka gave, if it is not 1 to 256 characters. `partition_key` is its MD5 then."""
+        message = self._messages[self._place]
+        return message.binary_key if message.HasField("binary_key") else None
+
+    @property
+    def is_tombstone(self) -> bool:
+        """Whether a producer of Kafka wrote the record with the value null. `data` is empty then."""
+        return self._messages[self._place].is_tombstone
 
     @property
     def sequence_number(self) -> str:

@@ -21,7 +21,7 @@ from functools import partial
 from types import FrameType, TracebackType
 from typing import Literal
 
-from thalweg import _exit, _fork, _forwarded
+from thalweg import _exit, _fork, _forwarded, _tracing
 from thalweg._cluster import Cluster
 from thalweg._handler import Awaiter, HandlerCancelledError, finish
 from thalweg._membership import Membership
@@ -540,8 +540,12 @@ class Worker:
             self._waiting.wake_one()
 
     @contextmanager
-    def _handling(self, records: Sequence[Record]) -> Iterator[None]:
-        """Acknowledges the records if they are handled, and otherwise rejects them or stops the worker."""
+    def _handling(self, records: Sequence[Record], limit: int) -> Iterator[None]:
+        """Acknowledges the records if they are handled, and otherwise rejects them or stops the worker.
+
+        A handler whose `limit` is one record runs in the trace of that record.
+        """
+        leave_trace = _tracing.enter(records[0]) if limit == 1 else None
         thread = threading.get_ident()
         self._handling_threads.add(thread)
         forwarded = _forwarded.Forwarded()
@@ -562,12 +566,14 @@ class Worker:
         finally:
             forwarded.is_open = False
             _forwarded.current.reset(outer)
+            if leave_trace is not None:
+                leave_trace()
             self._handling_threads.discard(thread)
             self._free(records)
 
     def _handle_all(self, call: _Call, limit: int, jobs: Jobs) -> None:
         while records := self._take(limit, reserve=True):
-            with self._handling(records):
+            with self._handling(records, limit):
                 if isinstance(self._source, QueueWork) and (seconds := self._source.time_limit):
                     jobs.call(partial(self._call_aside, call, records), records, seconds)
                 else:
@@ -588,7 +594,7 @@ class Worker:
             return finish(handle(records), is_thorough=self._auto_ack)
 
         while records := await self._take_async(limit, reserve=True):
-            with self._handling(records):
+            with self._handling(records, limit):
                 if isinstance(self._source, QueueWork):
                     await jobs.call_async(partial(call, records), records, self._source.time_limit)
                 else:

@@ -290,20 +290,36 @@ class UnopenedBatch(_message.Message):
     def __init__(self, first_sequence_number: _Optional[str] = ..., arrived_ms: _Optional[int] = ..., batch: _Optional[bytes] = ...) -> None: ...
 
 class WorkRecord(_message.Message):
-    __slots__ = ("sequence_number", "arrived_ms", "partition_key", "data", "explicit_hash_key", "sub_sequence_number")
+    __slots__ = ("sequence_number", "arrived_ms", "partition_key", "data", "explicit_hash_key", "sub_sequence_number", "headers", "producer_time_ms", "binary_key", "is_tombstone")
     SEQUENCE_NUMBER_FIELD_NUMBER: _ClassVar[int]
     ARRIVED_MS_FIELD_NUMBER: _ClassVar[int]
     PARTITION_KEY_FIELD_NUMBER: _ClassVar[int]
     DATA_FIELD_NUMBER: _ClassVar[int]
     EXPLICIT_HASH_KEY_FIELD_NUMBER: _ClassVar[int]
     SUB_SEQUENCE_NUMBER_FIELD_NUMBER: _ClassVar[int]
+    HEADERS_FIELD_NUMBER: _ClassVar[int]
+    PRODUCER_TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    BINARY_KEY_FIELD_NUMBER: _ClassVar[int]
+    IS_TOMBSTONE_FIELD_NUMBER: _ClassVar[int]
     sequence_number: str
     arrived_ms: int
     partition_key: str
     data: bytes
     explicit_hash_key: str
     sub_sequence_number: int
-    def __init__(self, sequence_number: _Optional[str] = ..., arrived_ms: _Optional[int] = ..., partition_key: _Optional[str] = ..., data: _Optional[bytes] = ..., explicit_hash_key: _Optional[str] = ..., sub_sequence_number: _Optional[int] = ...) -> None: ...
+    headers: _containers.RepeatedCompositeFieldContainer[Header]
+    producer_time_ms: int
+    binary_key: bytes
+    is_tombstone: bool
+    def __init__(self, sequence_number: _Optional[str] = ..., arrived_ms: _Optional[int] = ..., partition_key: _Optional[str] = ..., data: _Optional[bytes] = ..., explicit_hash_key: _Optional[str] = ..., sub_sequence_number: _Optional[int] = ..., headers: _Optional[_Iterable[_Union[Header, _Mapping]]] = ..., producer_time_ms: _Optional[int] = ..., binary_key: _Optional[bytes] = ..., is_tombstone: bool = ...) -> None: ...
+
+class Header(_message.Message):
+    __slots__ = ("name", "value")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    value: bytes
+    def __init__(self, name: _Optional[str] = ..., value: _Optional[bytes] = ...) -> None: ...
 
 class Revoking(_message.Message):
     __slots__ = ("lease", "deadline_ms")

@@ -108,18 +108,20 @@ class Position(_message.Message):
     def __init__(self, trim_horizon: bool = ..., latest: bool = ..., at_sequence_number: _Optional[str] = ..., after_sequence_number: _Optional[str] = ..., at_timestamp_ms: _Optional[int] = ..., at_index: _Optional[int] = ...) -> None: ...
 
 class ReadRequest(_message.Message):
-    __slots__ = ("shard", "position", "max_bytes", "wait_ms", "accepts_compressed")
+    __slots__ = ("shard", "position", "max_bytes", "wait_ms", "accepts_compressed", "accepts_extended")
     SHARD_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
     MAX_BYTES_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     ACCEPTS_COMPRESSED_FIELD_NUMBER: _ClassVar[int]
+    ACCEPTS_EXTENDED_FIELD_NUMBER: _ClassVar[int]
     shard: ShardRef
     position: Position
     max_bytes: int
     wait_ms: int
     accepts_compressed: bool
-    def __init__(self, shard: _Optional[_Union[ShardRef, _Mapping]] = ..., position: _Optional[_Union[Position, _Mapping]] = ..., max_bytes: _Optional[int] = ..., wait_ms: _Optional[int] = ..., accepts_compressed: bool = ...) -> None: ...
+    accepts_extended: bool
+    def __init__(self, shard: _Optional[_Union[ShardRef, _Mapping]] = ..., position: _Optional[_Union[Position, _Mapping]] = ..., max_bytes: _Optional[int] = ..., wait_ms: _Optional[int] = ..., accepts_compressed: bool = ..., accepts_extended: bool = ...) -> None: ...
 
 class StoredBatch(_message.Message):
     __slots__ = ("index", "arrived_ms", "skip_records", "batch")
@@ -190,20 +192,22 @@ class ShardEnd(_message.Message):
     def __init__(self, child_shards: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class TailRequest(_message.Message):
-    __slots__ = ("shard", "position", "max_bytes", "subscriber", "subscription_id", "accepts_compressed")
+    __slots__ = ("shard", "position", "max_bytes", "subscriber", "subscription_id", "accepts_compressed", "accepts_extended")
     SHARD_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
     MAX_BYTES_FIELD_NUMBER: _ClassVar[int]
     SUBSCRIBER_FIELD_NUMBER: _ClassVar[int]
     SUBSCRIPTION_ID_FIELD_NUMBER: _ClassVar[int]
     ACCEPTS_COMPRESSED_FIELD_NUMBER: _ClassVar[int]
+    ACCEPTS_EXTENDED_FIELD_NUMBER: _ClassVar[int]
     shard: ShardRef
     position: Position
     max_bytes: int
     subscriber: str
     subscription_id: int
     accepts_compressed: bool
-    def __init__(self, shard: _Optional[_Union[ShardRef, _Mapping]] = ..., position: _Optional[_Union[Position, _Mapping]] = ..., max_bytes: _Optional[int] = ..., subscriber: _Optional[str] = ..., subscription_id: _Optional[int] = ..., accepts_compressed: bool = ...) -> None: ...
+    accepts_extended: bool
+    def __init__(self, shard: _Optional[_Union[ShardRef, _Mapping]] = ..., position: _Optional[_Union[Position, _Mapping]] = ..., max_bytes: _Optional[int] = ..., subscriber: _Optional[str] = ..., subscription_id: _Optional[int] = ..., accepts_compressed: bool = ..., accepts_extended: bool = ...) -> None: ...
 
 class TailResponse(_message.Message):
     __slots__ = ("page",)

@@ -64,7 +64,7 @@ class Receipt:
         """Begins with no record handled."""
         self.text = received.receipt
         self.count = received.receive_count
-        self.bytes = sum(len(record.data) + len(record.partition_key) for record in received.records)
+        self.bytes = sum(map(_bytes_of, received.records))
         #: Records without an outcome.
         self.open = len(received.records)
         self.rejection: Rejection | None = None
@@ -73,6 +73,13 @@ class Receipt:
         self.deadline = math.inf
         self.is_extendable = True
         self.is_in_extension = False
+
+
+def _bytes_of(record: WorkRecord) -> int:
+    size = len(record.data) + len(record.partition_key) + len(record.binary_key)
+    for header in record.headers:
+        size += len(header.name) + len(header.value)
+    return size
 
 
 class QueueRecord(Record):

@@ -1,0 +1,89 @@
+"""The headers of a record and its producer's time: their limits, and their form in messages."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from datetime import datetime, timedelta, timezone
+from typing import NamedTuple
+
+from thalweg._errors import InvalidRequestError
+from thalweg._proto.plain_pb2 import PutRecord
+
+_HEADERS_MAX = 128
+_NAME_BYTES_MAX = 256
+_BYTES_MAX = 64 * 1024
+# What the batch format of record.proto needs besides names and values.
+_FLAGS_BYTES = 1
+_TIME_BYTES = 8
+_LENGTHS_BYTES = 6
+
+_EPOCH = datetime.fromtimestamp(0, timezone.utc)
+_MILLISECOND = timedelta(milliseconds=1)
+_MILLIS_MIN = (datetime.min.replace(tzinfo=timezone.utc) - _EPOCH) // _MILLISECOND
+_MILLIS_MAX = (datetime.max.replace(tzinfo=timezone.utc) - _EPOCH) // _MILLISECOND
+
+
+class Header(NamedTuple):
+    """A name and a value that travel with a record."""
+
+    name: str
+    #: `None` is Kafka's null, which differs from an empty value.
+    value: bytes | None
+
+
+#: As a program gives them. In pairs, a name may occur several times.
+Headers = Mapping[str, bytes | str | None] | Iterable[tuple[str, bytes | str | None]]
+
+
+def encode(headers: Headers | None, producer_time: datetime | None) -> tuple[bytes, int]:
+    """These fields of a `PutRecord`, and what they add to the record's size. Refuses what no stream takes."""
+    pairs = [] if headers is None else list(headers.items() if isinstance(headers, Mapping) else headers)
+    if len(pairs) > _HEADERS_MAX:
+        raise _invalid(
+            f"the record has {len(pairs)} headers: give it at most {_HEADERS_MAX}, and put the rest into its data"
+        )
+    message = PutRecord()
+    size = 0
+    for name, value in map(_checked, pairs):
+        message.headers.add(name=name, value=value)
+        size += _LENGTHS_BYTES + len(name.encode()) + len(value or b"")
+    if producer_time is not None:
+        message.producer_time_ms = _millis(producer_time)
+        size += _TIME_BYTES
+    if size:
+        size += _FLAGS_BYTES
+    if size > _BYTES_MAX:
+        raise _invalid(
+            f"the headers of the record take {size} bytes, and may take {_BYTES_MAX}: put large values into its data"
+        )
+    return message.SerializeToString(), size
+
+
+def time_of(millis: int) -> datetime:
+    """A producer's time in UTC. A producer may give any number, so it is limited to the years 1 to 9999."""
+    return _EPOCH + min(max(millis, _MILLIS_MIN), _MILLIS_MAX) * _MILLISECOND
+
+
+def _checked(pair: object) -> Header:
+    if not isinstance(pair, (tuple, list)) or len(pair) != 2:
+        raise TypeError(f"a header is a {type(pair).__name__}: give `headers` a dict, or pairs of a name and a value")
+    name, value = pair
+    if not isinstance(name, str):
+        raise TypeError(f"the name of a header is a {type(name).__name__}: give it as a string")
+    if (size := len(name.encode())) > _NAME_BYTES_MAX:
+        raise _invalid(f"the name of a header has {size} bytes: give it at most {_NAME_BYTES_MAX}")
+    if value is not None and not isinstance(value, (bytes, str)):
+        raise TypeError(f"the value of the header {name!r} is a {type(value).__name__}: give bytes or a string")
+    return Header(name, value.encode() if isinstance(value, str) else value)
+
+
+def _millis(time: datetime) -> int:
+    if not isinstance(time, datetime):
+        raise TypeError(f"`producer_time` is a {type(time).__name__}: give a datetime with a time zone")
+    if time.utcoffset() is None:
+        raise ValueError("`producer_time` has no time zone: use datetime.now(timezone.utc) or add tzinfo")
+    return (time - _EPOCH) // _MILLISECOND
+
+
+def _invalid(message: str) -> InvalidRequestError:
+    return InvalidRequestError(message, reason="INVALID_ARGUMENT")
