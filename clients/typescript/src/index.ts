@@ -44,12 +44,13 @@ export {
   type ShardProgress,
   type Start,
 } from "./groups.js";
+export type { HeaderValue, NewHeaders } from "./producer/attributes.js";
 export type { Written } from "./producer/outbox.js";
 export { Producer, type ProducerOptions } from "./producer/producer.js";
 export type { NewRecord } from "./producer/record.js";
 export { type CreateQueueOptions, type DeadLetter, type Queue, type QueueDescription, Queues } from "./queues.js";
 export { read, type Reader, type ReadOptions } from "./reader/reader.js";
-export type { ReadRecord } from "./record.js";
+export type { Header, ReadRecord } from "./record.js";
 export { type CreateStreamOptions, type Stream, Streams } from "./streams.js";
 export { type CreateTriggerOptions, type Trigger, type TriggerDescription, Triggers } from "./triggers.js";
 export type { Order } from "./worker/order.js";

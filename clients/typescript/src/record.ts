@@ -2,6 +2,13 @@
 
 import type { WorkRecord } from "./proto/thalweg/v1/groups.js";
 
+/** The furthest from 1970 that a `Date` can be. A producer may give any number. */
+const DATE_MAX_MS = 8.64e15;
+const NO_HEADERS: readonly Header[] = Object.freeze([]);
+
+/** A name and a value that travel with a record. `null` is Kafka's null, which differs from an empty value. */
+export type Header = readonly [name: string, value: Buffer | null];
+
 /** A record of a stream. */
 export class ReadRecord {
   /** The data, as it was written. */
@@ -26,6 +33,14 @@ export class ReadRecord {
    * and for records of a queue.
    */
   readonly millisBehindLatest: number;
+  /** In the order in which they were written. A name may occur several times. */
+  readonly headers: readonly Header[];
+  /** The time that the producer gave, if it gave one. */
+  readonly producerTime: Date | undefined;
+  /** The key that a producer of Kafka gave, if it is not 1 to 256 characters. `partitionKey` is its MD5 then. */
+  readonly binaryKey: Buffer | undefined;
+  /** Whether a producer of Kafka wrote the record with the value null. `data` is empty then. */
+  readonly isTombstone: boolean;
 
   /** @internal */
   constructor(message: WorkRecord, millisBehindLatest: number, shard: number) {
@@ -37,7 +52,32 @@ export class ReadRecord {
     this.subSequenceNumber = message.subSequenceNumber;
     this.arrived = new Date(Number(message.arrivedMs));
     this.millisBehindLatest = millisBehindLatest;
+    this.headers =
+      message.headers.length === 0 ? NO_HEADERS : message.headers.map(({ name, value }) => [name, value ?? null]);
+    this.producerTime = message.producerTimeMs === undefined ? undefined : dateOf(message.producerTimeMs);
+    this.binaryKey = message.binaryKey;
+    this.isTombstone = message.isTombstone;
   }
+
+  /** The value of the last header with this name. `undefined` if there is none, or if its value is null. */
+  header(name: string): Buffer | undefined {
+    for (let place = this.headers.length - 1; place >= 0; place--) {
+      const [found, value] = this.headers[place]!;
+      if (found === name) return value ?? undefined;
+    }
+    return undefined;
+  }
+}
+
+function dateOf(millis: bigint): Date {
+  return new Date(Math.min(Math.max(Number(millis), -DATE_MAX_MS), DATE_MAX_MS));
+}
+
+/** The bytes of a record that count towards the bounds of a worker. */
+export function bytesOf({ data, partitionKey, binaryKey, headers }: WorkRecord): number {
+  let bytes = data.length + partitionKey.length + (binaryKey?.length ?? 0);
+  for (const { name, value } of headers) bytes += name.length + (value?.length ?? 0);
+  return bytes;
 }
 
 /** The records of one message of a node, which has the delay of the last one. */

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 
 import { Outbox, type Request } from "../src/producer/outbox.js";
-import type { PutSize } from "../src/proto/thalweg/v1/plain.js";
+import { PutRecord, type PutSize } from "../src/proto/thalweg/v1/plain.js";
 
 let outbox: Outbox;
 beforeEach(() => {
@@ -12,14 +12,14 @@ beforeEach(() => {
 });
 
 function add(records: number, bytes: number): void {
-  const message = { partitionKey: "k", data: Buffer.alloc(bytes), explicitHashKey: "" };
+  const message = PutRecord.create({ partitionKey: "k", data: Buffer.alloc(bytes) });
   for (let i = 0; i < records; i++) void outbox.add(message, 0);
 }
 
 function answer(request: Request | undefined, advised?: PutSize): void {
   assert.ok(request);
   const results = request.pending.map(() => ({ shard: 0, sequenceNumber: "1", failure: undefined }));
-  outbox.answer({ number: request.number, results, refused: undefined, advised }, undefined);
+  outbox.answer({ number: request.number, results, refused: undefined, advised, keepsHeaders: true }, undefined);
 }
 
 test("requests have the size that the latest response advises", () => {

@@ -38,7 +38,15 @@ class Scene {
   record(partitionKey: string): WorkRecord {
     this.#sequence += 1;
     const sequenceNumber = String(this.#sequence);
-    return { sequenceNumber, partitionKey, arrivedMs: 0n, data: Buffer.alloc(0), explicitHashKey: "" };
+    return {
+      sequenceNumber,
+      partitionKey,
+      arrivedMs: 0n,
+      data: Buffer.alloc(0),
+      explicitHashKey: "",
+      headers: [],
+      isTombstone: false,
+    };
   }
 
   records(lease: bigint, ...records: WorkRecord[]): void {

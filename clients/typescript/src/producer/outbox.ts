@@ -12,8 +12,9 @@
 
 import Denque from "denque";
 
-import { fromFailure, ThalwegError } from "../errors.js";
+import { fromFailure, InvalidRequestError, ThalwegError } from "../errors.js";
 import type { PutFailure, PutRecord, PutResponse, PutSize } from "../proto/thalweg/v1/plain.js";
+import { attributeBytes, hasAttributes } from "./attributes.js";
 
 /** That of a full request unless the node advises another. A larger record has a request of its own. */
 const USUAL_SIZE: PutSize = { records: 2_000, bytes: 4 * 1024 * 1024 };
@@ -99,7 +100,8 @@ export class Outbox {
   /** Adds a record. Its deadline must not be before that of an earlier one. */
   add(message: PutRecord, deadline: number): Promise<Written> {
     return new Promise((resolve, reject) => {
-      const bytes = message.data.length + message.partitionKey.length + RECORD_OVERHEAD;
+      const attributes = attributeBytes(message) + message.traceparent.length;
+      const bytes = message.data.length + message.partitionKey.length + attributes + RECORD_OVERHEAD;
       const state = { request: undefined, isSettled: false, whenFlushed: undefined };
       const pending: Pending = { message, bytes, deadline, resolve, reject, ...state };
       this.#bytes += bytes;
@@ -119,7 +121,7 @@ export class Outbox {
   }
 
   /** Notes the results of a request. `requestId` names the call in the errors of its records. */
-  answer({ number, results, advised }: PutResponse, requestId: string | undefined): void {
+  answer({ number, results, advised, keepsHeaders }: PutResponse, requestId: string | undefined): void {
     this.#full = advised ?? USUAL_SIZE;
     const request = this.#unanswered.get(number);
     if (request === undefined) return;
@@ -129,11 +131,16 @@ export class Outbox {
       if (result === undefined) {
         const message = "the node's answer lacks the result of the record: it runs another version, or has a defect";
         this.#reject(pending, new ThalwegError(message, { reason: "INTERNAL", perhapsApplied: true, requestId }));
-      } else if (result.failure === undefined) {
+      } else if (result.failure !== undefined) {
+        this.#reject(pending, fromFailure(result.failure, requestId));
+      } else if (!keepsHeaders && hasAttributes(pending.message)) {
+        const message =
+          `the record is written as ${result.sequenceNumber} of shard ${result.shard}, but without its headers and its ` +
+          "producer's time, which the node does not know: upgrade all nodes";
+        this.#reject(pending, new InvalidRequestError(message, { perhapsApplied: true, requestId }));
+      } else {
         this.#settle(pending);
         pending.resolve({ shard: result.shard, sequenceNumber: result.sequenceNumber });
-      } else {
-        this.#reject(pending, fromFailure(result.failure, requestId));
       }
     }
     this.#removeSettled();

@@ -2,9 +2,11 @@
 
 import { InvalidRequestError } from "../errors.js";
 import type { PutRecord } from "../proto/thalweg/v1/plain.js";
+import { activeTraceparent } from "../tracing.js";
+import { checkedAttributeBytes, type NewHeaders, toHeaders, toMillis } from "./attributes.js";
 
 const KEY_CHARACTERS_MAX = 256;
-/** Most bytes of data and partition key together that any stream takes. */
+/** Most bytes of data, partition key and headers together that any stream takes. */
 export const RECORD_BYTES_MAX = 10 * 1024 * 1024;
 const HASH_KEY_END = 1n << 128n;
 
@@ -16,6 +18,10 @@ export interface NewRecord {
   data: Uint8Array | string;
   /** Determines the shard in place of the partition key: a number below 2^128. Usually absent. */
   explicitHashKey?: bigint | string | undefined;
+  /** At most 128, with names of up to 256 bytes, and 64 KiB together. */
+  headers?: NewHeaders | undefined;
+  /** The time of the event. */
+  producerTime?: Date | undefined;
 }
 
 /** The message for a record. Its data is a copy: the program may change its own at once. */
@@ -42,13 +48,22 @@ export function toMessage(record: NewRecord): PutRecord {
     throw new InvalidRequestError("`data` is neither text nor bytes: use JSON.stringify for objects");
   }
   const bytes = typeof data === "string" ? Buffer.from(data) : Buffer.from(data);
-  if (bytes.length + Buffer.byteLength(partitionKey) > RECORD_BYTES_MAX) {
+  const message = {
+    partitionKey,
+    data: bytes,
+    explicitHashKey: hashKey(explicitHashKey),
+    headers: toHeaders(record.headers),
+    producerTimeMs: toMillis(record.producerTime),
+    traceparent: activeTraceparent(),
+  };
+  const size = bytes.length + checkedAttributeBytes(message);
+  if (size + Buffer.byteLength(partitionKey) > RECORD_BYTES_MAX) {
     throw new InvalidRequestError(
-      `the record has ${bytes.length} bytes: at most 10 MiB are allowed with the partition key; store the data ` +
+      `the record has ${size} bytes: at most 10 MiB are allowed with the partition key; store the data ` +
         "elsewhere and write its address",
     );
   }
-  return { partitionKey, data: bytes, explicitHashKey: hashKey(explicitHashKey) };
+  return message;
 }
 
 function hashKey(given: bigint | string | undefined): string {

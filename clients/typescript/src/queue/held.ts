@@ -11,6 +11,7 @@
  */
 
 import type { ReceivedRecord } from "../proto/thalweg/v1/groups.js";
+import { bytesOf } from "../record.js";
 import { type Rejection, StreamRecord } from "../worker/record.js";
 
 /** Most records of a Receive, and most receipts of other calls. */
@@ -72,7 +73,7 @@ export class Held {
   arrive({ receipt: text, records, shard, receiveCount, alone }: ReceivedRecord): void {
     const receipt: Receipt = {
       text,
-      bytes: records.reduce((sum, record) => sum + record.data.length + record.partitionKey.length, 0),
+      bytes: records.reduce((sum, record) => sum + bytesOf(record), 0),
       open: records.length,
       rejection: undefined,
       isBegun: false,

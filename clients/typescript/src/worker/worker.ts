@@ -15,6 +15,7 @@ import { checkHandler, checkNames, checkOptions } from "../options.js";
 import { HIDDEN_MAX_MS, RECEIVES_MAX, refuseForQueue, VISIBILITY_MIN_MS, within } from "../queue/options.js";
 import { TimeLimit } from "../queue/time-limit.js";
 import { type QueueOptions, QueueWork } from "../queue/work.js";
+import { handleInTrace } from "../tracing.js";
 import { Lanes } from "./lanes.js";
 import { inventMember } from "./member.js";
 import { Membership } from "./membership.js";
@@ -229,7 +230,7 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
     checkHandler(handle);
     checkOptions("run", options);
     const { concurrency = 16, order } = options;
-    await this.#handleAll(([delivery]) => handle(delivery!.record), order, 1, concurrency);
+    await this.#handleAll(([delivery]) => handleInTrace(handle, delivery!.record), order, 1, concurrency);
   }
 
   /**

@@ -111,6 +111,7 @@ export class FakeNode {
         results: this.log.write(request),
         refused: undefined,
         advised: undefined,
+        keepsHeaders: false,
       });
       answered = answered.then(async () => {
         if (!this.#calls.has(call)) return;
@@ -260,6 +261,8 @@ export class FollowedNode {
         data: Buffer.from(this.shards[shard]![index]!),
         explicitHashKey: "",
         subSequenceNumber: undefined,
+        headers: [],
+        isTombstone: false,
       };
       yield { ...response, records: [record], positions: [position(index + 1, shard)] };
     }
@@ -317,5 +320,5 @@ export function listen(server: Server, port: number): Promise<string> {
 /** The response that refuses a request. */
 export function refusal(request: PutRequest, reason: keyof typeof Error_Reason, message: string): PutResponse {
   const refused = { reason: Error_Reason[reason], message, perhapsApplied: false };
-  return { number: request.number, results: [], refused, advised: undefined };
+  return { number: request.number, results: [], refused, advised: undefined, keepsHeaders: false };
 }

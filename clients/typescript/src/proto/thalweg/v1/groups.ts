@@ -204,6 +204,15 @@ export interface WorkRecord {
   data: Buffer;
   explicitHashKey: string;
   subSequenceNumber?: number | undefined;
+  headers: Header[];
+  producerTimeMs?: bigint | undefined;
+  binaryKey?: Buffer | undefined;
+  isTombstone: boolean;
+}
+
+export interface Header {
+  name: string;
+  value?: Buffer | undefined;
 }
 
 export interface Revoking {
@@ -2596,6 +2605,10 @@ function createBaseWorkRecord(): WorkRecord {
     data: Buffer.alloc(0),
     explicitHashKey: "",
     subSequenceNumber: undefined,
+    headers: [],
+    producerTimeMs: undefined,
+    binaryKey: undefined,
+    isTombstone: false,
   };
 }
 
@@ -2621,6 +2634,21 @@ export const WorkRecord: MessageFns<WorkRecord> = {
     }
     if (message.subSequenceNumber !== undefined) {
       writer.uint32(48).uint32(message.subSequenceNumber);
+    }
+    for (const v of message.headers) {
+      Header.encode(v!, writer.uint32(58).fork()).join();
+    }
+    if (message.producerTimeMs !== undefined) {
+      if (BigInt.asIntN(64, message.producerTimeMs) !== message.producerTimeMs) {
+        throw new globalThis.Error("value provided for field message.producerTimeMs of type int64 too large");
+      }
+      writer.uint32(64).int64(message.producerTimeMs);
+    }
+    if (message.binaryKey !== undefined) {
+      writer.uint32(74).bytes(message.binaryKey);
+    }
+    if (message.isTombstone !== false) {
+      writer.uint32(80).bool(message.isTombstone);
     }
     return writer;
   },
@@ -2686,6 +2714,38 @@ export const WorkRecord: MessageFns<WorkRecord> = {
             message.subSequenceNumber = reader.uint32();
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.headers.push(Header.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.producerTimeMs = reader.int64() as bigint;
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.binaryKey = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.isTombstone = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2709,6 +2769,79 @@ export const WorkRecord: MessageFns<WorkRecord> = {
     message.data = object.data ?? Buffer.alloc(0);
     message.explicitHashKey = object.explicitHashKey ?? "";
     message.subSequenceNumber = object.subSequenceNumber ?? undefined;
+    message.headers = object.headers?.map((e) => Header.fromPartial(e)) || [];
+    message.producerTimeMs = (object.producerTimeMs !== undefined && object.producerTimeMs !== null)
+      ? BigInt(object.producerTimeMs)
+      : undefined;
+    message.binaryKey = object.binaryKey ?? undefined;
+    message.isTombstone = object.isTombstone ?? false;
+    return message;
+  },
+};
+
+function createBaseHeader(): Header {
+  return { name: "", value: undefined };
+}
+
+export const Header: MessageFns<Header> = {
+  encode(message: Header, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.value !== undefined) {
+      writer.uint32(18).bytes(message.value);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Header {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseHeader();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = Buffer.from(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Header>): Header {
+    return Header.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Header>): Header {
+    const message = createBaseHeader();
+    message.name = object.name ?? "";
+    message.value = object.value ?? undefined;
     return message;
   },
 };

@@ -20,7 +20,7 @@ import {
   type UntypedServiceImplementation,
 } from "@grpc/grpc-js";
 import { Error_Reason } from "./error.js";
-import { GroupStart, WorkRecord } from "./groups.js";
+import { GroupStart, Header, WorkRecord } from "./groups.js";
 
 export const protobufPackage = "thalweg.v1";
 
@@ -30,6 +30,9 @@ export interface PutRecord {
   partitionKey: string;
   data: Buffer;
   explicitHashKey: string;
+  headers: Header[];
+  producerTimeMs?: bigint | undefined;
+  traceparent: string;
 }
 
 export interface PutRequest {
@@ -46,6 +49,7 @@ export interface PutResponse {
   results: PutResult[];
   refused: PutFailure | undefined;
   advised: PutSize | undefined;
+  keepsHeaders: boolean;
 }
 
 export interface PutSize {
@@ -98,7 +102,14 @@ export interface FollowResponse {
 }
 
 function createBasePutRecord(): PutRecord {
-  return { partitionKey: "", data: Buffer.alloc(0), explicitHashKey: "" };
+  return {
+    partitionKey: "",
+    data: Buffer.alloc(0),
+    explicitHashKey: "",
+    headers: [],
+    producerTimeMs: undefined,
+    traceparent: "",
+  };
 }
 
 export const PutRecord: MessageFns<PutRecord> = {
@@ -111,6 +122,18 @@ export const PutRecord: MessageFns<PutRecord> = {
     }
     if (message.explicitHashKey !== "") {
       writer.uint32(26).string(message.explicitHashKey);
+    }
+    for (const v of message.headers) {
+      Header.encode(v!, writer.uint32(34).fork()).join();
+    }
+    if (message.producerTimeMs !== undefined) {
+      if (BigInt.asIntN(64, message.producerTimeMs) !== message.producerTimeMs) {
+        throw new globalThis.Error("value provided for field message.producerTimeMs of type int64 too large");
+      }
+      writer.uint32(40).int64(message.producerTimeMs);
+    }
+    if (message.traceparent !== "") {
+      writer.uint32(50).string(message.traceparent);
     }
     return writer;
   },
@@ -152,6 +175,30 @@ export const PutRecord: MessageFns<PutRecord> = {
             message.explicitHashKey = reader.string();
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.headers.push(Header.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.producerTimeMs = reader.int64() as bigint;
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.traceparent = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -172,6 +219,11 @@ export const PutRecord: MessageFns<PutRecord> = {
     message.partitionKey = object.partitionKey ?? "";
     message.data = object.data ?? Buffer.alloc(0);
     message.explicitHashKey = object.explicitHashKey ?? "";
+    message.headers = object.headers?.map((e) => Header.fromPartial(e)) || [];
+    message.producerTimeMs = (object.producerTimeMs !== undefined && object.producerTimeMs !== null)
+      ? BigInt(object.producerTimeMs)
+      : undefined;
+    message.traceparent = object.traceparent ?? "";
     return message;
   },
 };
@@ -295,7 +347,7 @@ export const PutRequest: MessageFns<PutRequest> = {
 };
 
 function createBasePutResponse(): PutResponse {
-  return { number: 0n, results: [], refused: undefined, advised: undefined };
+  return { number: 0n, results: [], refused: undefined, advised: undefined, keepsHeaders: false };
 }
 
 export const PutResponse: MessageFns<PutResponse> = {
@@ -314,6 +366,9 @@ export const PutResponse: MessageFns<PutResponse> = {
     }
     if (message.advised !== undefined) {
       PutSize.encode(message.advised, writer.uint32(34).fork()).join();
+    }
+    if (message.keepsHeaders !== false) {
+      writer.uint32(40).bool(message.keepsHeaders);
     }
     return writer;
   },
@@ -363,6 +418,14 @@ export const PutResponse: MessageFns<PutResponse> = {
             message.advised = PutSize.decode(reader, reader.uint32());
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.keepsHeaders = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -388,6 +451,7 @@ export const PutResponse: MessageFns<PutResponse> = {
     message.advised = (object.advised !== undefined && object.advised !== null)
       ? PutSize.fromPartial(object.advised)
       : undefined;
+    message.keepsHeaders = object.keepsHeaders ?? false;
     return message;
   },
 };

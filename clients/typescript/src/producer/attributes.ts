@@ -1,0 +1,88 @@
+/** The headers of a new record and its producer's time: their forms, their size and their limits. */
+
+import { types } from "node:util";
+
+import { InvalidRequestError } from "../errors.js";
+import type { Header } from "../proto/thalweg/v1/groups.js";
+import type { PutRecord } from "../proto/thalweg/v1/plain.js";
+
+const HEADERS_MAX = 128;
+const NAME_BYTES_MAX = 256;
+const BYTES_MAX = 64 * 1024;
+/** What the batch format of record.proto needs besides names and values. */
+const FORMAT_BYTES = { flags: 1, time: 8, lengths: 6 };
+/** Shared by all messages without headers. */
+const NO_HEADERS: Header[] = [];
+
+/** Text is written as UTF-8. `null` is Kafka's null, which differs from an empty value. */
+export type HeaderValue = Uint8Array | string | null;
+
+/** An object, or pairs of a name and a value, as a `Map` has them. In a list of pairs, a name may occur several times. */
+export type NewHeaders = Readonly<Record<string, HeaderValue>> | Iterable<readonly [name: string, value: HeaderValue]>;
+
+/** The headers for a message. Their values are copies. */
+export function toHeaders(given: NewHeaders | undefined): Header[] {
+  if (given === undefined) return NO_HEADERS;
+  if (typeof given !== "object" || (given as unknown) === null) throw wrongForm();
+  const pairs: unknown[] = Symbol.iterator in given ? Array.from(given) : Object.entries(given);
+  if (pairs.length > HEADERS_MAX) {
+    throw new InvalidRequestError(
+      `the record has ${pairs.length} headers: give it at most ${HEADERS_MAX}, and put the rest into its data`,
+    );
+  }
+  return pairs.map(toHeader);
+}
+
+function toHeader(pair: unknown): Header {
+  if (!Array.isArray(pair) || pair.length !== 2) throw wrongForm();
+  const [name, value] = pair as unknown[];
+  if (typeof name !== "string") throw wrongForm();
+  const nameBytes = Buffer.byteLength(name);
+  if (nameBytes > NAME_BYTES_MAX) {
+    throw new InvalidRequestError(`the name of a header has ${nameBytes} bytes: give it at most ${NAME_BYTES_MAX}`);
+  }
+  if (value === null) return { name, value: undefined };
+  if (typeof value === "string") return { name, value: Buffer.from(value) };
+  if (types.isUint8Array(value)) return { name, value: Buffer.from(value) };
+  throw new InvalidRequestError(
+    `the value of the header ${JSON.stringify(name)} is neither text nor bytes: convert it, or leave the header out`,
+  );
+}
+
+function wrongForm(): InvalidRequestError {
+  return new InvalidRequestError("`headers` has another form: give an object, or a list of pairs `[name, value]`");
+}
+
+/** The producer's time for a message. */
+export function toMillis(time: Date | undefined): bigint | undefined {
+  if (time === undefined) return undefined;
+  if (!types.isDate(time) || Number.isNaN(time.getTime())) {
+    throw new InvalidRequestError("`producerTime` is no valid `Date`: use `new Date(milliseconds)` for a number");
+  }
+  return BigInt(time.getTime());
+}
+
+/** Whether the program has given the record headers or a time. */
+export function hasAttributes(message: PutRecord): boolean {
+  return message.headers.length > 0 || message.producerTimeMs !== undefined;
+}
+
+/** What the headers and the time add to the size of a record, as the cluster counts it. */
+export function attributeBytes(message: PutRecord): number {
+  if (!hasAttributes(message)) return 0;
+  return message.headers.reduce(
+    (sum, { name, value }) => sum + FORMAT_BYTES.lengths + Buffer.byteLength(name) + (value?.length ?? 0),
+    FORMAT_BYTES.flags + (message.producerTimeMs === undefined ? 0 : FORMAT_BYTES.time),
+  );
+}
+
+/** As `attributeBytes`, and refuses more than any stream takes. */
+export function checkedAttributeBytes(message: PutRecord): number {
+  const bytes = attributeBytes(message);
+  if (bytes > BYTES_MAX) {
+    throw new InvalidRequestError(
+      `the headers of the record take ${bytes} bytes, and may take ${BYTES_MAX}: put large values into its data`,
+    );
+  }
+  return bytes;
+}

@@ -1,0 +1,173 @@
+/** Headers, the producer's time, and the traces of OpenTelemetry. */
+
+import assert from "node:assert/strict";
+import { after, before, test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
+
+import { trace } from "@opentelemetry/api";
+import { NodeTracerProvider } from "@opentelemetry/sdk-trace-node";
+
+import {
+  Cluster,
+  type NewRecord,
+  Producer,
+  Queues,
+  read,
+  type StreamRecord,
+  Worker,
+  type WorkerOptions,
+} from "../src/index.js";
+import { Outbox } from "../src/producer/outbox.js";
+import { toMessage } from "../src/producer/record.js";
+import { WorkRecord } from "../src/proto/thalweg/v1/groups.js";
+import { ReadRecord } from "../src/record.js";
+import { DevCluster, WAIT_MS } from "./support/dev-cluster.js";
+import { FakeLog, FakeNode } from "./support/fake-node.js";
+
+const TIME = new Date(-1_500);
+const RECORD = { partitionKey: "key", data: "data" };
+
+// It has no exporter.
+new NodeTracerProvider().register();
+const tracer = trace.getTracer("test");
+
+let cluster: DevCluster;
+before(async () => (cluster = await DevCluster.start()));
+after(() => cluster.stop());
+
+async function handleSome(
+  [stream, group]: [string, string],
+  options: WorkerOptions,
+  count: number,
+  handle: (record: StreamRecord) => unknown = () => undefined,
+): Promise<StreamRecord[]> {
+  const worker = new Worker(stream, group, { cluster: cluster.client(), connectTimeoutMs: WAIT_MS, ...options });
+  const handled: StreamRecord[] = [];
+  await worker.run(async (record) => {
+    await handle(record);
+    if (handled.push(record) === count) worker.stop();
+  });
+  return handled;
+}
+
+async function readAll(stream: string): Promise<ReadRecord[]> {
+  const records = [];
+  for await (const record of read(stream, { cluster: cluster.client(), timeoutMs: WAIT_MS })) records.push(record);
+  return records;
+}
+
+test("headers and the time reach every kind of reader, and stay with a record that is sent on", async () => {
+  const [stream, copies] = [await cluster.stream(), await cluster.stream()];
+  const producer = new Producer(stream, { cluster: cluster.client() });
+  const pairs = [
+    ["type", "first"],
+    ["bytes", new Uint8Array([0, 255])],
+    ["empty", ""],
+    ["null", null],
+    ["type", "läst"],
+  ] as const;
+  await producer.sendAll([
+    { partitionKey: "key", data: "pairs", headers: pairs, producerTime: TIME },
+    { partitionKey: "key", data: "object", headers: { type: "order" } },
+    { partitionKey: "key", data: "plain" },
+  ]);
+  await producer.close();
+  const wanted = {
+    pairs: [pairs.map(([name, value]) => [name, value === null ? null : Buffer.from(value)]), "läst", TIME],
+    object: [[["type", Buffer.from("order")]], "order", undefined],
+    plain: [[], undefined, undefined],
+  };
+  const check = (records: ReadRecord[]): void => {
+    const seen = records.map((one) => [one.data, [one.headers, one.header("type")?.toString(), one.producerTime]]);
+    assert.deepEqual(Object.fromEntries(seen), wanted);
+    for (const one of records) {
+      assert.deepEqual([one.header("null"), one.binaryKey, one.isTombstone], [undefined, undefined, false]);
+    }
+  };
+
+  check(await readAll(stream));
+  const forwarder = new Producer(copies, { cluster: cluster.client() });
+  check(await handleSome([stream, "readers"], {}, 3, (record) => forwarder.send(record)));
+  await forwarder.close();
+  check(await readAll(copies));
+  const [queue, queues] = [`${stream}-jobs`, new Queues({ cluster: cluster.client(), timeoutMs: WAIT_MS })];
+  check(await handleSome([stream, queue], { queue: true }, 3, (record) => record.giveUp("later")));
+  for (const letter of await queues.deadLetters(queue)) await queues.restoreDeadLetter(queue, letter.sequenceNumber);
+  check(await handleSome([stream, queue], { queue: true }, 3));
+});
+
+test("a record of Kafka shows its binary key, its null, and any time", () => {
+  const message = WorkRecord.create({ binaryKey: Buffer.from([255]), isTombstone: true, producerTimeMs: 1n << 62n });
+  const { binaryKey, isTombstone, producerTime } = new ReadRecord(message, 0, 0);
+  assert.deepEqual([binaryKey, isTombstone, producerTime], [Buffer.from([255]), true, new Date(8.64e15)]);
+});
+
+test("the limits of headers are those of the cluster", async () => {
+  const producer = new Producer(await cluster.stream(), { cluster: cluster.client() });
+  const send = (more: object): Promise<unknown> => producer.send({ ...RECORD, producerTime: TIME, ...more });
+  const many = (length: number): [string, null][] => Array.from({ length }, () => ["n", null]);
+  for (const headers of [many(128), new Map([["é".repeat(128), ""]]), { n: Buffer.alloc(65_520) }]) {
+    await send({ headers });
+  }
+  const refused: [object, RegExp][] = [
+    [{ headers: many(129) }, /has 129 headers/],
+    [{ headers: { ["é".repeat(129)]: "" } }, /has 258 bytes/],
+    [{ headers: { n: Buffer.alloc(65_521) } }, /take 65537 bytes/],
+    [{ headers: { n: Buffer.alloc(99) }, data: Buffer.alloc((10 << 20) - 99) }, /at most 10 MiB/],
+    [{ headers: { n: 1 } }, /"n" is neither text nor bytes/],
+    [{ headers: ["id", "42"] }, /list of pairs/],
+    [{ headers: null }, /list of pairs/],
+    [{ producerTime: 1_500 }, /no valid `Date`/],
+    [{ producerTime: new Date(NaN) }, /no valid `Date`/],
+  ];
+  for (const [more, message] of refused) {
+    await assert.rejects(send(more), { name: "InvalidRequestError", message, perhapsApplied: false });
+  }
+  await producer.close();
+});
+
+test("headers count towards requests and the buffer", () => {
+  const bytesOf = (record: NewRecord): number => {
+    const outbox = new Outbox(() => undefined);
+    void outbox.add(toMessage(record), 0);
+    return outbox.bytes;
+  };
+  assert.equal(bytesOf({ ...RECORD, headers: { n: Buffer.alloc(1_000) } }) - bytesOf(RECORD), 1_008);
+});
+
+test("an old node fails only the records that lose headers or a time", async (t) => {
+  const node = await new FakeNode(new FakeLog()).start();
+  t.after(() => node.stop());
+  const producer = new Producer("orders", { cluster: new Cluster({ endpoints: node.endpoint }) });
+  for (const more of [{ headers: { n: null } }, { producerTime: new Date(0) }]) {
+    await assert.rejects(producer.send({ ...RECORD, ...more }), {
+      message: /without its headers/,
+      perhapsApplied: true,
+    });
+  }
+  await tracer.startActiveSpan("send", () => producer.send({ ...RECORD, headers: {} }));
+  await producer.close();
+  const traced = node.requests.at(-1)?.records[0];
+  assert.deepEqual([traced?.traceparent.length, traced?.headers], [55, []]);
+});
+
+test("a handler runs in the trace of the producer", async () => {
+  const stream = await cluster.stream();
+  const producer = new Producer(stream, { cluster: cluster.client() });
+  const sent = await tracer.startActiveSpan("send", async (span) => {
+    await producer.send({ partitionKey: "key", data: "traced" });
+    return span.spanContext();
+  });
+  await producer.send({ partitionKey: "key", data: "plain" });
+  await producer.send({ partitionKey: "key", data: "malformed", headers: { traceparent: Buffer.from([255]) } });
+  await producer.close();
+  for (const options of [{}, { queue: true, timeLimitMs: WAIT_MS }]) {
+    const seen: Record<string, unknown> = {};
+    await handleSome([stream, options.queue ? `${stream}-jobs` : "readers"], options, 3, async (record) => {
+      await nextTurn();
+      const active = trace.getActiveSpan()?.spanContext();
+      seen[record.data.toString()] = active && [active.traceId, active.spanId];
+    });
+    assert.deepEqual(seen, { traced: [sent.traceId, sent.spanId], plain: undefined, malformed: undefined });
+  }
+});
