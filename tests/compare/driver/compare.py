@@ -20,12 +20,13 @@ from typing import TypeVar
 import clients
 import delivery
 import jobs
+import kafka_clients
 import restart
 import tiering
 import versions
-from figures import Turn, in_order_of_round, table
+from figures import SAME_CLIENT, Turn, in_order_of_round, table
 from servers import HOST, cpu_seconds, device_counters, written_bytes
-from systems import ALL, NODES, Earlier, Installed, Load, Nats, System, Thalweg
+from systems import ALL, NODES, Earlier, Installed, Kafka, Load, Nats, System, Thalweg
 
 DURABILITIES = {
     "fsync": "Acknowledged when it is on stable storage of a majority",
@@ -72,6 +73,8 @@ def arguments(words: list[str] | None = None) -> argparse.Namespace:
     add("--only", type=one_or_more_of(systems), default=systems, metavar=",".join(systems))
     mode = parser.add_mutually_exclusive_group().add_argument
     mode("--clients", action="store_true", help="measure the client libraries of Thalweg and Kafka, not the servers")
+    mode("--kafka-clients", action="store_true", help="measure Thalweg and Kafka, both with Kafka's client for Java")
+    add("--megabytes", type=int, default=1000, help="data of a turn of --kafka-clients (default: %(default)s)")
     mode("--delivery", action="store_true", help="measure only Thalweg: its deliveries to SeaweedFS")
     mode("--tiering", action="store_true", help="measure only Thalweg: its tiering to SeaweedFS")
     mode("--work", action="store_true", help="measure triggers, and queues beside those of NATS, in one round")
@@ -98,8 +101,12 @@ def arguments(words: list[str] | None = None) -> argparse.Namespace:
         parser.error("--all needs --before")
     if options.before_checkout and not (options.before and options.clients):
         parser.error("--before-checkout needs --before and --clients")
-    if options.before and (options.delivery or options.tiering or options.work):
-        parser.error("--delivery, --tiering and --work measure one build; name it with THALWEG_BIN instead of --before")
+    if options.before and (options.delivery or options.tiering or options.work or options.kafka_clients):
+        parser.error("this comparison measures one build; name it with THALWEG_BIN instead of --before")
+    if options.kafka_clients:
+        if "fsync" not in options.durability:
+            parser.error("--kafka-clients syncs every record; leave out --durability")
+        options.durability = ["fsync"]
     return options
 
 
@@ -223,6 +230,26 @@ def compare_systems(options: argparse.Namespace) -> int:
     if not options.clients:
         measures = [functools.partial(measure_servers, rate=options.rate)]
         labels = {"": {system.name: system.version() for system in systems}}
+    report(systems, measures, labels, options)
+    return 0
+
+
+def compare_with_kafka_clients(options: argparse.Namespace) -> int:
+    """Measures the servers of Thalweg and Kafka with the same client. Returns the exit code."""
+    both: list[System] = [kafka_clients.ThalwegForKafka(), Kafka()]
+    if len(list(built(both))) < len(both):
+        return 2
+    measure = functools.partial(kafka_clients.measure, megabytes=options.megabytes)
+    turns = report(both, [measure], {SAME_CLIENT: {system.name: system.version() for system in both}}, options)
+    ratios = kafka_clients.ratios(turns)
+    print(f"\n{ratios or 'No round has measured both systems.'}")
+    return 0 if ratios else 1
+
+
+def report(
+    systems: list[System], measures: list[Measure], labels: dict[str, dict[str, str]], options: argparse.Namespace
+) -> list[Turn]:
+    """Runs all rounds, and prints a table for each client in `labels`. Returns the turns."""
     turns = []
     if options.results and options.results.exists():
         turns = [Turn.from_json(line) for line in options.results.read_text().splitlines()]
@@ -237,7 +264,7 @@ def compare_systems(options: argparse.Namespace) -> int:
         print(f"\n{DURABILITIES[durability]}:")
         for client, rows in labels.items():
             print(f"\n{table(turns, durability, rows, client)}")
-    return 0
+    return turns
 
 
 def main() -> int:
@@ -245,8 +272,9 @@ def main() -> int:
     options = arguments()
     for each in (signal.SIGINT, signal.SIGTERM):
         signal.signal(each, end)
-    if shutil.disk_usage(options.dir).free < FREE_BYTES_MIN:
-        say(f"{options.dir} has less than {FREE_BYTES_MIN / 1e9:.0f} GB free; --dir names another folder")
+    needed = kafka_clients.disk_bytes(options.megabytes) if options.kafka_clients else FREE_BYTES_MIN
+    if shutil.disk_usage(options.dir).free < needed:
+        say(f"{options.dir} has less than {needed / 1e9:.0f} GB free; --dir names another folder")
         return 2
     if options.delivery:
         return delivery.measure(options, say)
@@ -257,7 +285,7 @@ def main() -> int:
         return jobs.measure(list(built(queues)), options, say) if list(built([jobs.Program()])) else 2
     if options.restart or (options.before and not options.all and not options.clients):
         return compare_builds(options)
-    return compare_systems(options)
+    return compare_with_kafka_clients(options) if options.kafka_clients else compare_systems(options)
 
 
 if __name__ == "__main__":

@@ -7,6 +7,8 @@ from statistics import median
 from typing import TypeVar
 
 BASELINE = "thalweg"
+# The client of turns in which all systems have the same one. Their processor time is that of the servers.
+SAME_CLIENT = "kafka-clients"
 
 Measured = TypeVar("Measured")
 
@@ -57,16 +59,18 @@ def in_order_of_round(nth: int, systems: Iterable[Measured]) -> list[Measured]:
     return list(systems)[:: 1 if nth % 2 else -1]
 
 
-def relative(turns: Iterable[Turn], system: str, figure: Callable[[Turn], float]) -> float | None:
-    """A system's figure as a multiple of Thalweg's: the median of the rounds in which both were measured.
+def relative(
+    turns: Iterable[Turn], system: str, figure: Callable[[Turn], float], baseline: str = BASELINE
+) -> float | None:
+    """A system's figure as a multiple of the baseline's: the median of the rounds in which both were measured.
 
     Neighbours slow a machine down for minutes, and then both, so figures are only compared within a round.
     """
     by_round: dict[tuple[str, int, str], dict[str, float]] = {}
     for turn in turns:
         by_round.setdefault((turn.run, turn.round, turn.durability), {})[turn.system] = figure(turn)
-    pairs = [figures for figures in by_round.values() if {system, BASELINE} <= figures.keys()]
-    ratios = [figures[system] / figures[BASELINE] for figures in pairs if figures[BASELINE] > 0]
+    pairs = [figures for figures in by_round.values() if {system, baseline} <= figures.keys()]
+    ratios = [figures[system] / figures[baseline] for figures in pairs if figures[baseline] > 0]
     return median(ratios) if ratios else None
 
 
@@ -76,7 +80,7 @@ def table(turns: list[Turn], durability: str, labels: dict[str, str], client: st
     With the language of a client, it has the figures of that client's library.
     """
     turns = [turn for turn in turns if (turn.durability, turn.client) == (durability, client)]
-    columns = _CLIENT_COLUMNS if client else _SERVER_COLUMNS
+    columns = {"": _SERVER_COLUMNS, SAME_CLIENT: _BACKLOG_COLUMNS}.get(client, _CLIENT_COLUMNS)
     lines = [f"| | {' | '.join(columns)} |", f"|{'---|' * (len(columns) + 1)}"]
     for system, label in labels.items():
         if any(turn.system == system for turn in turns):
@@ -121,6 +125,12 @@ _SERVER_COLUMNS = {
     "disk bytes": _disk,
     "acknowledged, ms": _latency(lambda turn: turn.ack_ms),
     "at the reader, ms": _latency(lambda turn: turn.end_to_end_ms),
+}
+_BACKLOG_COLUMNS = {
+    "written, MB/s": _compared(lambda turn: turn.mb_per_s, 0),
+    "server CPU-s/GB written": _compared(lambda turn: turn.cpu_s_per_gb, 1),
+    "read, MB/s": _compared(lambda turn: turn.read_mb_per_s, 0),
+    "server CPU-s/GB read": _compared(lambda turn: turn.read_cpu_s_per_gb, 1),
 }
 _CLIENT_COLUMNS = {
     "written, MB/s": _compared(lambda turn: turn.mb_per_s, 0),

@@ -282,10 +282,14 @@ class WithLoadProgram(System):
     def write(self, stream: str, load: Load) -> Written:
         """Through the system's own client library."""
         words = [stream, load.warm_up, load.seconds, load.records_per_second, load.burst]
-        answer = self._ask(f"write {' '.join(map(str, words))}", load.warm_up + load.seconds)
+        return Written.from_answer(self.order(f"write {' '.join(map(str, words))}", load.warm_up + load.seconds))
+
+    def order(self, command: str, seconds: float) -> dict[str, Any]:
+        """The answer to a command that takes about so long, and must succeed."""
+        answer = self._ask(command, seconds)
         if "error" in answer:
             raise RuntimeError(answer["error"])
-        return Written.from_answer(answer)
+        return answer
 
     def delete(self, stream: str) -> None:
         """Deletes it."""
@@ -317,13 +321,21 @@ class Kafka(WithLoadProgram):
         """From the name of the jar."""
         return next((self.out / "dependency").glob("kafka-clients-*.jar")).stem.replace("kafka-clients-", "Kafka ")
 
+    def java(self) -> list[str]:
+        """The command that runs a class."""
+        classes = f"{self.out}/classes:{self.out}/dependency/*"
+        return ["java", *self.JVM, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", classes]
+
+    def load_command(self, servers: str) -> list[str | Path]:
+        """The load program, for any servers that speak Kafka's protocol."""
+        return [*self.java(), "Load", str(SHARDS), str(RECORD_BYTES), servers]
+
     def start(self, folder: Path, durability: str) -> None:
         """Formats the folders and starts the servers."""
         super().start(folder, durability)
         ports, controllers = node_ports(2)
         voters = ",".join(f"{node}@{HOST}:{port}" for node, port in zip(NODES, controllers, strict=True))
-        classes = f"{self.out}/classes:{self.out}/dependency/*"
-        java = ["java", *self.JVM, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", classes]
+        java = self.java()
         cluster = base64.urlsafe_b64encode(b"thalweg-compare!").decode().rstrip("=")
         for i, node in enumerate(NODES):
             settings = folder / f"server-{node}.properties"
@@ -350,7 +362,7 @@ class Kafka(WithLoadProgram):
         for node in NODES:
             self.servers.start(f"server-{node}", [*java, "kafka.Kafka", folder / f"server-{node}.properties"])
         self.endpoint = ",".join(f"{HOST}:{port}" for port in ports)
-        self.start_load([*java, "Load", str(SHARDS), str(RECORD_BYTES), self.endpoint])
+        self.start_load(self.load_command(self.endpoint))
 
 
 class Nats(WithLoadProgram):

@@ -32,6 +32,7 @@ class Options(unittest.TestCase):
         for words, remedy in {
             "--all": "needs --before",
             "--before old --work": "THALWEG_BIN",
+            "--kafka-clients --durability os": "syncs every record",
             "--clients --restart 5": "not allowed with",
             "--before old --clients --before-checkout /nowhere": "git worktree add",
         }.items():

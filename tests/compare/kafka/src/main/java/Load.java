@@ -31,6 +31,8 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 final class Load {
     private static final int POOL_BYTES = 8 << 20;
     private static final int KEY_BYTES = 16;
+    private static final int BATCH_BYTES = 256 << 10;
+    private static final int LINGER_MILLIS = 5;
     private static final double MILLIS = 1e6;
 
     private final int shards;
@@ -88,6 +90,12 @@ final class Load {
                 var pace = new Pace(seconds(words[2]), seconds(words[3]), rate, Integer.parseInt(words[5]));
                 return pace.rate == 0 ? writeAtOnce(topic, pace) : writeAndRead(topic, pace);
             }
+            case "fill" -> {
+                return fill(topic, Long.parseLong(words[2]));
+            }
+            case "read" -> {
+                return read(topic, Long.parseLong(words[2]));
+            }
             default -> throw new IllegalArgumentException("no command: " + words[0]);
         }
     }
@@ -137,6 +145,44 @@ final class Load {
         return String.format("%016x", random.nextLong()).getBytes();
     }
 
+    /** Writes so many records with random keys, as fast as the servers take them. */
+    private String fill(String topic, long records) {
+        var keys = IntStream.range(0, 1 << 16).mapToObj(i -> key()).toArray(byte[][]::new);
+        var failure = new AtomicReference<Exception>();
+        Callback done = (metadata, error) -> failure.compareAndSet(null, error);
+        try (var producer = producer(BATCH_BYTES, LINGER_MILLIS)) {
+            producer.partitionsFor(topic);
+            long start = System.nanoTime();
+            for (long sent = 0; sent < records && failure.get() == null; sent++) {
+                producer.send(new ProducerRecord<>(topic, keys[random.nextInt(keys.length)], payload()), done);
+            }
+            producer.flush();
+            if (failure.get() != null) {
+                throw new IllegalStateException(failure.get());
+            }
+            return secondsSince(start);
+        }
+    }
+
+    /** Reads all partitions from their beginning, with the default settings. Fails unless they have so many records. */
+    private String read(String topic, long records) {
+        try (var consumer = consumer(topic)) {
+            long stored = consumer.endOffsets(consumer.assignment()).values().stream().mapToLong(end -> end).sum();
+            if (stored != records) {
+                throw new IllegalStateException(stored + " records are stored, and " + records + " were written");
+            }
+            long start = System.nanoTime();
+            for (long arrived = 0; arrived < records; ) {
+                arrived += consumer.poll(Duration.ofSeconds(1)).count();
+            }
+            return secondsSince(start);
+        }
+    }
+
+    private static String secondsSince(long nanos) {
+        return "{\"seconds\": " + (System.nanoTime() - nanos) / 1e9 + "}";
+    }
+
     /** Writes as fast as the servers take it, with random keys. */
     private String writeAtOnce(String topic, Pace pace) {
         var keys = IntStream.range(0, 1 << 16).mapToObj(i -> key()).toArray(byte[][]::new);
@@ -154,7 +200,7 @@ final class Load {
                 measured.addAndGet(recordBytes);
             }
         };
-        try (var producer = producer(256 << 10, 5)) {
+        try (var producer = producer(BATCH_BYTES, LINGER_MILLIS)) {
             while (System.nanoTime() - start < pace.warmUp + pace.measured) {
                 producer.send(new ProducerRecord<>(topic, keys[random.nextInt(keys.length)], payload()), done);
             }
