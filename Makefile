@@ -26,7 +26,7 @@ BUILD := $(CARGO) build $(LOCKED) $(if $(filter dev,$(PROFILE)),,--profile $(PRO
 .DEFAULT_GOAL := help
 .PHONY: help dev test test-all test-sql check-sql unsteady soak simulate simulate-known simulate-new simulate-seed chaos \
 	models planted crash dist crates kubernetes verify fmt-check links scripts layering planted-places clippy docs fix bench \
-	compare install test-postgres test-iceberg test-video
+	compare install test-postgres test-iceberg test-video test-kafka
 
 help: ## say what there is
 	@echo "Thalweg: make TARGET [ARGS=...] [PROFILE=release]"
@@ -72,6 +72,11 @@ test-iceberg: ## test deliveries into Iceberg tables of a real catalog, also wit
 test-video: ## test video streams with AWS's clients, ffmpeg and GStreamer, also with faults (ARGS=test_java.py)
 	$(CARGO) build $(LOCKED) -p thalweg
 	tests/video/run $(CARGO_TARGET_DIR)/debug/thalweg $(ARGS)
+
+test-kafka: ## test the Kafka front with seven clients and Kafka's tools, also with faults (ARGS="-k sarama")
+	$(CARGO) build $(LOCKED) -p thalweg
+	$(CARGO) build $(LOCKED) -p thalweg-checker
+	tests/kafka/run $(CARGO_TARGET_DIR)/debug/thalweg $(ARGS)
 
 # What `make verify` and `make test` do for the other crates, and that the feature `sql` of `thalweg` compiles.
 check-sql:

@@ -1,0 +1,3 @@
+import eslint from "@eslint/js";
+
+export default [eslint.configs.recommended];
