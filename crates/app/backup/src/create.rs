@@ -11,7 +11,8 @@
 //! Nodes say how busy they are with new records. The busier they are, the longer the backup pauses between pages.
 //!
 //! The positions of consumer groups and jobs are read after the records, so that a restored group repeats as few records as
-//! possible. A position that is ahead of the records skips no new one, because restored shards take no more records.
+//! possible. A position that is ahead of the records skips no new one, because restored shards take no more records. In a
+//! topic, the new records begin at a floor that is above any commit.
 
 mod shard_copy;
 
@@ -303,6 +304,9 @@ async fn stream(
     let positions: Vec<_> = copies.iter().map(|copy| copy.source.positions(&definition.groups)).collect();
     let positions: Vec<_> = futures::stream::iter(positions).buffered(POSITIONS_MAX).try_collect().await?;
     shards.iter_mut().zip(positions).for_each(|(shard, positions)| shard.positions = positions);
+    let commits: Vec<_> = copies.iter().map(|copy| copy.source.commits(&definition.groups)).collect();
+    let commits: Vec<_> = futures::stream::iter(commits).buffered(POSITIONS_MAX).try_collect().await?;
+    shards.iter_mut().zip(commits).for_each(|(shard, commits)| shard.commits = commits);
     let mut content = StreamContent::new(source.cluster().to_owned(), stream_id, definition, shards);
     content.scheduled = how.schedule.is_some();
     let sources: Vec<_> = copies.iter().map(|copy| &copy.source).collect();

@@ -230,7 +230,7 @@ impl ShardLoad<'_> {
         }
         let closed = self.content.definition.shards.iter().find(|shard| shard.id == self.shard.shard);
         let closed = closed.and_then(|shard| shard.closed).map_or(self.now, |closing| closing.at);
-        writer.seal(closed, &self.shard.positions, &self.shard.jobs, &lacking).await?;
+        writer.seal(closed, &self.shard.positions, &self.shard.commits, &self.shard.jobs, &lacking).await?;
         self.progress.add_shard();
         Ok(loaded)
     }

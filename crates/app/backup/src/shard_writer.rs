@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_client::backup::{
-    GroupPosition, JobPosition, LOAD_BYTES_MAX, LoadBatches, LoadingShard, RestoringStream, StoredBatch,
+    GroupCommits, GroupPosition, JobPosition, LOAD_BYTES_MAX, LoadBatches, LoadingShard, RestoringStream, StoredBatch,
 };
 use thalweg_client::{Client, UnixMillis};
 use thalweg_types::compression::uncompressed_len;
@@ -61,6 +61,7 @@ impl ShardWriter<'_> {
         &self,
         closed: UnixMillis,
         groups: &[GroupPosition],
+        commits: &[GroupCommits],
         jobs: &[JobPosition],
         lacking: &BTreeSet<u64>,
     ) -> Result<(), BackupError> {
@@ -71,7 +72,7 @@ impl ShardWriter<'_> {
             Some((*generations.get(&job.cursor.group)?, jobs::without_batches(job.clone(), lacking)))
         };
         let jobs = jobs.iter().filter_map(restored).collect();
-        client.backups().load_with_jobs(stream, to, last, jobs).await?;
+        client.backups().load_with_commits(stream, to, last, jobs, commits.to_vec()).await?;
         Ok(())
     }
 

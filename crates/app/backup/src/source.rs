@@ -6,8 +6,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use thalweg_client::backup::{
-    BackupSource, BatchPage, GroupPosition, JobPosition, SavedJob, ShardSurvivors, StoredBatch, Survivors,
-    TieredRecords,
+    BackupSource, BatchPage, GroupCommits, GroupPosition, JobPosition, SavedJob, ShardSurvivors, StoredBatch,
+    Survivors, TieredRecords,
 };
 use thalweg_client::{
     Client, ConsumerGroup, Position, ReadOptions, Reason, ShardId, StreamDefinition, StreamId, StreamName,
@@ -182,6 +182,22 @@ impl ShardSource<'_> {
         let ask = || async move { Ok(client.backups().positions(name, found.stream_id, self.shard, groups).await?) };
         match unless_outdated(ask, || self.exists()).await {
             // Retention has deleted the shard since it was copied.
+            Err(BackupError::Call(error)) if error.reason() == Some(Reason::ShardNotFound) => Ok(Vec::new()),
+            read => read,
+        }
+    }
+
+    /// The same for the groups of Kafka among them.
+    pub(crate) async fn commits(&self, groups: &[ConsumerGroup]) -> Result<Vec<GroupCommits>, BackupError> {
+        if self.is_lost() || !groups.iter().any(|group| group.is_kafka) {
+            return Ok(Vec::new());
+        }
+        if let Some(survivors) = &self.survivors {
+            return Ok(survivors.commits(groups).await);
+        }
+        let StreamSource { client, name, found, .. } = self.stream;
+        let ask = || async move { Ok(client.backups().commits(name, found.stream_id, self.shard, groups).await?) };
+        match unless_outdated(ask, || self.exists()).await {
             Err(BackupError::Call(error)) if error.reason() == Some(Reason::ShardNotFound) => Ok(Vec::new()),
             read => read,
         }

@@ -4,6 +4,7 @@
 //!
 //! Holds: each call can be repeated. Repeated attempts of a restore write nothing twice.
 
+mod commits;
 mod jobs;
 pub(crate) mod survivors;
 
@@ -28,6 +29,7 @@ use crate::transport::connect::MESSAGE_BYTES_MAX;
 use crate::transport::retry::{CallError, Idempotency, RetryDecision, may_be_outdated, retry_decision};
 use crate::transport::{stub, version};
 
+pub use commits::GroupCommits;
 pub use jobs::{JobPosition, OpenRecord, QueuePosition};
 pub use survivors::{ShardSurvivors, Survivors};
 pub use thalweg_catalog::{JobKind, JobResource, SavedJob};
@@ -202,7 +204,8 @@ impl Backups {
         Ok(fetch_page(&self.client, &self.client.routing(stream), shard, position, options).await?.into())
     }
 
-    /// Returns up to where these consumer groups have handled a shard, without those that have not begun.
+    /// Returns up to where these consumer groups have handled a shard, without those that have not begun. Groups of
+    /// Kafka have [commits](Backups::commits) instead.
     pub async fn positions(
         &self,
         stream: &StreamName,
@@ -212,7 +215,7 @@ impl Backups {
     ) -> Result<Vec<GroupPosition>, CallError> {
         let cursors = self.client.cursors(stream, self.client.request_timeout());
         let mut positions = Vec::new();
-        for group in groups {
+        for group in groups.iter().filter(|group| !group.is_kafka) {
             let (name, generation) = (&group.name, group.generation_in(shard));
             let request = v1::DescribeCursorRequest {
                 shard: Some(to_shard_ref(id, shard)),
@@ -274,6 +277,18 @@ impl Backups {
         load: LoadBatches,
         jobs: Vec<(u64, JobPosition)>,
     ) -> Result<u64, CallError> {
+        self.load_with_commits(stream, to, load, jobs, Vec::new()).await
+    }
+
+    /// As [`Backups::load_with_jobs`], with the commits of Kafka's groups too.
+    pub async fn load_with_commits(
+        &self,
+        stream: &RestoringStream,
+        to: &LoadingShard,
+        load: LoadBatches,
+        jobs: Vec<(u64, JobPosition)>,
+        commits: Vec<GroupCommits>,
+    ) -> Result<u64, CallError> {
         let stored = |batch: StoredBatch| v1::StoredBatch {
             index: batch.index,
             arrived_ms: batch.arrived.0,
@@ -289,6 +304,7 @@ impl Backups {
             positions: load.positions.into_iter().map(position).collect(),
             continue_at: load.continue_at,
             jobs: jobs.into_iter().map(|(generation, position)| position.into_message(generation)).collect(),
+            commits: commits.into_iter().map(|commits| commits.into_message(stream.group_generation)).collect(),
         };
         let (started, timeout) = (Instant::now(), self.client.request_timeout());
         let mut backoff = Backoff::seeded(self.client.random().seed());

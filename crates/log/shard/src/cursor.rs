@@ -227,6 +227,11 @@ impl CursorTable {
         self.commits.get(reader)
     }
 
+    /// The commits of all groups of Kafka.
+    pub(crate) fn all_commits(&self) -> impl Iterator<Item = (&ReaderKey, &BTreeMap<Partition, Commit>)> {
+        self.commits.iter()
+    }
+
     /// The bytes of the texts of all commits.
     pub(crate) fn metadata_bytes(&self) -> usize {
         self.commits.values().flat_map(BTreeMap::values).map(|commit| commit.metadata.len()).sum()

@@ -1,34 +1,40 @@
 //! The positions of the groups and jobs of a stream, as a standby keeps them in its catalog until it seals its shards.
 //!
 //! Holds: a queue that does not fit is moved back to its oldest open record. It then repeats records, and loses none.
+//! Commits of Kafka's groups cannot be moved back. If they do not fit, their texts are left out, and then whole groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use thalweg_client::backup::{GroupPosition, JobPosition};
+use thalweg_client::backup::{GroupCommits, GroupPosition, JobPosition};
 use thalweg_client::{ShardId, UnixMillis};
 
 use crate::manifest::{FIRST_INDEX, StreamContent};
 use crate::shard_writer::{ShardTarget, ShardWriter};
 use crate::{BackupError, jobs};
 
-/// Bytes of one stream from which on its queues are moved back. Every node gets them with each backup.
+/// Bytes of one stream from which on its positions are cut down. Every node gets them with each backup.
 const BYTES_MAX: usize = 256 * 1024;
 
 /// The positions in all shards of a stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Positions {
     shards: BTreeMap<ShardId, InShard>,
-    /// Whether queues were moved back, so that the backup has better positions.
+    /// Whether queues were moved back, or commits or their texts were left out, so that the backup has better positions.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_rewound: bool,
+    /// The groups of Kafka whose commits were left out. Without them, their clients may skip records.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lacks_groups: Vec<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct InShard {
     first_index: u64,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     groups: Vec<GroupPosition>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    commits: Vec<GroupCommits>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     jobs: Vec<JobPosition>,
 }
@@ -36,24 +42,60 @@ struct InShard {
 impl Positions {
     pub(super) fn of(content: &StreamContent) -> Positions {
         let shards = content.shards.iter().map(|shard| {
-            let (groups, jobs) = (shard.positions.clone(), shard.jobs.clone());
-            (shard.shard, InShard { first_index: shard.first_readable(), groups, jobs })
+            let in_shard = InShard {
+                first_index: shard.first_readable(),
+                groups: shard.positions.clone(),
+                commits: shard.commits.clone(),
+                jobs: shard.jobs.clone(),
+            };
+            (shard.shard, in_shard)
         });
-        Positions { shards: shards.collect(), is_rewound: false }
+        Positions { shards: shards.collect(), ..Positions::default() }
     }
 
     /// The positions as JSON.
     pub fn encode(mut self) -> String {
-        let json = |positions: &Positions| serde_json::to_string(positions).expect("its keys are numbers");
-        let whole = json(&self);
-        if whole.len() <= BYTES_MAX {
-            return whole;
+        let mut encoded = json(&self);
+        for cut_down in [Positions::rewind_queues, Positions::drop_texts, Positions::drop_largest_groups] {
+            if encoded.len() > BYTES_MAX {
+                cut_down(&mut self);
+                encoded = json(&self);
+            }
         }
+        encoded
+    }
+
+    fn rewind_queues(&mut self) {
         for queue in self.shards.values_mut().flat_map(|shard| &mut shard.jobs).flat_map(|job| &mut job.queue) {
             self.is_rewound |= !queue.open.is_empty();
             queue.next = queue.open.drain(..).map(|record| record.at).fold(queue.next, Ord::min);
         }
-        json(&self)
+    }
+
+    fn drop_texts(&mut self) {
+        for commits in self.shards.values_mut().flat_map(|shard| &mut shard.commits) {
+            self.is_rewound |= !commits.texts.is_empty();
+            commits.texts.clear();
+        }
+    }
+
+    /// Leaves out groups of Kafka until the commits of the others fit.
+    fn drop_largest_groups(&mut self) {
+        let mut sizes = BTreeMap::<String, usize>::new();
+        for commits in self.shards.values().flat_map(|shard| &shard.commits) {
+            *sizes.entry(commits.group.clone()).or_default() += json(commits).len();
+        }
+        let mut sizes = Vec::from_iter(sizes);
+        sizes.sort_by_key(|(_, bytes)| *bytes);
+        let mut left: usize = sizes.iter().map(|(_, bytes)| bytes).sum();
+        while left > BYTES_MAX
+            && let Some((group, bytes)) = sizes.pop()
+        {
+            self.shards.values_mut().for_each(|shard| shard.commits.retain(|commits| commits.group != group));
+            self.is_rewound = true;
+            self.lacks_groups.push(group);
+            left -= bytes;
+        }
     }
 
     /// Decodes the result of [`Positions::encode`].
@@ -65,16 +107,20 @@ impl Positions {
 
     /// Ends the log of a shard with its positions. Returns the index from which on it lacks batches of the source.
     pub async fn seal(&self, target: ShardTarget<'_>, closed: UnixMillis) -> Result<u64, BackupError> {
-        let none = InShard { first_index: FIRST_INDEX, groups: Vec::new(), jobs: Vec::new() };
-        let InShard { first_index, groups, jobs } = self.shards.get(&target.to.shard).unwrap_or(&none);
+        let none = InShard { first_index: FIRST_INDEX, ..InShard::default() };
+        let InShard { first_index, groups, commits, jobs } = self.shards.get(&target.to.shard).unwrap_or(&none);
         let writer = ShardWriter { target, first_index: *first_index };
         let loaded = *first_index..writer.next_index().await?;
         let lacking: BTreeSet<u64> =
             jobs::open_batches(jobs).into_iter().filter(|index| !loaded.contains(index)).collect();
-        writer.seal(closed, groups, jobs, &lacking).await?;
+        writer.seal(closed, groups, commits, jobs, &lacking).await?;
         // Only now can no other node add batches.
         writer.next_index().await
     }
+}
+
+fn json(value: &impl Serialize) -> String {
+    serde_json::to_string(value).expect("its keys are numbers")
 }
 
 #[cfg(test)]
@@ -88,10 +134,33 @@ mod tests {
         let cursor = GroupPosition { group: "queue:crm".to_owned(), token: 0, done: None, finished: false };
         let queue = Some(QueuePosition { next: (1 << 20, 0), open });
         let jobs = vec![JobPosition { cursor, note: String::new(), is_note_masked: false, queue }];
-        Positions {
-            shards: [(ShardId(3), InShard { first_index: 2, groups: Vec::new(), jobs })].into(),
-            is_rewound: false,
-        }
+        in_one_shard(InShard { first_index: 2, jobs, ..InShard::default() })
+    }
+
+    fn in_one_shard(shard: InShard) -> Positions {
+        Positions { shards: [(ShardId(3), shard)].into(), ..Positions::default() }
+    }
+
+    fn committed(group: &str, partitions: u32, text: &str) -> GroupCommits {
+        let mut commits = GroupCommits::default();
+        commits.group.push_str(group);
+        commits.offsets.extend((0..partitions).map(|partition| (partition, 1 << 52)));
+        commits.texts.extend((0..partitions).filter(|_| !text.is_empty()).map(|partition| (partition, text.into())));
+        commits
+    }
+
+    #[test]
+    fn commits_that_do_not_fit_lose_their_texts_first_and_then_the_largest_group() {
+        let kept = |commits| {
+            let mut kept =
+                Positions::decode(&in_one_shard(InShard { commits, ..InShard::default() }).encode()).unwrap();
+            (kept.shards.remove(&ShardId(3)).unwrap().commits, kept.is_rewound, kept.lacks_groups)
+        };
+        assert_eq!(kept(vec![committed("a", 1_000, "x")]), (vec![committed("a", 1_000, "x")], false, vec![]));
+        let long = "x".repeat(300);
+        assert_eq!(kept(vec![committed("a", 1_000, &long)]), (vec![committed("a", 1_000, "")], true, vec![]));
+        let two = vec![committed("a", 10_000, ""), committed("b", 5_000, "")];
+        assert_eq!(kept(two), (vec![committed("b", 5_000, "")], true, vec!["a".to_owned()]));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Ends the logs of a standby with the positions of their readers, and opens its streams.
 //!
-//! Holds: it needs the storage only for shards that have lost their node since the last backup was loaded.
+//! Holds: it needs the storage only for shards that have lost their node since the last backup was loaded, and for commits
+//! of Kafka's groups that did not fit into the catalog.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -75,10 +76,20 @@ impl Follower<'_> {
         if !kept.is_rewound {
             return Ok(kept);
         }
-        Ok(self.read(followed).await.map(|saved| saved.positions()).unwrap_or_else(|failure| {
-            tracing::warn!(stream = %followed.name, why = failure.0.text, "queues continue at their oldest open record");
-            kept
-        }))
+        let why = match self.read(followed).await {
+            Ok(saved) => return Ok(saved.positions()),
+            Err(failure) => failure.0.text,
+        };
+        let (stream, without_commits) = (&followed.name, kept.lacks_groups.join(", "));
+        if !without_commits.is_empty() && !self.task.is_forced {
+            let text = format!(
+                "the standby lacks the commits of Kafka's groups {without_commits} in stream {stream}, and cannot load \
+                 them: {why}"
+            );
+            return Err(Failure::new(TroubleCause::Incomplete, text));
+        }
+        tracing::warn!(%stream, why, without_commits, "queues continue at their oldest open record, and commits may lack their texts");
+        Ok(kept)
     }
 
     async fn seal_shard(

@@ -16,7 +16,7 @@ use thalweg_types::{ShardId, StreamId, StreamName};
 use tokio::time::Instant;
 
 use super::jobs::{JobPosition, positions_request};
-use super::{BackupSource, Backups, BatchPage, GroupPosition};
+use super::{BackupSource, Backups, BatchPage, GroupCommits, GroupPosition};
 use crate::client::Client;
 use crate::routing::RoutingError;
 use crate::shard::read::{Position, ReadError, ReadOptions, fetch_page_at};
@@ -160,16 +160,32 @@ impl ShardSurvivors {
         Some(furthest.into_values().collect())
     }
 
-    /// Up to where these consumer groups have handled the shard: the furthest position that any replica knows.
-    pub async fn positions(&self, groups: &[ConsumerGroup]) -> Vec<GroupPosition> {
+    async fn list_positions(&self) -> Vec<v1::ListPositionsResponse> {
         let request = v1::ListPositionsRequest { shard: Some(to_shard_ref(self.stream, self.shard)) };
         let answers = self.addresses.iter().map(async |address| {
             let deadline = Instant::now() + self.client.request_timeout();
             let list = |line| async move { stub::loads(line).list_positions(request).await };
             ask_line_at(&self.client, address, "answer", deadline, list).await
         });
+        join_all(answers).await.into_iter().flatten().collect()
+    }
+
+    /// The commits that Kafka's groups among these have in the shard. A commit may go back, so they are those of the replica
+    /// that has applied the most.
+    pub async fn commits(&self, groups: &[ConsumerGroup]) -> Vec<GroupCommits> {
+        let newest = self.list_positions().await.into_iter().max_by_key(|answer| answer.applied_index);
+        let present = |v1::GroupCommits { group, commits }| {
+            let v1::GroupRef { group, generation } = group?;
+            let is_it = |known: &ConsumerGroup| known.name == group && known.generation_in(self.shard) == generation;
+            groups.iter().any(is_it).then(|| GroupCommits::of(&group, commits))
+        };
+        newest.into_iter().flat_map(|answer| answer.commits).filter_map(present).collect()
+    }
+
+    /// Up to where these consumer groups have handled the shard: the furthest position that any replica knows.
+    pub async fn positions(&self, groups: &[ConsumerGroup]) -> Vec<GroupPosition> {
         let mut furthest = BTreeMap::<String, GroupPosition>::new();
-        for position in join_all(answers).await.into_iter().flatten().flat_map(|answer| answer.positions) {
+        for position in self.list_positions().await.into_iter().flat_map(|answer| answer.positions) {
             let v1::GroupRef { group, generation } = position.group.unwrap_or_default();
             if !groups.iter().any(|known| (&known.name, known.generation) == (&group, generation)) {
                 continue;

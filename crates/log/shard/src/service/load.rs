@@ -8,15 +8,16 @@ use thalweg_proto::convert;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::load_service_server::{LoadService, LoadServiceServer};
 use thalweg_proto::v1::{
-    GetJobPositionsRequest, GetJobPositionsResponse, GroupPosition, GroupRef, JobPosition, ListPositionsRequest,
-    ListPositionsResponse, LoadBatchesRequest, LoadBatchesResponse, ReadUnconfirmedRequest, ReadUnconfirmedResponse,
-    StoredBatch,
+    GetJobPositionsRequest, GetJobPositionsResponse, GroupCommits, GroupPosition, GroupRef, JobPosition,
+    ListPositionsRequest, ListPositionsResponse, LoadBatchesRequest, LoadBatchesResponse, ReadUnconfirmedRequest,
+    ReadUnconfirmedResponse, StoredBatch,
 };
 use thalweg_raft::LoadError as LogError;
-use thalweg_types::{ShardId, StreamId, UnixMillis};
+use thalweg_types::{Partition, ShardId, StreamId, UnixMillis};
 use tonic::{Request, Response, Status};
 
 use super::cursor::{consumer_group_key, to_message};
+use super::partition::{parse_commit, to_commits};
 use super::wire::ErrorMapper;
 use super::{Directory, LeaderCheck, MESSAGE_BYTES_MAX, wire};
 use crate::cursor::ReaderKey;
@@ -51,6 +52,14 @@ impl LoadApi {
             match job.queue {
                 Some(queue) => queues.extend(saved::changes(position.group.unwrap_or_default().generation, &queue)),
                 None => cursors.push(cursor(position, job.note)?),
+            }
+        }
+        for GroupCommits { group, commits } in request.commits {
+            let reader = consumer_group_key(group)?;
+            for commit in commits {
+                // A commit of another shard does no harm, because no reader asks for it here.
+                let (partition, commit) = parse_commit(commit, &(0..Partition::MAX))?;
+                cursors.push(CursorChange::Commit { reader: reader.clone(), partition, commit });
             }
         }
         let page = LoadedPage {
@@ -92,7 +101,16 @@ impl LoadApi {
             let group = Some(GroupRef { group, generation: cursor.generation });
             Some(GroupPosition { group, token: cursor.token, done: cursor.done, finished: cursor.finished })
         };
-        Ok(ListPositionsResponse { positions: cursors.into_iter().filter_map(position).collect() })
+        let positions = cursors.into_iter().filter_map(position).collect();
+        let applied_index = replica.applied();
+        let commits = replica.state().with(|state| {
+            let commits = state.cursors().all_commits().map(|(reader, commits)| GroupCommits {
+                group: Some(GroupRef { group: reader.group.clone(), generation: reader.generation }),
+                commits: to_commits(commits),
+            });
+            commits.collect()
+        });
+        Ok(ListPositionsResponse { positions, commits, applied_index })
     }
 
     async fn job_positions(&self, request: GetJobPositionsRequest) -> Result<GetJobPositionsResponse, WireError> {

@@ -1,5 +1,7 @@
 //! The PartitionService: reads by offset, commits and producers, for the nodes that serve Kafka's clients.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -101,15 +103,25 @@ fn checked(replica: &Replica, commits: Vec<OffsetCommit>) -> Result<Vec<(Partiti
         let text = format!("the texts of all commits in a shard may have {METADATA_BYTES_PER_SHARD_MAX} bytes");
         return Err(WireError::new(Reason::LimitExceeded, text));
     }
-    let check = |OffsetCommit { partition, offset, metadata }| {
-        let partition = Partition::try_from(partition)
-            .ok()
-            .filter(|it| own.contains(it) && metadata.len() <= COMMIT_TEXT_BYTES_MAX);
-        let invalid =
-            || WireError::new(Reason::InvalidArgument, "a commit is of another shard, or its text is too long");
-        Ok((partition.ok_or_else(invalid)?, Commit { offset, metadata }))
+    commits.into_iter().map(|commit| parse_commit(commit, &own)).collect()
+}
+
+/// A commit of one of these partitions.
+pub(super) fn parse_commit(commit: OffsetCommit, own: &Range<Partition>) -> Result<(Partition, Commit), WireError> {
+    let OffsetCommit { partition, offset, metadata } = commit;
+    let partition =
+        Partition::try_from(partition).ok().filter(|it| own.contains(it) && metadata.len() <= COMMIT_TEXT_BYTES_MAX);
+    let invalid = || WireError::new(Reason::InvalidArgument, "a commit is of another shard, or its text is too long");
+    Ok((partition.ok_or_else(invalid)?, Commit { offset, metadata }))
+}
+
+pub(super) fn to_commits(commits: &BTreeMap<Partition, Commit>) -> Vec<OffsetCommit> {
+    let message = |(partition, commit): (&Partition, &Commit)| OffsetCommit {
+        partition: (*partition).into(),
+        offset: commit.offset,
+        metadata: commit.metadata.clone(),
     };
-    commits.into_iter().map(check).collect()
+    commits.iter().map(message).collect()
 }
 
 #[tonic::async_trait]
@@ -164,12 +176,7 @@ impl PartitionService for PartitionApi {
     ) -> Result<Response<ListCommitsResponse>, Status> {
         let ListCommitsRequest { shard, group } = request.into_inner();
         let (replica, reader) = (self.0.replica(shard.as_ref())?, consumer_group_key(group)?);
-        let commit = |(partition, Commit { offset, metadata }): (Partition, Commit)| OffsetCommit {
-            partition: partition.into(),
-            offset,
-            metadata,
-        };
-        let listed = |_| ListCommitsResponse { commits: replica.commits(&reader).into_iter().map(commit).collect() };
+        let listed = |_| ListCommitsResponse { commits: to_commits(&replica.commits(&reader)) };
         self.answer(&replica, replica.read_barrier().await.map(listed))
     }
 
