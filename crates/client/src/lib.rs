@@ -87,7 +87,7 @@ pub use admin::backup::Backups;
 pub use admin::cluster::{ArnScope, Cluster, DiskContents, DrainProgress, Recovery, RecoveryDisk};
 pub use admin::describe::{ClusterDescription, NodeDescription, ReplicaCounts, ShardDescription, StreamDescription};
 pub use admin::events::{ClusterEvent, EventPage, ListEvents};
-pub use admin::groups::{GroupDescription, GroupMember, GroupShard, Groups, Lag, MoveEffect, ShardStart};
+pub use admin::groups::{GroupDescription, GroupMember, GroupShard, Groups, KafkaClient, Lag, MoveEffect, ShardStart};
 pub use admin::streams::{CreateStream, ListShards, ScaleProgress, Streams};
 pub use client::{Client, ConnectError};
 pub use consumer::{

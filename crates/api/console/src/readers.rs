@@ -5,9 +5,9 @@
 pub(crate) mod causes;
 
 use thalweg_client::deliveries::DeliveryDescription;
-use thalweg_client::readers::LATE_AFTER_MS;
+use thalweg_client::readers::{KAFKA_COMMIT_INTERVAL_MS, LATE_AFTER_MS};
 use thalweg_client::triggers::TriggerDescription;
-use thalweg_client::{GroupDescription, GroupMember, GroupShard, Lag, MemberState, ShardId};
+use thalweg_client::{GroupDescription, GroupMember, GroupShard, KafkaClient, Lag, MemberState, ShardId};
 
 /// How far a group, a delivery or a trigger is, and which members work on it.
 #[derive(Clone, Debug, Default)]
@@ -17,6 +17,8 @@ pub(crate) struct Progress {
     pub(crate) shards: Vec<GroupShard>,
     /// What keeps nodes from a job, by member.
     pub(crate) problems: Vec<(String, String)>,
+    /// The members once more, if it is a group of Kafka.
+    pub(crate) clients: Option<Vec<KafkaClient>>,
     pub(crate) is_job: bool,
     pub(crate) is_paused: bool,
     /// How long its settings make a record wait for others.
@@ -32,6 +34,12 @@ impl Progress {
         millis > self.gathers_ms + LATE_AFTER_MS
     }
 
+    pub(crate) fn of_group(described: GroupDescription, clients: Vec<KafkaClient>) -> Progress {
+        let GroupDescription { group, members, shards } = described;
+        let gathers_ms = if group.is_kafka { KAFKA_COMMIT_INTERVAL_MS } else { 0 };
+        Progress { members, shards, clients: group.is_kafka.then_some(clients), gathers_ms, ..Progress::default() }
+    }
+
     fn of_job(shards: Vec<thalweg_client::deliveries::GroupShard>, is_paused: bool, gathers_ms: u64) -> Progress {
         let shards = shards.into_iter().filter_map(|shard| shard.try_into().ok()).collect();
         Progress { shards, is_job: true, is_paused, gathers_ms, ..Progress::default() }
@@ -40,12 +48,6 @@ impl Progress {
     fn add_node(&mut self, member: GroupMember, problem: String) {
         self.problems.extend((!problem.is_empty()).then(|| (member.name.clone(), problem)));
         self.members.push(member);
-    }
-}
-
-impl From<GroupDescription> for Progress {
-    fn from(GroupDescription { members, shards, .. }: GroupDescription) -> Progress {
-        Progress { members, shards, ..Progress::default() }
     }
 }
 

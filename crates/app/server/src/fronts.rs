@@ -153,7 +153,8 @@ pub(crate) fn build(core: &mut Core, calling: &Calling, http: Option<HttpParts<'
         seed: calling.seed,
     };
     let kafka = kafka::kafka(core, calling, http, node.clone());
-    let consumer_groups = consumer_groups::parts(core, calling, node.clone());
+    let consumer_groups =
+        consumer_groups::parts(core, calling, node.clone(), kafka::coordinator(core, calling, kafka.clone()));
     let functions = functions::dispatcher(core, calling, http);
     let adviser = AdviserApi::new(consumer_groups.clone());
     let stores =

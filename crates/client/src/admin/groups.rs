@@ -2,6 +2,7 @@
 //!
 //! [`ConsumerBuilder::group`](crate::ConsumerBuilder::group) makes a member of a group.
 
+mod kafka;
 mod lag;
 
 use thalweg_catalog::{ConsumerGroup, FeatureLevel, GroupStart};
@@ -11,6 +12,7 @@ use thalweg_proto::v1::{self, GroupShardState, MemberState};
 use thalweg_proto::wire;
 use thalweg_types::{SequenceNumber, ShardId, StreamName, UnixMillis};
 
+pub use self::kafka::KafkaClient;
 pub use self::lag::{Lag, MoveEffect};
 use crate::client::Client;
 use crate::transport::retry::{CallError, Idempotency};
@@ -160,17 +162,26 @@ impl Groups {
 
     /// A group with its members, positions and lag.
     pub async fn describe(&self, stream: &StreamName, group: &str) -> Result<GroupDescription, CallError> {
+        Ok(self.describe_with_clients(stream, group).await?.0)
+    }
+
+    /// The same, and in a group of Kafka's clients the host and the partitions of each member.
+    pub async fn describe_with_clients(
+        &self,
+        stream: &StreamName,
+        group: &str,
+    ) -> Result<(GroupDescription, Vec<KafkaClient>), CallError> {
         self.description(stream, group, None, None).await
     }
 
-    /// The same, with its shards as they would be right after [`Groups::seek`]. Nothing changes.
+    /// As [`Groups::describe`], with its shards as they would be right after [`Groups::seek`]. Nothing changes.
     pub async fn preview_seek(
         &self,
         stream: &StreamName,
         group: &str,
         start: GroupStart,
     ) -> Result<GroupDescription, CallError> {
-        self.description(stream, group, Some(start), None).await
+        Ok(self.description(stream, group, Some(start), None).await?.0)
     }
 
     /// The same for [`Groups::seek_shard`].
@@ -181,7 +192,7 @@ impl Groups {
         shard: ShardId,
         start: ShardStart,
     ) -> Result<GroupDescription, CallError> {
-        self.description(stream, group, None, Some(to_shard_start(shard, start))).await
+        Ok(self.description(stream, group, None, Some(to_shard_start(shard, start))).await?.0)
     }
 
     async fn description(
@@ -190,17 +201,20 @@ impl Groups {
         group: &str,
         if_moved_to: Option<GroupStart>,
         if_shard_moved_to: Option<v1::ShardStart>,
-    ) -> Result<GroupDescription, CallError> {
+    ) -> Result<(GroupDescription, Vec<KafkaClient>), CallError> {
         let (stream_name, group) = (stream.to_string(), group.to_owned());
         let if_moved_to = if_moved_to.map(wire::to_group_start);
         let needs = if_shard_moved_to.is_some().then_some(SHARD_MOVES);
         let request = v1::DescribeGroupRequest { stream_name, group, if_moved_to, if_shard_moved_to };
         let answer = call!(self, Idempotent, describe_group, request, needs)?;
-        Ok(GroupDescription {
-            group: known(answer.group)?,
+        let group = known(answer.group)?;
+        let clients = answer.members.iter().filter(|_| group.is_kafka).map(KafkaClient::of).collect();
+        let described = GroupDescription {
+            group,
             members: answer.members.into_iter().map(GroupMember::from).collect(),
             shards: answer.shards.into_iter().map(GroupShard::try_from).collect::<Result<_, _>>()?,
-        })
+        };
+        Ok((described, clients))
     }
 
     /// Moves a group to another position in all shards. Its members continue there.

@@ -16,6 +16,8 @@ use crate::transport::stub;
 
 /// A reader is late if a record has waited this much longer than the reader's settings make it wait.
 pub const LATE_AFTER_MS: u64 = 10_000;
+/// How often Kafka's clients commit by default. Records that they have read count as waiting until then.
+pub const KAFKA_COMMIT_INTERVAL_MS: u64 = 5_000;
 
 /// Selects readers; at first all. Made by [`Client::readers`].
 #[derive(Clone, Debug)]

@@ -1,7 +1,7 @@
 //! The cursors of consumer groups, for the nodes that serve the groups' members. Applications use
 //! [`Client::groups`](crate::Client::groups) and [`ConsumerBuilder::group`](crate::ConsumerBuilder::group).
 //!
-//! Every call goes to the leader of a shard.
+//! Every call goes to the leader of a shard, unless it names a node.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -98,5 +98,17 @@ impl Cursors {
     pub async fn members(&self, request: v1::ListMembersRequest) -> Result<Vec<v1::GroupMember>, CallError> {
         let answer = at_leader!(self, shard_of(&request.adviser_shard), advisers.list_members, request)?;
         Ok(answer.members)
+    }
+
+    /// The members of each of these groups of Kafka. It asks their coordinator at `address`, once.
+    pub async fn kafka_members(
+        &self,
+        address: &str,
+        groups: Vec<String>,
+    ) -> Result<Vec<Vec<v1::GroupMember>>, CallError> {
+        let request = v1::ListKafkaMembersRequest { stream_name: self.stream.to_string(), groups };
+        let list = |line| async move { stub::advisers(line).list_kafka_members(request).await };
+        let answer = ask_line_at(&self.client, address, "answer", Instant::now() + self.timeout, list).await?;
+        Ok(answer.groups.into_iter().map(|group| group.members).collect())
     }
 }

@@ -12,17 +12,20 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use parking_lot::Mutex;
-use thalweg_proto::convert::shard_ref;
+use thalweg_catalog::Stream;
+use thalweg_proto::convert::{shard_ref, stream_name};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::adviser_service_server::{AdviserService, AdviserServiceServer};
 use thalweg_proto::v1::{
-    AdviseRequest, AdviseResponse, Cursor, GroupMember, GroupRef, ListMembersRequest, ListMembersResponse, ShardRef,
+    AdviseRequest, AdviseResponse, Cursor, GroupMember, GroupRef, ListKafkaMembersRequest, ListKafkaMembersResponse,
+    ListMembersRequest, ListMembersResponse, ShardRef,
 };
 use thalweg_types::{ShardId, StreamId};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
-use crate::context::{ConsumerGroupImage, Context, Parts};
+use crate::context::{ConsumerGroupImage, Context, Parts, find_stream};
+use crate::kafka;
 use crate::members::{Advice, CallId, Members, Report};
 use crate::monitor::ConsumerGroupMonitor;
 
@@ -96,8 +99,16 @@ impl AdviserApi {
         &self.context.parts
     }
 
-    /// The members of a group, if this node advises it.
+    /// The members of each of these groups of Kafka; `None` if their coordinator does not answer.
+    pub async fn kafka_members(&self, stream: &Stream, groups: Vec<String>) -> Option<Vec<Vec<GroupMember>>> {
+        kafka::members(&self.context, stream, groups).await
+    }
+
+    /// The members of a group, if this node advises or coordinates it.
     pub(crate) fn members_of(&self, image: &ConsumerGroupImage) -> Option<Vec<GroupMember>> {
+        if image.group.is_kafka {
+            return kafka::local_members(&self.context, &image.stream, &image.group.name);
+        }
         let shard = image.adviser_shard()?;
         let term = (self.context.parts.leads)(image.stream.id, shard).ok()?;
         let group = self.groups.lock().get(&Tenure::new(image, shard, term)).cloned();
@@ -183,6 +194,18 @@ impl AdviserApi {
         let (_, image) = self.advised(request.adviser_shard.as_ref(), request.group)?;
         Ok(ListMembersResponse { members: self.members_of(&image).unwrap_or_default() })
     }
+
+    fn list_kafka(&self, request: &ListKafkaMembersRequest) -> Result<ListKafkaMembersResponse, WireError> {
+        let catalog = self.context.parts.node.catalog.borrow().clone();
+        let stream = find_stream(&catalog, &stream_name(&request.stream_name)?)?;
+        let listed = |group: &String| {
+            kafka::local_members(&self.context, stream, group).map(|members| ListMembersResponse { members })
+        };
+        let other = || WireError::new(Reason::Unavailable, "this node is not the coordinator of Kafka's groups");
+        Ok(ListKafkaMembersResponse {
+            groups: request.groups.iter().map(listed).collect::<Option<_>>().ok_or_else(other)?,
+        })
+    }
 }
 
 impl AdvisedConsumerGroup {
@@ -266,5 +289,12 @@ impl AdviserService for AdviserApi {
         request: Request<ListMembersRequest>,
     ) -> Result<Response<ListMembersResponse>, Status> {
         Ok(Response::new(self.list(request.into_inner())?))
+    }
+
+    async fn list_kafka_members(
+        &self,
+        request: Request<ListKafkaMembersRequest>,
+    ) -> Result<Response<ListKafkaMembersResponse>, Status> {
+        Ok(Response::new(self.list_kafka(request.get_ref())?))
     }
 }

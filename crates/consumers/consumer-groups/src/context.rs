@@ -14,6 +14,7 @@ use thalweg_types::{HashKey, SequenceNumber, ShardId, StreamId, StreamName, Unix
 
 use crate::acknowledger::Acknowledger;
 use crate::counts::ConsumerGroupCounts;
+use crate::kafka::KafkaCoordinator;
 use crate::monitor::ConsumerGroupName;
 use crate::worker_calls::WorkerCalls;
 
@@ -34,6 +35,8 @@ pub struct Parts {
     pub leads: CheckLeader,
     /// Measures how far a group is behind.
     pub waiting: MeasureWaiting,
+    /// Knows the members of Kafka's groups.
+    pub kafka: Arc<dyn KafkaCoordinator>,
     /// Counts for the metrics of this node.
     pub counts: Arc<ConsumerGroupCounts>,
     /// The calls of workers, which end before the node does.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures::StreamExt;
+use futures::future::join;
 use thalweg_proto::v1::{
     CursorLag, DescribeCursorRequest, DescribeCursorResponse, GroupMember, GroupShard, GroupShardState,
     ListMembersRequest,
@@ -10,19 +11,34 @@ use thalweg_proto::v1::{
 use thalweg_types::{ShardId, UnixMillis};
 
 use crate::context::{ConsumerGroupImage, Context};
+use crate::kafka;
 
 /// Shards that are asked at the same time.
 const READS_MAX: usize = 32;
 
+/// The members of a group, and its shards as they are in `moved`, which may be the group itself.
+pub(crate) async fn group(
+    context: &Context,
+    image: &ConsumerGroupImage,
+    moved: &ConsumerGroupImage,
+) -> (Vec<GroupMember>, Vec<GroupShard>) {
+    if !image.group.is_kafka {
+        return join(members(context, image), shards(context, moved)).await;
+    }
+    let (members, mut shards) = join(kafka::members_of(context, image), shards(context, moved)).await;
+    shards.iter_mut().for_each(|shard| kafka::describe(&image.stream, members.as_deref(), shard));
+    (members.unwrap_or_default(), shards)
+}
+
 /// The members of a group; none if the adviser does not answer.
-pub(crate) async fn members(context: &Context, image: &ConsumerGroupImage) -> Vec<GroupMember> {
+async fn members(context: &Context, image: &ConsumerGroupImage) -> Vec<GroupMember> {
     let Some(adviser) = image.adviser_shard() else { return Vec::new() };
     let request = ListMembersRequest { adviser_shard: Some(image.shard_ref(adviser)), group: Some(image.group_ref()) };
     context.cursors(&image.stream.name).members(request).await.unwrap_or_default()
 }
 
 /// The position of a group in each shard.
-pub(crate) async fn shards(context: &Context, image: &ConsumerGroupImage) -> Vec<GroupShard> {
+async fn shards(context: &Context, image: &ConsumerGroupImage) -> Vec<GroupShard> {
     let shards: Vec<ShardId> = image.stream.visible_shards().map(|shard| shard.id).collect();
     let reads = shards.into_iter().map(|shard| async move {
         let start_ms = image.group.since.map_or(0, |time| time.0);

@@ -177,6 +177,7 @@ impl Members {
             oldest_unacked_ms: member.report.oldest_unacked_ms,
             node_address: member.report.node_address.clone(),
             problem: member.report.problem.clone(),
+            ..GroupMember::default()
         };
         present.map(describe).collect()
     }

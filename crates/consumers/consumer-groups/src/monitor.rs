@@ -1,7 +1,7 @@
 //! How far the consumer groups are behind, for the metrics of a node.
 //!
 //! Each node measures the shards that it leads, so that nothing travels for it. The times of a group are the worst of all
-//! nodes, and its bytes their sum. Only the adviser of a group reports its members.
+//! nodes, and its bytes their sum. Only the adviser or the coordinator of a group reports its members.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use crate::adviser::AdviserApi;
 use crate::context::ConsumerGroupImage;
 use crate::counts::LeaseCounts;
+use crate::kafka;
 use crate::lag_events::{Behind, LagEvents};
 
 const INTERVAL: Duration = Duration::from_secs(15);
@@ -48,6 +49,8 @@ pub struct MemberSummary {
     pub idle: u64,
     /// The longest time for which a record has been delivered and not acknowledged.
     pub oldest_unacked_ms: u64,
+    /// Whether they are Kafka's clients.
+    pub is_kafka: bool,
 }
 
 /// Measures the groups of a node.
@@ -98,12 +101,23 @@ impl ConsumerGroupMonitor {
         }
     }
 
-    async fn record(&self, ConsumerGroupName { stream, group }: ConsumerGroupName, trouble: GroupTrouble) {
+    async fn record(&self, ConsumerGroupName { stream, group }: ConsumerGroupName, mut trouble: GroupTrouble) {
+        if let GroupTrouble::Stalled { shard, member: member @ None } = &mut trouble {
+            *member = self.kafka_reader(&stream, &group, *shard).await;
+        }
         tracing::warn!(%stream, group, ?trouble, "a consumer group does not keep up");
         let note = CatalogOperation::NoteGroup { stream, group, trouble };
         if let Err(error) = (self.adviser.parts().node.change)(note).await {
             tracing::debug!(%error, "the trouble of a consumer group is not in the event log");
         }
+    }
+
+    /// In a group of Kafka, a member that has a partition of the shard. The shard itself does not know the members.
+    async fn kafka_reader(&self, stream: &StreamName, group: &str, shard: ShardId) -> Option<String> {
+        let catalog = self.adviser.parts().node.catalog.borrow().clone();
+        let image = ConsumerGroupImage::of(&catalog, stream, group).ok().filter(|image| image.group.is_kafka)?;
+        let members = self.adviser.kafka_members(&image.stream, vec![group.to_owned()]).await?.pop()?;
+        kafka::readers(&image.stream, shard, &members).first().map(|member| member.name.clone())
     }
 
     /// What was measured last.
@@ -127,7 +141,12 @@ impl ConsumerGroupMonitor {
                 if let Some(members) = self.adviser.members_of(&image) {
                     let oldest_unacked_ms = members.iter().map(|member| member.oldest_unacked_ms).max().unwrap_or(0);
                     let idle = members.iter().filter(|member| member.shards.is_empty()).count() as u64;
-                    let summary = MemberSummary { members: members.len() as u64, idle, oldest_unacked_ms };
+                    let summary = MemberSummary {
+                        members: members.len() as u64,
+                        idle,
+                        oldest_unacked_ms,
+                        is_kafka: image.group.is_kafka,
+                    };
                     summaries.insert(image.name(), summary);
                 }
             }
@@ -206,6 +225,7 @@ mod tests {
             shard_starts: BTreeMap::new(),
             filter: None,
             job: None,
+            is_kafka: false,
         };
         let name = ConsumerGroupName { stream, group: created.name.clone() };
         let moved = created.moved_to((start, &HandledRecords::new()), 9, UnixMillis(300));

@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use futures::Stream;
-use thalweg_catalog::{CatalogOperation, FeatureLevel, GroupStart, HandledRecords};
+use thalweg_catalog::{CatalogOperation, FeatureLevel, GroupStart, HandledRecords, Refusal};
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_proto::permit::CallerPermit;
@@ -47,8 +47,7 @@ impl ConsumerGroupApi {
     /// The state of a group: its members, and its position in each shard.
     pub async fn describe_image(&self, stream: &StreamName, group: &str) -> Result<DescribeGroupResponse, WireError> {
         let image = self.0.find_soon(stream, group).await?;
-        let shards = describe::shards(&self.0, &image);
-        let (members, shards) = futures::future::join(describe::members(&self.0, &image), shards).await;
+        let (members, shards) = describe::group(&self.0, &image, &image).await;
         Ok(DescribeGroupResponse { group: Some(wire::to_group(stream, &image.group)), members, shards })
     }
 
@@ -150,14 +149,16 @@ impl ConsumerGroupApi {
         let image = self.0.find(&stream, &of_application(request.group)?)?;
         let now = self.0.parts.node.clock.now();
         let moved = match &request.if_shard_moved_to {
+            Some(_) if image.group.is_kafka => {
+                return Err(WireError::new(Reason::InvalidArgument, Refusal::KafkaGroupShard.to_string()));
+            }
             Some(start) => {
                 let (shard, after) = starts::in_shard(&self.0, &image.stream, start).await?;
                 Some(image.after_move_in(shard, after))
             }
             None => request.if_moved_to.map(|start| image.after_move_to(wire::group_start(Some(start)), now)),
         };
-        let shards = describe::shards(&self.0, moved.as_ref().unwrap_or(&image));
-        let (members, shards) = futures::future::join(describe::members(&self.0, &image), shards).await;
+        let (members, shards) = describe::group(&self.0, &image, moved.as_ref().unwrap_or(&image)).await;
         Ok(DescribeGroupResponse { group: Some(wire::to_group(&stream, &image.group)), members, shards })
     }
 }

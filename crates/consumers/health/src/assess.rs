@@ -18,6 +18,7 @@ pub(crate) struct Observation {
     pub(crate) kind: ReaderKind,
     pub(crate) name: String,
     pub(crate) stream: String,
+    pub(crate) is_kafka: bool,
     pub(crate) is_paused: bool,
     /// Why it cannot be resumed as it is.
     pub(crate) obstacle: Option<String>,
@@ -74,6 +75,7 @@ pub(crate) fn assess(seen: Observation, now: UnixMillis) -> ReaderHealth {
         stream_name: seen.stream,
         state: conditions.first().map_or(ReaderState::Active.into(), |condition| condition.state),
         conditions,
+        is_kafka: seen.is_kafka,
         millis_behind: seen.millis_behind,
         records_behind: seen.records_behind,
         has_more_records: seen.has_more_records,
@@ -154,6 +156,9 @@ fn no_workers(seen: &Observation, _: UnixMillis) -> Option<String> {
         ReaderKind::Queue => "no worker receives its records",
         ReaderKind::Kcl => "no worker has reported for a minute",
         ReaderKind::Schedule => "a window is due, and needs a free `thalweg sql worker`",
+        ReaderKind::Group if seen.is_kafka => {
+            "no client of Kafka is a member or commits: start a consumer with this `group.id`, or delete the group"
+        }
         ReaderKind::Group | ReaderKind::Unspecified => "no worker is connected",
     };
     (seen.lacks_workers && is_due).then(|| reason.to_owned())
@@ -172,6 +177,7 @@ fn late(seen: &Observation, _: UnixMillis) -> Option<String> {
     let behind = about(seen.millis_behind);
     seen.is_late().then(|| match seen.kind {
         ReaderKind::Schedule => format!("its next window has been due for {behind}"),
+        _ if seen.is_kafka => format!("its oldest record has waited for {behind} to be read and committed"),
         _ if seen.oldest_unacked_ms > LATE_AFTER_MS => {
             format!("a worker does not acknowledge its records, and the oldest has waited for {behind}")
         }

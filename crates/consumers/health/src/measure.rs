@@ -1,8 +1,9 @@
 //! Measures the readers of a stream in all its shards.
 //!
 //! Holds: it takes at most one call for each node, however many shards and readers the stream has, and no shard counts twice.
+//! Groups of Kafka take one more call, to their coordinator.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::stream::FuturesUnordered;
@@ -95,6 +96,17 @@ impl Health {
             answer.readers.iter_mut().zip(in_shard).for_each(|(sum, facts)| add(sum, facts));
         }
         answer
+    }
+
+    /// How many members each group of Kafka among these has. Empty if their coordinator does not answer.
+    pub(crate) async fn count_kafka_members(
+        &self,
+        stream: &Stream,
+        groups: &[&ConsumerGroup],
+    ) -> BTreeMap<String, u32> {
+        let names = Vec::from_iter(groups.iter().filter(|group| group.is_kafka).map(|group| group.name.clone()));
+        let members = self.adviser.kafka_members(stream, names.clone()).await.unwrap_or_default();
+        names.into_iter().zip(members.iter().map(|members| members.len() as u32)).collect()
     }
 }
 

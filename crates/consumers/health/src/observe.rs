@@ -1,7 +1,9 @@
 //! Finds the readers of a stream, and brings what is known of each kind into one form.
 
+use futures::future::join;
 use thalweg_catalog::{Catalog, ConsumerGroup, FeatureLevel, Job, JobKind, Stream};
 use thalweg_client::dead_letters::PUT_BACK_GROUP;
+use thalweg_client::readers::KAFKA_COMMIT_INTERVAL_MS;
 use thalweg_proto::permit::CallerPermit;
 use thalweg_proto::readers::reader_counts;
 use thalweg_proto::v1::{KclApplication, ListKclApplicationsRequest, ReaderFacts, ReaderKind};
@@ -51,7 +53,8 @@ impl Health {
         if groups.is_empty() {
             return Vec::new();
         }
-        let measured = self.measure(catalog, stream, &groups, counted_bytes).await;
+        let measuring = self.measure(catalog, stream, &groups, counted_bytes);
+        let (measured, kafka_members) = join(measuring, self.count_kafka_members(stream, &groups)).await;
         let has_counts = catalog.feature_level() >= FeatureLevel::MANAGED_JOBS;
         let unknown = match measured.missing.len() as u64 {
             0 => None,
@@ -63,6 +66,9 @@ impl Health {
             let settings = group.job.as_deref().map(self.settings_of).unwrap_or_default();
             let mut seen = of_group(stream, group, facts, self.node.clock.now());
             seen.gathers_ms = group.queue().map_or(settings.gathers_ms, |queue| queue.delay_ms);
+            if group.is_kafka {
+                seen = of_kafka(seen, kafka_members.get(&group.name).copied(), self.node.clock.now());
+            }
             let paused = group.job.as_deref().filter(|job| job.is_paused);
             seen.obstacle = paused.and_then(|job| catalog.obstacle_to_resuming(job));
             seen.is_held = self.node.holds_jobs() && matches!(seen.kind, ReaderKind::Delivery | ReaderKind::Trigger);
@@ -142,6 +148,18 @@ fn of_group(stream: &Stream, group: &ConsumerGroup, facts: ReaderFacts, now: Uni
     seen
 }
 
+/// A client of Kafka that chooses its partitions itself is no member, and shows only in its commits.
+fn of_kafka(seen: Observation, members: Option<u32>, now: UnixMillis) -> Observation {
+    Observation {
+        is_kafka: true,
+        gathers_ms: KAFKA_COMMIT_INTERVAL_MS,
+        lacks_workers: members == Some(0) && seen.counts.done.last < now.minus_ms(SILENT_AFTER_MS),
+        // What a group has read before its first commit in a shard is not counted.
+        has_partial_counts: true,
+        ..seen
+    }
+}
+
 /// A queue has no members, so its workers show only in what they do.
 fn of_queue(mut seen: Observation, facts: &ReaderFacts, now: UnixMillis) -> Observation {
     let failed_at = seen.counts.error.as_ref().map(ReaderError::at).unwrap_or_default();
@@ -171,5 +189,23 @@ fn of_kcl(application: KclApplication, stream: &Stream, now: UnixMillis) -> Obse
         counts: ReaderCounts { done: Tally::new(records, now.minus_ms(silent_ms)), ..ReaderCounts::default() },
         lacks_workers,
         ..Observation::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_of_kafka_lacks_workers_only_if_it_is_known_to_have_neither_members_nor_commits() {
+        let now = UnixMillis(10 * SILENT_AFTER_MS);
+        let lacks_workers = |members, silent_ms| {
+            let counts = ReaderCounts { done: Tally::new(1, now.minus_ms(silent_ms)), ..ReaderCounts::default() };
+            of_kafka(Observation { counts, ..Observation::default() }, members, now).lacks_workers
+        };
+        assert!(lacks_workers(Some(0), 2 * SILENT_AFTER_MS));
+        assert!(!lacks_workers(Some(0), 5_000));
+        assert!(!lacks_workers(Some(1), 2 * SILENT_AFTER_MS));
+        assert!(!lacks_workers(None, 2 * SILENT_AFTER_MS));
     }
 }

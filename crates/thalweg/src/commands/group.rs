@@ -174,17 +174,19 @@ pub(crate) async fn run(command: GroupCommand) -> anyhow::Result<()> {
             let (stream, group) = args.group.stream_and_name()?;
             let cluster = args.connect.open_for(&stream).await?;
             let doing = format!("describing the consumer group `{group}`");
-            let described = cluster.wait(doing, cluster.client().groups().describe(&stream, &group)).await?;
+            let groups = cluster.client().groups();
+            let (described, clients) = cluster.wait(doing, groups.describe_with_clients(&stream, &group)).await?;
             let health =
                 cluster.health(|all| all.of_kind(ReaderKind::Group).of_stream(Some(&stream)).named(&group)).await;
-            show::group(&described, health.first(), args.output.format())
+            show::group(&described, &clients, health.first(), args.output.format())
         }
         GroupCommand::Seek(args) => seek(args).await,
         GroupCommand::Delete(args) => {
             let (stream, group) = args.group.stream_and_name()?;
             tell(
                 "warning: a worker that starts creates the group anew, and handles all records again that the stream still \
-                 has. To pass over those that wait, use `thalweg group seek --to latest`",
+                 has. To pass over those that wait, use `thalweg group seek --to latest`. Kafka's clients start \
+                 where their `auto.offset.reset` says",
             );
             confirm::by_typing("delete the consumer group", &group, "its positions are lost", args.yes)?;
             let cluster = args.connect.open_for(&stream).await?;

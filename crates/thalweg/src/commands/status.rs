@@ -91,7 +91,7 @@ impl Status {
         let nodes = self.nodes().count();
         let connected = self.nodes().filter(|node| node.connected).count();
         let active = self.readers.len() - self.troubled().len();
-        let reader = |reader: &ReaderHealth| json!({"kind": reader.kind().name(), "name": reader.name, "stream": reader.stream_name, "health": health::object(reader)});
+        let reader = |reader: &ReaderHealth| json!({"kind": reader.kind().name(), "is_kafka": reader.is_kafka, "name": reader.name, "stream": reader.stream_name, "health": health::object(reader)});
         let mut object = json!({
             "ok": is_ok,
             "cluster": self.cluster.cluster_id,
@@ -131,7 +131,8 @@ impl Status {
 fn print_readers(readers: &[ReaderHealth], shown: usize) -> std::io::Result<()> {
     let mut listing = Listing::new(&[["KIND", "NAME", "STREAM"], health::COLUMNS].concat());
     for reader in readers.iter().take(shown) {
-        let names = [reader.kind().name(), &reader.name, &reader.stream_name].map(|name| visible(name).to_string());
+        let kind = if reader.is_kafka { "kafka-group" } else { reader.kind().name() };
+        let names = [kind, &reader.name, &reader.stream_name].map(|name| visible(name).to_string());
         listing.push([names, health::cells(reader)].concat(), Value::Null);
     }
     print_text("\n")?;

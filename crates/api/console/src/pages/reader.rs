@@ -5,7 +5,7 @@ use thalweg_client::history::HistoryOf;
 use thalweg_client::readers::{ReaderHealth, ReaderKind, ReaderState};
 use thalweg_client::traffic::{KeysOf, StreamTraffic};
 use thalweg_client::triggers::RETRIES_ENDLESS;
-use thalweg_client::{GroupShard, GroupShardState, MemberState, ShardId, StreamName};
+use thalweg_client::{GroupShard, GroupShardState, KafkaClient, MemberState, ShardId, StreamName};
 
 use super::{charts, functions, record};
 use crate::answer::{Answer, PageError};
@@ -34,18 +34,16 @@ struct Subject {
 
 pub(super) async fn group(visit: &Visit) -> Result<Answer, PageError> {
     let (stream, name) = (visit.query.stream()?, visit.query.required::<String>("name")?);
-    let described = visit.client.groups().describe(&stream, &name).await?;
+    let (described, clients) = visit.client.groups().describe_with_clients(&stream, &name).await?;
     let facts = html! {
+        @if described.group.is_kafka { (fact("Protocol", "Kafka")) }
         (fact("Created", units::instant(described.group.created_at)))
         @if let Some(filter) = &described.group.filter { (fact("Filter", html! { code { (text::line(filter)) } })) }
     };
     let buttons = changes::button(visit, Action::Seek, Some(&stream), |link| link.with("name", &name));
     let health = visit.health(ReaderKind::Group, &stream, &name).await;
-    Ok(render(
-        visit,
-        Subject { kind: ReaderKind::Group, health, name, stream, progress: described.into(), facts, buttons },
-    )
-    .await)
+    let progress = Progress::of_group(described, clients);
+    Ok(render(visit, Subject { kind: ReaderKind::Group, health, name, stream, progress, facts, buttons }).await)
 }
 
 pub(super) async fn delivery(visit: &Visit) -> Result<Answer, PageError> {
@@ -127,7 +125,7 @@ async fn render(visit: &Visit, subject: Subject) -> Answer {
         _ => visit.command("trigger describe"),
     };
     let content = html! {
-        div.heading { h2 { span.faint { (text::message(kind.name())) " " } (text::line(name)) " " (health::label(health)) } p.buttons { (buttons) } }
+        div.heading { h2 { span.faint { @if progress.clients.is_some() { "Kafka " } (text::message(kind.name())) " " } (text::line(name)) " " (health::label(health)) } p.buttons { (buttons) } }
         dl.figures {
             (parts::figure("Behind", units::duration(lag.millis_behind)))
             (parts::figure("Records waiting", if health.name.is_empty() { units::waiting(lag.records, true) } else { health::waiting(health) }))
@@ -142,7 +140,7 @@ async fn render(visit: &Visit, subject: Subject) -> Answer {
             }
         }
         (charts::section(visit, kind.name(), HistoryOf::Reader(stream, *kind, name)).await)
-        (members(&subject))
+        @if let Some(clients) = &progress.clients { (kafka_clients(clients)) } @else { (members(&subject)) }
         (shards(visit, &subject))
         div.columns { section { h2 { "Settings" } dl.facts { (facts) } } (parts::commands(&[command.argument(name)])) }
     };
@@ -164,6 +162,10 @@ fn sentences(visit: &Visit, Subject { kind, name, stream, progress, .. }: &Subje
             }
             Cause::Problem { node, text: problem } => { strong { (text::line(node)) } ": " (text::message(problem)) }
             Cause::NoLeader(shards) => { strong { "No leader answers for " (list(shards)) "." } " See the " a href="cluster" { "cluster" } "." }
+            Cause::NoCoordinator => { strong { "Its members are unknown." } " The leader of the controller knows them, and does not answer. See the " a href="cluster" { "cluster" } "." }
+            Cause::NoMember if progress.clients.is_some() => {
+                strong { "No client of Kafka is a member." } " Start a consumer with " code { "group.id=" (text::line(name)) } ". It goes on at the last commits. A consumer that chooses its partitions itself is no member, and shows only in the last success."
+            }
             Cause::NoMember => { strong { "No worker is connected." } " Start the program that reads as this group. It goes on where the group has stopped." }
             Cause::Disconnected(member) => {
                 strong { "The worker " (text::line(&member.name)) " is disconnected." } " It keeps " (list(&member.shards)) " for a short while, in case it returns; then the others take over."
@@ -177,6 +179,10 @@ fn sentences(visit: &Visit, Subject { kind, name, stream, progress, .. }: &Subje
             Cause::Slow(shards) => {
                 strong { "It has not caught up in " (list(shards)) "." } " If the lag below falls, it is catching up. "
                 @if progress.is_job { "Otherwise the receiver is too slow for the stream." }
+                @else if let Some(clients) = &progress.clients {
+                    "Otherwise check that the consumers commit, and make them faster"
+                    @if clients.iter().any(|client| client.partitions.len() > 1) { " or start more: some read several partitions" } "."
+                }
                 @else if progress.members.iter().any(|member| member.shards.len() > 1) { "Otherwise start more workers: some read several shards." }
                 @else { "Otherwise make the handler faster, or split these shards: more workers would get no shard." }
             }
@@ -226,6 +232,27 @@ fn members(Subject { stream, progress, .. }: &Subject) -> Markup {
     }
 }
 
+fn kafka_clients(clients: &[KafkaClient]) -> Markup {
+    let rows = html! {
+        @for client in clients.iter().take(ROWS_SHOWN) {
+            tr {
+                th.clip.short scope="row" { (text::line(&client.member)) }
+                td { code { (text::line(&client.host)) } }
+                td.wrap { @if client.partitions.is_empty() { span.faint { "none" } } (client.partition_ranges()) }
+            }
+        }
+    };
+    html! {
+        @if !clients.is_empty() {
+            section {
+                h2 { "Members" }
+                (parts::table("Members", &["Name", "Host", "Partitions"], rows))
+                @if clients.len() > ROWS_SHOWN { p.caption { "The first " (ROWS_SHOWN) " of " (clients.len()) "." } }
+            }
+        }
+    }
+}
+
 fn shards(visit: &Visit, Subject { kind, stream, progress, .. }: &Subject) -> Markup {
     let mut shards: Vec<_> = progress.shards.iter().filter(|shard| shard.state != GroupShardState::Finished).collect();
     shards.sort_by_key(|shard| (std::cmp::Reverse(shard.millis_behind), shard.shard));
@@ -236,6 +263,7 @@ fn shards(visit: &Visit, Subject { kind, stream, progress, .. }: &Subject) -> Ma
                 th scope="row" { a href=(parts::shard_link(stream, shard.shard)) { "Shard " (shard.shard.0) } }
                 td.clip.short {
                     @match shard.state {
+                        GroupShardState::Reading if shard.member.is_empty() => { "its members" }
                         GroupShardState::Reading => { (text::line(&shard.member)) }
                         GroupShardState::WaitsForParents => { "waits for " (parts::shard_list(stream, &shard.waits_for)) }
                         GroupShardState::Free => { span.faint { "none" } }

@@ -118,7 +118,7 @@ fn rows(readers: &[ReaderHealth], has_streams: bool) -> Markup {
             tr {
                 th.clip.short scope="row" { @if let Some(link) = link(one) { a href=(link) { (text::line(&one.name)) } } @else { (text::line(&one.name)) } }
                 td {
-                    @if is_kcl { "KCL application" } @else { (one.kind().name()) }
+                    @if is_kcl { "KCL application" } @else if one.is_kafka { "Kafka group" } @else { (one.kind().name()) }
                     @if has_streams { @if is_schedule { " into " } @else { " of " } a href=(Link::to("stream").with("stream", &one.stream_name)) { (text::line(&one.stream_name)) } }
                 }
                 td.state { (health::label(one)) }

@@ -42,6 +42,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
             (parts::figure("Size", streams::size_text(size.as_ref())))
             @if let Some(tiered) = streams::tiered_text(&stream, size.as_ref()) { (parts::figure("Tiered", tiered)) }
             @if !is_video { (parts::figure("Open shards", units::number(stream.open_shard_count.into()))) }
+            @if let Some(partitions) = stream.settings.partitions { (parts::figure("Partitions", units::number(partitions.0.into()))) }
             (parts::figure("State", streams::state(&stream, size.as_ref()).unwrap_or_else(|| html! { "active" })))
         }
         (charts)
@@ -72,6 +73,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
 fn shards(visit: &Visit, measured: &StreamTraffic) -> Markup {
     let StreamTraffic { image, total, shards, .. } = measured;
     let name = &image.stream().name;
+    let partitions = image.stream().settings.partitions;
     let hot: Vec<_> = shards.iter().filter(|shard| shard.heat.is_some()).collect();
     let rows = html! {
         @for shard in shards.iter().take(SHARDS_SHOWN) {
@@ -85,7 +87,12 @@ fn shards(visit: &Visit, measured: &StreamTraffic) -> Markup {
                         span.faint { (units::percent(key.traffic.part_of(shard.traffic))) " " } (traffic::key_link(name, &key.partition_key))
                     } @else if shard.advice.is_some() { span.faint { "none stands out" } }
                 }
-                td.n { (strip::range_text(shard.range)) }
+                td.n {
+                    @match partitions.map(|partitions| partitions.within(shard.range)) {
+                        Some(own) => { (own.start) @if own.len() > 1 { "-" (own.end - 1) } }
+                        None => { (strip::range_text(shard.range)) }
+                    }
+                }
             }
         }
     };
@@ -97,7 +104,7 @@ fn shards(visit: &Visit, measured: &StreamTraffic) -> Markup {
             @if hot.is_empty() && total.records > 0.0 { p.faint { "No shard is hot." } }
             (leaderless(measured))
             (strip::strip(measured))
-            (parts::table("The busiest shards", &["Shard", "Part of the stream", "#Records/s", "#Written", "Heaviest key", "#Hash keys"], rows))
+            (parts::table("The busiest shards", &["Shard", "Part of the stream", "#Records/s", "#Written", "Heaviest key", if partitions.is_some() { "#Partitions" } else { "#Hash keys" }], rows))
             p.caption {
                 "Averages over about a minute; keys are estimated from a sample. "
                 @if shards.len() > SHARDS_SHOWN { "These are the " (SHARDS_SHOWN) " busiest of " a href=(Link::of_stream("shards", name)) { (units::count(shards.len(), "shard")) } "." }

@@ -19,6 +19,8 @@ pub(crate) enum Cause<'p> {
     },
     /// The leaders of these shards did not answer.
     NoLeader(Vec<ShardId>),
+    /// The members of a group of Kafka are unknown.
+    NoCoordinator,
     NoMember,
     /// Its shards wait for its return.
     Disconnected(&'p GroupMember),
@@ -44,6 +46,10 @@ pub(crate) fn causes(progress: &Progress) -> Vec<Cause<'_>> {
         progress.problems.iter().take(MEMBERS_MAX).map(|(node, text)| Cause::Problem { node, text }).collect();
     causes.extend(in_state(&progress.shards, GroupShardState::Unknown).map(Cause::NoLeader));
     if late.is_empty() || !progress.problems.is_empty() {
+        return causes;
+    }
+    if in_state(&progress.shards, GroupShardState::Unspecified).is_some() {
+        causes.push(Cause::NoCoordinator);
         return causes;
     }
     if !progress.is_job && progress.members.iter().all(|member| member.state != MemberState::Working) {
@@ -139,6 +145,7 @@ mod tests {
     fn a_group_without_workers_is_late_only_if_records_wait() {
         assert_eq!(causes(&progress(&[(Free, 0)], &[])), []);
         assert_eq!(causes(&progress(&[(Free, MINUTE)], &[(MemberState::Left, 0)])), [Cause::NoMember]);
+        assert_eq!(causes(&progress(&[(Unspecified, MINUTE)], &[])), [Cause::NoCoordinator]);
         assert_eq!(causes(&progress(&[(Unknown, 0)], &[])), [Cause::NoLeader(vec![ShardId(0)])]);
     }
 

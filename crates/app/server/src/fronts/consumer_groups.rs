@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_consumer_groups::{Parts, WorkerCalls, group_service};
+use thalweg_consumer_groups::{KafkaCoordinator, Parts, WorkerCalls, group_service};
 use thalweg_node_handles::NodeHandles;
 use thalweg_shard::{CursorStart, LeaderCheck};
 
@@ -27,7 +27,7 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
 }
 
 /// Connects consumer groups to the shards and the controller of this node.
-pub(super) fn parts(core: &Core, calling: &Calling, node: NodeHandles) -> Parts {
+pub(super) fn parts(core: &Core, calling: &Calling, node: NodeHandles, kafka: Arc<dyn KafkaCoordinator>) -> Parts {
     let host = core.host().clone();
     let leaders = LeaderCheck::new(core.host().clone(), Arc::new(ImageDirectory { image: core.image() }));
     Parts {
@@ -38,6 +38,7 @@ pub(super) fn parts(core: &Core, calling: &Calling, node: NodeHandles) -> Parts 
             let start = CursorStart { after: group.starts_after(shard), since: group.since };
             Box::pin(async move { replica?.waiting(&group.name, group.generation_in(shard), start, begun).await.ok() })
         }),
+        kafka,
         counts: Arc::default(),
         worker_calls: WorkerCalls::default(),
         address: calling.address.clone(),

@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
+use thalweg_consumer_groups::KafkaCoordinator;
 use thalweg_controller::ClusterImage;
-use thalweg_kafka::{ClusterView, Kafka, KafkaParts};
+use thalweg_kafka::{ClusterView, Kafka, KafkaMember, KafkaParts};
 use thalweg_node_handles::NodeHandles;
+use thalweg_proto::v1::{GroupMember, MemberState};
 use thalweg_shard::partition_service;
-use thalweg_types::{GroupId, NodeId};
+use thalweg_types::{GroupId, NodeId, StreamName};
+use tokio::sync::watch;
 
 use super::{Calling, Front, FrontParts, HttpParts};
 use crate::core::Core;
@@ -38,6 +41,42 @@ pub(super) fn kafka(
         memory: core.host().memory().clone(),
         cluster: Arc::new(move || Arc::new(View { image: image.borrow().clone(), own: own.clone() })),
     }))
+}
+
+/// Tells commands, health and metrics about the members of Kafka's groups.
+pub(super) fn coordinator(core: &Core, calling: &Calling, kafka: Option<Arc<Kafka>>) -> Arc<dyn KafkaCoordinator> {
+    Arc::new(Coordinator { kafka, image: core.image(), id: core.id(), address: calling.address.clone() })
+}
+
+struct Coordinator {
+    kafka: Option<Arc<Kafka>>,
+    image: watch::Receiver<Arc<ClusterImage>>,
+    id: NodeId,
+    address: String,
+}
+
+impl KafkaCoordinator for Coordinator {
+    fn members(&self, stream: &StreamName, group: &str) -> Option<Vec<GroupMember>> {
+        let Some(kafka) = &self.kafka else {
+            // No client can join at a coordinator whose front is switched off.
+            return (self.image.borrow().controller_leader == Some(self.id)).then(Vec::new);
+        };
+        let member = |KafkaMember { id, host, joined, partitions }| GroupMember {
+            name: id,
+            state: MemberState::Working.into(),
+            joined_ms: joined.0,
+            node_address: self.address.clone(),
+            partitions: partitions.into_iter().map(u32::from).collect(),
+            host,
+            ..GroupMember::default()
+        };
+        Some(kafka.members(stream, group)?.into_iter().map(member).collect())
+    }
+
+    fn address(&self) -> Option<String> {
+        let image = self.image.borrow();
+        image.public_address(image.controller_leader?).map(str::to_owned)
+    }
 }
 
 struct View {

@@ -37,6 +37,9 @@ impl Collector for ConsumerGroupMetrics {
         let help = "Workers of the group that have no shard";
         let values = members.iter().map(|(name, summary)| (labels(name), summary.idle as i64));
         gauges(to, "idle_members", help, None, values)?;
+        let help = "1 if the workers of the group are Kafka's clients";
+        let values = members.iter().map(|(name, summary)| (labels(name), i64::from(summary.is_kafka)));
+        gauges(to, "is_kafka", help, None, values)?;
         let help = "Longest time for which a worker of the group has not acknowledged a record";
         let values = members.iter().map(|(name, summary)| (labels(name), (summary.oldest_unacked_ms / 1_000) as i64));
         gauges(to, "oldest_unacked", help, seconds, values)?;

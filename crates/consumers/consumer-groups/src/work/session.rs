@@ -26,6 +26,7 @@ use super::lease::{Lease, LeaseEnd};
 use super::outbox::Outbox;
 use super::progress::Stop;
 use crate::context::{ConsumerGroupImage, Context};
+use crate::kafka::check_protocol;
 use crate::service::of_application;
 
 /// How often a member is reported to the adviser.
@@ -80,6 +81,7 @@ async fn join(
     known.map_or(Ok(()), |known| permit.check(known, RecordUse::Read))?;
     let image = context.find_soon(&stream, &of_application(join.group.clone())?).await?;
     permit.check(image.stream.id, RecordUse::Read)?;
+    check_protocol(&image)?;
     let (began_ms, call_id) = (context.parts.node.clock.now().0, context.next_call());
     let session = MemberSession {
         context,
@@ -360,6 +362,7 @@ impl MemberSession {
             let text = format!("stream `{}` was deleted and created again", newest.stream.name);
             return Err(WireError::new(Reason::StreamNotFound, text));
         }
+        check_protocol(&newest)?;
         let has_moved = |image: &ConsumerGroupImage, shard: ShardId| {
             newest.group.generation_in(shard) != image.group.generation_in(shard)
         };

@@ -89,3 +89,11 @@ fn counts_without_the_answer_of_a_leader_are_partial() {
     assert!(!assess(delivery(), NOW).partial_counts);
     assert!(assess(Observation { unknown: Some("no leader".to_owned()), ..delivery() }, NOW).partial_counts);
 }
+
+#[test]
+fn a_group_of_kafka_without_clients_names_their_setting() {
+    let left = Observation { kind: ReaderKind::Group, is_kafka: true, lacks_workers: true, ..Observation::default() };
+    let health = assess(Observation { millis_behind: 2 * MINUTE, ..left }, NOW);
+    assert_eq!((health.state(), health.is_kafka), (NoWorkers, true));
+    assert!(health.reason().contains("`group.id`"), "{}", health.reason());
+}

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use thalweg_catalog::ConsumerGroup;
-use thalweg_types::Partition;
+use thalweg_types::{Partition, ReaderCounts, Tally};
 
 use super::read::Progress;
 use super::seek::TopicView;
@@ -52,10 +52,24 @@ impl Replica {
         // A commit whose outcome was unknown is applied after this, or lost.
         self.read_barrier().await.map_err(|error| AppendError::Unavailable { reason: error.to_string() })?;
         let known = self.commits(reader);
+        self.count_done(reader, &known, &commits).await;
         let gone = if known.is_empty() { self.gone_readers() } else { Vec::new() };
         let new = commits.into_iter().filter(|(partition, commit)| known.get(partition) != Some(commit));
         let new = new.map(|(partition, commit)| CursorChange::Commit { reader: reader.clone(), partition, commit });
         self.replicate(gone.into_iter().map(|reader| CursorChange::DropCounts { reader }).chain(new).collect()).await
+    }
+
+    /// Counts the records between two commits as done. This also shows that a client reads which is no member.
+    async fn count_done(&self, reader: &ReaderKey, known: &BTreeMap<Partition, Commit>, new: &[(Partition, Commit)]) {
+        let Ok(view) = self.topic().await else { return };
+        let passed = |(partition, commit): &(Partition, Commit)| {
+            let end = view.ends[view.place((*partition).into()).ok()?].offset;
+            Some(view.records_between(*partition, known.get(partition)?.offset, commit.offset.min(end)))
+        };
+        if let records @ 1.. = new.iter().filter_map(passed).sum() {
+            let more = ReaderCounts { done: Tally::new(records, self.node().clock.now()), ..ReaderCounts::default() };
+            self.change_counts(reader, |counts| counts.add(&more));
+        }
     }
 
     /// What a group of Kafka has not read. It does not wait for storage that hangs.
@@ -89,10 +103,13 @@ impl TopicView<'_> {
 
     /// How many records all partitions have between two offsets of each.
     fn between(&self, from: &[u64], to: Vec<u64>) -> u64 {
-        let records = self.shard.own.clone().zip(from).zip(to).map(|((partition, from), to)| {
-            to.saturating_sub(self.shard.inherited_offset(partition).max(self.shard.offsets.floor).max(*from))
-        });
-        records.sum()
+        let ranges = self.shard.own.clone().zip(from).zip(to);
+        ranges.map(|((partition, from), to)| self.records_between(partition, *from, to)).sum()
+    }
+
+    /// The same for one partition. Offsets of the parents, and those below the floor, have no record here.
+    fn records_between(&self, partition: Partition, from: u64, to: u64) -> u64 {
+        to.saturating_sub(self.shard.inherited_offset(partition).max(self.shard.offsets.floor).max(from))
     }
 
     /// The next offset of a group in each partition.

@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 use thalweg_cli::health::{self, ReaderListing};
 use thalweg_client::readers::ReaderHealth;
 use thalweg_client::{
-    ConsumerGroup, GroupDescription, GroupMember, GroupShard, GroupShardState, GroupStart, KclApplication, Lag,
-    MemberState, StreamName,
+    ConsumerGroup, GroupDescription, GroupMember, GroupShard, GroupShardState, GroupStart, KafkaClient, KclApplication,
+    Lag, MemberState, StreamName,
 };
 use thalweg_types::visible;
 
@@ -30,6 +30,7 @@ fn object(group: &ConsumerGroup) -> Value {
         "created": human::instant(group.created_at),
         "generation": group.generation,
         "where": group.filter,
+        "is_kafka": group.is_kafka,
     })
 }
 
@@ -38,9 +39,15 @@ pub(super) fn groups(
     health: Option<&[ReaderHealth]>,
     format: Format,
 ) -> anyhow::Result<()> {
-    let mut listing = ReaderListing::new(&["GROUP", "STREAM", "START", "CREATED"], health);
+    // Scripts cut the table at spaces, so the column is there only where it says something.
+    let has_kafka = groups.iter().any(|(_, group)| group.is_kafka);
+    let mut header = vec!["GROUP", "STREAM", "START", "CREATED"];
+    header.extend(has_kafka.then_some("PROTOCOL"));
+    let mut listing = ReaderListing::new(&header, health);
     for (stream, group) in groups {
-        let cells = vec![group.name.clone(), stream.to_string(), start(group.start), human::instant(group.created_at)];
+        let mut cells =
+            vec![group.name.clone(), stream.to_string(), start(group.start), human::instant(group.created_at)];
+        cells.extend(has_kafka.then(|| if group.is_kafka { "kafka" } else { "thalweg" }.to_owned()));
         let mut object = object(group);
         object["stream"] = stream.as_str().into();
         listing.push(cells, object, false);
@@ -108,7 +115,12 @@ fn counted(records: u64, has_more: bool) -> String {
     format!("{least}{records} {}", if records == 1 { "record" } else { "records" })
 }
 
-pub(super) fn group(described: &GroupDescription, health: Option<&ReaderHealth>, format: Format) -> anyhow::Result<()> {
+pub(super) fn group(
+    described: &GroupDescription,
+    clients: &[KafkaClient],
+    health: Option<&ReaderHealth>,
+    format: Format,
+) -> anyhow::Result<()> {
     let GroupDescription { group, members, shards } = described;
     let lag = Lag::of(shards);
     let mut whole = object(group);
@@ -119,6 +131,10 @@ pub(super) fn group(described: &GroupDescription, health: Option<&ReaderHealth>,
     whole["bytes_behind"] = json!(lag.bytes);
     whole["seconds_to_loss"] = json!(lag.millis_to_loss.map(|millis| millis / 1_000));
     whole["members"] = members.iter().map(member_object).collect();
+    for (place, client) in clients.iter().enumerate() {
+        whole["members"][place]["host"] = json!(client.host);
+        whole["members"][place]["partitions"] = json!(client.partitions);
+    }
     whole["shards"] = shards.iter().map(shard_object).collect();
     if format == Format::Json {
         return Ok(print_text(&format!("{whole}\n"))?);
@@ -131,19 +147,12 @@ pub(super) fn group(described: &GroupDescription, health: Option<&ReaderHealth>,
         ("bytes left", human::bytes(lag.bytes)),
         ("first loss in", lag.millis_to_loss.map_or_else(|| "-".to_owned(), duration)),
     ];
+    facts.extend(group.is_kafka.then(|| ("protocol", "kafka".to_owned())));
     facts.extend(group.filter.as_ref().map(|filter| ("where", thalweg_types::visible(filter).to_string())));
     facts.extend(health::facts(health, false));
     print_facts(format, &facts, &whole)?;
     print_text("\n")?;
-    let mut listing = Listing::new(&["MEMBER", "STATE", "SHARDS", "OLDEST UNACKNOWLEDGED", "NODE"]);
-    for member in members {
-        let held = held(member, members);
-        let oldest = duration(member.oldest_unacked_ms);
-        let cells =
-            vec![member.name.clone(), member_state(member).to_owned(), held, oldest, member.node_address.clone()];
-        listing.push(cells, member_object(member));
-    }
-    listing.print(format)?;
+    if group.is_kafka { kafka_clients(clients) } else { workers(members) }.print(format)?;
     print_text("\n")?;
     let mut listing =
         Listing::new(&["SHARD", "STATE", "MEMBER", "BEHIND", "RECORDS LEFT", "BYTES LEFT", "FIRST LOSS IN"]);
@@ -153,7 +162,7 @@ pub(super) fn group(described: &GroupDescription, health: Option<&ReaderHealth>,
             vec![
                 shard.shard.to_string(),
                 why(shard, members),
-                shard.member.clone(),
+                readers(shard, members),
                 duration(shard.millis_behind),
                 counted(shard.records_behind, shard.has_more_records),
                 human::bytes(shard.bytes_behind),
@@ -163,6 +172,35 @@ pub(super) fn group(described: &GroupDescription, health: Option<&ReaderHealth>,
         );
     }
     Ok(listing.print(format)?)
+}
+
+fn workers(members: &[GroupMember]) -> Listing {
+    let mut listing = Listing::new(&["MEMBER", "STATE", "SHARDS", "OLDEST UNACKNOWLEDGED", "NODE"]);
+    for member in members {
+        let held = held(member, members);
+        let oldest = duration(member.oldest_unacked_ms);
+        let cells =
+            vec![member.name.clone(), member_state(member).to_owned(), held, oldest, member.node_address.clone()];
+        listing.push(cells, member_object(member));
+    }
+    listing
+}
+
+fn kafka_clients(clients: &[KafkaClient]) -> Listing {
+    let mut listing = Listing::new(&["MEMBER", "HOST", "PARTITIONS"]);
+    for client in clients {
+        let partitions = if client.partitions.is_empty() { "none".to_owned() } else { client.partition_ranges() };
+        listing.push(vec![visible(&client.member).to_string(), client.host.clone(), partitions], Value::Null);
+    }
+    listing
+}
+
+/// The member of a shard. Several clients of Kafka may share the partitions of one.
+fn readers(shard: &GroupShard, members: &[GroupMember]) -> String {
+    match members.iter().filter(|member| member.shards.contains(&shard.shard)).count() {
+        count @ 2.. if shard.member.is_empty() => format!("{count} members"),
+        _ => visible(&shard.member).to_string(),
+    }
 }
 
 /// The shards of a member, or why it has none.
@@ -208,6 +246,7 @@ fn why(shard: &GroupShard, members: &[GroupMember]) -> String {
         }
         GroupShardState::Free => "free: no member reads it".to_owned(),
         GroupShardState::Unknown => "unknown: its leader did not answer".to_owned(),
+        GroupShardState::Unspecified => "unknown: the coordinator did not answer".to_owned(),
         _ => shard_state(shard).to_owned(),
     }
 }

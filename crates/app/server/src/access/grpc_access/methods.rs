@@ -254,6 +254,7 @@ const METHODS: &[Method] = &[
     question("thalweg.v1.HistoryService/SampleNode", ADMINISTERS),
     records("thalweg.v1.AdviserService/Advise", Rule::Administrators),
     question("thalweg.v1.AdviserService/ListMembers", Rule::Administrators),
+    question("thalweg.v1.AdviserService/ListKafkaMembers", Rule::Administrators),
     records("thalweg.v1.RecordService/Append", Rule::Permit),
     records("thalweg.v1.RecordService/AppendStream", Rule::Permit),
     records("thalweg.v1.RecordService/Read", Rule::Permit),
