@@ -1456,6 +1456,103 @@ func (x *ListMembersResponse) GetMembers() []*GroupMember {
 	return nil
 }
 
+type ListKafkaMembersRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	StreamName    string                 `protobuf:"bytes,1,opt,name=stream_name,json=streamName,proto3" json:"stream_name,omitempty"`
+	Groups        []string               `protobuf:"bytes,2,rep,name=groups,proto3" json:"groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListKafkaMembersRequest) Reset() {
+	*x = ListKafkaMembersRequest{}
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListKafkaMembersRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListKafkaMembersRequest) ProtoMessage() {}
+
+func (x *ListKafkaMembersRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListKafkaMembersRequest.ProtoReflect.Descriptor instead.
+func (*ListKafkaMembersRequest) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *ListKafkaMembersRequest) GetStreamName() string {
+	if x != nil {
+		return x.StreamName
+	}
+	return ""
+}
+
+func (x *ListKafkaMembersRequest) GetGroups() []string {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+type ListKafkaMembersResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One for each group of the request, in the same order.
+	Groups        []*ListMembersResponse `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListKafkaMembersResponse) Reset() {
+	*x = ListKafkaMembersResponse{}
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListKafkaMembersResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListKafkaMembersResponse) ProtoMessage() {}
+
+func (x *ListKafkaMembersResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListKafkaMembersResponse.ProtoReflect.Descriptor instead.
+func (*ListKafkaMembersResponse) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *ListKafkaMembersResponse) GetGroups() []*ListMembersResponse {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
 // A worker of a consumer group.
 type GroupMember struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1470,14 +1567,17 @@ type GroupMember struct {
 	// The node that serves its call.
 	NodeAddress string `protobuf:"bytes,6,opt,name=node_address,json=nodeAddress,proto3" json:"node_address,omitempty"`
 	// What keeps it from its work, if it is a node; otherwise empty.
-	Problem       string `protobuf:"bytes,7,opt,name=problem,proto3" json:"problem,omitempty"`
+	Problem string `protobuf:"bytes,7,opt,name=problem,proto3" json:"problem,omitempty"`
+	// Only for a client of Kafka: its partitions of the stream, and the address from which it has joined.
+	Partitions    []uint32 `protobuf:"varint,8,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
+	Host          string   `protobuf:"bytes,9,opt,name=host,proto3" json:"host,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[20]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1489,7 +1589,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[20]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1502,7 +1602,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{20}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *GroupMember) GetName() string {
@@ -1550,6 +1650,20 @@ func (x *GroupMember) GetNodeAddress() string {
 func (x *GroupMember) GetProblem() string {
 	if x != nil {
 		return x.Problem
+	}
+	return ""
+}
+
+func (x *GroupMember) GetPartitions() []uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+func (x *GroupMember) GetHost() string {
+	if x != nil {
+		return x.Host
 	}
 	return ""
 }
@@ -1668,7 +1782,13 @@ const file_thalweg_v1_cursor_proto_rawDesc = "" +
 	"\radviser_shard\x18\x01 \x01(\v2\x14.thalweg.v1.ShardRefR\fadviserShard\x12*\n" +
 	"\x05group\x18\x02 \x01(\v2\x14.thalweg.v1.GroupRefR\x05group\"H\n" +
 	"\x13ListMembersResponse\x121\n" +
-	"\amembers\x18\x01 \x03(\v2\x17.thalweg.v1.GroupMemberR\amembers\"\xee\x01\n" +
+	"\amembers\x18\x01 \x03(\v2\x17.thalweg.v1.GroupMemberR\amembers\"R\n" +
+	"\x17ListKafkaMembersRequest\x12\x1f\n" +
+	"\vstream_name\x18\x01 \x01(\tR\n" +
+	"streamName\x12\x16\n" +
+	"\x06groups\x18\x02 \x03(\tR\x06groups\"S\n" +
+	"\x18ListKafkaMembersResponse\x127\n" +
+	"\x06groups\x18\x01 \x03(\v2\x1f.thalweg.v1.ListMembersResponseR\x06groups\"\xa2\x02\n" +
 	"\vGroupMember\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x17.thalweg.v1.MemberStateR\x05state\x12\x16\n" +
@@ -1676,7 +1796,11 @@ const file_thalweg_v1_cursor_proto_rawDesc = "" +
 	"\tjoined_ms\x18\x04 \x01(\x04R\bjoinedMs\x12*\n" +
 	"\x11oldest_unacked_ms\x18\x05 \x01(\x04R\x0foldestUnackedMs\x12!\n" +
 	"\fnode_address\x18\x06 \x01(\tR\vnodeAddress\x12\x18\n" +
-	"\aproblem\x18\a \x01(\tR\aproblem*{\n" +
+	"\aproblem\x18\a \x01(\tR\aproblem\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\b \x03(\rR\n" +
+	"partitions\x12\x12\n" +
+	"\x04host\x18\t \x01(\tR\x04host*{\n" +
 	"\vMemberState\x12\x1c\n" +
 	"\x18MEMBER_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14MEMBER_STATE_WORKING\x10\x01\x12\x1d\n" +
@@ -1687,10 +1811,11 @@ const file_thalweg_v1_cursor_proto_rawDesc = "" +
 	"\rAdvanceCursor\x12 .thalweg.v1.AdvanceCursorRequest\x1a!.thalweg.v1.AdvanceCursorResponse\x12W\n" +
 	"\x0eAdvanceCursors\x12!.thalweg.v1.AdvanceCursorsRequest\x1a\".thalweg.v1.AdvanceCursorsResponse\x12W\n" +
 	"\x0eDescribeCursor\x12!.thalweg.v1.DescribeCursorRequest\x1a\".thalweg.v1.DescribeCursorResponse\x12H\n" +
-	"\tAddCounts\x12\x1c.thalweg.v1.AddCountsRequest\x1a\x1d.thalweg.v1.AddCountsResponse2\xa1\x01\n" +
+	"\tAddCounts\x12\x1c.thalweg.v1.AddCountsRequest\x1a\x1d.thalweg.v1.AddCountsResponse2\x80\x02\n" +
 	"\x0eAdviserService\x12?\n" +
 	"\x06Advise\x12\x19.thalweg.v1.AdviseRequest\x1a\x1a.thalweg.v1.AdviseResponse\x12N\n" +
-	"\vListMembers\x12\x1e.thalweg.v1.ListMembersRequest\x1a\x1f.thalweg.v1.ListMembersResponseB:\n" +
+	"\vListMembers\x12\x1e.thalweg.v1.ListMembersRequest\x1a\x1f.thalweg.v1.ListMembersResponse\x12]\n" +
+	"\x10ListKafkaMembers\x12#.thalweg.v1.ListKafkaMembersRequest\x1a$.thalweg.v1.ListKafkaMembersResponseB:\n" +
 	"\x10thalweg.proto.v1P\x01Z$thalweg/internal/thalwegv1;thalwegv1b\x06proto3"
 
 var (
@@ -1706,31 +1831,33 @@ func file_thalweg_v1_cursor_proto_rawDescGZIP() []byte {
 }
 
 var file_thalweg_v1_cursor_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_thalweg_v1_cursor_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_thalweg_v1_cursor_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_thalweg_v1_cursor_proto_goTypes = []any{
-	(MemberState)(0),               // 0: thalweg.v1.MemberState
-	(*GroupRef)(nil),               // 1: thalweg.v1.GroupRef
-	(*Cursor)(nil),                 // 2: thalweg.v1.Cursor
-	(*ReaderCounts)(nil),           // 3: thalweg.v1.ReaderCounts
-	(*Tally)(nil),                  // 4: thalweg.v1.Tally
-	(*AddCountsRequest)(nil),       // 5: thalweg.v1.AddCountsRequest
-	(*AddCountsResponse)(nil),      // 6: thalweg.v1.AddCountsResponse
-	(*CursorNote)(nil),             // 7: thalweg.v1.CursorNote
-	(*ClaimCursorRequest)(nil),     // 8: thalweg.v1.ClaimCursorRequest
-	(*ClaimCursorResponse)(nil),    // 9: thalweg.v1.ClaimCursorResponse
-	(*AdvanceCursorRequest)(nil),   // 10: thalweg.v1.AdvanceCursorRequest
-	(*AdvanceCursorResponse)(nil),  // 11: thalweg.v1.AdvanceCursorResponse
-	(*AdvanceCursorsRequest)(nil),  // 12: thalweg.v1.AdvanceCursorsRequest
-	(*AdvanceCursorsResponse)(nil), // 13: thalweg.v1.AdvanceCursorsResponse
-	(*DescribeCursorRequest)(nil),  // 14: thalweg.v1.DescribeCursorRequest
-	(*DescribeCursorResponse)(nil), // 15: thalweg.v1.DescribeCursorResponse
-	(*CursorLag)(nil),              // 16: thalweg.v1.CursorLag
-	(*AdviseRequest)(nil),          // 17: thalweg.v1.AdviseRequest
-	(*AdviseResponse)(nil),         // 18: thalweg.v1.AdviseResponse
-	(*ListMembersRequest)(nil),     // 19: thalweg.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),    // 20: thalweg.v1.ListMembersResponse
-	(*GroupMember)(nil),            // 21: thalweg.v1.GroupMember
-	(*ShardRef)(nil),               // 22: thalweg.v1.ShardRef
+	(MemberState)(0),                 // 0: thalweg.v1.MemberState
+	(*GroupRef)(nil),                 // 1: thalweg.v1.GroupRef
+	(*Cursor)(nil),                   // 2: thalweg.v1.Cursor
+	(*ReaderCounts)(nil),             // 3: thalweg.v1.ReaderCounts
+	(*Tally)(nil),                    // 4: thalweg.v1.Tally
+	(*AddCountsRequest)(nil),         // 5: thalweg.v1.AddCountsRequest
+	(*AddCountsResponse)(nil),        // 6: thalweg.v1.AddCountsResponse
+	(*CursorNote)(nil),               // 7: thalweg.v1.CursorNote
+	(*ClaimCursorRequest)(nil),       // 8: thalweg.v1.ClaimCursorRequest
+	(*ClaimCursorResponse)(nil),      // 9: thalweg.v1.ClaimCursorResponse
+	(*AdvanceCursorRequest)(nil),     // 10: thalweg.v1.AdvanceCursorRequest
+	(*AdvanceCursorResponse)(nil),    // 11: thalweg.v1.AdvanceCursorResponse
+	(*AdvanceCursorsRequest)(nil),    // 12: thalweg.v1.AdvanceCursorsRequest
+	(*AdvanceCursorsResponse)(nil),   // 13: thalweg.v1.AdvanceCursorsResponse
+	(*DescribeCursorRequest)(nil),    // 14: thalweg.v1.DescribeCursorRequest
+	(*DescribeCursorResponse)(nil),   // 15: thalweg.v1.DescribeCursorResponse
+	(*CursorLag)(nil),                // 16: thalweg.v1.CursorLag
+	(*AdviseRequest)(nil),            // 17: thalweg.v1.AdviseRequest
+	(*AdviseResponse)(nil),           // 18: thalweg.v1.AdviseResponse
+	(*ListMembersRequest)(nil),       // 19: thalweg.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),      // 20: thalweg.v1.ListMembersResponse
+	(*ListKafkaMembersRequest)(nil),  // 21: thalweg.v1.ListKafkaMembersRequest
+	(*ListKafkaMembersResponse)(nil), // 22: thalweg.v1.ListKafkaMembersResponse
+	(*GroupMember)(nil),              // 23: thalweg.v1.GroupMember
+	(*ShardRef)(nil),                 // 24: thalweg.v1.ShardRef
 }
 var file_thalweg_v1_cursor_proto_depIdxs = []int32{
 	7,  // 0: thalweg.v1.Cursor.note:type_name -> thalweg.v1.CursorNote
@@ -1740,50 +1867,53 @@ var file_thalweg_v1_cursor_proto_depIdxs = []int32{
 	4,  // 4: thalweg.v1.ReaderCounts.retried:type_name -> thalweg.v1.Tally
 	4,  // 5: thalweg.v1.ReaderCounts.dead:type_name -> thalweg.v1.Tally
 	4,  // 6: thalweg.v1.ReaderCounts.expired:type_name -> thalweg.v1.Tally
-	22, // 7: thalweg.v1.AddCountsRequest.shard:type_name -> thalweg.v1.ShardRef
+	24, // 7: thalweg.v1.AddCountsRequest.shard:type_name -> thalweg.v1.ShardRef
 	1,  // 8: thalweg.v1.AddCountsRequest.group:type_name -> thalweg.v1.GroupRef
 	3,  // 9: thalweg.v1.AddCountsRequest.counts:type_name -> thalweg.v1.ReaderCounts
-	22, // 10: thalweg.v1.ClaimCursorRequest.shard:type_name -> thalweg.v1.ShardRef
+	24, // 10: thalweg.v1.ClaimCursorRequest.shard:type_name -> thalweg.v1.ShardRef
 	1,  // 11: thalweg.v1.ClaimCursorRequest.group:type_name -> thalweg.v1.GroupRef
 	1,  // 12: thalweg.v1.ClaimCursorRequest.known_groups:type_name -> thalweg.v1.GroupRef
 	2,  // 13: thalweg.v1.ClaimCursorResponse.cursor:type_name -> thalweg.v1.Cursor
-	22, // 14: thalweg.v1.AdvanceCursorRequest.shard:type_name -> thalweg.v1.ShardRef
+	24, // 14: thalweg.v1.AdvanceCursorRequest.shard:type_name -> thalweg.v1.ShardRef
 	1,  // 15: thalweg.v1.AdvanceCursorRequest.group:type_name -> thalweg.v1.GroupRef
 	7,  // 16: thalweg.v1.AdvanceCursorRequest.note:type_name -> thalweg.v1.CursorNote
 	3,  // 17: thalweg.v1.AdvanceCursorRequest.counts:type_name -> thalweg.v1.ReaderCounts
 	2,  // 18: thalweg.v1.AdvanceCursorResponse.cursor:type_name -> thalweg.v1.Cursor
 	10, // 19: thalweg.v1.AdvanceCursorsRequest.advances:type_name -> thalweg.v1.AdvanceCursorRequest
 	11, // 20: thalweg.v1.AdvanceCursorsResponse.answers:type_name -> thalweg.v1.AdvanceCursorResponse
-	22, // 21: thalweg.v1.DescribeCursorRequest.shard:type_name -> thalweg.v1.ShardRef
+	24, // 21: thalweg.v1.DescribeCursorRequest.shard:type_name -> thalweg.v1.ShardRef
 	1,  // 22: thalweg.v1.DescribeCursorRequest.group:type_name -> thalweg.v1.GroupRef
 	2,  // 23: thalweg.v1.DescribeCursorResponse.cursor:type_name -> thalweg.v1.Cursor
 	16, // 24: thalweg.v1.DescribeCursorResponse.lag:type_name -> thalweg.v1.CursorLag
-	22, // 25: thalweg.v1.AdviseRequest.adviser_shard:type_name -> thalweg.v1.ShardRef
+	24, // 25: thalweg.v1.AdviseRequest.adviser_shard:type_name -> thalweg.v1.ShardRef
 	1,  // 26: thalweg.v1.AdviseRequest.group:type_name -> thalweg.v1.GroupRef
 	0,  // 27: thalweg.v1.AdviseRequest.state:type_name -> thalweg.v1.MemberState
-	22, // 28: thalweg.v1.ListMembersRequest.adviser_shard:type_name -> thalweg.v1.ShardRef
+	24, // 28: thalweg.v1.ListMembersRequest.adviser_shard:type_name -> thalweg.v1.ShardRef
 	1,  // 29: thalweg.v1.ListMembersRequest.group:type_name -> thalweg.v1.GroupRef
-	21, // 30: thalweg.v1.ListMembersResponse.members:type_name -> thalweg.v1.GroupMember
-	0,  // 31: thalweg.v1.GroupMember.state:type_name -> thalweg.v1.MemberState
-	8,  // 32: thalweg.v1.CursorService.ClaimCursor:input_type -> thalweg.v1.ClaimCursorRequest
-	10, // 33: thalweg.v1.CursorService.AdvanceCursor:input_type -> thalweg.v1.AdvanceCursorRequest
-	12, // 34: thalweg.v1.CursorService.AdvanceCursors:input_type -> thalweg.v1.AdvanceCursorsRequest
-	14, // 35: thalweg.v1.CursorService.DescribeCursor:input_type -> thalweg.v1.DescribeCursorRequest
-	5,  // 36: thalweg.v1.CursorService.AddCounts:input_type -> thalweg.v1.AddCountsRequest
-	17, // 37: thalweg.v1.AdviserService.Advise:input_type -> thalweg.v1.AdviseRequest
-	19, // 38: thalweg.v1.AdviserService.ListMembers:input_type -> thalweg.v1.ListMembersRequest
-	9,  // 39: thalweg.v1.CursorService.ClaimCursor:output_type -> thalweg.v1.ClaimCursorResponse
-	11, // 40: thalweg.v1.CursorService.AdvanceCursor:output_type -> thalweg.v1.AdvanceCursorResponse
-	13, // 41: thalweg.v1.CursorService.AdvanceCursors:output_type -> thalweg.v1.AdvanceCursorsResponse
-	15, // 42: thalweg.v1.CursorService.DescribeCursor:output_type -> thalweg.v1.DescribeCursorResponse
-	6,  // 43: thalweg.v1.CursorService.AddCounts:output_type -> thalweg.v1.AddCountsResponse
-	18, // 44: thalweg.v1.AdviserService.Advise:output_type -> thalweg.v1.AdviseResponse
-	20, // 45: thalweg.v1.AdviserService.ListMembers:output_type -> thalweg.v1.ListMembersResponse
-	39, // [39:46] is the sub-list for method output_type
-	32, // [32:39] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	23, // 30: thalweg.v1.ListMembersResponse.members:type_name -> thalweg.v1.GroupMember
+	20, // 31: thalweg.v1.ListKafkaMembersResponse.groups:type_name -> thalweg.v1.ListMembersResponse
+	0,  // 32: thalweg.v1.GroupMember.state:type_name -> thalweg.v1.MemberState
+	8,  // 33: thalweg.v1.CursorService.ClaimCursor:input_type -> thalweg.v1.ClaimCursorRequest
+	10, // 34: thalweg.v1.CursorService.AdvanceCursor:input_type -> thalweg.v1.AdvanceCursorRequest
+	12, // 35: thalweg.v1.CursorService.AdvanceCursors:input_type -> thalweg.v1.AdvanceCursorsRequest
+	14, // 36: thalweg.v1.CursorService.DescribeCursor:input_type -> thalweg.v1.DescribeCursorRequest
+	5,  // 37: thalweg.v1.CursorService.AddCounts:input_type -> thalweg.v1.AddCountsRequest
+	17, // 38: thalweg.v1.AdviserService.Advise:input_type -> thalweg.v1.AdviseRequest
+	19, // 39: thalweg.v1.AdviserService.ListMembers:input_type -> thalweg.v1.ListMembersRequest
+	21, // 40: thalweg.v1.AdviserService.ListKafkaMembers:input_type -> thalweg.v1.ListKafkaMembersRequest
+	9,  // 41: thalweg.v1.CursorService.ClaimCursor:output_type -> thalweg.v1.ClaimCursorResponse
+	11, // 42: thalweg.v1.CursorService.AdvanceCursor:output_type -> thalweg.v1.AdvanceCursorResponse
+	13, // 43: thalweg.v1.CursorService.AdvanceCursors:output_type -> thalweg.v1.AdvanceCursorsResponse
+	15, // 44: thalweg.v1.CursorService.DescribeCursor:output_type -> thalweg.v1.DescribeCursorResponse
+	6,  // 45: thalweg.v1.CursorService.AddCounts:output_type -> thalweg.v1.AddCountsResponse
+	18, // 46: thalweg.v1.AdviserService.Advise:output_type -> thalweg.v1.AdviseResponse
+	20, // 47: thalweg.v1.AdviserService.ListMembers:output_type -> thalweg.v1.ListMembersResponse
+	22, // 48: thalweg.v1.AdviserService.ListKafkaMembers:output_type -> thalweg.v1.ListKafkaMembersResponse
+	41, // [41:49] is the sub-list for method output_type
+	33, // [33:41] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_cursor_proto_init() }
@@ -1799,7 +1929,7 @@ func file_thalweg_v1_cursor_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_cursor_proto_rawDesc), len(file_thalweg_v1_cursor_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   21,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

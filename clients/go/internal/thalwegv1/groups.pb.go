@@ -49,6 +49,7 @@ const (
 type GroupShardState int32
 
 const (
+	// In a group of Kafka's clients: the lag is known, but the coordinator did not say whether the group has members.
 	GroupShardState_GROUP_SHARD_STATE_UNSPECIFIED GroupShardState = 0
 	// A member reads it.
 	GroupShardState_GROUP_SHARD_STATE_READING GroupShardState = 1
@@ -279,7 +280,9 @@ type Group struct {
 	// Where it started when it was created. Absent if it has not been moved since.
 	FirstStart *GroupStart `protobuf:"bytes,7,opt,name=first_start,json=firstStart,proto3" json:"first_start,omitempty"`
 	// Empty if its workers get all records.
-	Filter        string `protobuf:"bytes,8,opt,name=filter,proto3" json:"filter,omitempty"`
+	Filter string `protobuf:"bytes,8,opt,name=filter,proto3" json:"filter,omitempty"`
+	// Whether its members are Kafka's clients. Workers cannot join it.
+	IsKafka       bool `protobuf:"varint,9,opt,name=is_kafka,json=isKafka,proto3" json:"is_kafka,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -368,6 +371,13 @@ func (x *Group) GetFilter() string {
 		return x.Filter
 	}
 	return ""
+}
+
+func (x *Group) GetIsKafka() bool {
+	if x != nil {
+		return x.IsKafka
+	}
+	return false
 }
 
 type CreateGroupRequest struct {
@@ -4187,7 +4197,7 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"\ftrim_horizon\x18\x01 \x01(\bH\x00R\vtrimHorizon\x12\x18\n" +
 	"\x06latest\x18\x02 \x01(\bH\x00R\x06latest\x12(\n" +
 	"\x0fat_timestamp_ms\x18\x03 \x01(\x04H\x00R\ratTimestampMsB\x04\n" +
-	"\x02at\"\x95\x02\n" +
+	"\x02at\"\xb0\x02\n" +
 	"\x05Group\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
 	"\vstream_name\x18\x02 \x01(\tR\n" +
@@ -4201,7 +4211,8 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"generation\x127\n" +
 	"\vfirst_start\x18\a \x01(\v2\x16.thalweg.v1.GroupStartR\n" +
 	"firstStart\x12\x16\n" +
-	"\x06filter\x18\b \x01(\tR\x06filter\"\x91\x01\n" +
+	"\x06filter\x18\b \x01(\tR\x06filter\x12\x19\n" +
+	"\bis_kafka\x18\t \x01(\bR\aisKafka\"\x91\x01\n" +
 	"\x12CreateGroupRequest\x12\x1f\n" +
 	"\vstream_name\x18\x01 \x01(\tR\n" +
 	"streamName\x12\x14\n" +

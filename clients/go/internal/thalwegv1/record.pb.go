@@ -276,7 +276,9 @@ type AppendResponse struct {
 	// When the shard's leader received the batch, in milliseconds since the epoch.
 	ArrivedMs uint64 `protobuf:"varint,3,opt,name=arrived_ms,json=arrivedMs,proto3" json:"arrived_ms,omitempty"`
 	// Whether this is the result of an earlier attempt with the same producer tag.
-	Duplicate     bool `protobuf:"varint,4,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	Duplicate bool `protobuf:"varint,4,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	// In a topic, the offset of the first record in the lowest partition of the batch. A duplicate may lack it.
+	FirstOffset   *uint64 `protobuf:"varint,5,opt,name=first_offset,json=firstOffset,proto3,oneof" json:"first_offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -337,6 +339,13 @@ func (x *AppendResponse) GetDuplicate() bool {
 		return x.Duplicate
 	}
 	return false
+}
+
+func (x *AppendResponse) GetFirstOffset() uint64 {
+	if x != nil && x.FirstOffset != nil {
+		return *x.FirstOffset
+	}
+	return 0
 }
 
 type AppendStreamRequest struct {
@@ -1387,13 +1396,15 @@ const file_thalweg_v1_record_proto_rawDesc = "" +
 	"\n" +
 	"timeout_ms\x18\x04 \x01(\rR\ttimeoutMs\x12\x1f\n" +
 	"\vrequest_ids\x18\x05 \x03(\tR\n" +
-	"requestIds\"\xa4\x01\n" +
+	"requestIds\"\xdd\x01\n" +
 	"\x0eAppendResponse\x122\n" +
 	"\x15first_sequence_number\x18\x01 \x01(\tR\x13firstSequenceNumber\x12!\n" +
 	"\frecord_count\x18\x02 \x01(\rR\vrecordCount\x12\x1d\n" +
 	"\n" +
 	"arrived_ms\x18\x03 \x01(\x04R\tarrivedMs\x12\x1c\n" +
-	"\tduplicate\x18\x04 \x01(\bR\tduplicate\"g\n" +
+	"\tduplicate\x18\x04 \x01(\bR\tduplicate\x12&\n" +
+	"\ffirst_offset\x18\x05 \x01(\x04H\x00R\vfirstOffset\x88\x01\x01B\x0f\n" +
+	"\r_first_offset\"g\n" +
 	"\x13AppendStreamRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\x04R\trequestId\x121\n" +
@@ -1555,6 +1566,7 @@ func file_thalweg_v1_record_proto_init() {
 		return
 	}
 	file_thalweg_v1_stream_proto_init()
+	file_thalweg_v1_record_proto_msgTypes[3].OneofWrappers = []any{}
 	file_thalweg_v1_record_proto_msgTypes[5].OneofWrappers = []any{
 		(*AppendStreamResponse_Appended)(nil),
 		(*AppendStreamResponse_Failed)(nil),

@@ -870,8 +870,11 @@ type StreamSettings struct {
 	Video *VideoSettings `protobuf:"bytes,11,opt,name=video,proto3" json:"video,omitempty"`
 	// Older records are tiered: they leave the disks for the storage of TieringService. 0 keeps all on the disks.
 	KeepLocalSeconds uint64 `protobuf:"varint,12,opt,name=keep_local_seconds,json=keepLocalSeconds,proto3" json:"keep_local_seconds,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Makes the stream a topic that Kafka's clients can read: 1 to 10,000, and at least one for each shard. It never changes.
+	// 0 for a stream without partitions.
+	Partitions    uint32 `protobuf:"varint,13,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StreamSettings) Reset() {
@@ -984,6 +987,13 @@ func (x *StreamSettings) GetVideo() *VideoSettings {
 func (x *StreamSettings) GetKeepLocalSeconds() uint64 {
 	if x != nil {
 		return x.KeepLocalSeconds
+	}
+	return 0
+}
+
+func (x *StreamSettings) GetPartitions() uint32 {
+	if x != nil {
+		return x.Partitions
 	}
 	return 0
 }
@@ -3343,7 +3353,7 @@ const file_thalweg_v1_stream_proto_rawDesc = "" +
 	"\x11_expected_versionB\x0e\n" +
 	"\f_device_nameB\r\n" +
 	"\v_media_typeB\x12\n" +
-	"\x10_retention_hours\"\xe7\x04\n" +
+	"\x10_retention_hours\"\x87\x05\n" +
 	"\x0eStreamSettings\x12*\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\x16.thalweg.v1.StreamModeR\x04mode\x128\n" +
 	"\x04tags\x18\x02 \x03(\v2$.thalweg.v1.StreamSettings.TagsEntryR\x04tags\x12%\n" +
@@ -3359,7 +3369,10 @@ const file_thalweg_v1_stream_proto_rawDesc = "" +
 	"size_limit\x18\n" +
 	" \x01(\v2\x15.thalweg.v1.SizeLimitR\tsizeLimit\x12/\n" +
 	"\x05video\x18\v \x01(\v2\x19.thalweg.v1.VideoSettingsR\x05video\x12,\n" +
-	"\x12keep_local_seconds\x18\f \x01(\x04R\x10keepLocalSeconds\x1a7\n" +
+	"\x12keep_local_seconds\x18\f \x01(\x04R\x10keepLocalSeconds\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\r \x01(\rR\n" +
+	"partitions\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe8\x05\n" +

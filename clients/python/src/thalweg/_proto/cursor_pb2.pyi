@@ -250,8 +250,22 @@ class ListMembersResponse(_message.Message):
     members: _containers.RepeatedCompositeFieldContainer[GroupMember]
     def __init__(self, members: _Optional[_Iterable[_Union[GroupMember, _Mapping]]] = ...) -> None: ...
 
+class ListKafkaMembersRequest(_message.Message):
+    __slots__ = ("stream_name", "groups")
+    STREAM_NAME_FIELD_NUMBER: _ClassVar[int]
+    GROUPS_FIELD_NUMBER: _ClassVar[int]
+    stream_name: str
+    groups: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, stream_name: _Optional[str] = ..., groups: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class ListKafkaMembersResponse(_message.Message):
+    __slots__ = ("groups",)
+    GROUPS_FIELD_NUMBER: _ClassVar[int]
+    groups: _containers.RepeatedCompositeFieldContainer[ListMembersResponse]
+    def __init__(self, groups: _Optional[_Iterable[_Union[ListMembersResponse, _Mapping]]] = ...) -> None: ...
+
 class GroupMember(_message.Message):
-    __slots__ = ("name", "state", "shards", "joined_ms", "oldest_unacked_ms", "node_address", "problem")
+    __slots__ = ("name", "state", "shards", "joined_ms", "oldest_unacked_ms", "node_address", "problem", "partitions", "host")
     NAME_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     SHARDS_FIELD_NUMBER: _ClassVar[int]
@@ -259,6 +273,8 @@ class GroupMember(_message.Message):
     OLDEST_UNACKED_MS_FIELD_NUMBER: _ClassVar[int]
     NODE_ADDRESS_FIELD_NUMBER: _ClassVar[int]
     PROBLEM_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    HOST_FIELD_NUMBER: _ClassVar[int]
     name: str
     state: MemberState
     shards: _containers.RepeatedScalarFieldContainer[int]
@@ -266,4 +282,6 @@ class GroupMember(_message.Message):
     oldest_unacked_ms: int
     node_address: str
     problem: str
-    def __init__(self, name: _Optional[str] = ..., state: _Optional[_Union[MemberState, str]] = ..., shards: _Optional[_Iterable[int]] = ..., joined_ms: _Optional[int] = ..., oldest_unacked_ms: _Optional[int] = ..., node_address: _Optional[str] = ..., problem: _Optional[str] = ...) -> None: ...
+    partitions: _containers.RepeatedScalarFieldContainer[int]
+    host: str
+    def __init__(self, name: _Optional[str] = ..., state: _Optional[_Union[MemberState, str]] = ..., shards: _Optional[_Iterable[int]] = ..., joined_ms: _Optional[int] = ..., oldest_unacked_ms: _Optional[int] = ..., node_address: _Optional[str] = ..., problem: _Optional[str] = ..., partitions: _Optional[_Iterable[int]] = ..., host: _Optional[str] = ...) -> None: ...

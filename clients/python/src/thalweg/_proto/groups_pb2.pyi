@@ -44,7 +44,7 @@ class GroupStart(_message.Message):
     def __init__(self, trim_horizon: bool = ..., latest: bool = ..., at_timestamp_ms: _Optional[int] = ...) -> None: ...
 
 class Group(_message.Message):
-    __slots__ = ("name", "stream_name", "start", "start_ms", "created_ms", "generation", "first_start", "filter")
+    __slots__ = ("name", "stream_name", "start", "start_ms", "created_ms", "generation", "first_start", "filter", "is_kafka")
     NAME_FIELD_NUMBER: _ClassVar[int]
     STREAM_NAME_FIELD_NUMBER: _ClassVar[int]
     START_FIELD_NUMBER: _ClassVar[int]
@@ -53,6 +53,7 @@ class Group(_message.Message):
     GENERATION_FIELD_NUMBER: _ClassVar[int]
     FIRST_START_FIELD_NUMBER: _ClassVar[int]
     FILTER_FIELD_NUMBER: _ClassVar[int]
+    IS_KAFKA_FIELD_NUMBER: _ClassVar[int]
     name: str
     stream_name: str
     start: GroupStart
@@ -61,7 +62,8 @@ class Group(_message.Message):
     generation: int
     first_start: GroupStart
     filter: str
-    def __init__(self, name: _Optional[str] = ..., stream_name: _Optional[str] = ..., start: _Optional[_Union[GroupStart, _Mapping]] = ..., start_ms: _Optional[int] = ..., created_ms: _Optional[int] = ..., generation: _Optional[int] = ..., first_start: _Optional[_Union[GroupStart, _Mapping]] = ..., filter: _Optional[str] = ...) -> None: ...
+    is_kafka: bool
+    def __init__(self, name: _Optional[str] = ..., stream_name: _Optional[str] = ..., start: _Optional[_Union[GroupStart, _Mapping]] = ..., start_ms: _Optional[int] = ..., created_ms: _Optional[int] = ..., generation: _Optional[int] = ..., first_start: _Optional[_Union[GroupStart, _Mapping]] = ..., filter: _Optional[str] = ..., is_kafka: bool = ...) -> None: ...
 
 class CreateGroupRequest(_message.Message):
     __slots__ = ("stream_name", "group", "start", "filter")

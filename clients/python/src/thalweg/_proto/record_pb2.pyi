@@ -41,16 +41,18 @@ class AppendRequest(_message.Message):
     def __init__(self, shard: _Optional[_Union[ShardRef, _Mapping]] = ..., batch: _Optional[bytes] = ..., producer: _Optional[_Union[ProducerTag, _Mapping]] = ..., timeout_ms: _Optional[int] = ..., request_ids: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class AppendResponse(_message.Message):
-    __slots__ = ("first_sequence_number", "record_count", "arrived_ms", "duplicate")
+    __slots__ = ("first_sequence_number", "record_count", "arrived_ms", "duplicate", "first_offset")
     FIRST_SEQUENCE_NUMBER_FIELD_NUMBER: _ClassVar[int]
     RECORD_COUNT_FIELD_NUMBER: _ClassVar[int]
     ARRIVED_MS_FIELD_NUMBER: _ClassVar[int]
     DUPLICATE_FIELD_NUMBER: _ClassVar[int]
+    FIRST_OFFSET_FIELD_NUMBER: _ClassVar[int]
     first_sequence_number: str
     record_count: int
     arrived_ms: int
     duplicate: bool
-    def __init__(self, first_sequence_number: _Optional[str] = ..., record_count: _Optional[int] = ..., arrived_ms: _Optional[int] = ..., duplicate: bool = ...) -> None: ...
+    first_offset: int
+    def __init__(self, first_sequence_number: _Optional[str] = ..., record_count: _Optional[int] = ..., arrived_ms: _Optional[int] = ..., duplicate: bool = ..., first_offset: _Optional[int] = ...) -> None: ...
 
 class AppendStreamRequest(_message.Message):
     __slots__ = ("request_id", "append")

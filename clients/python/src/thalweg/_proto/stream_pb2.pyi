@@ -162,7 +162,7 @@ class VideoPatch(_message.Message):
     def __init__(self, expected_version: _Optional[int] = ..., device_name: _Optional[str] = ..., media_type: _Optional[str] = ..., retention_hours: _Optional[int] = ...) -> None: ...
 
 class StreamSettings(_message.Message):
-    __slots__ = ("mode", "tags", "encryption_key", "metrics", "warm_mibps", "distribution", "policy", "limits", "mode_changes_ms", "size_limit", "video", "keep_local_seconds")
+    __slots__ = ("mode", "tags", "encryption_key", "metrics", "warm_mibps", "distribution", "policy", "limits", "mode_changes_ms", "size_limit", "video", "keep_local_seconds", "partitions")
     class TagsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -182,6 +182,7 @@ class StreamSettings(_message.Message):
     SIZE_LIMIT_FIELD_NUMBER: _ClassVar[int]
     VIDEO_FIELD_NUMBER: _ClassVar[int]
     KEEP_LOCAL_SECONDS_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     mode: StreamMode
     tags: _containers.ScalarMap[str, str]
     encryption_key: str
@@ -194,7 +195,8 @@ class StreamSettings(_message.Message):
     size_limit: SizeLimit
     video: VideoSettings
     keep_local_seconds: int
-    def __init__(self, mode: _Optional[_Union[StreamMode, str]] = ..., tags: _Optional[_Mapping[str, str]] = ..., encryption_key: _Optional[str] = ..., metrics: _Optional[_Iterable[_Union[ShardMetric, str]]] = ..., warm_mibps: _Optional[int] = ..., distribution: _Optional[_Union[Distribution, str]] = ..., policy: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., mode_changes_ms: _Optional[_Iterable[int]] = ..., size_limit: _Optional[_Union[SizeLimit, _Mapping]] = ..., video: _Optional[_Union[VideoSettings, _Mapping]] = ..., keep_local_seconds: _Optional[int] = ...) -> None: ...
+    partitions: int
+    def __init__(self, mode: _Optional[_Union[StreamMode, str]] = ..., tags: _Optional[_Mapping[str, str]] = ..., encryption_key: _Optional[str] = ..., metrics: _Optional[_Iterable[_Union[ShardMetric, str]]] = ..., warm_mibps: _Optional[int] = ..., distribution: _Optional[_Union[Distribution, str]] = ..., policy: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., mode_changes_ms: _Optional[_Iterable[int]] = ..., size_limit: _Optional[_Union[SizeLimit, _Mapping]] = ..., video: _Optional[_Union[VideoSettings, _Mapping]] = ..., keep_local_seconds: _Optional[int] = ..., partitions: _Optional[int] = ...) -> None: ...
 
 class StreamPatch(_message.Message):
     __slots__ = ("mode", "encryption_key", "enable_metrics", "disable_metrics", "warm_mibps", "distribution", "policy", "limits", "record_bytes_max", "replication", "size_limit", "video", "keep_local_seconds")

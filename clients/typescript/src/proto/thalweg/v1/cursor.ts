@@ -26,10 +26,22 @@ export interface GroupMember {
   oldestUnackedMs: bigint;
   nodeAddress: string;
   problem: string;
+  partitions: number[];
+  host: string;
 }
 
 function createBaseGroupMember(): GroupMember {
-  return { name: "", state: 0, shards: [], joinedMs: 0n, oldestUnackedMs: 0n, nodeAddress: "", problem: "" };
+  return {
+    name: "",
+    state: 0,
+    shards: [],
+    joinedMs: 0n,
+    oldestUnackedMs: 0n,
+    nodeAddress: "",
+    problem: "",
+    partitions: [],
+    host: "",
+  };
 }
 
 export const GroupMember: MessageFns<GroupMember> = {
@@ -64,6 +76,16 @@ export const GroupMember: MessageFns<GroupMember> = {
     }
     if (message.problem !== "") {
       writer.uint32(58).string(message.problem);
+    }
+    if (message.partitions.length !== 0) {
+      writer.uint32(66).fork();
+      for (const v of message.partitions) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    if (message.host !== "") {
+      writer.uint32(74).string(message.host);
     }
     return writer;
   },
@@ -147,6 +169,32 @@ export const GroupMember: MessageFns<GroupMember> = {
             message.problem = reader.string();
             continue;
           }
+          case 8: {
+            if (tag === 64) {
+              message.partitions.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 66) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.partitions.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.host = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -173,6 +221,8 @@ export const GroupMember: MessageFns<GroupMember> = {
       : 0n;
     message.nodeAddress = object.nodeAddress ?? "";
     message.problem = object.problem ?? "";
+    message.partitions = object.partitions?.map((e) => e) || [];
+    message.host = object.host ?? "";
     return message;
   },
 };

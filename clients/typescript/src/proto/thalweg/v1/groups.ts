@@ -58,6 +58,7 @@ export interface Group {
   generation: bigint;
   firstStart: GroupStart | undefined;
   filter: string;
+  isKafka: boolean;
 }
 
 export interface CreateGroupRequest {
@@ -510,6 +511,7 @@ function createBaseGroup(): Group {
     generation: 0n,
     firstStart: undefined,
     filter: "",
+    isKafka: false,
   };
 }
 
@@ -547,6 +549,9 @@ export const Group: MessageFns<Group> = {
     }
     if (message.filter !== "") {
       writer.uint32(66).string(message.filter);
+    }
+    if (message.isKafka !== false) {
+      writer.uint32(72).bool(message.isKafka);
     }
     return writer;
   },
@@ -628,6 +633,14 @@ export const Group: MessageFns<Group> = {
             message.filter = reader.string();
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.isKafka = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -659,6 +672,7 @@ export const Group: MessageFns<Group> = {
       ? GroupStart.fromPartial(object.firstStart)
       : undefined;
     message.filter = object.filter ?? "";
+    message.isKafka = object.isKafka ?? false;
     return message;
   },
 };

@@ -110,6 +110,7 @@ export interface StreamSettings {
   sizeLimit: SizeLimit | undefined;
   video: VideoSettings | undefined;
   keepLocalSeconds: bigint;
+  partitions: number;
 }
 
 export interface StreamSettings_TagsEntry {
@@ -545,6 +546,7 @@ function createBaseStreamSettings(): StreamSettings {
     sizeLimit: undefined,
     video: undefined,
     keepLocalSeconds: 0n,
+    partitions: 0,
   };
 }
 
@@ -599,6 +601,9 @@ export const StreamSettings: MessageFns<StreamSettings> = {
         throw new globalThis.Error("value provided for field message.keepLocalSeconds of type uint64 too large");
       }
       writer.uint32(96).uint64(message.keepLocalSeconds);
+    }
+    if (message.partitions !== 0) {
+      writer.uint32(104).uint32(message.partitions);
     }
     return writer;
   },
@@ -735,6 +740,14 @@ export const StreamSettings: MessageFns<StreamSettings> = {
             message.keepLocalSeconds = reader.uint64() as bigint;
             continue;
           }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.partitions = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -780,6 +793,7 @@ export const StreamSettings: MessageFns<StreamSettings> = {
     message.keepLocalSeconds = (object.keepLocalSeconds !== undefined && object.keepLocalSeconds !== null)
       ? BigInt(object.keepLocalSeconds)
       : 0n;
+    message.partitions = object.partitions ?? 0;
     return message;
   },
 };
