@@ -1,4 +1,4 @@
-//! Consumer groups.
+//! Consumer groups. Those of Kafka are made by their clients, so they are neither exported nor pruned.
 
 use futures::future::try_join_all;
 use serde_json::json;
@@ -26,7 +26,7 @@ pub(super) async fn list(client: &Client, streams: &[StreamDescription]) -> Resu
 }
 
 async fn of_stream(client: &Client, stream: &StreamDescription) -> Result<Listed, ApplyError> {
-    let groups = client.groups().list(&stream.name).await?.into_iter().map(|group| {
+    let groups = client.groups().list(&stream.name).await?.into_iter().filter(|group| !group.is_kafka).map(|group| {
         let from = forms::from(group.first_start.unwrap_or(group.start));
         (format!("{}/{}", stream.name, group.name), json!({"from": from, "where": group.filter}))
     });

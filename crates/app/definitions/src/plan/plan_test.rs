@@ -106,3 +106,16 @@ fn pruning_leaves_the_storage_of_tiered_records() {
     let both = format!("tiering: {{default: {{to: 'file:///cold'}}}}\n{stream}");
     assert_eq!(actions(&both, stream, true), [(Kind::Stream, Action::Keep)]);
 }
+
+#[test]
+fn the_partitions_of_a_topic_are_fixed() {
+    let topic = "streams: {a: {partitions: 4}}";
+    assert_eq!(actions(topic, topic, false), [(Kind::Stream, Action::Keep)]);
+    for (before, after) in
+        [(topic, "streams: {a: {partitions: 8}}"), (topic, "streams: {a: }"), ("streams: {a: }", topic)]
+    {
+        let text = refusal(before, after, false);
+        assert!(text.contains("`partitions` is ") && text.contains("cannot be changed"), "{text}");
+    }
+    assert!(refusal("", "streams: {a: {partitions: 4, shards: 5}}", false).contains("at most as many shards"));
+}
