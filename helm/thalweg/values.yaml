@@ -20,6 +20,7 @@ labels: {}
 # Settings of `thalweg server`, as docs/reference/settings.md lists them, for example
 #   auth: required
 #   console: full
+#   kafka: false
 #   node_dead_after: 10min
 # The chart itself sets the addresses, seeds, ids and the data directory.
 config:

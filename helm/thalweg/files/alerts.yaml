@@ -110,6 +110,16 @@ groups:
           summary: "{{ $labels.instance }} fails {{ $value | humanizePercentage }} of the requests"
           description: Look for other alerts first, then for `request failed` in the node's log.
           runbook_url: docs/operations.md#thalwegrequestsfail
+      # The reasons that are left out are normal steps of the protocol. Others come with elections, and end within seconds.
+      - alert: ThalwegKafkaClientsFail
+        expr: >-
+          sum by (request, reason) (increase(thalweg_kafka_errors_total{reason!~"REBALANCE_IN_PROGRESS|MEMBER_ID_REQUIRED|NOT_COORDINATOR|UNKNOWN_MEMBER_ID|OUT_OF_ORDER_SEQUENCE_NUMBER|UNSUPPORTED_VERSION"}[5m])) > 5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.request }} of Kafka's clients keeps failing with {{ $labels.reason }}"
+          description: Look for other alerts first, then for `a request of Kafka failed` in the logs of the nodes.
+          runbook_url: docs/operations.md#thalwegkafkaclientsfail
       # Records are kept for a day at least, so such a consumer has fallen far behind.
       - alert: ThalwegConsumerLosesRecords
         expr: min by (stream, consumer) (thalweg_kinesis_consumer_expires_in_milliseconds) < 3600000
@@ -136,10 +146,14 @@ groups:
           summary: "The consumer group {{ $labels.group }} of {{ $labels.stream }} is {{ $value | humanizeDuration }} behind"
           description: Look at `thalweg group describe`, and start more workers or make them faster.
           runbook_url: docs/operations.md#thalweggroupbehind
+      # A client of Kafka that chooses its partitions itself is no member, and shows only in its successes.
       - alert: ThalwegGroupWithoutWorkers
         expr: >-
           min by (stream, group) (thalweg_consumer_group_members{group!~".*:.*"}) == 0
           and max by (stream, group) (thalweg_consumer_group_lag_seconds) > 0
+          unless on (stream, group) label_replace(
+          time() - max_over_time(thalweg_reader_last_success_timestamp_seconds{kind="group"}[2m]) < 120,
+          "group", "$1", "reader", "(.*)")
         for: 5m
         labels: {severity: warning}
         annotations:

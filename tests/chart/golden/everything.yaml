@@ -213,6 +213,18 @@ spec:
           for: 10m
           labels:
             severity: warning
+        - alert: ThalwegKafkaClientsFail
+          annotations:
+            description: Look for other alerts first, then for `a request of Kafka failed`
+              in the logs of the nodes.
+            runbook_url: https://handbook.example/thalweg#thalwegkafkaclientsfail
+            summary: '{{ $labels.request }} of Kafka''s clients keeps failing with {{ $labels.reason
+              }}'
+          expr: sum by (request, reason) (increase(thalweg_kafka_errors_total{namespace="default",job="streams-thalweg-nodes",reason!~"REBALANCE_IN_PROGRESS|MEMBER_ID_REQUIRED|NOT_COORDINATOR|UNKNOWN_MEMBER_ID|OUT_OF_ORDER_SEQUENCE_NUMBER|UNSUPPORTED_VERSION"}[5m]))
+            > 5
+          for: 10m
+          labels:
+            severity: warning
         - alert: ThalwegConsumerLosesRecords
           annotations:
             description: Lengthen the retention of the stream, then make the consumer faster.
@@ -256,7 +268,8 @@ spec:
               and no workers
           expr: min by (stream, group) (thalweg_consumer_group_members{namespace="default",job="streams-thalweg-nodes",group!~".*:.*"})
             == 0 and max by (stream, group) (thalweg_consumer_group_lag_seconds{namespace="default",job="streams-thalweg-nodes"})
-            > 0
+            > 0 unless on (stream, group) label_replace( time() - max_over_time(thalweg_reader_last_success_timestamp_seconds{namespace="default",job="streams-thalweg-nodes",kind="group"}[2m])
+            < 120, "group", "$1", "reader", "(.*)")
           for: 5m
           labels:
             severity: warning

@@ -4,6 +4,7 @@ import json
 import os
 import re
 import socket
+import struct
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -57,6 +58,12 @@ HEALTHY = {
     "thalweg_certificate_expiry_timestamp_seconds": "7776000x90",
     "thalweg_kinesis_requests_total": "0+600x90",
     "thalweg_kinesis_errors_total": "0+1x90",
+    'thalweg_kafka_errors_total reason="REBALANCE_IN_PROGRESS"': "0+600x90",
+    'thalweg_kafka_errors_total reason="NOT_LEADER_OR_FOLLOWER"': "0 50x90",
+    # A consumer of Kafka that commits and is no member.
+    'thalweg_consumer_group_members stream="logs",group="flink"': "0x90",
+    'thalweg_consumer_group_lag_seconds stream="logs",group="flink"': "4x90",
+    'thalweg_reader_last_success_timestamp_seconds kind="group",stream="logs",reader="flink"': "0+60x90",
     "thalweg_appends_total": "0+600x90",
     "thalweg_read_pages_total": "0+600x90",
     "thalweg_errors_total": "0+1x90",
@@ -75,6 +82,7 @@ LABELS = {
     "thalweg_certificate_expiry_timestamp_seconds": 'file="certificate",subject="CN=node"',
     "thalweg_kinesis_errors_total": 'operation="PutRecord",reason="InternalFailureException"',
     "thalweg_errors_total": 'reason="TIMEOUT"',
+    "thalweg_kafka_errors_total": 'request="Fetch",',
 }
 # For each alert: what one node reports, and the minutes after which the alert fires. The trouble begins at minute 0.
 TROUBLE = {
@@ -115,6 +123,7 @@ TROUBLE = {
     "ThalwegMemoryTakenByState": ("thalweg_memory_replicated_bytes", "300x90", 15),
     "ThalwegConnectionsRefused": ("thalweg_connections_refused_total", "0+5x90", 6),
     "ThalwegRequestsFail": ("thalweg_kinesis_errors_total", "0+30x90", 11),
+    "ThalwegKafkaClientsFail": ('thalweg_kafka_errors_total reason="TOPIC_AUTHORIZATION_FAILED"', "0+10x90", 11),
     "ThalwegVideoUploadsFail": ("thalweg_video_upload_errors_total", "0+10x90", 11),
     "ThalwegPeersRefused": ("thalweg_peer_refusals_total", "0+10x90", 6),
     "ThalwegClocksDiffer": ("thalweg_clock_offset_seconds", "-45x90", 10),
@@ -171,6 +180,7 @@ def use_every_part(node: Pod) -> Any:
     wait_until("tiering is measured", lambda: "tiering_behind_seconds{" in node.metrics())
     report_as_the_kcl(node)
     create_a_lease_table(node)
+    fail_as_a_client_of_kafka(node)
     place = {"ConsumerARN": arn, "ShardId": "shardId-000000000000", "StartingPosition": {"Type": "TRIM_HORIZON"}}
     subscription = kinesis.subscribe_to_shard(**place)["EventStream"]
     next(iter(subscription))
@@ -187,6 +197,15 @@ def report_as_the_kcl(node: Pod) -> None:
     assert 'kcl_lag_milliseconds{application="a\\"b\\\\",stream="",shard=""} 7\n' in node.metrics()
     with pytest.raises(ClientError, match=r"InvalidAction.*`ListMetrics`"):
         cloudwatch.list_metrics()
+
+
+def fail_as_a_client_of_kafka(node: Pod) -> None:
+    """Sends a heartbeat of version 0 for a member that has not joined."""
+    request = struct.pack(">hhih h1s i h1s", 12, 0, 1, -1, 1, b"g", 1, 1, b"m")
+    with socket.create_connection((node.address, 4567), timeout=60) as connection:
+        connection.sendall(struct.pack(">i", len(request)) + request)
+        _, _, code = struct.unpack(">iih", connection.recv(10, socket.MSG_WAITALL))
+    assert code != 0
 
 
 def create_a_lease_table(node: Pod) -> None:
@@ -305,7 +324,8 @@ def series(metric: str, pod: int) -> str:
     """The name of a series, with the labels that the service monitor gives it. More may follow `metric`."""
     metric, _, more = metric.partition(" ")
     place = f'namespace="default",job="streams-thalweg-nodes",pod="streams-thalweg-{pod}",instance="10.0.0.{pod}:4569"'
-    return f"{metric}{{{place},{LABELS.get(metric, '')}{more}}}"
+    usual = "" if "stream=" in more else LABELS.get(metric, "")
+    return f"{metric}{{{place},{usual}{more}}}"
 
 
 def test_the_chart_limits_each_rule_to_its_own_nodes() -> None:
