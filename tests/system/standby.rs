@@ -28,11 +28,11 @@ fn orders() -> StreamName {
     "orders".parse().unwrap()
 }
 
-fn location(bucket: &Bucket) -> BackupLocation {
+pub(crate) fn location(bucket: &Bucket) -> BackupLocation {
     BackupLocation { url: bucket.url(), connection: String::new() }
 }
 
-async fn site(nodes: u64, bucket: &Bucket) -> (TestCluster, Client) {
+pub(crate) async fn site(nodes: u64, bucket: &Bucket) -> (TestCluster, Client) {
     let options = ClusterOptions::new(env!("CARGO_BIN_EXE_test-node")).nodes(nodes);
     let cluster = TestCluster::start(options.set("THALWEG_OUTGOING_HOSTS", "127.0.0.1")).await.unwrap();
     let client = cluster.client().with_request_timeout(PATIENCE);
@@ -54,12 +54,12 @@ async fn standby_is(b: &Client, what: &str, is_wanted: impl Fn(&StandbyDescripti
 }
 
 /// Waits until the standby has all that has happened so far.
-async fn caught_up(b: &Client) {
+pub(crate) async fn caught_up(b: &Client) {
     let now = SystemClock.now();
     standby_is(b, "the standby has caught up", |standby| standby.complete && standby.loaded_backup_ms > now.0).await;
 }
 
-async fn open(b: &Client, force: bool) -> StandbyDescription {
+pub(crate) async fn open(b: &Client, force: bool) -> StandbyDescription {
     b.standby().begin_open(force).await.unwrap();
     standby_is(b, "the standby is open", |standby| standby.state() == StandbyState::Open).await
 }

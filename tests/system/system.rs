@@ -46,6 +46,7 @@ mod standby;
 mod table_faults;
 mod table_load;
 mod tiering;
+mod topics;
 mod trigger_memory;
 mod trigger_receivers;
 mod triggers;

@@ -19,6 +19,7 @@ mod sql_hand_over;
 mod standby;
 mod tables;
 mod tiering;
+mod topics;
 mod triggers;
 mod typed_and_saved;
 mod video;

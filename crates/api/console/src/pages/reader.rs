@@ -125,7 +125,7 @@ async fn render(visit: &Visit, subject: Subject) -> Answer {
         _ => visit.command("trigger describe"),
     };
     let content = html! {
-        div.heading { h2 { span.faint { @if progress.clients.is_some() { "Kafka " } (text::message(kind.name())) " " } (text::line(name)) " " (health::label(health)) } p.buttons { (buttons) } }
+        div.heading { h2 { span.faint { (text::message(if progress.clients.is_some() { "Kafka group" } else { kind.name() })) " " } (text::line(name)) " " (health::label(health)) } p.buttons { (buttons) } }
         dl.figures {
             (parts::figure("Behind", units::duration(lag.millis_behind)))
             (parts::figure("Records waiting", if health.name.is_empty() { units::waiting(lag.records, true) } else { health::waiting(health) }))
