@@ -92,7 +92,20 @@ fn struct_lines(printer: &mut Printer, item: &ItemStruct) -> Vec<String> {
     }
     lines.extend(printer.fields("", &item.fields, |field| is_public(&field.vis)));
     lines.extend(derived_lines(printer, &item.attrs, item.fields.iter()));
-    lines
+    let without_parameters = with_defaults(printer, item, &lines[1..]);
+    lines.into_iter().chain(without_parameters.into_iter().flatten()).collect()
+}
+
+/// The lines of a struct as programs see it that name it without its parameters; `None` unless all have defaults.
+fn with_defaults(printer: &mut Printer, item: &ItemStruct, lines: &[String]) -> Option<Vec<String>> {
+    let mut lines = lines.to_vec();
+    for parameter in &item.generics.params {
+        let syn::GenericParam::Type(parameter) = parameter else { return None };
+        let (name, default) =
+            (format!("<{}>", parameter.ident), format!("<{}>", printer.print(parameter.default.as_ref()?)));
+        lines.iter_mut().for_each(|line| *line = line.replace(&name, &default));
+    }
+    Some(lines.into_iter().chain([": struct".to_owned()]).collect())
 }
 
 fn enum_lines(printer: &mut Printer, item: &ItemEnum) -> Vec<String> {
@@ -182,6 +195,10 @@ fn block_lines(sources: &Sources, printer: &mut Printer, block: &ItemImpl) -> Ve
     let condition = if is_plain { String::new() } else { format!(" (impl{generics} for {target})") };
     let mut lines = Vec::new();
     let mut owners: Vec<(String, String)> = in_target.iter().map(|path| (path.clone(), condition.clone())).collect();
+    // `impl<R> Page<R>` also holds for the default of the parameter.
+    if block.trait_.is_none() && generics.starts_with('<') && target.ends_with(&generics) {
+        owners.extend(in_target.iter().map(|path| (path.clone(), String::new())));
+    }
     if let Some((_, path, _)) = &block.trait_ {
         let last = path.segments.last().unwrap();
         let name = format!("{}{}", last.ident, printer.print(&last.arguments));

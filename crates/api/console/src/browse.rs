@@ -61,7 +61,7 @@ impl Source for (&Visit, &StreamDescription) {
         let (visit, stream) = self;
         let _room = visit.console.reading().pages.acquire().await;
         let options = ReadOptions { incarnation: Some(stream.id), max_bytes, ..ReadOptions::default() };
-        Ok(visit.client.browse_page(&stream.name, shard, at, options).await?)
+        Ok(visit.client.browse_page_with_headers(&stream.name, shard, at, options).await?)
     }
 }
 

@@ -42,7 +42,7 @@ impl Client {
     }
 
     /// As [`Client::read_page_with_headers`], for a reader whose last page has shown that more follow.
-    pub async fn read_backlog_page(
+    pub async fn read_backlog_page_with_headers(
         &self,
         stream: &StreamName,
         shard: ShardId,
@@ -56,6 +56,17 @@ impl Client {
             return Ok(page);
         }
         self.read_page_with_headers(stream, shard, position, options).await
+    }
+
+    /// As [`Client::read_backlog_page_with_headers`], without them.
+    pub async fn read_backlog_page(
+        &self,
+        stream: &StreamName,
+        shard: ShardId,
+        position: Position,
+        options: ReadOptions,
+    ) -> Result<ReadPage, ReadError> {
+        self.read_backlog_page_with_headers(stream, shard, position, options).await.map(ReadPage::without_headers)
     }
 
     /// The address of the node in whose process this client runs.

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use thalweg_proto::v1;
 use thalweg_types::{BatchError, BatchSummary, RecordBatch, SequenceNumber, ShardId, UnixMillis};
 
+use crate::ConsumedRecord;
 use crate::shard::read::{ReadPage, decode, records_of};
 use crate::shard::tail::{Tail, TailError};
 use crate::user_record::UserRecord;
@@ -28,7 +29,12 @@ pub struct UnopenedBatch {
 
 impl UnopenedBatch {
     /// Its records.
-    pub fn open(&self) -> Result<Vec<UserRecord>, BatchError> {
+    pub fn open(&self) -> Result<Vec<ConsumedRecord>, BatchError> {
+        Ok(self.open_with_headers()?.into_iter().map(Into::into).collect())
+    }
+
+    /// Its records with their headers.
+    pub fn open_with_headers(&self) -> Result<Vec<UserRecord>, BatchError> {
         Ok(records_of(&RecordBatch::parse(self.bytes.clone())?, self.first, self.arrived).collect())
     }
 }
@@ -42,6 +48,16 @@ impl From<UnopenedBatch> for v1::UnopenedBatch {
 impl Tail {
     /// The next page, also if it is empty. If all its batches `may_stay` unopened, they come in place of its records.
     pub async fn next_unopened(
+        &mut self,
+        may_stay: impl Fn(&BatchSummary) -> bool + Sync,
+    ) -> Option<Result<(ReadPage, Vec<UnopenedBatch>), TailError>> {
+        Some(
+            self.next_unopened_with_headers(may_stay).await?.map(|(page, unopened)| (page.without_headers(), unopened)),
+        )
+    }
+
+    /// As [`Tail::next_unopened`], with the headers of the records.
+    pub async fn next_unopened_with_headers(
         &mut self,
         may_stay: impl Fn(&BatchSummary) -> bool + Sync,
     ) -> Option<Result<(ReadPage<UserRecord>, Vec<UnopenedBatch>), TailError>> {
@@ -100,7 +116,7 @@ mod tests {
     #[test]
     fn unopened_batches_have_the_records_of_their_page() {
         let batches = unopened(SHARD, &page(), 4, &|_| true).unwrap();
-        let records: Vec<_> = batches.iter().flat_map(|batch| batch.open().unwrap()).collect();
+        let records: Vec<_> = batches.iter().flat_map(|batch| batch.open_with_headers().unwrap()).collect();
         assert_eq!(records, decode::<UserRecord>(SHARD, page(), 4).unwrap().records);
     }
 

@@ -107,6 +107,14 @@ impl<R> ReadPage<R> {
     }
 }
 
+impl ReadPage<UserRecord> {
+    pub(crate) fn without_headers(self) -> ReadPage {
+        let ReadPage { shard, records, next_index, millis_behind_latest, end, shard_created } = self;
+        let records = records.into_iter().map(Into::into).collect();
+        ReadPage { shard, records, next_index, millis_behind_latest, end, shard_created }
+    }
+}
+
 /// Which incarnation to read, and the limits of one read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadOptions {
@@ -237,7 +245,7 @@ impl Client {
 
     /// As [`Client::read_page_with_headers`], for a reader that gives way to writers. It asks a follower first, which may lack the newest
     /// records. It also returns the share of its time that the node has lately spent on new records, from 0 to 1.
-    pub async fn browse_page(
+    pub async fn browse_page_with_headers(
         &self,
         stream: &StreamName,
         shard: ShardId,
@@ -258,6 +266,18 @@ impl Client {
         let wire = wanted.fetch_whole().await?;
         let write_load = f64::from(wire.write_load_percent.min(100)) / 100.0;
         Ok((decode(shard, wire, 0).map_err(|what| ReadError::BadAnswer { shard, what })?, write_load))
+    }
+
+    /// As [`Client::browse_page_with_headers`], without them.
+    pub async fn browse_page(
+        &self,
+        stream: &StreamName,
+        shard: ShardId,
+        position: Position,
+        options: ReadOptions,
+    ) -> Result<(ReadPage, f64), ReadError> {
+        let (page, write_load) = self.browse_page_with_headers(stream, shard, position, options).await?;
+        Ok((page.without_headers(), write_load))
     }
 
     /// As [`Client::read_page`], for a caller that has reserved memory. Returns `None` if the first batch is larger

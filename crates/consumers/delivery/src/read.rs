@@ -70,7 +70,11 @@ impl Reader<'_> {
             let (position, options) = (Position::Index(page.next_index), self.options(left, wait));
             let next = async {
                 match has_more && page.end.is_none() {
-                    true => self.client.read_backlog_page(&self.stream.name, shard, position, options).await.map(Some),
+                    true => self
+                        .client
+                        .read_backlog_page_with_headers(&self.stream.name, shard, position, options)
+                        .await
+                        .map(Some),
                     false => Ok(None),
                 }
             };

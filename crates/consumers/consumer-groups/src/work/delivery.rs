@@ -62,7 +62,7 @@ impl Lease {
                 && (self.whole_records || !summary.may_have_packed)
                 && opened_bytes(summary) <= self.message_bytes_max()
         };
-        while let Some(page) = tail.next_unopened(may_stay).await {
+        while let Some(page) = tail.next_unopened_with_headers(may_stay).await {
             let (page, unopened) = match page {
                 Ok(page) => page,
                 // A new lease would deliver the records before the damage again, and meet it too.
@@ -134,7 +134,7 @@ impl Lease {
                 // Single records fit into the share of their shard even if another shard keeps all common room.
                 while let Some(batch) = waiting.pop_front() {
                     let behind = millis_behind_latest + millis_until(newest, batch.arrived.0, &waiting);
-                    self.deliver(batch.open()?, None, behind).await;
+                    self.deliver(batch.open_with_headers()?, None, behind).await;
                 }
                 break;
             };
