@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
-use kafka_protocol::messages::ApiKey;
+use kafka_protocol::messages::{ApiKey, DescribeConfigsRequest, FetchRequest, OffsetFetchRequest, ProduceRequest};
 use kafka_protocol::protocol::StrBytes;
 use thalweg_access::{Peer, cut_for_log};
 use thalweg_catalog::{Catalog, Stream};
@@ -23,6 +23,7 @@ use crate::failure::{Code, Failure, Result};
 use crate::login::Login;
 use crate::produce::Producers;
 use crate::read::Bookmarks;
+use crate::wire::parts::Parts;
 use crate::wire::{Request, text};
 
 /// The largest record and some more. Its first byte is 0.
@@ -142,12 +143,17 @@ impl Session {
             };
         }
         let answer = match request.api.key {
-            ApiKey::Produce => self.produce(request.decode()?).await?.map_or(Ok(Bytes::new()), |it| answer!(it)),
-            ApiKey::Fetch => answer!(self.fetch(request.decode()?).await),
+            ApiKey::Produce => self
+                .produce(request.decode::<ProduceRequest>()?.distinct()?)
+                .await?
+                .map_or(Ok(Bytes::new()), |it| answer!(it)),
+            ApiKey::Fetch => answer!(self.fetch(request.decode::<FetchRequest>()?.distinct()?).await),
             ApiKey::ListOffsets => answer!(self.list_offsets(request.decode()?).await),
             ApiKey::Metadata => answer!(self.metadata(request.decode()?).await),
             ApiKey::OffsetCommit => answer!(self.commit_offsets(request.decode()?).await),
-            ApiKey::OffsetFetch => answer!(self.fetch_offsets(request.decode()?).await),
+            ApiKey::OffsetFetch => {
+                answer!(self.fetch_offsets(request.decode::<OffsetFetchRequest>()?.distinct()?).await)
+            }
             ApiKey::FindCoordinator => answer!(self.find_coordinator(&request.decode()?)),
             ApiKey::JoinGroup => answer!(self.join_group(request.decode()?).await),
             ApiKey::Heartbeat => answer!(self.heartbeat(&request.decode()?)),
@@ -161,7 +167,9 @@ impl Session {
             ApiKey::CreateTopics => answer!(self.create_topics(request.decode()?).await),
             ApiKey::DeleteTopics => answer!(self.delete_topics(request.decode()?).await),
             ApiKey::CreatePartitions => answer!(self.create_partitions(request.decode()?)),
-            ApiKey::DescribeConfigs => answer!(self.describe_configs(request.decode()?)),
+            ApiKey::DescribeConfigs => {
+                answer!(self.describe_configs(request.decode::<DescribeConfigsRequest>()?.distinct()?))
+            }
             ApiKey::InitProducerId => answer!(self.init_producer(&request.decode()?)),
             _ => crate::metadata::api_versions(&request),
         };

@@ -33,7 +33,7 @@ use thalweg_proto::convert::{sequence_number, to_shard_ref};
 use thalweg_proto::errors::Reason;
 use thalweg_proto::v1::position::At;
 use thalweg_proto::v1::{DescribeProducerRequest, ProducerTag};
-use thalweg_types::{Partition, RecordBatch, ShardId, StreamId};
+use thalweg_types::{Partition, RecordBatch, ShardId};
 use tokio::time::Instant;
 
 use crate::connection::{Session, serving, stream_name};
@@ -62,7 +62,7 @@ pub(crate) struct Producers {
     /// The id and the sequence for batches that have none, so that the node's own retries write nothing twice.
     random: u128,
     records: AtomicU64,
-    known: Mutex<BTreeMap<(StreamId, u128), Known>>,
+    known: Mutex<BTreeMap<u128, Known>>,
 }
 
 impl Producers {
@@ -77,7 +77,7 @@ struct Write<'s> {
     stream: Arc<Stream>,
     partition: Partition,
     batch: Batch,
-    /// Stands for the producer, its epoch and the partition.
+    /// Stands for the producer, its epoch, the stream and the partition.
     producer: u128,
     deadline: Instant,
 }
@@ -103,12 +103,13 @@ impl Session {
                 check_request(request.acks, catalog.feature_level())?;
                 serving(&catalog, &name)
             });
-            responses.push(TopicProduceResponse::default().with_name(topic.name));
-            writes.extend(topic.partition_data.into_iter().map(|data| (place, stream.clone(), data)));
+            responses.push(TopicProduceResponse::default().with_name(topic.name.clone()));
+            writes
+                .extend(topic.partition_data.into_iter().map(|data| (place, topic.name.clone(), stream.clone(), data)));
         }
-        let written = futures::stream::iter(writes).map(|(place, stream, data)| async move {
+        let written = futures::stream::iter(writes).map(|(place, name, stream, data)| async move {
             let answer = PartitionProduceResponse::default().with_index(data.index).with_log_start_offset(-1);
-            let offset = async { Write::new(self, stream?, data, deadline)?.run().await }.await;
+            let offset = self.write_batch(&name, stream, data, deadline).await;
             let (code, why) = self.code_and_text(&offset);
             let offset = offset.ok().flatten().map_or(-1, |offset| offset as i64);
             (place, answer.with_error_code(code).with_error_message(why).with_base_offset(offset))
@@ -120,6 +121,42 @@ impl Session {
         }
         written.into_iter().for_each(|(place, answer)| responses[place].partition_responses.push(answer));
         Ok(Some(ProduceResponse::default().with_responses(responses)))
+    }
+
+    /// Returns the offset of the first record, in a topic. Whatever makes the batch fail, the connection remembers it, so that
+    /// the batches behind it do not overtake it.
+    async fn write_batch(
+        &self,
+        name: &str,
+        stream: Result<Arc<Stream>>,
+        data: PartitionProduceData,
+        deadline: Instant,
+    ) -> Result<Option<u64>> {
+        let batch = Batch::parse(&data.records.unwrap_or_default())?;
+        let id = batch.producer.map(|(id, epoch)| (id as u128) << 16 | u128::from(epoch as u16));
+        let producer =
+            [&id.unwrap_or(self.producers.random).to_le_bytes()[..], &data.index.to_le_bytes(), name.as_bytes()];
+        let producer = first_bits(&producer.concat());
+        let known = self.producers.known.lock().get(&producer).copied();
+        let mut numbered = Numbered::at(batch.first_sequence as u64, batch.record_count);
+        let outcome = async {
+            let stream = stream?;
+            let count = stream.settings.partitions.map_or(WRITE_PARTITIONS, |partitions| partitions.0);
+            let partition = crate::read::partition(&stream, count, data.index)?;
+            let mut write = Write { session: self, stream, partition, batch, producer, deadline };
+            let start = write.start(known).await?;
+            numbered = start.numbered;
+            write.write(start).await
+        };
+        let outcome = outcome.await;
+        if id.is_some() {
+            let mut remembered = self.producers.known.lock();
+            if remembered.len() >= REMEMBERED_MAX {
+                remembered.pop_first();
+            }
+            remembered.insert(producer, Known::after(known, numbered, outcome.is_ok()));
+        }
+        outcome
     }
 }
 
@@ -133,45 +170,18 @@ fn check_request(acks: i16, level: FeatureLevel) -> Result<()> {
     }
 }
 
-impl<'s> Write<'s> {
-    fn new(
-        session: &'s Session,
-        stream: Arc<Stream>,
-        data: PartitionProduceData,
-        deadline: Instant,
-    ) -> Result<Write<'s>> {
-        let count = stream.settings.partitions.map_or(WRITE_PARTITIONS, |partitions| partitions.0);
-        let partition = crate::read::partition(&stream, count, data.index)?;
-        let batch = Batch::parse(&data.records.unwrap_or_default())?;
-        let id = batch
-            .producer
-            .map_or(session.producers.random, |(id, epoch)| (id as u128) << 16 | u128::from(epoch as u16));
-        let producer = first_bits(&[&id.to_le_bytes()[..], &partition.to_le_bytes()].concat());
-        Ok(Write { session, stream, partition, batch, producer, deadline })
-    }
-
-    /// Returns the offset of its first record, in a topic.
-    async fn run(mut self) -> Result<Option<u64>> {
-        let (key, producers) = ((self.stream.id, self.producer), &self.session.producers);
-        let known = producers.known.lock().get(&key).copied();
+impl Write<'_> {
+    /// Decides whether the batch may be written. `known` is what the connection has seen of its producer.
+    async fn start(&self, known: Option<Known>) -> Result<Start> {
         let (first, count) = (self.batch.first_sequence, self.batch.record_count);
-        let start = match (self.batch.producer, known) {
+        match (self.batch.producer, known) {
             (Some(_), Some(Known::Written(last))) if last.is_followed_by(first) => Ok(Start::new(last.next(count))),
             (Some(_), _) => self.ask_shards(|windows| sequence::judge(first, count, known, windows)).await,
             (None, _) => {
-                Ok(Start::new(Numbered::at(producers.records.fetch_add(count.into(), Ordering::Relaxed), count)))
+                let first = self.session.producers.records.fetch_add(count.into(), Ordering::Relaxed);
+                Ok(Start::new(Numbered::at(first, count)))
             }
-        };
-        let numbered = start.as_ref().map_or(Numbered::at(first as u64, count), |start| start.numbered);
-        let outcome = async { self.write(start?).await }.await;
-        if self.batch.producer.is_some() {
-            let mut remembered = producers.known.lock();
-            if remembered.len() >= REMEMBERED_MAX {
-                remembered.pop_first();
-            }
-            remembered.insert(key, Known::after(known, numbered, outcome.is_ok()));
         }
-        outcome
     }
 
     fn left(&self) -> Duration {

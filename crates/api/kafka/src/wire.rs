@@ -9,6 +9,7 @@
 pub(crate) mod batch;
 mod codecs;
 pub(crate) mod consumer;
+pub(crate) mod parts;
 mod shape;
 
 use std::ops::RangeInclusive;

@@ -204,12 +204,21 @@ impl<'s> Commits<'s> {
 
     /// Where the group goes on in a partition; `None` if its members decide that.
     async fn position(&mut self, partition: Partition, starts: &mut Shards<'_>) -> Result<Option<OffsetCommit>> {
-        let (stream, mut oldest) = (self.topic.stream.clone(), None);
+        let (stream, mut oldest, mut found) = (self.topic.stream.clone(), None, None);
         for shard in Vec::from_iter(stream.shards_of_partition(partition)) {
-            if let Some(commit) = self.in_shard(shard.id, partition).await? {
-                return Ok(Some(commit));
+            let start = shard.inherited_offset(self.topic.partitions, partition);
+            match self.in_shard(shard.id, partition).await? {
+                // A closed shard is told its start while the group is in an older one. It comes first only if its child is lost.
+                Some(commit) if !shard.is_open() && commit.offset == start && commit.metadata.is_empty() => {
+                    found = Some(commit)
+                }
+                Some(commit) => return Ok(Some(commit)),
+                None => {}
             }
             oldest = Some(shard);
+        }
+        if found.is_some() {
+            return Ok(found);
         }
         let group = &self.group;
         let start = |shard| match (group.starts_after(shard), group.since) {

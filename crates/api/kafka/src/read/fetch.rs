@@ -17,7 +17,7 @@ use thalweg_memory::Purpose;
 use thalweg_proto::convert::to_shard_ref;
 use thalweg_proto::v1::{PartitionProgress, PartitionRead, ReadPartitionsRequest, ReadPartitionsResponse};
 use thalweg_types::{Partition, ShardId, StreamId};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{Topic, records};
 use crate::connection::Session;
@@ -49,6 +49,8 @@ struct Bookmark {
     /// Above the client's offset if no record is between the two.
     offset: u64,
     index: u64,
+    /// Whether the last read has reached the end of the partition.
+    is_at_end: bool,
 }
 
 /// One partition of a fetch.
@@ -72,6 +74,7 @@ impl Session {
     pub(crate) async fn fetch(&mut self, request: FetchRequest) -> FetchResponse {
         let deadline = Instant::now() + Duration::from_millis(request.max_wait_ms.max(0) as u64).min(WAIT_MAX);
         let mut catalog = self.catalog_with(request.topics.iter().map(|topic| topic.topic.as_str())).await;
+        let mut has_waited = false;
         loop {
             let (mut wanted, mut refused) = (Vec::new(), Vec::new());
             for asked in &request.topics {
@@ -82,14 +85,20 @@ impl Session {
                 }
             }
             let plan = plan(&wanted, self.bookmarks.fetches);
-            self.bookmarks.fetches += 1;
-            self.read(&plan, &mut wanted, request.max_bytes.max(1) as usize).await;
-            wanted.iter().for_each(|one| self.bookmarks.note(one));
+            // A consumer that has all records costs one call to each shard.
+            let is_idle = !has_waited && Instant::now() < deadline && wanted.iter().all(|one| one.from.is_at_end);
+            if is_idle {
+                wanted.iter_mut().for_each(|one| one.end = one.from.offset);
+            } else {
+                self.bookmarks.fetches += 1;
+                self.read(&plan, &mut wanted, request.max_bytes.max(1) as usize).await;
+                wanted.iter().for_each(|one| self.bookmarks.note(one));
+            }
             let has_news = wanted.iter().any(|one| !one.records.is_empty() || one.failure.is_some());
             if has_news || refused.iter().any(Option::is_some) || !self.wait(&plan, &wanted, deadline).await {
                 return self.answer_fetch(request, wanted, refused);
             }
-            catalog = self.catalog();
+            (catalog, has_waited) = (self.catalog(), true);
         }
     }
 
@@ -148,29 +157,32 @@ impl Session {
         if answer.partitions.len() == places.len() { Ok(answer) } else { Err(Code::Unknown.into()) }
     }
 
-    /// Whether there may be records before the deadline.
+    /// Whether to read again. False if all shards have confirmed that they had no record until the deadline.
     async fn wait(&self, plan: &Plan, wanted: &[Wanted], deadline: Instant) -> bool {
         let left = deadline.saturating_duration_since(Instant::now());
-        if left.as_millis() == 0 {
+        if left.is_zero() {
             return false;
         }
+        // The read has come to the end of a shard, or has passed over other partitions.
         if wanted.iter().any(|one| one.from.offset < one.end) {
+            sleep(SPURIOUS_PAUSE).await;
             return true;
         }
-        let mut waits = FuturesUnordered::from_iter(plan.iter().map(|(shard, places)| async move {
-            let answer = self.ask(*shard, places, wanted, 0, left).await;
-            let has_records = |answer: ReadPartitionsResponse| answer.partitions.iter().any(|it| it.offset < it.end);
-            // The shard is sealed, and its children are not in the catalog yet; or it has lost its leader.
-            if !answer.is_ok_and(has_records) {
-                tokio::time::sleep(SPURIOUS_PAUSE).await;
+        let mut waits =
+            FuturesUnordered::from_iter(plan.iter().map(|(shard, places)| self.ask(*shard, places, wanted, 0, left)));
+        while let Some(answer) = waits.next().await {
+            match answer {
+                Ok(answer) if answer.partitions.iter().any(|it| it.offset < it.end) => return true,
+                Ok(answer) if !answer.is_sealed => {}
+                // The children of the shard are not in the catalog yet, or it has no leader.
+                _ => {
+                    sleep(SPURIOUS_PAUSE).await;
+                    return true;
+                }
             }
-        }));
-        let any = async {
-            if waits.next().await.is_none() {
-                std::future::pending::<()>().await;
-            }
-        };
-        tokio::time::timeout_at(deadline, any).await.is_ok()
+        }
+        sleep_until(deadline).await;
+        false
     }
 
     /// `refused` has an entry for each partition of the request, and `wanted` one for each of those that is `None`.
@@ -243,8 +255,13 @@ impl Wanted {
         }
         let child = stream.shards_of_partition(self.partition).take_while(|newer| newer.id != shard).last();
         self.from = match child.filter(|_| progress.offset >= progress.end) {
-            Some(child) => Bookmark { shard: child.id, offset: progress.offset, index: 0 },
-            None => Bookmark { shard, offset: progress.offset, index: progress.index },
+            Some(child) => Bookmark { shard: child.id, offset: progress.offset, index: 0, is_at_end: false },
+            None => Bookmark {
+                shard,
+                offset: progress.offset,
+                index: progress.index,
+                is_at_end: progress.offset == progress.end && !read.is_sealed,
+            },
         };
     }
 }
@@ -264,7 +281,7 @@ impl Bookmarks {
         let known = known.map(|(_, bookmark)| *bookmark).filter(|known| topic.stream.shards.get(known.shard).is_some());
         let found = || {
             let shard = shards().find(|shard| shard.inherited_offset(topic.partitions, partition) <= offset)?;
-            Some(Bookmark { shard: shard.id, offset, index: 0 })
+            Some(Bookmark { shard: shard.id, offset, index: 0, is_at_end: false })
         };
         let from = known.or_else(found).ok_or_else(|| out_of_range(&topic, partition, offset))?;
         let open_shard = shards().next().ok_or(Code::LeaderNotAvailable)?.id;
