@@ -196,7 +196,7 @@ impl RecordBatch {
 
     /// The encoded records, without the header.
     fn record_slice(&self) -> &[u8] {
-        self.decompressed().map_or_else(|| &self.bytes[record_area(&self.bytes)], |records| records)
+        self.decompressed().map_or_else(|| &self.bytes[record_area(&self.bytes)], Bytes::as_ref)
     }
 
     /// The same batch compressed, without the memory of its plain form; unchanged if that saves little.

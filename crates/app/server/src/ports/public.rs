@@ -291,7 +291,8 @@ mod tests {
 
     fn connection() -> DuplexStream {
         let (ours, theirs) = tokio::io::duplex(64 * 1024);
-        let serving = Serving { router: Router::new(), tls: None, http: http(), open: OpenRequests::default() };
+        let serving =
+            Serving { router: Router::new(), kafka: None, tls: None, http: http(), open: OpenRequests::default() };
         tokio::spawn(async move {
             let (_node, stop) = watch::channel(false);
             let ip = Ipv4Addr::LOCALHOST.into();
@@ -339,7 +340,7 @@ mod tests {
         });
         let stop = watch::Sender::new(false);
         let port = Port::new(listener, DescriptorShare::Clients, Refusals::default());
-        let mut serving = tokio::spawn(serve(port, Connections::default(), router, None, stop.subscribe()));
+        let mut serving = tokio::spawn(serve(port, Connections::default(), router, None, None, stop.subscribe()));
         let mut client = TcpStream::connect(address).await.unwrap();
         client.write_all(b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n").await.unwrap();
         arrived.notified().await;

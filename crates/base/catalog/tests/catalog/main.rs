@@ -20,5 +20,6 @@ mod settings;
 mod standby;
 mod support;
 mod tiering;
+mod topics;
 mod video;
 mod wishes;

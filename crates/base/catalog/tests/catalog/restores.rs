@@ -163,6 +163,7 @@ fn a_damaged_definition_is_refused_with_the_reason() {
         shard_starts: Default::default(),
         filter: None,
         job: None,
+        is_kafka: false,
     };
     assert!(refused(&|bad| bad.groups = vec![group.clone()]).contains("b/c"));
     assert!(refused(&|bad| bad.groups = vec![group.clone(); 101]).contains("too many consumer groups"));

@@ -69,7 +69,13 @@ pub(crate) fn create_stream(catalog: &mut Catalog, wanted: NewStream, now: UnixM
 
 /// The reports of nodes if every group has a leader and every shard in state Sealing is sealed.
 pub(crate) fn all_ready(catalog: &Catalog) -> Observations {
-    ready(catalog.shards().map(|(_, shard)| shard))
+    let mut observed = ready(catalog.shards().map(|(_, shard)| shard));
+    for (topic, shard) in catalog.shards().filter_map(|(stream, shard)| Some((stream.topic_shard(shard)?, shard))) {
+        // Each shard has one record in partition 0, two in partition 1, and so on.
+        let ends = topic.own.clone().map(|partition| topic.inherited_offset(partition) + u64::from(partition) + 1);
+        observed.get_mut(&shard.group).unwrap().end_offsets = ends.collect();
+    }
+    observed
 }
 
 fn ready<'s>(shards: impl Iterator<Item = &'s Shard>) -> Observations {
@@ -79,6 +85,7 @@ fn ready<'s>(shards: impl Iterator<Item = &'s Shard>) -> Observations {
         placed: Some(shard.placement),
         ready: true,
         sealed_at: Some(last_number(shard)),
+        end_offsets: Vec::new(),
         write: None,
     };
     shards.map(|shard| (shard.group, observe(shard))).collect()

@@ -264,6 +264,7 @@ fn appended(shard: ShardId, index: usize, batch: &RecordBatch, duplicate: bool) 
         record_count: batch.record_count() as u32,
         arrived_ms: 5_000,
         duplicate,
+        first_offset: None,
     }
 }
 

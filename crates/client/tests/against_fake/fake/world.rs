@@ -339,5 +339,6 @@ fn appended(shard: ShardId, at: usize, batch: &RecordBatch, duplicate: bool) -> 
         record_count: batch.record_count() as u32,
         arrived_ms: ARRIVED.0,
         duplicate,
+        first_offset: None,
     }
 }

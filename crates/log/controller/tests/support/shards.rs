@@ -54,6 +54,7 @@ fn report(me: NodeId, spec: &ReplicaSpec, term: u64, up: &BTreeSet<NodeId>) -> R
         placed: Some(spec.placement),
         ready: true,
         sealed_at: (spec.seal.is_some() || spec.closed).then_some(last),
+        end_offsets: Vec::new(),
         expired: false,
         write: None,
     }

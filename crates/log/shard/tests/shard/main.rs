@@ -16,3 +16,4 @@ mod retention;
 mod service;
 mod subscriptions;
 mod support;
+mod topics;

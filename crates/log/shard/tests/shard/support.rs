@@ -11,7 +11,9 @@ use thalweg_raft::{RaftGroups, TcpConnector};
 use thalweg_shard::append::{AppendError, Appended};
 use thalweg_shard::command::ProducerTag;
 use thalweg_shard::read::{Page, ReadPosition};
-use thalweg_shard::{Directory, Located, Options, Replica, ShardHost, cursor_service, load_service, record_service};
+use thalweg_shard::{
+    Directory, Located, Options, Replica, ShardHost, cursor_service, load_service, partition_service, record_service,
+};
 use thalweg_storage::{Driver, MemoryStore, NodeLog};
 use thalweg_types::{
     BatchBuilder, GroupId, HashRange, ManualClock, NodeId, ProducerId, Record, ShardId, StreamId, UnixMillis,
@@ -135,6 +137,7 @@ impl Cluster {
             .add_service(groups.service())
             .add_service(record_service(host.clone(), directory.clone()))
             .add_service(cursor_service(host.clone(), directory.clone()))
+            .add_service(partition_service(host.clone(), directory.clone()))
             .add_service(load_service(host.clone(), directory))
             .serve_with_incoming(TcpListenerStream::new(listener));
         let server = tokio::spawn(async move { serving.await.unwrap() });

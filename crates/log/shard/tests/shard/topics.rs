@@ -1,0 +1,156 @@
+//! Shards of topics: offsets are counted, and any offset and any time is found, however rare its partition is.
+
+use std::sync::Arc;
+
+use thalweg_catalog::{ReplicaSpec, ShardOffsets, TopicShard};
+use thalweg_proto::v1::partition_service_client::PartitionServiceClient;
+use thalweg_proto::v1::position::At;
+use thalweg_proto::v1::{
+    FindOffsetsRequest, FindTimeRequest, PartitionRead, Position, ReadPartitionsRequest, ShardRef,
+};
+use thalweg_shard::Replica;
+use thalweg_types::{Attributes, BatchBuilder, BatchOffsets, Partition, Partitions, RecordBatch, RecordRef, crc32c};
+use tonic::transport::Channel;
+
+use crate::support::*;
+
+const PARTITIONS: Partitions = Partitions(8);
+const SHARD: Option<ShardRef> = Some(ShardRef { stream_id: 1, shard: 1 });
+const INHERITED: u64 = 100;
+
+fn topic(nodes: &[u64], floor: u64) -> ReplicaSpec {
+    let offsets = ShardOffsets { inherited: vec![INHERITED; 8], floor };
+    ReplicaSpec { topic: Some(TopicShard { partitions: PARTITIONS, own: 0..8, offsets }), ..spec(1, nodes) }
+}
+
+fn random(seed: usize, below: u32) -> u32 {
+    crc32c(&seed.to_le_bytes()).wrapping_mul(0x9e37_79b1) / 4_096 % below
+}
+
+/// The time of each record of each partition. The data of a record is its time.
+#[derive(Default)]
+struct Model([Vec<i64>; 8]);
+
+impl Model {
+    /// Partition 6 gets a record in every 300th batch, and partition 7 none. Times rise, with some disorder.
+    async fn write(&mut self, shard: &Arc<Replica>, batches: std::ops::Range<usize>) {
+        let mut submitted = Vec::new();
+        for nth in batches {
+            let mut batch = BatchBuilder::with_capacity(0);
+            for place in 0..=random(nth, 3) as usize {
+                let partition =
+                    if (nth % 300, place) == (299, 0) { 6 } else { random(nth * 7 + place, 6) as Partition };
+                let (key, time) =
+                    (PARTITIONS.range(partition).end(), (nth * 10) as i64 - i64::from(random(nth + place, 50)));
+                let attributes = Attributes::NONE.with_producer_time_ms(time).unwrap();
+                let (attributes, data) = (attributes.view(), &time.to_le_bytes());
+                batch
+                    .push_ref(RecordRef { partition_key: "k", explicit_hash_key: Some(key), attributes, data }, key)
+                    .unwrap();
+                self.0[usize::from(partition)].push(time);
+            }
+            submitted.push(shard.submit(batch.finish().unwrap().bytes().clone(), None, PATIENCE).await.unwrap());
+        }
+        for batch in submitted {
+            batch.outcome(PATIENCE).await.unwrap();
+        }
+    }
+
+    /// The records of a partition from an offset on, if the first has the offset `first`.
+    fn from(&self, partition: u32, first: u64, offset: u64) -> Vec<(u64, i64)> {
+        (first..).zip(self.0[partition as usize].iter().copied()).filter(|(at, _)| *at >= offset).collect()
+    }
+}
+
+async fn client(cluster: &Cluster, node: u64) -> PartitionServiceClient<Channel> {
+    PartitionServiceClient::connect(format!("http://{}", cluster.address(node))).await.unwrap()
+}
+
+/// Reads partitions together to their ends, in small pages. `None` stands for one whose offset has expired.
+async fn read(client: &mut PartitionServiceClient<Channel>, from: &[(u32, u64)]) -> Vec<Option<Vec<(u64, i64)>>> {
+    let wanted = |(partition, offset): &(u32, u64)| PartitionRead {
+        partition: *partition,
+        offset: *offset,
+        index: 0,
+        max_bytes: 2_000,
+    };
+    let (mut partitions, mut found) = (Vec::from_iter(from.iter().map(wanted)), vec![Some(Vec::new()); from.len()]);
+    for _ in 0..1_000 {
+        let request =
+            ReadPartitionsRequest { shard: SHARD, partitions: partitions.clone(), max_bytes: 8_000, wait_ms: 0 };
+        let answer = client.read_partitions(request).await.unwrap().into_inner();
+        for ((wanted, progress), found) in partitions.iter_mut().zip(&answer.partitions).zip(&mut found) {
+            found.take_if(|_| progress.is_expired);
+            let records = answer.batches.iter().flat_map(|batch| records_of(batch, wanted.partition));
+            let records = records.filter(|(offset, _)| (wanted.offset..progress.offset).contains(offset));
+            found.iter_mut().zip([records]).for_each(|(found, records)| found.extend(records));
+            (wanted.offset, wanted.index) = (progress.offset, progress.index);
+        }
+        if answer.partitions.iter().all(|progress| progress.is_expired || progress.offset >= progress.end) {
+            return found;
+        }
+    }
+    panic!("the read makes no progress: {partitions:?}");
+}
+
+fn records_of(batch: &bytes::Bytes, partition: u32) -> Vec<(u64, i64)> {
+    let (offsets, batch) = (BatchOffsets::of(batch).unwrap(), RecordBatch::parse(batch.clone()).unwrap());
+    let Some((place, run)) = offsets.runs().enumerate().find(|(_, run)| u32::from(run.partition) == partition) else {
+        return Vec::new();
+    };
+    let records = batch.refs().zip(offsets.places()).filter(|(_, of)| *of == place);
+    run.offsets().zip(records.map(|(record, _)| i64::from_le_bytes(record.data.try_into().unwrap()))).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn any_offset_and_any_time_is_found_and_the_next_leader_counts_on() {
+    let (cluster, mut model) = (Cluster::start(3).await, Model::default());
+    cluster.apply(&[topic(&[1, 2, 3], 0)]);
+    let first = cluster.leader(1).await;
+    model.write(&first, 0..700).await;
+    cluster.stop(first.node_id().0).await;
+    let second = cluster.leader_among(&Vec::from_iter((1..=3).filter(|node| *node != first.node_id().0)), 1).await;
+    model.write(&second, 700..1_300).await;
+    let mut client = client(&cluster, second.node_id().0).await;
+    for seed in 0..12 {
+        let partitions = (0..8).filter(|partition| seed == 0 || random(seed * 8 + partition, 3) == 0);
+        let offset =
+            |partition: usize| INHERITED + u64::from(random(seed + partition, model.0[partition].len() as u32 + 1));
+        let from = Vec::from_iter(partitions.map(|partition| (partition as u32, offset(partition))));
+        let expected = from.iter().map(|(partition, offset)| Some(model.from(*partition, INHERITED, *offset)));
+        assert_eq!(read(&mut client, &from).await, Vec::from_iter(expected), "{from:?}");
+
+        let time_ms = i64::from(random(seed, 14_000)) - 100;
+        for partition in [0, 6, 7] {
+            let found =
+                client.find_time(FindTimeRequest { shard: SHARD, partition, time_ms }).await.unwrap().into_inner();
+            let expected = model.from(partition, INHERITED, 0).into_iter().find(|(_, time)| *time >= time_ms);
+            assert_eq!(found.offset.map(|offset| (offset, found.time_ms)), expected, "{partition} at {time_ms}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_jump_to_the_floor_is_no_loss_and_an_expired_offset_is_one() {
+    const FLOOR: u64 = 1 << 50;
+    let (cluster, mut model) = (Cluster::start(1).await, Model::default());
+    cluster.apply(&[topic(&[1], FLOOR)]);
+    let (shard, mut client) = (cluster.leader(1).await, client(&cluster, 1).await);
+    model.write(&shard, 0..20).await;
+    let old = model.0.each_ref().map(|records| records.len() as u64);
+    cluster.clock.advance_ms(DAY_MS / 2);
+    model.write(&shard, 20..320).await;
+    let all = |partition| Some(model.from(partition, FLOOR, 0));
+    assert_eq!(
+        read(&mut client, &[(0, INHERITED), (6, INHERITED + 5), (7, INHERITED)]).await,
+        [all(0), all(6), all(7)]
+    );
+
+    cluster.clock.advance_ms(DAY_MS / 2 + 1);
+    let oldest = FindOffsetsRequest { shard: SHARD, position: Some(Position { at: Some(At::TrimHorizon(true)) }) };
+    let starts = Vec::from_iter(old[..7].iter().map(|expired| FLOOR + expired).chain([INHERITED]));
+    let trimmed = async { while client.find_offsets(oldest.clone()).await.unwrap().into_inner().offsets != starts {} };
+    tokio::time::timeout(PATIENCE, trimmed).await.expect("the old records expire");
+    let found = read(&mut client, &[(0, starts[0] - 1), (1, starts[1]), (6, INHERITED)]).await;
+    assert_eq!(found, [None, Some(model.from(1, FLOOR, starts[1])), all(6)]);
+}
