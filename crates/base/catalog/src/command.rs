@@ -7,19 +7,21 @@
 //! A command is checked against the catalog at the moment when it is *applied*. If other commands have
 //! invalidated its plan by then, it is refused as a whole.
 
+mod new_stream;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use thalweg_types::limits::{RECORD_BYTES_DEFAULT_MAX, REPLICATION_DEFAULT, RETENTION_HOURS_MIN};
 use thalweg_types::{HashKey, NodeId, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
 
 use crate::groups::{GroupTrouble, HandledRecords};
 use crate::on_demand::ScalingReason;
 use crate::{
-    AccessKey, AccountPatch, ConsumerPatch, ConsumerRef, Demands, Durability, FeatureLevel, Function, GroupStart,
-    Incident, JobChange, NodeChange, NodeRegistration, Place, ReshardId, Rules, ScheduleChange, Secret, SizeLimit,
-    StandbyChange, StreamDefinition, StreamNote, StreamPatch, StreamSettings, TableSchema, TieringChange,
+    AccessKey, AccountPatch, ConsumerPatch, ConsumerRef, Demands, FeatureLevel, Function, GroupStart, Incident,
+    JobChange, NodeChange, NodeRegistration, Place, ReshardId, Rules, ScheduleChange, Secret, SizeLimit, StandbyChange,
+    StreamDefinition, StreamNote, StreamPatch, TableSchema, TieringChange,
 };
+pub use new_stream::NewStream;
 
 /// A change of the catalog. It is applied completely or refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -507,45 +509,6 @@ pub struct ReplicasSeen {
     /// Those of them that are present.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub present: Option<u32>,
-}
-
-/// The name and settings of a new stream.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NewStream {
-    /// Its name, which must not be in use.
-    pub name: StreamName,
-    /// Number of shards at the start, at least one.
-    pub shard_count: u32,
-    /// Replicas a shard should have.
-    pub replication: u32,
-    /// 24 to 8,760.
-    pub retention_hours: u32,
-    /// When a write is acknowledged.
-    pub durability: Durability,
-    /// Largest record, data and partition key together.
-    pub record_bytes_max: u32,
-    /// All other settings; the times of mode changes are ignored.
-    #[serde(default)]
-    pub settings: Box<StreamSettings>,
-    /// Whether the rules of Kinesis apply to the request. Not stored in the log.
-    #[serde(default, skip_serializing_if = "Rules::are_free")]
-    pub rules: Rules,
-}
-
-impl NewStream {
-    /// A stream with the default settings: three replicas, one day, fsync, 1 MiB records.
-    pub fn named(name: StreamName, shard_count: u32) -> NewStream {
-        NewStream {
-            name,
-            shard_count,
-            replication: REPLICATION_DEFAULT,
-            retention_hours: RETENTION_HOURS_MIN,
-            durability: Durability::default(),
-            record_bytes_max: RECORD_BYTES_DEFAULT_MAX as u32,
-            settings: Box::default(),
-            rules: Rules::Free,
-        }
-    }
 }
 
 /// The direction in which a caller expects to change the retention.
