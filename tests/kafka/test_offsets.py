@@ -146,3 +146,25 @@ def test_kafka_consumer_groups_lists_describes_resets_and_deletes(topic):
         assert topic.committed() == dict.fromkeys(range(topic.partitions), offset), printed
     assert "was successful" in consumer_groups(topic, "--delete", *group)
     assert topic.committed() == {}
+
+
+def test_a_group_that_has_committed_all_is_not_behind_after_shards_without_records(cluster):
+    topic = Topic(cluster, partitions=2).create(shards=1)
+    fill(topic, 10)
+    topic.scale(2)
+    topic.scale(1)
+    for offset, left in [(5, 10), (10, 0)]:
+        commit(topic, offset)
+        [described] = cluster.run("group", "describe", topic.name, topic.name)
+        assert described["records_behind"] == left
+
+
+def test_a_seek_right_after_the_first_commit_makes_the_member_read_again(topic):
+    written = fill(topic, 2)
+    with topic.consumer() as member:
+        member.subscribe([topic.name])
+        take(member, len(written))
+        member.commit(asynchronous=False)
+        topic.cluster.run("group", "seek", topic.name, topic.name, "--to", "oldest", "-y")
+        topic.cluster.run("group", "describe", topic.name, topic.name)
+        assert sorted(map(record_of, take(member, len(written)))) == sorted(written)

@@ -15,7 +15,7 @@ mod commits;
 mod group;
 mod membership;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -54,7 +54,11 @@ pub(crate) struct Coordinator {
 /// The time for which this node leads the controller.
 struct Tenure {
     since: Instant,
+    /// That of the catalog when it began.
+    revision: u64,
     groups: BTreeMap<String, Group>,
+    /// The groups that have lost their last member during the takeover.
+    emptied: BTreeSet<String>,
     /// When each group of the catalog was last used, as far as this node has seen.
     used: BTreeMap<String, Instant>,
 }
@@ -99,7 +103,8 @@ impl Kafka {
     pub async fn coordinate(self: Arc<Self>) {
         let mut leads = self.parts.node.leads_controller.clone();
         while leads.wait_for(|leads| *leads).await.is_ok() {
-            let tenure = Tenure { since: Instant::now(), groups: BTreeMap::new(), used: BTreeMap::new() };
+            let (revision, (groups, emptied, used)) = (self.parts.node.catalog.borrow().revision(), Default::default());
+            let tenure = Tenure { since: Instant::now(), revision, groups, emptied, used };
             *self.coordinator.tenure.lock() = Some(tenure);
             tokio::select! {
                 biased;
@@ -126,10 +131,10 @@ impl Kafka {
         let mut tenure = self.coordinator.tenure.lock();
         let Some(tenure) = tenure.as_mut() else { return false };
         let now = self.now(tenure);
-        tenure.groups.retain(|_, group| {
-            group.tick(now);
-            !group.is_empty()
-        });
+        tenure.groups.values_mut().for_each(|group| group.tick(now));
+        for (name, _) in tenure.groups.extract_if(.., |_, group| group.is_empty()) {
+            tenure.emptied.extend((now.is_taking_over && tenure.emptied.len() < GROUPS_MAX).then_some(name));
+        }
         !tenure.groups.is_empty()
     }
 
@@ -163,13 +168,19 @@ impl Kafka {
         let catalog = self.parts.node.catalog.borrow().clone();
         let mut tenure = self.coordinator.tenure.lock();
         let tenure = tenure.as_mut().ok_or(Code::NotCoordinator)?;
-        let (now, is_full) = (self.now(tenure), tenure.groups.len() >= GROUPS_MAX);
+        let (mut now, is_full) = (self.now(tenure), tenure.groups.len() >= GROUPS_MAX);
         let generation = |stream: &StreamName| Some(catalog.stream(stream)?.groups.get(name)?.generation);
+        // A member that is taken over has not said what it reads.
+        let streams = now.is_taking_over.then(|| admin::streams_of(&catalog, name)).into_iter().flatten();
+        let saved = BTreeMap::from_iter(streams.filter_map(|stream| Some((stream.clone(), generation(stream)?))));
+        // Its commit must not undo a move, or a dismissal by this coordinator.
+        now.is_taking_over &=
+            !tenure.emptied.contains(name) && saved.values().all(|generation| *generation <= tenure.revision);
         if let Some(group) = tenure.groups.get_mut(name) {
             group.follow(generation);
             return step(group, now);
         }
-        let mut group = Group::new(self.coordinator.memory.clone());
+        let mut group = Group::new(self.coordinator.memory.clone(), saved);
         let outcome = step(&mut group, now)?;
         if !group.is_empty() {
             if is_full {

@@ -97,10 +97,13 @@ impl Session {
             .with_topics(topics.collect())
     }
 
+    /// Only topics, because a consumer that subscribes by a pattern would fail at another stream. Producers ask by name.
     fn known_streams(&self, catalog: &Catalog) -> Vec<TopicName> {
         // A client without its login only gets an empty list. The log says why.
         self.code(&self.permit(Code::ClusterDenied, &[], None));
-        let streams = catalog.streams().filter(|stream| stream.serves() && stream.name.region().is_none());
+        let streams = catalog
+            .streams()
+            .filter(|stream| stream.serves() && stream.settings.partitions.is_some() && stream.name.region().is_none());
         let known = streams.filter(|stream| self.denial(KNOWS_STREAM, Some(&stream.name)).is_none());
         known.map(|stream| TopicName(text(stream.name.as_str()))).collect()
     }

@@ -115,6 +115,8 @@ impl Session {
                     match wanted.timestamp {
                         LATEST => Ok((latest.end(partition).await? as i64, -1)),
                         EARLIEST => Ok((earliest.first(partition, |_| At::TrimHorizon(true)).await? as i64, -1)),
+                        ..EARLIEST => Err(Code::UnsupportedVersion
+                            .because("offsets are found by a time, or as the earliest or latest")),
                         time_ms => earliest.first_since(partition, time_ms).await,
                     }
                 };

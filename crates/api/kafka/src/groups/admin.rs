@@ -1,6 +1,6 @@
 //! Lists, describes and deletes groups for Kafka's tools.
 //!
-//! Holds: a caller sees a group only if it has the right for each stream that the group reads.
+//! Holds: a caller sees the members of a group only if it has the right for each stream that they read.
 
 use std::collections::BTreeSet;
 
@@ -11,6 +11,7 @@ use kafka_protocol::messages::{
     DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest, DescribeGroupsResponse, GroupId,
     ListGroupsResponse,
 };
+use thalweg_access::OneOf;
 use thalweg_catalog::{Catalog, CatalogOperation};
 use thalweg_types::StreamName;
 
@@ -18,6 +19,8 @@ use super::membership::CONSUMER;
 use crate::connection::Session;
 use crate::failure::{Code, Result};
 use crate::wire::text;
+
+const DELETE: &[OneOf] = &[&["DeleteGroup"]];
 
 /// The streams in which a group has commits.
 pub(super) fn streams_of<'c>(catalog: &'c Catalog, group: &'c str) -> impl Iterator<Item = &'c StreamName> {
@@ -102,10 +105,16 @@ impl Session {
     async fn delete_group(&self, name: &str) -> Result<()> {
         self.permit(Code::GroupDenied, &[], None)?;
         let catalog = self.catalog();
-        let streams = Vec::from_iter(streams_of(&catalog, name));
-        streams.iter().try_for_each(|stream| self.permit(Code::GroupDenied, &[&["DeleteGroup"]], Some(stream)))?;
-        self.front
-            .with_group(name, |group, _| if group.is_empty() { Ok(()) } else { Err(Code::GroupNotEmpty.into()) })?;
+        // Another team may have a group of this name in its own streams. That one stays.
+        let is_own = |stream: &&StreamName| self.denial(DELETE, Some(stream)).is_none();
+        let (streams, others) = streams_of(&catalog, name).partition::<Vec<_>, _>(is_own);
+        if streams.is_empty() {
+            self.permit(Code::GroupDenied, DELETE, others.first().copied())?;
+        }
+        self.front.with_group(name, |group, _| {
+            let is_foreign = !group.topics().is_empty() && !group.topics().iter().any(|topic| is_own(&topic));
+            if group.is_empty() || is_foreign { Ok(()) } else { Err(Code::GroupNotEmpty.into()) }
+        })?;
         for stream in &streams {
             let deletion = CatalogOperation::DeleteGroup { stream: (*stream).clone(), group: name.to_owned() };
             self.audited(stream, async { Ok((self.front.parts.node.change)(deletion).await?) }).await?;

@@ -89,6 +89,8 @@ impl Session {
             let has_it =
                 |catalog: &Catalog| catalog.stream(&stream).is_some_and(|stream| stream.groups.contains_key(name));
             topic = Topic::of(serving(&*catalog_with(&node.catalog, has_it).await, &stream)?)?;
+            // From here on, a move of the group dismisses its members.
+            self.front.with_group(name, |_, _| Ok(()))?;
         }
         Commits::of(self, topic, name).ok_or(Code::CoordinatorLoading.into())
     }
@@ -247,8 +249,8 @@ impl<'s> Commits<'s> {
                 let [start, end] = [shard, child].map(|shard| shard.inherited_offset(partitions, partition));
                 let offset = commit.offset.max(start).min(end);
                 match self.in_shard(shard.id, partition).await?.map(|known| known.offset) == Some(offset) {
-                    // Older shards were told first.
-                    true if commit.offset >= end => break,
+                    // Older shards were told first. A shard without records of the partition is at its end from the start.
+                    true if commit.offset >= end && start < end => break,
                     true => {}
                     false => closed.entry(shard.id).or_default().push(OffsetCommit {
                         partition: commit.partition,

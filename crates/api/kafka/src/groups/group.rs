@@ -93,7 +93,7 @@ enum Phase {
 pub(super) struct Group {
     seats: BTreeMap<String, Seat>,
     phase: Phase,
-    /// 0 until this coordinator has begun one.
+    /// 0 until this coordinator has begun one, or has dismissed the members.
     generation: i32,
     protocol: String,
     leader: String,
@@ -135,8 +135,8 @@ fn no_memory() -> Failure {
 }
 
 impl Group {
-    pub(super) fn new(memory: Share) -> Group {
-        let (seats, protocol, leader, stream_generations, topics) = Default::default();
+    pub(super) fn new(memory: Share, stream_generations: BTreeMap<StreamName, u64>) -> Group {
+        let (seats, protocol, leader, topics) = Default::default();
         Group { seats, phase: Phase::Stable, generation: 0, protocol, leader, stream_generations, topics, memory }
     }
 
@@ -167,9 +167,11 @@ impl Group {
         if self.stream_generations.iter().any(|(stream, known)| generation_in(stream) != Some(*known)) {
             std::mem::take(&mut self.seats).values_mut().for_each(|seat| seat.refuse(Code::UnknownMember));
             self.topics.clear();
+            self.stream_generations.clear();
+            self.generation = self.generation.max(1);
         }
         let generations = self.topics.iter().filter_map(|stream| Some((stream.clone(), generation_in(stream)?)));
-        self.stream_generations = generations.collect();
+        self.stream_generations.extend(generations);
     }
 
     /// Adds a member or replaces it, and begins a rebalance. `has_restarted` is false if it came with its id.

@@ -10,7 +10,7 @@ struct Story {
 impl Story {
     fn new() -> Story {
         Story {
-            group: Group::new(Share::new(1 << 20)),
+            group: Group::new(Share::new(1 << 20), BTreeMap::new()),
             now: Now { at: Instant::now(), generation: 100, is_taking_over: false },
         }
     }
@@ -130,4 +130,14 @@ fn a_group_that_an_operator_moves_loses_its_members_and_one_that_is_created_does
     assert_eq!(story.commit("a", 100), None);
     story.group.follow(|_| Some(6));
     assert_eq!(story.commit("a", 100), Some(Code::UnknownMember));
+}
+
+#[test]
+fn a_member_that_was_taken_over_is_dismissed_by_a_move_and_not_taken_over_again() {
+    let mut story = Story::new();
+    story.group = Group::new(Share::new(1 << 20), [("t".parse().unwrap(), 5)].into());
+    story.now.is_taking_over = true;
+    assert_eq!(story.commit("a", 7), None);
+    story.group.follow(|_| Some(6));
+    assert_eq!(story.commit("a", 7), Some(Code::UnknownMember));
 }
