@@ -140,7 +140,7 @@ fn a_wrong_guess_is_told_what_to_write() {
         ("schedule ls", "'thalweg sql schedule'"),
         ("--context prod strem ls", "'stream'"),
         ("sql --stats worker", "unexpected argument '--stats'"),
-        ("topic create z --partitions 3", "use '--shards'"),
+        ("topic create z --shard-count 3", "use '--shards'"),
         ("stream get z", "use 'describe'"),
         ("stream change z --shards 3", "'thalweg stream scale'"),
         ("tail z --since 1h", "'--from -1h'"),

@@ -179,7 +179,7 @@ fn set(stream: &mut CreateStream, name: &str, value: &str) -> Result<(), &'stati
                 "Thalweg has no compaction, and so neither Kafka Streams nor distributed Connect: use `delete`",
             );
         }
-        "retention.bytes" => return Err("a limit counts for the whole stream: see `thalweg stream set --help`"),
+        "retention.bytes" => return Err("a limit counts for the whole stream: see `thalweg stream change --help`"),
         _ => return Err("Thalweg does not have this setting: leave it out"),
     }
     Ok(())

@@ -98,7 +98,7 @@ impl From<BatchError> for Failure {
     fn from(error: BatchError) -> Failure {
         match error {
             BatchError::RecordTooLarge { bytes, limit } => Code::TooLarge.because(format!(
-                "a record has {bytes} bytes, and the stream allows {limit}: see `thalweg stream set --help`"
+                "a record has {bytes} bytes, and the stream allows {limit}: see `thalweg stream change --help`"
             )),
             BatchError::Full { .. } => {
                 Code::TooLarge.because("a batch may have 10 MiB before compression: lower `batch.size`")
