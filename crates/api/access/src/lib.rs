@@ -37,6 +37,7 @@ pub use call_counts::{CallCounts, ErrorCount};
 pub use call_token::key_of_token;
 pub use caller::{Caller, Peer, caller_name, is_from_page};
 pub use keys::secrets_of;
+pub use lists::KNOWS_STREAM;
 pub use named::{FIREHOSE_PREFIX, NamedUse};
 pub use open_calls::Revoked;
 pub use policy::{BadPolicy, Policy};

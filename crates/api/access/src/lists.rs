@@ -9,7 +9,7 @@ use thalweg_types::StreamName;
 use crate::{Access, Caller, OneOf, READ_RECORDS, Resources, rule};
 
 /// A key that a policy allows one of these knows the stream anyway.
-const KNOWS_STREAM: OneOf =
+pub const KNOWS_STREAM: OneOf =
     &["DescribeStreamSummary", "DescribeStream", "ListShards", "GetRecords", "PutRecord", "PutRecords"];
 
 impl Access {

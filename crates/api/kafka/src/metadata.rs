@@ -21,8 +21,7 @@ use crate::produce::WRITE_PARTITIONS;
 use crate::wire::{APIS, Request, text};
 
 /// A caller may know a stream that it may use in any way.
-pub(crate) const KNOWS_STREAM: &[OneOf] =
-    &[&["DescribeStreamSummary", "DescribeStream", "ListShards", "GetRecords", "PutRecord", "PutRecords"]];
+pub(crate) const KNOWS_STREAM: &[OneOf] = &[thalweg_access::KNOWS_STREAM];
 /// How long a request waits for a stream that another node may just have created. Clients ask again.
 const UNKNOWN_STREAM_WAIT: Duration = Duration::from_millis(200);
 
