@@ -1,7 +1,7 @@
 //! Consumer groups in Kafka's classic protocol.
 //!
 //! ```text
-//!   members ──► the leader of the controller: who is in the group, in memory ([`group`], [`membership`])
+//!   members ──► the leader of the controller, which keeps them in memory ([`group`], [`membership`])
 //!   commits ──► through it to the shards of each partition ([`commits`])
 //! ```
 //! One of the members assigns the partitions; the coordinator only passes that on. With its first commit in a stream, a group

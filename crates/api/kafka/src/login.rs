@@ -1,4 +1,4 @@
-//! Who calls, and what it may do: SASL with the id and the secret of an access key, and the rights of that key.
+//! The front identifies a client by SASL, with the id and the secret of an access key, and checks the rights of that key.
 //!
 //! Holds: each request is judged by the catalog of the moment, so a connection ends with its key. PLAIN sends the secret, so
 //! it is refused on a connection that is neither encrypted nor within the machine.

@@ -37,7 +37,7 @@ pub(super) struct Now {
     pub(super) is_taking_over: bool,
 }
 
-/// Who a request says that it is from.
+/// The member and the generation that a request names.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Identity<'r> {
     pub(super) member: &'r str,
