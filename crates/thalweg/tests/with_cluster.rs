@@ -5,11 +5,14 @@ use std::net::TcpStream;
 use std::process::{Child, Command, Output, Stdio};
 
 use serde_json::Value;
+use tempfile::TempDir;
 
 /// A cluster that is stopped when the value is dropped.
 pub(crate) struct Dev {
     process: Child,
     endpoint: String,
+    /// Has the data, which a killed process cannot delete.
+    dir: TempDir,
 }
 
 impl Dev {
@@ -18,6 +21,7 @@ impl Dev {
         let ready = dir.path().join("ready");
         let mut command = Command::new(env!("CARGO_BIN_EXE_thalweg"));
         command.args(["dev", "--port", "0", "--nodes", &nodes.to_string(), "--ready-file"]).arg(&ready).args(arguments);
+        command.env("TMPDIR", dir.path());
         let mut process = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         // The greeting is printed after the ready file is written.
         let mut greeting = BufReader::new(process.stdout.take().unwrap());
@@ -25,7 +29,7 @@ impl Dev {
         greeting.read_line(&mut line).unwrap();
         assert!(line.contains("ready after"), "{line}");
         let ready: Value = serde_json::from_str(&std::fs::read_to_string(ready).unwrap()).unwrap();
-        Dev { process, endpoint: ready["endpoints"][0].as_str().unwrap().to_owned() }
+        Dev { process, endpoint: ready["endpoints"][0].as_str().unwrap().to_owned(), dir }
     }
 
     pub(crate) fn endpoint(&self) -> &str {
@@ -62,6 +66,16 @@ impl Drop for Dev {
 
 pub(crate) fn text(bytes: &[u8]) -> &str {
     std::str::from_utf8(bytes).unwrap()
+}
+
+#[test]
+fn the_cluster_of_a_test_leaves_no_data_behind() {
+    let dev = Dev::start(1, &[]);
+    let ready: Value = serde_json::from_slice(&std::fs::read(dev.dir.path().join("ready")).unwrap()).unwrap();
+    let data = std::path::Path::new(ready["data_dir"].as_str().unwrap());
+    assert!(data.is_dir());
+    drop(dev);
+    assert!(!data.exists());
 }
 
 #[test]
@@ -248,7 +262,7 @@ fn load_through_the_kinesis_api_reaches_a_node_that_demands_tls() {
     let ready: Value =
         told.find_map(|line| Some(serde_json::from_str(line.strip_prefix("ready: ")?).unwrap())).unwrap();
     std::thread::spawn(move || told.for_each(drop));
-    let server = Dev { process, endpoint: format!("https://{}", ready["endpoints"][0].as_str().unwrap()) };
+    let server = Dev { process, endpoint: format!("https://{}", ready["endpoints"][0].as_str().unwrap()), dir };
     let measured = server.ok(&[
         &["bench", "produce", "--api", "kinesis", "--tls-authority", &authority, "--shards", "1", "--no-host"][..],
         &["--duration", "300ms", "--warm-up", "0s", "--settle", "0s", "--concurrency", "2", "--json"],
