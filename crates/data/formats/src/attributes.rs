@@ -26,6 +26,14 @@ impl AttributeColumn {
         }
     }
 
+    /// Its name in a file in which a member of the records has the usual one.
+    pub(crate) const fn second_name(self) -> &'static str {
+        match self {
+            AttributeColumn::Headers => "_record_headers",
+            AttributeColumn::ProducerTime => "_record_producer_time",
+        }
+    }
+
     /// The type of the column.
     pub fn kind(self) -> ColumnType {
         match self {

@@ -19,6 +19,9 @@ const GROUP_BYTES: usize = 64 * 1024 * 1024;
 
 const PAGE_BYTES: usize = 1024 * 1024;
 
+/// The headers in all rows of a record may be this many times as large as the record, so that a file grows with its records.
+const REPETITION_MAX: usize = 64;
+
 const IN_MEMORY: &str = "a file in memory takes the columns of its own schema";
 
 /// The compression within a file.
@@ -84,7 +87,7 @@ impl ParquetWriter {
         let columns = Columns::new(schema.columns(), (!schema.is_inferred).then_some(&options.matching));
         let leaf = |column: &RecordColumn| (*column, Leaf::new(&column.kind()));
         let record_columns = schema.record_columns().iter().map(leaf).collect();
-        let attribute_columns = schema.attribute_columns.iter().map(|it| (*it, Leaf::new(&it.kind()))).collect();
+        let attribute_columns = schema.attribute_columns.iter().map(|(it, _)| (*it, Leaf::new(&it.kind()))).collect();
         ParquetWriter { attribute_columns, ..ParquetWriter::of_columns(message, columns, record_columns, &options) }
     }
 
@@ -121,7 +124,7 @@ impl ParquetWriter {
 
     /// Adds a record of JSON. Each object in it becomes a row. A record that does not fit leaves no trace.
     pub fn add(&mut self, record: &ObjectRecord<'_>) -> Result<(), Unfit> {
-        let rows = self.columns.add_record(record.data)?;
+        let rows = self.columns.add_record(record.data, self.rows_max(record))?;
         for (column, leaf) in &mut self.record_columns {
             std::iter::repeat_n(cell(*column, record), rows).for_each(|cell| leaf.push(cell, Default::default()));
         }
@@ -140,6 +143,13 @@ impl ParquetWriter {
             self.write_group();
         }
         Ok(())
+    }
+
+    fn rows_max(&self, record: &ObjectRecord<'_>) -> usize {
+        let has_column = self.attribute_columns.iter().any(|(column, _)| *column == AttributeColumn::Headers);
+        let has_headers = has_column && AttributeColumn::Headers.is_filled_by(record.attributes);
+        let repeated_bytes = if has_headers { record.attributes.bytes().len() } else { 0 };
+        (REPETITION_MAX * (record.data.len() + repeated_bytes)).checked_div(repeated_bytes).unwrap_or(usize::MAX)
     }
 
     /// About the memory that the values of a record take in a writer, besides their text.

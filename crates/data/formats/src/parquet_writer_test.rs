@@ -217,5 +217,19 @@ fn a_file_has_columns_for_the_attributes_that_its_records_have() {
     assert!(all[1].starts_with(&start), "{all:?}");
     assert_eq!(all[2], "{a: 3, _headers: null, _producer_time: null}");
     assert_eq!(written("a:int", &records[1..]), ["{a: 3}"]);
-    assert_eq!(written("a:int,_Headers:int", &records)[2], "{a: 3, _Headers: null, _producer_time: null}");
+    let displaced = written("a:int,_Headers:int", &records);
+    assert!(displaced[0].starts_with(r#"{a: 1, _Headers: null, _record_headers: "[{"#), "{displaced:?}");
+}
+
+#[test]
+fn large_headers_are_not_repeated_in_thousands_of_rows() {
+    let attributes = thalweg_types::Attributes::NONE;
+    let attributes = attributes.with_header(thalweg_types::Header::new("a", &[b'x'; 60_000])).unwrap();
+    let schema = schema("a:int", &[]).with_attributes_of([attributes.view()].into_iter());
+    let mut writer = ParquetWriter::new(&schema, ParquetCompression::None);
+    let mut add =
+        |rows| writer.add(&ObjectRecord { attributes: attributes.view(), ..record(&br#"{"a":1}"#.repeat(rows)) });
+    assert_eq!(add(10_000), Err(Unfit::Rows { rows: 10_000, rows_max: 138 }));
+    assert_eq!(add(64), Ok(()));
+    assert_eq!(rows(writer.finish().concat().into()).len(), 64);
 }

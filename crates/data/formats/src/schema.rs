@@ -36,7 +36,8 @@ const COLUMNS_MAX: usize = 2_000;
 pub struct Schema {
     columns: Vec<Column>,
     record_columns: Vec<RecordColumn>,
-    pub(crate) attribute_columns: Vec<AttributeColumn>,
+    /// Each with its name in the file.
+    pub(crate) attribute_columns: Vec<(AttributeColumn, &'static str)>,
     /// Whether the columns follow from the records. Then no member is left out, and no value is converted.
     pub(crate) is_inferred: bool,
 }
@@ -57,14 +58,14 @@ impl Schema {
         Ok(Schema { columns, record_columns, attribute_columns: Vec::new(), is_inferred: false })
     }
 
-    /// The same with the columns that these attributes fill, unless a column of the records has that name.
+    /// The same with the columns that these attributes fill. A column of the records keeps its name.
     #[must_use]
     pub fn with_attributes_of<'a>(mut self, records: impl Iterator<Item = AttributeView<'a>> + Clone) -> Schema {
-        let is_wanted = |column: &AttributeColumn| {
-            records.clone().any(|attributes| column.is_filled_by(attributes))
-                && !self.columns.iter().any(|own| own.name.eq_ignore_ascii_case(column.name()))
-        };
-        self.attribute_columns = AttributeColumn::ALL.into_iter().filter(is_wanted).collect();
+        let is_filled = |column: &AttributeColumn| records.clone().any(|attributes| column.is_filled_by(attributes));
+        let is_free = |name: &&str| !self.columns.iter().any(|own| own.name.eq_ignore_ascii_case(name));
+        let named =
+            |column: AttributeColumn| Some((column, [column.name(), column.second_name()].into_iter().find(is_free)?));
+        self.attribute_columns = AttributeColumn::ALL.into_iter().filter(is_filled).filter_map(named).collect();
         self
     }
 

@@ -88,8 +88,9 @@ impl Columns {
     }
 
     /// Adds a row for each object of a record, and returns their number. A record that does not fit leaves no trace.
-    pub(crate) fn add_record(&mut self, record: &[u8]) -> Result<usize, Unfit> {
+    pub(crate) fn add_record(&mut self, record: &[u8], rows_max: usize) -> Result<usize, Unfit> {
         let added = self.add_rows(record);
+        let added = added.and_then(|rows| if rows > rows_max { Err(Unfit::Rows { rows, rows_max }) } else { Ok(rows) });
         self.nodes.iter_mut().for_each(|(_, node)| node.end_record(added.is_ok()));
         added
     }
@@ -283,7 +284,7 @@ mod tests {
         let records: Vec<Value> = (0..500).map(record).collect();
         let texts: Vec<String> = records.iter().map(Value::to_string).collect();
         let mut columns = Columns::new(&crate::infer(texts.iter().map(String::as_bytes)), None);
-        texts.iter().for_each(|text| assert_eq!(columns.add_record(text.as_bytes()), Ok(1)));
+        texts.iter().for_each(|text| assert_eq!(columns.add_record(text.as_bytes(), 1), Ok(1)));
         let bytes: usize = columns.nodes.iter_mut().map(|(_, column)| memory_bytes(column)).sum();
         // Four runs a record. Its levels in all columns would take 2,000 bytes.
         assert!(bytes <= 32 * records.len(), "{bytes}");

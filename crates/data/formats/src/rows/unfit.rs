@@ -39,6 +39,14 @@ pub enum Unfit {
     /// Its row in a table would have only nulls.
     #[error("the record has a value for no column of the table")]
     NoValue,
+    /// Each row would repeat its headers.
+    #[error("the record has {rows} objects, and its headers fit into {rows_max} rows: write fewer objects in a record")]
+    Rows {
+        /// Its objects.
+        rows: usize,
+        /// How many it may have.
+        rows_max: usize,
+    },
 }
 
 impl Unfit {
@@ -87,7 +95,7 @@ impl Unfit {
     pub fn code(&self) -> &'static str {
         match self {
             Unfit::NotJson { .. } => "DataFormatConversion.ParseError",
-            Unfit::NoObject { .. } | Unfit::Value { .. } | Unfit::NoColumn | Unfit::NoValue => {
+            Unfit::NoObject { .. } | Unfit::Value { .. } | Unfit::NoColumn | Unfit::NoValue | Unfit::Rows { .. } => {
                 "DataFormatConversion.MalformedData"
             }
         }

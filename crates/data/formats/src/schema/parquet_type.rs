@@ -20,7 +20,7 @@ pub(crate) const SHORT_DECIMAL_DIGITS: u8 = 18;
 pub(crate) fn message(schema: &Schema) -> Result<TypePtr, ParquetError> {
     let columns = schema.columns().iter().map(|column| field(&column.name, &column.kind));
     let record_columns = schema.record_columns().iter().map(|column| field(column.name(), &column.kind()));
-    let attribute_columns = schema.attribute_columns.iter().map(|column| field(column.name(), &column.kind()));
+    let attribute_columns = schema.attribute_columns.iter().map(|(column, name)| field(name, &column.kind()));
     let fields = columns.chain(record_columns).chain(attribute_columns).collect::<Result<_, _>>()?;
     Type::group_type_builder("records").with_fields(fields).build().map(Arc::new)
 }
