@@ -34,6 +34,7 @@ type attributes struct {
 	headers      []Header
 	producerTime time.Time
 	binaryKey    []byte
+	hasNullKey   bool
 	isTombstone  bool
 }
 
@@ -73,6 +74,9 @@ func (r *Record) ProducerTime() time.Time { return r.attributesOrNone().producer
 // PartitionKey is its MD5 in hexadecimal then.
 func (r *Record) BinaryKey() []byte { return r.attributesOrNone().binaryKey }
 
+// HasNullKey tells whether a producer of Kafka wrote the record without a key. The node has chosen PartitionKey then.
+func (r *Record) HasNullKey() bool { return r.attributesOrNone().hasNullKey }
+
 // IsTombstone tells whether a producer of Kafka wrote the record with the value null. Data is empty then.
 func (r *Record) IsTombstone() bool { return r.attributesOrNone().isTombstone }
 
@@ -85,10 +89,11 @@ func (r *Record) attributesOrNone() attributes {
 
 // attributesOf returns nil if the record has none.
 func attributesOf(message *thalwegv1.WorkRecord) *attributes {
-	if len(message.GetHeaders()) == 0 && message.ProducerTimeMs == nil && message.BinaryKey == nil && !message.GetIsTombstone() {
+	isOfKafka := message.BinaryKey != nil || message.GetHasNullKey() || message.GetIsTombstone()
+	if len(message.GetHeaders()) == 0 && message.ProducerTimeMs == nil && !isOfKafka {
 		return nil
 	}
-	made := &attributes{binaryKey: message.GetBinaryKey(), isTombstone: message.GetIsTombstone()}
+	made := &attributes{binaryKey: message.GetBinaryKey(), hasNullKey: message.GetHasNullKey(), isTombstone: message.GetIsTombstone()}
 	made.headers = slices.Grow(made.headers, len(message.GetHeaders()))
 	for _, one := range message.GetHeaders() {
 		made.headers = append(made.headers, Header{Name: one.GetName(), Value: one.GetValue()})

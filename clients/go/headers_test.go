@@ -93,17 +93,19 @@ func TestHeadersAndTheTimeReachEveryKindOfReader(t *testing.T) {
 	handleSome(t, queue, 2, check)
 }
 
-func TestARecordOfKafkaShowsItsBinaryKeyAndThatItIsATombstone(t *testing.T) {
+func TestARecordOfKafkaShowsItsBinaryKeyAndItsNulls(t *testing.T) {
 	t.Parallel()
 	response := page(upTo(2, 0), "", "")
 	response.Records[0].BinaryKey, response.Records[1].IsTombstone = []byte{}, true
+	response.Records[1].HasNullKey = true
 	cluster, _ := readCluster(t, sends(nil, begun(upTo(0, 0)), response))
 	var got []*thalweg.Record
 	for one, err := range (thalweg.Reader{Stream: "orders", Cluster: cluster}).Records(limited(t)) {
 		succeed(t, err)
 		got = append(got, one)
 	}
-	if len(got) != 2 || got[0].BinaryKey() == nil || got[0].IsTombstone() || got[1].BinaryKey() != nil || !got[1].IsTombstone() {
+	if len(got) != 2 || got[0].BinaryKey() == nil || got[0].IsTombstone() || got[1].BinaryKey() != nil || !got[1].IsTombstone() ||
+		got[0].HasNullKey() || !got[1].HasNullKey() {
 		t.Fatal(got)
 	}
 }

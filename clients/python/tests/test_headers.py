@@ -74,6 +74,8 @@ def test_a_record_of_kafka_shows_its_binary_key_its_null_and_any_time() -> None:
     message = WorkRecord(binary_key=b"", is_tombstone=True, producer_time_ms=2**63 - 1)
     record = thalweg.ReadRecord(0, [message], 0, 0)
     assert (record.binary_key, record.is_tombstone, record.producer_time.year) == (b"", True, 9999)
+    assert not record.has_null_key
+    assert thalweg.ReadRecord(0, [WorkRecord(has_null_key=True)], 0, 0).has_null_key
 
 
 def test_the_limits_of_headers_are_those_of_the_cluster(cluster: DevCluster) -> None:

@@ -39,6 +39,8 @@ export class ReadRecord {
   readonly producerTime: Date | undefined;
   /** The key that a producer of Kafka gave, if it is not 1 to 256 characters. `partitionKey` is its MD5 then. */
   readonly binaryKey: Buffer | undefined;
+  /** Whether a producer of Kafka wrote the record without a key. The node has chosen `partitionKey` then. */
+  readonly hasNullKey: boolean;
   /** Whether a producer of Kafka wrote the record with the value null. `data` is empty then. */
   readonly isTombstone: boolean;
 
@@ -56,6 +58,7 @@ export class ReadRecord {
       message.headers.length === 0 ? NO_HEADERS : message.headers.map(({ name, value }) => [name, value ?? null]);
     this.producerTime = message.producerTimeMs === undefined ? undefined : dateOf(message.producerTimeMs);
     this.binaryKey = message.binaryKey;
+    this.hasNullKey = message.hasNullKey;
     this.isTombstone = message.isTombstone;
   }
 

@@ -100,6 +100,8 @@ test("a record of Kafka shows its binary key, its null, and any time", () => {
   const message = WorkRecord.create({ binaryKey: Buffer.from([255]), isTombstone: true, producerTimeMs: 1n << 62n });
   const { binaryKey, isTombstone, producerTime } = new ReadRecord(message, 0, 0);
   assert.deepEqual([binaryKey, isTombstone, producerTime], [Buffer.from([255]), true, new Date(8.64e15)]);
+  const keys = [message, WorkRecord.create({ hasNullKey: true })].map((one) => new ReadRecord(one, 0, 0).hasNullKey);
+  assert.deepEqual(keys, [false, true]);
 });
 
 test("the limits of headers are those of the cluster", async () => {

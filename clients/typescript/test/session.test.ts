@@ -46,6 +46,7 @@ class Scene {
       explicitHashKey: "",
       headers: [],
       isTombstone: false,
+      hasNullKey: false,
     };
   }
 

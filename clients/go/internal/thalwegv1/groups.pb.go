@@ -1929,7 +1929,9 @@ type WorkRecord struct {
 	// The key of a record of Kafka that is not 1 to 256 characters. The partition key is its MD5 in hex then.
 	BinaryKey []byte `protobuf:"bytes,9,opt,name=binary_key,json=binaryKey,proto3,oneof" json:"binary_key,omitempty"`
 	// Whether a producer of Kafka wrote it with the value null. Its data is empty then.
-	IsTombstone   bool `protobuf:"varint,10,opt,name=is_tombstone,json=isTombstone,proto3" json:"is_tombstone,omitempty"`
+	IsTombstone bool `protobuf:"varint,10,opt,name=is_tombstone,json=isTombstone,proto3" json:"is_tombstone,omitempty"`
+	// Whether a producer of Kafka wrote it without a key. The node has chosen the partition key then.
+	HasNullKey    bool `protobuf:"varint,11,opt,name=has_null_key,json=hasNullKey,proto3" json:"has_null_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2030,6 +2032,13 @@ func (x *WorkRecord) GetBinaryKey() []byte {
 func (x *WorkRecord) GetIsTombstone() bool {
 	if x != nil {
 		return x.IsTombstone
+	}
+	return false
+}
+
+func (x *WorkRecord) GetHasNullKey() bool {
+	if x != nil {
+		return x.HasNullKey
 	}
 	return false
 }
@@ -4323,7 +4332,7 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"\x15first_sequence_number\x18\x01 \x01(\tR\x13firstSequenceNumber\x12\x1d\n" +
 	"\n" +
 	"arrived_ms\x18\x02 \x01(\x04R\tarrivedMs\x12\x14\n" +
-	"\x05batch\x18\x03 \x01(\fR\x05batch\"\xce\x03\n" +
+	"\x05batch\x18\x03 \x01(\fR\x05batch\"\xf0\x03\n" +
 	"\n" +
 	"WorkRecord\x12'\n" +
 	"\x0fsequence_number\x18\x01 \x01(\tR\x0esequenceNumber\x12\x1d\n" +
@@ -4338,7 +4347,9 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"\n" +
 	"binary_key\x18\t \x01(\fH\x02R\tbinaryKey\x88\x01\x01\x12!\n" +
 	"\fis_tombstone\x18\n" +
-	" \x01(\bR\visTombstoneB\x16\n" +
+	" \x01(\bR\visTombstone\x12 \n" +
+	"\fhas_null_key\x18\v \x01(\bR\n" +
+	"hasNullKeyB\x16\n" +
 	"\x14_sub_sequence_numberB\x13\n" +
 	"\x11_producer_time_msB\r\n" +
 	"\v_binary_key\"A\n" +

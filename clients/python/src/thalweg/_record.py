@@ -68,6 +68,11 @@ class ReadRecord:
         return message.binary_key if message.HasField("binary_key") else None
 
     @property
+    def has_null_key(self) -> bool:
+        """Whether a producer of Kafka wrote the record without a key. The node has chosen `partition_key` then."""
+        return self._messages[self._place].has_null_key
+
+    @property
     def is_tombstone(self) -> bool:
         """Whether a producer of Kafka wrote the record with the value null. `data` is empty then."""
         return self._messages[self._place].is_tombstone

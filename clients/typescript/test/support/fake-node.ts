@@ -263,6 +263,7 @@ export class FollowedNode {
         subSequenceNumber: undefined,
         headers: [],
         isTombstone: false,
+        hasNullKey: false,
       };
       yield { ...response, records: [record], positions: [position(index + 1, shard)] };
     }

@@ -11,9 +11,13 @@ pub fn of_put(record: &v1::PutRecord) -> Result<Attributes, WireError> {
     checked(Marks { producer_time_ms: record.producer_time_ms, ..Marks::default() }, &record.headers)
 }
 
-/// The attributes of a record that is read. The message does not tell that a record of Kafka had no key.
+/// The attributes of a record that is read.
 pub fn of_work(record: &v1::WorkRecord) -> Result<Attributes, WireError> {
-    let key = record.binary_key.as_deref().map_or(OriginalKey::PartitionKey, OriginalKey::Binary);
+    let key = match &record.binary_key {
+        Some(key) => OriginalKey::Binary(key),
+        None if record.has_null_key => OriginalKey::Null,
+        None => OriginalKey::PartitionKey,
+    };
     checked(
         Marks { producer_time_ms: record.producer_time_ms, key, is_tombstone: record.is_tombstone },
         &record.headers,
@@ -33,6 +37,7 @@ pub fn to_work(attributes: AttributeView<'_>) -> v1::WorkRecord {
         producer_time_ms,
         binary_key: if let OriginalKey::Binary(key) = key { Some(Bytes::copy_from_slice(key)) } else { None },
         is_tombstone,
+        has_null_key: key == OriginalKey::Null,
         ..v1::WorkRecord::default()
     }
 }
@@ -53,7 +58,8 @@ mod tests {
     fn attributes_come_back_from_their_message() {
         let marks = Marks { producer_time_ms: Some(-1), key: OriginalKey::Binary(b"\xff"), is_tombstone: true };
         let headers = [Header::new("a", b"\xff\0"), Header::new("a", ""), Header { name: "null", value: None }];
-        for attributes in [Attributes::new(marks, headers).unwrap(), Attributes::NONE] {
+        let without_key = Attributes::new(Marks { key: OriginalKey::Null, ..Marks::default() }, []).unwrap();
+        for attributes in [Attributes::new(marks, headers).unwrap(), without_key, Attributes::NONE] {
             assert_eq!(of_work(&to_work(attributes.view())), Ok(attributes));
         }
     }

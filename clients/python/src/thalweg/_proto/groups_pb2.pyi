@@ -292,7 +292,7 @@ class UnopenedBatch(_message.Message):
     def __init__(self, first_sequence_number: _Optional[str] = ..., arrived_ms: _Optional[int] = ..., batch: _Optional[bytes] = ...) -> None: ...
 
 class WorkRecord(_message.Message):
-    __slots__ = ("sequence_number", "arrived_ms", "partition_key", "data", "explicit_hash_key", "sub_sequence_number", "headers", "producer_time_ms", "binary_key", "is_tombstone")
+    __slots__ = ("sequence_number", "arrived_ms", "partition_key", "data", "explicit_hash_key", "sub_sequence_number", "headers", "producer_time_ms", "binary_key", "is_tombstone", "has_null_key")
     SEQUENCE_NUMBER_FIELD_NUMBER: _ClassVar[int]
     ARRIVED_MS_FIELD_NUMBER: _ClassVar[int]
     PARTITION_KEY_FIELD_NUMBER: _ClassVar[int]
@@ -303,6 +303,7 @@ class WorkRecord(_message.Message):
     PRODUCER_TIME_MS_FIELD_NUMBER: _ClassVar[int]
     BINARY_KEY_FIELD_NUMBER: _ClassVar[int]
     IS_TOMBSTONE_FIELD_NUMBER: _ClassVar[int]
+    HAS_NULL_KEY_FIELD_NUMBER: _ClassVar[int]
     sequence_number: str
     arrived_ms: int
     partition_key: str
@@ -313,7 +314,8 @@ class WorkRecord(_message.Message):
     producer_time_ms: int
     binary_key: bytes
     is_tombstone: bool
-    def __init__(self, sequence_number: _Optional[str] = ..., arrived_ms: _Optional[int] = ..., partition_key: _Optional[str] = ..., data: _Optional[bytes] = ..., explicit_hash_key: _Optional[str] = ..., sub_sequence_number: _Optional[int] = ..., headers: _Optional[_Iterable[_Union[Header, _Mapping]]] = ..., producer_time_ms: _Optional[int] = ..., binary_key: _Optional[bytes] = ..., is_tombstone: bool = ...) -> None: ...
+    has_null_key: bool
+    def __init__(self, sequence_number: _Optional[str] = ..., arrived_ms: _Optional[int] = ..., partition_key: _Optional[str] = ..., data: _Optional[bytes] = ..., explicit_hash_key: _Optional[str] = ..., sub_sequence_number: _Optional[int] = ..., headers: _Optional[_Iterable[_Union[Header, _Mapping]]] = ..., producer_time_ms: _Optional[int] = ..., binary_key: _Optional[bytes] = ..., is_tombstone: bool = ..., has_null_key: bool = ...) -> None: ...
 
 class Header(_message.Message):
     __slots__ = ("name", "value")

@@ -140,6 +140,15 @@ public final class StreamRecord {
     }
 
     /**
+     * Whether a producer of Kafka wrote the record without a key.
+     *
+     * @return if so, the node has chosen the partition key
+     */
+    public boolean hasNullKey() {
+        return message.getHasNullKey();
+    }
+
+    /**
      * Whether a producer of Kafka wrote the record with the value null.
      *
      * @return if so, the data is empty

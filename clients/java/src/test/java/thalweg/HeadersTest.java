@@ -105,11 +105,14 @@ class HeadersTest {
     }
 
     @Test
-    void aRecordOfKafkaShowsItsBinaryKeyAndThatItIsATombstone() {
+    void aRecordOfKafkaShowsItsBinaryKeyAndItsNulls() {
         WorkRecord message = WorkRecord.newBuilder().setBinaryKey(ByteString.EMPTY).setIsTombstone(true).build();
         StreamRecord record = new StreamRecord(new Lease(null, 0, 0, 0), message, 0);
         assertArrayEquals(new byte[0], record.binaryKey().orElseThrow());
         assertTrue(record.isTombstone());
+        assertFalse(record.hasNullKey());
+        WorkRecord withoutKey = WorkRecord.newBuilder().setHasNullKey(true).build();
+        assertTrue(new StreamRecord(new Lease(null, 0, 0, 0), withoutKey, 0).hasNullKey());
     }
 
     @Test

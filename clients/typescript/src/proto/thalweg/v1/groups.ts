@@ -209,6 +209,7 @@ export interface WorkRecord {
   producerTimeMs?: bigint | undefined;
   binaryKey?: Buffer | undefined;
   isTombstone: boolean;
+  hasNullKey: boolean;
 }
 
 export interface Header {
@@ -2623,6 +2624,7 @@ function createBaseWorkRecord(): WorkRecord {
     producerTimeMs: undefined,
     binaryKey: undefined,
     isTombstone: false,
+    hasNullKey: false,
   };
 }
 
@@ -2663,6 +2665,9 @@ export const WorkRecord: MessageFns<WorkRecord> = {
     }
     if (message.isTombstone !== false) {
       writer.uint32(80).bool(message.isTombstone);
+    }
+    if (message.hasNullKey !== false) {
+      writer.uint32(88).bool(message.hasNullKey);
     }
     return writer;
   },
@@ -2760,6 +2765,14 @@ export const WorkRecord: MessageFns<WorkRecord> = {
             message.isTombstone = reader.bool();
             continue;
           }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.hasNullKey = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2789,6 +2802,7 @@ export const WorkRecord: MessageFns<WorkRecord> = {
       : undefined;
     message.binaryKey = object.binaryKey ?? undefined;
     message.isTombstone = object.isTombstone ?? false;
+    message.hasNullKey = object.hasNullKey ?? false;
     return message;
   },
 };
