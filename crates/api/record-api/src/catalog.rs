@@ -21,18 +21,6 @@ pub(crate) async fn find_stream(node: &NodeHandles, name: &StreamName) -> Result
     catalog_with(&node.catalog, serves).await.stream(name).cloned().ok_or_else(unknown)
 }
 
-/// Whether all nodes know headers.
-pub(crate) fn knows_headers(node: &NodeHandles) -> bool {
-    node.catalog.borrow().feature_level() >= FeatureLevel::MANAGED_JOBS
-}
-
-/// Gives a new cluster the time to find out that all its nodes know headers.
-pub(crate) async fn wait_for_headers(node: &NodeHandles) {
-    let mut catalog = node.catalog.clone();
-    let upgraded = catalog.wait_for(|catalog| catalog.feature_level() >= FeatureLevel::MANAGED_JOBS);
-    let _ = tokio::time::timeout(UPGRADE_TIMEOUT, upgraded).await;
-}
-
 /// Replicas of an earlier version do not understand the numbers of requests.
 pub(crate) async fn must_be_upgraded(node: &NodeHandles) -> Result<(), WireError> {
     let mut catalog = node.catalog.clone();

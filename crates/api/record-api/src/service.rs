@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::Stream;
 use futures::future::BoxFuture;
+use thalweg_catalog::FeatureLevel;
 use thalweg_client::{ProduceError, Producers};
 use thalweg_memory::{Reservation, Share};
 use thalweg_node_handles::NodeHandles;
@@ -16,7 +17,7 @@ use thalweg_proto::v1::{FollowRequest, FollowResponse, PutRequest, PutResponse, 
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::catalog::{find_stream, knows_headers, must_be_upgraded, wait_for_headers};
+use crate::catalog::{find_stream, must_be_upgraded};
 use crate::request::{Placed, Put, complete, failed};
 use crate::turns::Turns;
 use crate::writer::Writer;
@@ -58,10 +59,12 @@ impl Shared {
         let stream = find_stream(&self.node, &put.stream).await?;
         permit.check(stream.id, RecordUse::Append)?;
         put.refuse_above(stream.record_bytes_max as usize);
-        if put.has_attributes() {
-            wait_for_headers(&self.node).await;
-        }
-        match knows_headers(&self.node) {
+        // A trace alone is not worth waiting for the feature level.
+        let knows_headers = match put.has_attributes() {
+            true => self.node.has_level(FeatureLevel::MANAGED_JOBS).await,
+            false => self.node.catalog.borrow().feature_level() >= FeatureLevel::MANAGED_JOBS,
+        };
+        match knows_headers {
             true => put.add_traces(stream.record_bytes_max as usize),
             false => put.refuse_attributes(),
         }
