@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use thalweg_proto::v1;
-use thalweg_types::{ShardId, StreamName};
+use thalweg_types::StreamName;
 use tokio::time::Instant;
 
 use crate::client::Client;
 use crate::transport::call::ask_line_at;
-use crate::transport::leader_call::at_leader;
+use crate::transport::leader_call::{at_leader, shard_of};
 use crate::transport::retry::CallError;
 use crate::transport::stub;
 
@@ -34,20 +34,16 @@ impl Client {
     }
 }
 
-fn shard_of(shard: &Option<v1::ShardRef>) -> ShardId {
-    ShardId(shard.as_ref().map_or(0, |shard| shard.shard))
-}
-
 impl Cursors {
     /// Makes a member the owner of a shard.
     pub async fn claim(&self, request: v1::ClaimCursorRequest) -> Result<v1::Cursor, CallError> {
-        let answer = at_leader!(self, shard_of(&request.shard), cursors.claim_cursor, request)?;
+        let answer = at_leader!(self, shard_of(request.shard), cursors.claim_cursor, request)?;
         Ok(answer.cursor.unwrap_or_default())
     }
 
     /// Notes that records are done, and returns what is replicated.
     pub async fn advance(&self, request: v1::AdvanceCursorRequest) -> Result<v1::Cursor, CallError> {
-        let answer = at_leader!(self, shard_of(&request.shard), cursors.advance_cursor, request)?;
+        let answer = at_leader!(self, shard_of(request.shard), cursors.advance_cursor, request)?;
         Ok(answer.cursor.unwrap_or_default())
     }
 
@@ -58,7 +54,7 @@ impl Cursors {
         let Ok(image) = self.client.routing(&self.stream).known(self.timeout).await else { return cursors };
         let mut by_leader = BTreeMap::<&str, Vec<usize>>::new();
         for (place, advance) in advances.iter().enumerate() {
-            if let Some(leader) = image.leader_address(shard_of(&advance.shard)) {
+            if let Some(leader) = image.leader_address(shard_of(advance.shard)) {
                 by_leader.entry(leader).or_default().push(place);
             }
         }
@@ -81,22 +77,22 @@ impl Cursors {
 
     /// The cursor of a group.
     pub async fn describe(&self, request: v1::DescribeCursorRequest) -> Result<v1::DescribeCursorResponse, CallError> {
-        at_leader!(self, shard_of(&request.shard), cursors.describe_cursor, request)
+        at_leader!(self, shard_of(request.shard), cursors.describe_cursor, request)
     }
 
     /// Adds to the counts of a group.
     pub async fn add_counts(&self, request: v1::AddCountsRequest) -> Result<(), CallError> {
-        at_leader!(self, shard_of(&request.shard), cursors.add_counts, request).map(drop)
+        at_leader!(self, shard_of(request.shard), cursors.add_counts, request).map(drop)
     }
 
     /// Reports a member to the adviser of its group.
     pub async fn advise(&self, request: v1::AdviseRequest) -> Result<v1::AdviseResponse, CallError> {
-        at_leader!(self, shard_of(&request.adviser_shard), advisers.advise, request)
+        at_leader!(self, shard_of(request.adviser_shard), advisers.advise, request)
     }
 
     /// The members of a group.
     pub async fn members(&self, request: v1::ListMembersRequest) -> Result<Vec<v1::GroupMember>, CallError> {
-        let answer = at_leader!(self, shard_of(&request.adviser_shard), advisers.list_members, request)?;
+        let answer = at_leader!(self, shard_of(request.adviser_shard), advisers.list_members, request)?;
         Ok(answer.members)
     }
 

@@ -5,9 +5,9 @@
 use std::time::Duration;
 
 use thalweg_proto::v1;
-use thalweg_types::{ShardId, StreamName};
+use thalweg_types::StreamName;
 
-use crate::transport::leader_call::at_leader;
+use crate::transport::leader_call::{at_leader, shard_of};
 use crate::{CallError, Client};
 
 /// Calls about the partitions of one stream.
@@ -23,10 +23,6 @@ impl Client {
     pub fn partitions(&self, stream: &StreamName, timeout: Duration) -> PartitionCalls {
         PartitionCalls { client: self.clone(), stream: stream.clone(), timeout }
     }
-}
-
-fn shard_of(shard: Option<v1::ShardRef>) -> ShardId {
-    ShardId(shard.map_or(0, |shard| shard.shard))
 }
 
 impl PartitionCalls {

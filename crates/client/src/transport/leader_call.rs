@@ -4,6 +4,7 @@ use std::future::Future;
 use std::time::Duration;
 
 use thalweg_proto::errors::WireError;
+use thalweg_proto::v1::ShardRef;
 use thalweg_types::{ShardId, StreamId, StreamName};
 use tokio::time::Instant;
 use tonic::{Response, Status};
@@ -29,6 +30,11 @@ macro_rules! at_leader {
     }};
 }
 pub(crate) use at_leader;
+
+/// The shard that a request names.
+pub(crate) fn shard_of(shard: Option<ShardRef>) -> ShardId {
+    ShardId(shard.map_or(0, |shard| shard.shard))
+}
 
 /// Has the leader of `shard` answer an idempotent call. `call` gets the incarnation of the stream.
 pub(crate) async fn ask_leader<T, Fut>(
