@@ -1,15 +1,18 @@
 //! Headers and the producer's time reach every reader that knows them, and the others get the records without them.
 
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use thalweg_backup::{Location, Progress, S3Access};
 use thalweg_client::plain::{FollowOptions, PutRecord, PutRequest};
 use thalweg_client::queues::QueueSettings;
 use thalweg_client::{
-    Attributes, Client, Edit, EndPosition, GroupRecord, GroupStart, Header, Marks, NodeId, OriginalKey, QueueRecord,
-    Record, Retries, ShardId, StartPosition, StreamName, StreamPatch, TRACEPARENT, Unhandled, UserRecord,
+    Attributes, Client, CreateStream, Edit, EndPosition, GroupRecord, GroupStart, Header, Marks, NodeId, OriginalKey,
+    Partitions, QueueRecord, Record, Retries, ShardId, StartPosition, StreamName, StreamPatch, StreamSettings,
+    TRACEPARENT, Unhandled, UserRecord,
 };
 use thalweg_proto::convert::to_shard_ref;
+use thalweg_proto::v1::backup_service_client::BackupServiceClient;
 use thalweg_proto::v1::group_service_client::GroupServiceClient;
 use thalweg_proto::v1::plain_record_service_client::PlainRecordServiceClient;
 use thalweg_proto::v1::record_service_client::RecordServiceClient;
@@ -209,4 +212,44 @@ async fn headers_survive_a_restore_and_tiering() {
     let restored: StreamName = "restored".parse().unwrap();
     crate::backup::restore(&client, &store, &created.backup, &restored).await;
     assert_eq!(written(read(&client, &restored).await), records);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_does_not_use_the_objects_of_a_program_that_leaves_headers_out() {
+    let (_cluster, client, _) = start().await;
+    let folder = tempfile::tempdir().unwrap();
+    let store = Location::Folder(folder.path().to_owned()).create(&S3Access::default()).unwrap();
+    let back_up = async || thalweg_backup::create(&client, &store, &[], SystemClock.now(), &Progress::default()).await;
+    let only_entry = |folder: PathBuf| folder.read_dir().unwrap().next().unwrap().unwrap().path();
+    let marked = |shard: &Path| {
+        let names = shard.read_dir().unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+        Vec::from_iter(names.filter(|name| name.ends_with("-headers.records")))
+    };
+    client.producer(&orders()).build().send(Record::new("k", "early")).await.unwrap().await.unwrap();
+    back_up().await.unwrap();
+    let shard = only_entry(only_entry(only_entry(folder.path().join("records"))));
+    assert_eq!(marked(&shard), [""; 0], "earlier releases can restore records without headers");
+
+    let records = write(&client).await;
+    back_up().await.unwrap();
+    let names = marked(&shard);
+    let [name] = &names[..] else { panic!("{names:?}") };
+    std::fs::rename(shard.join(name), shard.join(name.replace("-headers", ""))).unwrap();
+    let created = back_up().await.unwrap();
+    assert_eq!(marked(&shard), names, "that part is written again, and only that");
+    let restored: StreamName = "restored".parse().unwrap();
+    crate::backup::restore(&client, &store, &created.backup, &restored).await;
+    assert_eq!(written(read(&client, &restored).await)[1..], records);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_program_of_an_earlier_release_cannot_back_up_a_topic() {
+    let (_cluster, client, url) = start().await;
+    let settings = StreamSettings { partitions: Some(Partitions(2)), ..StreamSettings::default() };
+    client.streams().create(&"topic".parse().unwrap(), CreateStream { settings, ..Default::default() }).await.unwrap();
+    let mut service = BackupServiceClient::connect(url).await.unwrap();
+    let request = |name: &str| v1::GetStreamDefinitionRequest { name: name.to_owned(), ..Default::default() };
+    service.get_stream_definition(request("orders")).await.unwrap();
+    let refused = service.get_stream_definition(request("topic")).await.unwrap_err();
+    assert!(refused.message().contains("is a topic, which this program cannot back up"), "{refused}");
 }

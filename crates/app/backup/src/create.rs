@@ -18,6 +18,7 @@ mod shard_copy;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::take;
+use std::sync::OnceLock;
 
 use futures::{StreamExt, TryStreamExt};
 use object_store::path::Path;
@@ -284,7 +285,8 @@ async fn stream(
 ) -> Result<Option<(StreamInBackup, StreamContent)>, BackupError> {
     let (shards, stream_id) = (&source.definition().shards, source.stream_id());
     let copies = shards.iter().map(|shard| async move {
-        ShardCopy { store, how, source: source.shard(shard.id).await, is_closed: shard.closed.is_some(), progress }
+        let source = source.shard(shard.id).await;
+        ShardCopy { store, how, source, is_closed: shard.closed.is_some(), progress, first_extended: OnceLock::new() }
     });
     let mut copies: Vec<ShardCopy<'_>> =
         futures::stream::iter(Vec::from_iter(copies)).buffered(POSITIONS_MAX).collect().await;

@@ -6,6 +6,7 @@
 //! tables/<table>/<sha256>.json                                one lease table of a backup
 //! records/<cluster>/<stream id>/<shard>/<first>-<next>-<records>-<bytes>-<sha256>.records
 //! records/…                                                   …-<sha256>.unconfirmed or .recent
+//! records/…                                                   …-<sha256>-headers and one of these endings
 //! removed/<time of a deletion>/records/… and streams/…        objects that no backup needs any more
 //! ```
 //! `<first>` and `<next>` are log indexes: the object has every batch from the first one on, and the next
@@ -18,6 +19,8 @@ use std::str::FromStr;
 
 use object_store::path::Path;
 use thalweg_types::{ShardId, StreamId, StreamName, UnixMillis};
+
+const KEEPS_HEADERS: &str = "-headers";
 
 /// Which backups may use a record object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,13 +59,23 @@ pub(crate) struct RecordObject {
     /// The SHA-256 of its content in hexadecimal digits.
     pub(crate) sha256: String,
     pub(crate) kind: ObjectKind,
+    /// Whether it ends after the shard's first batch with headers or offsets, and was written by a program that keeps them.
+    pub(crate) keeps_headers: bool,
+}
+
+impl RecordObject {
+    /// Whether it ends after this index, at which the shard has its first batch with headers or offsets.
+    pub(crate) fn needs_headers(&self, first_extended: Option<u64>) -> bool {
+        first_extended.is_some_and(|index| index < self.next)
+    }
 }
 
 impl fmt::Display for RecordObject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let RecordObject { first, next, records, bytes, sha256, kind } = self;
+        let RecordObject { first, next, records, bytes, sha256, kind, keeps_headers } = self;
+        let headers = if *keeps_headers { KEEPS_HEADERS } else { "" };
         let ending = kind.ending();
-        write!(f, "{first:014}-{next:014}-{records}-{bytes}-{sha256}{ending}")
+        write!(f, "{first:014}-{next:014}-{records}-{bytes}-{sha256}{headers}{ending}")
     }
 }
 
@@ -72,7 +85,8 @@ impl FromStr for RecordObject {
     fn from_str(name: &str) -> Result<RecordObject, ()> {
         let without_ending = |kind: ObjectKind| Some((name.strip_suffix(kind.ending())?, kind));
         let (name_only, kind) = ObjectKind::ALL.into_iter().find_map(without_ending).ok_or(())?;
-        let fields: Vec<&str> = name_only.split('-').collect();
+        let without_mark = name_only.strip_suffix(KEEPS_HEADERS);
+        let fields: Vec<&str> = without_mark.unwrap_or(name_only).split('-').collect();
         let [first, next, records, bytes, sha256] = fields[..] else { return Err(()) };
         let number = |text: &str| text.parse::<u64>().map_err(|_| ());
         let object = RecordObject {
@@ -82,6 +96,7 @@ impl FromStr for RecordObject {
             bytes: number(bytes)?,
             sha256: sha256.to_owned(),
             kind,
+            keeps_headers: without_mark.is_some(),
         };
         // A name that was changed by hand does not lead to its object.
         let is_sound = object.first < object.next && object.sha256.len() == 64 && object.to_string() == name;
@@ -179,9 +194,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn names_of_record_objects_read_back(first in 2u64..1 << 43, length in 1u64..1 << 20, records: u64, bytes: u64, kind in proptest::sample::select(&ObjectKind::ALL[..])) {
+        fn names_of_record_objects_read_back(first in 2u64..1 << 43, length in 1u64..1 << 20, records: u64, bytes: u64, keeps_headers: bool, kind in proptest::sample::select(&ObjectKind::ALL[..])) {
             let object =
-                RecordObject { first, next: first + length, records, bytes, sha256: "0f".repeat(32), kind };
+                RecordObject { first, next: first + length, records, bytes, sha256: "0f".repeat(32), kind, keeps_headers };
             prop_assert_eq!(object.to_string().parse(), Ok(object));
         }
 
@@ -194,8 +209,16 @@ mod tests {
     #[test]
     fn files_that_people_and_tools_leave_are_no_record_objects() {
         let sha256 = "0f".repeat(32);
-        let good =
-            RecordObject { first: 7, next: 9, records: 3, bytes: 400, sha256, kind: ObjectKind::Shared }.to_string();
+        let good = RecordObject {
+            first: 7,
+            next: 9,
+            records: 3,
+            bytes: 400,
+            sha256,
+            kind: ObjectKind::Shared,
+            keeps_headers: false,
+        }
+        .to_string();
         assert!(good.parse::<RecordObject>().is_ok());
         for left in [format!("{good}.part"), format!("{good}#1"), format!("Copy of {good}"), good.replace("14-", "-")] {
             assert!(left == good || left.parse::<RecordObject>().is_err(), "{left}");

@@ -504,8 +504,10 @@ impl StreamContent {
         definition: StreamDefinition,
         shards: Vec<ShardContent>,
     ) -> StreamContent {
+        let mut objects = shards.iter().flat_map(|shard| &shard.objects).flat_map(|name| name.parse::<RecordObject>());
         let format = match definition.settings.partitions {
             Some(_) => NEWEST_FORMAT,
+            None if objects.any(|object| object.keeps_headers) => NEWEST_FORMAT,
             None if shards.iter().any(|shard| shard.tiered.is_some()) => SECOND_FORMAT,
             None => FORMAT,
         };

@@ -89,7 +89,18 @@ impl ObjectWriter {
     pub(crate) fn finish(self) -> (RecordObject, Vec<Bytes>) {
         let ObjectWriter { first, next, records, .. } = self;
         let sha256 = base16ct::lower::encode_string(&self.hash.finalize());
-        (RecordObject { first, next, records, bytes: self.bytes as u64, sha256, kind: ObjectKind::Shared }, self.parts)
+        (
+            RecordObject {
+                first,
+                next,
+                records,
+                bytes: self.bytes as u64,
+                sha256,
+                kind: ObjectKind::Shared,
+                keeps_headers: false,
+            },
+            self.parts,
+        )
     }
 }
 

@@ -95,6 +95,8 @@ pub(crate) struct ShardEnd {
     pub(crate) index: u64,
     /// Which of the records before it are tiered.
     pub(crate) tiered: Option<TieredRecords>,
+    /// The index of its first batch that had headers or offsets.
+    pub(crate) first_extended: Option<u64>,
 }
 
 impl ShardSource<'_> {
@@ -110,10 +112,12 @@ impl ShardSource<'_> {
 
     pub(crate) async fn end(&self) -> Result<ShardEnd, BackupError> {
         if let Some(survivors) = &self.survivors {
-            return Ok(ShardEnd { index: survivors.end().await.unwrap_or(u64::MAX), tiered: None });
+            let first_extended =
+                survivors.read(Position::TrimHorizon, 1).await.ok().and_then(|page| page.first_extended);
+            return Ok(ShardEnd { index: survivors.end().await.unwrap_or(u64::MAX), tiered: None, first_extended });
         }
         let page = self.read(Position::Latest, 0).await?;
-        Ok(ShardEnd { index: page.next_index, tiered: page.tiered })
+        Ok(ShardEnd { index: page.next_index, tiered: page.tiered, first_extended: page.first_extended })
     }
 
     pub(crate) async fn read(&self, position: Position, max_bytes: u32) -> Result<BatchPage, BackupError> {

@@ -140,6 +140,14 @@ fn foreign(found: &[Found]) -> BTreeSet<RecordObject> {
     found.iter().filter_map(|found| found.name.filename()?.strip_suffix(FOREIGN)?.parse().ok()).collect()
 }
 
+/// Whether a name is that of an object, or of its mark, which a program of an earlier release has written without the
+/// headers of its records.
+pub(crate) fn lacks_headers(name: &Path, first_extended: Option<u64>) -> bool {
+    let name = object_of_any_mark(name).unwrap_or_else(|| name.clone());
+    let object = name.filename().and_then(|name| name.parse::<RecordObject>().ok());
+    object.is_some_and(|object| object.needs_headers(first_extended) && !object.keeps_headers)
+}
+
 /// The whole objects in the folder of a shard that some backup may use.
 pub(crate) fn furthest_first(found: &[Found]) -> Vec<RecordObject> {
     let foreign = foreign(found);
@@ -211,7 +219,15 @@ mod tests {
     use super::*;
 
     fn object(first: u64, next: u64) -> RecordObject {
-        RecordObject { first, next, records: 1, bytes: 1, sha256: "0f".repeat(32), kind: ObjectKind::Shared }
+        RecordObject {
+            first,
+            next,
+            records: 1,
+            bytes: 1,
+            sha256: "0f".repeat(32),
+            kind: ObjectKind::Shared,
+            keeps_headers: false,
+        }
     }
 
     fn written(intact: &[(u64, u64)], damaged: &[(u64, u64)]) -> WrittenObjects {

@@ -77,6 +77,8 @@ pub struct BatchPage {
     pub write_load: f64,
     /// With [`Position::Latest`]: which records of the shard are tiered, if any.
     pub tiered: Option<TieredRecords>,
+    /// The index of the shard's first batch that had headers or offsets, if any.
+    pub first_extended: Option<u64>,
 }
 
 /// Up to where a consumer group has handled a shard.
@@ -161,6 +163,7 @@ impl From<v1::ReadResponse> for BatchPage {
             next_index: page.next_index,
             write_load: f64::from(page.write_load_percent.min(100)) / 100.0,
             tiered: page.tiered,
+            first_extended: Some(page.first_extended_index).filter(|index| *index > 0),
         }
     }
 }
@@ -179,7 +182,7 @@ impl Backups {
     }
 
     async fn source_by(&self, stream: &StreamName, without_majority: bool) -> Result<BackupSource, CallError> {
-        let request = v1::GetStreamDefinitionRequest { name: stream.to_string(), without_majority };
+        let request = v1::GetStreamDefinitionRequest { name: stream.to_string(), without_majority, knows_topics: true };
         let call = |line| {
             let request = request.clone();
             async move { stub::backups(line).get_stream_definition(request).await }

@@ -65,6 +65,7 @@ pub struct ReplicatedState {
     /// The index up to which `producers` includes the appends, while that is ahead of `last`.
     producers_until: Option<u64>,
     partitions: PartitionEnds,
+    first_extended: Option<u64>,
 }
 
 impl ReplicatedState {
@@ -225,6 +226,15 @@ impl ReplicatedState {
         &self.queues
     }
 
+    /// The index of the first batch that had headers or offsets, trimmed or not.
+    pub(crate) fn first_extended(&self) -> Option<u64> {
+        self.first_extended
+    }
+
+    pub(crate) fn note_extended(&mut self, index: u64) {
+        self.first_extended.get_or_insert(index);
+    }
+
     pub(crate) fn partitions(&self) -> &PartitionEnds {
         &self.partitions
     }
@@ -250,6 +260,7 @@ impl ReplicatedState {
             cursors: self.cursors.clone(),
             queues: self.queues.clone(),
             partitions: self.partitions.clone(),
+            first_extended: self.first_extended,
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Copies one shard into a backup: the batches that no earlier backup has written, and that are not tiered there.
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -31,6 +32,8 @@ pub(super) struct ShardCopy<'a> {
     pub(super) source: ShardSource<'a>,
     pub(super) is_closed: bool,
     pub(super) progress: &'a Progress,
+    /// The index of its first batch with headers or offsets. It is known once the end is.
+    pub(super) first_extended: OnceLock<u64>,
 }
 
 /// How the copy of a part has ended.
@@ -69,7 +72,9 @@ impl ShardCopy<'_> {
         Ok(copied.unwrap_or_else(|| ShardContent::empty(self.source.shard)))
     }
 
-    async fn copy_up_to(&self, ShardEnd { index: end, mut tiered }: ShardEnd) -> Result<ShardContent, BackupError> {
+    async fn copy_up_to(&self, end: ShardEnd) -> Result<ShardContent, BackupError> {
+        let ShardEnd { index: end, mut tiered, first_extended } = end;
+        first_extended.map(|index| self.first_extended.set(index));
         let (horizon, named, from, mut objects) = loop {
             let mut horizon = match &tiered {
                 // A read would need the storage of the tiered records, even if earlier backups have them all.
@@ -118,6 +123,7 @@ impl ShardCopy<'_> {
     async fn written(&self, horizon: u64) -> Result<WrittenObjects, BackupError> {
         let folder = self.folder();
         let mut found = self.store.list(&folder).await?;
+        found.retain(|found| !written::lacks_headers(&found.name, self.first_extended.get().copied()));
         let known = self.how.schedule.map(|schedule| &schedule.known);
         let doubted = written::furthest_first(&found).into_iter();
         for object in doubted.take_while(|object| self.source.is_confirmed() && object.next > horizon) {
@@ -259,7 +265,8 @@ impl ShardCopy<'_> {
         Ok(object)
     }
 
-    async fn put(&self, object: RecordObject, content: Vec<Bytes>) -> Result<RecordObject, BackupError> {
+    async fn put(&self, mut object: RecordObject, content: Vec<Bytes>) -> Result<RecordObject, BackupError> {
+        object.keeps_headers = object.needs_headers(self.first_extended.get().copied());
         self.store.put(&self.path(&object), content).await?;
         self.progress.add(object.records, object.bytes);
         Ok(object)

@@ -62,7 +62,15 @@ mod tests {
     /// Each index is one byte.
     fn written(Range { start, end }: Range<u64>) -> Part {
         let (sha256, kind) = (String::new(), ObjectKind::Recent);
-        Part::Written(RecordObject { first: start, next: end, records: 1, bytes: end - start, sha256, kind })
+        Part::Written(RecordObject {
+            first: start,
+            next: end,
+            records: 1,
+            bytes: end - start,
+            sha256,
+            kind,
+            keeps_headers: false,
+        })
     }
 
     /// The objects after backups that each find so many new bytes, and the bytes that were written.

@@ -263,6 +263,7 @@ impl World {
             end: ended.then(|| v1::ShardEnd { child_shards: shard.children.clone() }),
             shard_created_ms: CREATED.0,
             write_load_percent: 0,
+            first_extended_index: 0,
         })
     }
 

@@ -52,6 +52,10 @@ impl BackupApi {
             let (status, wanted) = (stream.status, "ACTIVE or UPDATING".to_owned());
             return Err(refusals::wire_error(&Refusal::StreamStatus { stream: name, status, wanted }));
         }
+        if stream.settings.partitions.is_some() && !request.knows_topics {
+            let text = format!("stream `{name}` is a topic, which this program cannot back up: upgrade it");
+            return Err(WireError::new(Reason::InvalidArgument, text));
+        }
         Ok(GetStreamDefinitionResponse {
             definition: StreamDefinition::of(stream).encode().into(),
             stream_id: stream.id.0,

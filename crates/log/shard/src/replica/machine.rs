@@ -125,7 +125,8 @@ impl StateMachine for ShardMachine {
             return answers.map_err(|reason| UnknownCommand { index, reason });
         }
         let is_append = matches!(command, ShardCommand::Append { .. });
-        let offsets = match is_append && is_extended(&payload.body) {
+        let is_extended = is_append && is_extended(&payload.body);
+        let offsets = match is_extended {
             true => {
                 BatchOffsets::of(&payload.body).map_err(|error| UnknownCommand { index, reason: error.to_string() })?
             }
@@ -133,6 +134,9 @@ impl StateMachine for ShardMachine {
         };
         let mut state = self.0.state.lock();
         let outcome = state.apply_counted(index, &command, offsets);
+        if is_extended {
+            state.note_extended(index);
+        }
         if let Some(batch) = state.last().filter(|last| is_append && last.index == index) {
             self.0.ledger().append(batch, payload.body.len() as u64);
         } else if let Some(trimmed) = state.extent().before_local() {

@@ -43,6 +43,7 @@ pub(super) fn to_response(page: Page, spec: &ReplicaSpec, accepted: Accepted) ->
         end: page.end.map(|children| v1::ShardEnd { child_shards: children.iter().map(|shard| shard.0).collect() }),
         shard_created_ms: spec.created_at.0,
         write_load_percent: 0,
+        first_extended_index: 0,
     }
 }
 

@@ -145,7 +145,9 @@ impl RecordApi {
         let accepted = Accepted { compressed: request.accepts_compressed, extended: request.accepts_extended };
         let response = position::to_response(page, &replica.spec(), accepted);
         let tiered = if start == StartPosition::Latest { tiered_records(&replica) } else { None };
-        Ok(ReadResponse { write_load_percent: (replica.write_load() * 100.0).round() as u32, tiered, ..response })
+        let write_load_percent = (replica.write_load() * 100.0).round() as u32;
+        let first_extended_index = replica.state().with(|state| state.first_extended()).unwrap_or(0);
+        Ok(ReadResponse { write_load_percent, tiered, first_extended_index, ..response })
     }
 
     fn charge_one(&self, permit: &CallerPermit, request: ChargeRequest) -> Result<ChargeResponse, WireError> {

@@ -11,7 +11,8 @@
 //! facts = index u64 │ arrived u64 │ record count u32;  x? = 0, or 1 and x
 //! sealed = index u64 │ reshard u64 │ at u64
 //! ```
-//! In a shard of a topic, the byte 6 and the [ends of its partitions](crate::topic::ends) precede all this.
+//! In a shard of a topic, the byte 6 and the [ends of its partitions](crate::topic::ends) precede all this. In a shard that
+//! has had an extended batch, the byte 7 and the index of the first one come first.
 
 use std::collections::VecDeque;
 
@@ -25,6 +26,7 @@ use crate::cursor::{CursorTable, codec};
 use crate::queue::{self, QueueTable};
 use crate::topic::ends::PartitionEnds;
 
+const WITH_EXTENDED: u8 = 7;
 const WITH_PARTITIONS: u8 = 6;
 const VERSION: u8 = 5;
 const VERSION_WITHOUT_TIERING: u8 = 4;
@@ -42,6 +44,10 @@ impl ReplicatedState {
     /// The state as bytes.
     pub fn encode(&self) -> Bytes {
         let mut to = BytesMut::with_capacity(64);
+        if let Some(index) = self.first_extended {
+            to.put_u8(WITH_EXTENDED);
+            to.put_u64_le(index);
+        }
         if !self.partitions.is_empty() {
             to.put_u8(WITH_PARTITIONS);
             self.partitions.encode(&mut to);
@@ -93,6 +99,11 @@ impl ReplicatedState {
 
     /// The state from the bytes that `encode` returned.
     pub fn decode(mut from: &[u8]) -> Result<ReplicatedState, StateCodecError> {
+        let mut first_extended = None;
+        if let Some(rest) = from.strip_prefix(&[WITH_EXTENDED]) {
+            from = rest;
+            first_extended = Some(get_index(&mut from)?);
+        }
         let mut partitions = PartitionEnds::default();
         if let Some(rest) = from.strip_prefix(&[WITH_PARTITIONS]) {
             from = rest;
@@ -142,6 +153,7 @@ impl ReplicatedState {
             tiered,
             producers_until,
             partitions,
+            first_extended,
         })
     }
 }

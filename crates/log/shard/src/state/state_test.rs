@@ -345,3 +345,10 @@ fn a_retry_of_a_producer_that_may_be_forgotten_is_not_written_again() {
     assert_eq!(state.apply(90, &rising(7, true, 11)), ApplyOutcome::Forgotten);
     assert_eq!(state.apply(91, &rising(8, false, 11)), ApplyOutcome::Done);
 }
+
+#[test]
+fn the_first_extended_batch_is_known_after_a_restart_and_on_a_new_replica() {
+    let mut state = small();
+    [4, 9].into_iter().for_each(|index| state.note_extended(index));
+    assert_eq!([reread(&state).first_extended(), reread(&state.as_of_trim()).first_extended()], [Some(4); 2]);
+}
