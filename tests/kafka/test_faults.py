@@ -123,3 +123,30 @@ def test_the_checker_finds_each_fault_in_such_a_history(tmp_path, acknowledged_a
     produced = [common | {"value": str(value), "offset": offset} for value, offset in enumerate(acknowledged_at)]
     log = [Record(0, offset, b"0", b"%d" % value) for offset, value in enumerate(stored)]
     assert (history.check(tmp_path / "history.jsonl", produced, [], log, 1)["anomalies"] == []) == is_right
+
+
+def test_a_partition_without_a_quorum_has_no_leader_and_holds_up_no_other(tmp_path):
+    with closing(Brokers(tmp_path, 3)) as cluster:
+        healthy, single = Topic(cluster).create(3), Topic(cluster, 3)
+        cluster.run("stream", "create", single.name, "--partitions", "3", "--shards", "3", "--replication", "1")
+        cluster.await_all_replicas()
+        admin, producer = single.admin(), single.producer()
+        for partition in range(3):
+            producer.produce(single.name, "before", partition=partition)
+        assert producer.flush(PATIENCE_SECONDS) == 0
+        cluster.nodes[2].kill()
+
+        def leaderless():
+            partitions = admin.list_topics(single.name, PATIENCE_SECONDS).topics[single.name].partitions
+            return [partition.id for partition in partitions.values() if partition.leader == -1]
+
+        [lost] = eventually(leaderless)
+        answers = []
+        producer.produce(single.name, "waits", partition=lost, on_delivery=lambda *answer: answers.append(answer))
+        for partition in range(healthy.partitions):
+            producer.produce(healthy.name, "passes", partition=partition)
+        eventually(lambda: producer.flush(0.1) == 1)
+        assert answers == []
+        cluster.restart(2)
+        assert producer.flush(PATIENCE_SECONDS) == 0
+        assert [(error, message.offset()) for error, message in answers] == [(None, 1)]

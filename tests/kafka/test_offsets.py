@@ -2,7 +2,9 @@
 
 import re
 import time
+from contextlib import closing
 
+import kafka
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import OffsetSpec
 
@@ -168,3 +170,12 @@ def test_a_seek_right_after_the_first_commit_makes_the_member_read_again(topic):
         topic.cluster.run("group", "seek", topic.name, topic.name, "--to", "oldest", "-y")
         topic.cluster.run("group", "describe", topic.name, topic.name)
         assert sorted(map(record_of, take(member, len(written)))) == sorted(written)
+
+
+def test_a_commit_of_the_number_for_the_earliest_offset_counts_as_the_start(topic):
+    """KafkaJS resets a group in this way. librdkafka would not send the number."""
+    fill(topic, 3)
+    commit(topic, 3)
+    with closing(kafka.KafkaConsumer(bootstrap_servers=topic.cluster.servers, group_id=topic.name)) as consumer:
+        consumer.commit({kafka.TopicPartition(topic.name, 0): kafka.OffsetAndMetadata(-2, "", -1)})
+    assert topic.committed() == dict.fromkeys(range(topic.partitions), 3) | {0: 0}

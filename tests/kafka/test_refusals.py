@@ -87,3 +87,12 @@ def test_a_front_that_is_switched_off_answers_nothing_and_the_other_apis_work(tm
         assert attempt(["kcat", "-L", "-b", cluster.servers, "-m", "1"]).returncode != 0
         cluster.put(topic.name, [("key", "value")])
         assert [record["Data"] for record in topic.by_kinesis()] == [b"value"]
+
+
+def test_a_group_that_could_not_commit_cannot_join(cluster):
+    topic = Topic(cluster).create()
+    groups = "".join(f"  {topic.name}/g{number}: {{}}\n" for number in range(100))
+    cluster.run("apply", "-", given=f"groups:\n{groups}")
+    with topic.consumer() as consumer, refusal("POLICY_VIOLATION"):
+        consumer.subscribe([topic.name])
+        take(consumer, 1)

@@ -98,7 +98,7 @@ async fn start(world: &Arc<World>, machine: &Arc<Machine>) -> Result<Core, Strin
         triggers: trigger::node_options(world, machine),
         stores: Some(store::opener(world, user(world, machine))),
     };
-    let services = core.public_services(&calling);
+    let services = core.public_services(&calling, None);
     if world.plan.extras.delivery.is_some() {
         core.add_task(tokio::spawn(services.jobs.run()));
     }

@@ -1,7 +1,7 @@
 //! What a client learns of the cluster: the versions of requests, the nodes, and the partitions of streams.
 //!
-//! Every node serves every partition. So a partition always has a leader: that of its shard, which saves a hop, or else any
-//! node that is up.
+//! Every node serves every partition. So its leader is that of its shard, which saves a hop, or else any node that is up. It
+//! has none while its shard lacks a quorum: clients then leave it out of their requests, which would all wait for it.
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use kafka_protocol::messages::metadata_response::{
 };
 use kafka_protocol::messages::{ApiKey, ApiVersionsResponse, BrokerId, MetadataRequest, MetadataResponse, TopicName};
 use thalweg_access::OneOf;
-use thalweg_catalog::{Catalog, Stream};
-use thalweg_types::{GroupId, NodeId, Partition};
+use thalweg_catalog::{Catalog, Shard, Stream};
+use thalweg_types::{GroupId, NodeId, Partition, ShardId};
 
 use crate::connection::{Session, serving, stream_name};
 use crate::failure::{Code, Result};
@@ -29,10 +29,16 @@ const UNKNOWN_STREAM_WAIT: Duration = Duration::from_millis(200);
 pub trait ClusterView: Send + Sync {
     /// This node and the others that are up, each with its public address.
     fn nodes(&self) -> Vec<(NodeId, String)>;
+    /// Whether it is one of these.
+    fn is_up(&self, node: NodeId) -> bool;
     /// The leader of a shard's group.
     fn leader(&self, group: GroupId) -> Option<NodeId>;
     /// The leader of the controller.
     fn controller(&self) -> Option<NodeId>;
+}
+
+fn has_quorum(cluster: &dyn ClusterView, shard: &Shard) -> bool {
+    2 * shard.replicas.iter().filter(|node| cluster.is_up(**node)).count() > shard.replicas.len()
 }
 
 pub(crate) fn broker_id(node: NodeId) -> BrokerId {
@@ -96,6 +102,16 @@ impl Session {
             .with_topics(topics.collect())
     }
 
+    /// Fails at once if a shard cannot elect a leader, so that the other partitions of the request do not wait for it.
+    pub(crate) fn check_quorum(&self, stream: &Stream, shard: ShardId) -> Result<()> {
+        match stream.shards.get(shard).is_none_or(|shard| has_quorum(&*(self.front.parts.cluster)(), shard)) {
+            true => Ok(()),
+            false => {
+                Err(Code::NotLeader.because(format!("{shard} of `{}` has no majority of its replicas up", stream.name)))
+            }
+        }
+    }
+
     /// Only topics, because a consumer that subscribes by a pattern would fail at another stream. Producers ask by name.
     fn known_streams(&self, catalog: &Catalog) -> Vec<TopicName> {
         // A client without its login only gets an empty list. The log says why.
@@ -114,11 +130,13 @@ fn partitions(stream: &Stream, cluster: &dyn ClusterView, up: &[NodeId]) -> Vec<
         let shard = stream.shards_of_partition(partition as Partition).next();
         let any = || up.get((stream.id.0 as usize + partition as usize) % up.len().max(1)).copied();
         let leader = shard.and_then(|shard| cluster.leader(shard.group)).filter(|node| up.contains(node)).or_else(any);
+        let leader = leader.filter(|_| shard.is_none_or(|shard| has_quorum(cluster, shard)));
         let replicas = shard.map_or_else(|| Vec::from_iter(leader), |shard| shard.replicas.clone());
         let (in_sync, offline) = replicas.iter().partition::<Vec<NodeId>, _>(|node| up.contains(node));
         let ids = |nodes: Vec<NodeId>| nodes.into_iter().map(broker_id).collect();
         MetadataResponsePartition::default()
             .with_partition_index(partition as i32)
+            .with_error_code(leader.map_or(Code::LeaderNotAvailable as i16, |_| 0))
             .with_leader_id(leader.map_or(BrokerId(-1), broker_id))
             .with_replica_nodes(ids(replicas))
             .with_isr_nodes(ids(in_sync))

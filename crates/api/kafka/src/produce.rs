@@ -199,6 +199,7 @@ impl Write<'_> {
         let (old, asked) = shards
             .into_iter()
             .partition::<Vec<&Shard>, _>(|shard| shard.closed_at().is_some() && shard.closed_at() < since);
+        asked.iter().try_for_each(|shard| self.session.check_quorum(&self.stream, shard.id))?;
         let calls = &node.client.partitions(&self.stream.name, self.left());
         let asks = Vec::from_iter(asked.into_iter().map(|shard| {
             let (id, range) = (shard.id, shard.range);
@@ -217,6 +218,7 @@ impl Write<'_> {
     async fn write(&mut self, mut start: Start) -> Result<Option<u64>> {
         loop {
             let (parts, _memory) = self.divide(&start).await?;
+            parts.iter().try_for_each(|(shard, _)| self.session.check_quorum(&self.stream, *shard))?;
             let tag = ProducerTag {
                 producer_id: self.producer.to_le_bytes().to_vec().into(),
                 sequence: start.numbered.tag(),

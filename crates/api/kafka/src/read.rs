@@ -30,7 +30,7 @@ pub(crate) use fetch::Bookmarks;
 /// How long a call tries to reach the leader of a shard. An election takes less.
 pub(crate) const SHARD_TIMEOUT: Duration = Duration::from_secs(8);
 const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
+pub(crate) const EARLIEST: i64 = -2;
 
 /// A stream with partitions.
 #[derive(Clone)]
@@ -150,6 +150,7 @@ impl<'s> Shards<'s> {
         let answer = match self.answers.entry(shard.id) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(unknown) => {
+                self.session.check_quorum(&self.stream, shard.id)?;
                 let request = FindOffsetsRequest {
                     shard: Some(to_shard_ref(self.stream.id, shard.id)),
                     position: Some(Position { at: Some(at) }),
@@ -192,6 +193,7 @@ impl<'s> Shards<'s> {
     /// The offset and the time of the first record whose time is not below this one, or -1 for both.
     async fn first_since(&self, partition: Partition, time_ms: i64) -> Result<(i64, i64)> {
         for shard in oldest_first(&self.stream, partition) {
+            self.session.check_quorum(&self.stream, shard.id)?;
             let request = FindTimeRequest {
                 shard: Some(to_shard_ref(self.stream.id, shard.id)),
                 partition: partition.into(),

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
+use thalweg_access::Access;
 use thalweg_catalog::{Catalog, FeatureLevel, ReplicaReports};
 use thalweg_controller::{ClusterImage, Controller, ControllerHandle, Membership, Parts};
 use thalweg_raft::{AgreedClock, Connector, RaftGroups, ReportedClock};
@@ -160,9 +161,9 @@ impl Core {
         })
     }
 
-    /// Builds the fronts that speak gRPC, and the runner of jobs.
-    pub fn public_services(&mut self, calling: &Calling) -> PublicServices {
-        fronts::build(self, calling, None)
+    /// Builds the fronts that speak gRPC, and the runner of jobs. With `kafka_access`, it builds the Kafka front too.
+    pub fn public_services(&mut self, calling: &Calling, kafka_access: Option<&Arc<Access>>) -> PublicServices {
+        fronts::build(self, calling, None, kafka_access)
     }
 
     /// The services for other nodes.

@@ -135,11 +135,16 @@ pub struct PublicServices {
     pub(crate) http: Router,
     pub(crate) metrics: Collectors,
     /// Serves the connections that speak Kafka's protocol.
-    pub(crate) kafka: Option<Arc<Kafka>>,
+    pub kafka: Option<Arc<Kafka>>,
 }
 
-/// Builds all fronts, and lets `core` drain them when it shuts down.
-pub(crate) fn build(core: &mut Core, calling: &Calling, http: Option<HttpParts<'_>>) -> PublicServices {
+/// Builds all fronts, and lets `core` drain them when it shuts down. Without `kafka_access`, there is no Kafka front.
+pub(crate) fn build(
+    core: &mut Core,
+    calling: &Calling,
+    http: Option<HttpParts<'_>>,
+    kafka_access: Option<&Arc<Access>>,
+) -> PublicServices {
     let calls_end = calls_end::watch(core);
     let sizes = Sizes::new(core, calling.client.clone());
     let node = NodeHandles {
@@ -152,7 +157,7 @@ pub(crate) fn build(core: &mut Core, calling: &Calling, http: Option<HttpParts<'
         calls_end,
         seed: calling.seed,
     };
-    let kafka = kafka::kafka(core, calling, http, node.clone());
+    let kafka = kafka_access.map(|access| kafka::kafka(core, calling, access.clone(), node.clone()));
     let consumer_groups =
         consumer_groups::parts(core, calling, node.clone(), kafka::coordinator(core, calling, kafka.clone()));
     let functions = functions::dispatcher(core, calling, http);

@@ -141,6 +141,7 @@ impl Node {
             &mut core,
             &calling,
             Some(HttpParts { config: &config, access: &access, tls: tls.as_ref(), dev }),
+            config.kafka.then_some(&access),
         );
         let ports = PortParts { tls, grpc_access, metrics_token, sealing_keys: key_watch, unfound };
         serve::start(&mut core, listeners, fronts, ports);

@@ -69,6 +69,13 @@ fn shard_starts(handled: &HandledRecords, generation: u64) -> BTreeMap<ShardId, 
     handled.iter().map(|(shard, after)| (*shard, GroupShardStart { generation, after: *after })).collect()
 }
 
+impl Stream {
+    /// Whether no further consumer group can be created. Those of jobs do not count.
+    pub fn has_most_groups(&self) -> bool {
+        self.groups.values().filter(|group| group.job.is_none()).count() >= GROUPS_MAX
+    }
+}
+
 impl ConsumerGroup {
     /// For how long the records of `stream` stay if this group has not done them.
     pub fn keeps_records_ms(&self, stream: &Stream) -> u64 {

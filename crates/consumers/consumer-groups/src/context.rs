@@ -94,7 +94,9 @@ impl ConsumerGroupImage {
     pub(crate) fn of(catalog: &Catalog, name: &StreamName, group: &str) -> Result<ConsumerGroupImage, WireError> {
         let stream = find_stream(catalog, name)?;
         let found = stream.groups.get(group).cloned().ok_or_else(|| {
-            let text = format!("stream `{name}` has no consumer group `{group}`; create it first");
+            let or_commit =
+                stream.settings.partitions.map_or("", |_| ", or let Kafka's clients commit an offset in it");
+            let text = format!("stream `{name}` has no consumer group `{group}`; create it first{or_commit}");
             WireError::new(Reason::GroupNotFound, text)
         })?;
         Ok(ConsumerGroupImage { stream: stream.clone(), group: found, revision: catalog.revision() })

@@ -6,8 +6,7 @@
 //! Holds: a commit is synced on a majority before it is answered. If one cannot be read, the answer is an error and never
 //! "no commit", after which a consumer would skip records.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt, TryStreamExt};
 use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
@@ -30,11 +29,11 @@ use super::admin::streams_of;
 use super::group::Identity;
 use crate::connection::{Session, serving, stream_name};
 use crate::failure::{Code, Failure, Result};
-use crate::read::{Shards, Topic};
+use crate::read::{EARLIEST, Shards, Topic};
 use crate::wire::text;
 
-/// Shards that are written at the same time.
-const WRITES_MAX: usize = 32;
+/// Shards that are called at the same time.
+const CALLS_MAX: usize = 32;
 /// Members and the tools that show lag may know the offsets.
 const KNOWS_OFFSETS: &[OneOf] = &[&["DescribeGroup", "GetRecords"]];
 
@@ -81,7 +80,7 @@ impl Session {
     /// Creates the group in the stream with its first commit.
     async fn commits_to_write(&self, mut topic: Topic, name: &str) -> Result<Commits<'_>> {
         let (node, stream) = (&self.front.parts.node, topic.stream.name.clone());
-        self.check_kind(&stream, name)?;
+        self.check_group(&stream, name)?;
         if !topic.stream.groups.contains_key(name) {
             self.permit(Code::GroupDenied, &[&["CreateGroup"]], Some(&stream))?;
             let creation = CatalogOperation::CreateKafkaGroup { stream: stream.clone(), group: name.to_owned() };
@@ -165,19 +164,18 @@ impl Session {
 }
 
 fn checked(topic: &Result<Topic>, asked: &OffsetCommitRequestTopic) -> Vec<Result<OffsetCommit>> {
-    let commits = asked.partitions.iter().map(|commit| {
-        let partition = topic.as_ref().map_err(Clone::clone)?.partition(commit.partition_index)?.into();
-        let metadata = commit.committed_metadata.as_deref().unwrap_or_default();
-        match metadata.len() {
-            0..=COMMIT_TEXT_BYTES_MAX => {
-                Ok(OffsetCommit { partition, offset: commit.committed_offset as u64, metadata: metadata.to_owned() })
+    let commits =
+        asked.partitions.iter().map(|commit| {
+            let partition = topic.as_ref().map_err(Clone::clone)?.partition(commit.partition_index)?.into();
+            // KafkaJS resets a group by committing this. Other negative offsets come back as they are, and mean no commit.
+            let offset = if commit.committed_offset == EARLIEST { 0 } else { commit.committed_offset as u64 };
+            let metadata = commit.committed_metadata.as_deref().unwrap_or_default();
+            match metadata.len() {
+                0..=COMMIT_TEXT_BYTES_MAX => Ok(OffsetCommit { partition, offset, metadata: metadata.to_owned() }),
+                _ => Err(Code::MetadataTooLarge
+                    .because(format!("the text of a commit may have {COMMIT_TEXT_BYTES_MAX} bytes"))),
             }
-            _ => {
-                Err(Code::MetadataTooLarge
-                    .because(format!("the text of a commit may have {COMMIT_TEXT_BYTES_MAX} bytes")))
-            }
-        }
-    });
+        });
     commits.collect()
 }
 
@@ -191,17 +189,30 @@ impl<'s> Commits<'s> {
         Some(GroupRef { group: self.group.name.clone(), generation: self.group.generation_in(shard) })
     }
 
-    async fn in_shard(&mut self, shard: ShardId, partition: Partition) -> Result<Option<OffsetCommit>> {
-        let (stream, group) = (&self.topic.stream, self.group_ref(shard));
-        let commits = match self.known.entry(shard) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(unknown) => {
-                let request = ListCommitsRequest { shard: Some(to_shard_ref(stream.id, shard)), group };
-                let commits = self.session.shard_calls(stream).commits(request).await.map_err(Failure::from);
-                unknown.insert(commits.map(|commits| commits.into_iter().map(|it| (it.partition, it)).collect()))
+    /// Asks those of the shards that were not asked yet.
+    async fn learn(&mut self, shards: BTreeSet<ShardId>) {
+        let (stream, calls) = (self.topic.stream.id, &self.session.shard_calls(&self.topic.stream));
+        let asks = Vec::from_iter(shards.into_iter().filter(|shard| !self.known.contains_key(shard)).map(|shard| {
+            let request = ListCommitsRequest { shard: Some(to_shard_ref(stream, shard)), group: self.group_ref(shard) };
+            async move {
+                let commits = calls.commits(request).await.map_err(Failure::from);
+                (shard, commits.map(|commits| commits.into_iter().map(|it| (it.partition, it)).collect()))
             }
-        };
-        Ok(commits.as_ref().map_err(Clone::clone)?.get(&partition.into()).cloned())
+        }));
+        self.known.extend(futures::stream::iter(asks).buffer_unordered(CALLS_MAX).collect::<Vec<_>>().await);
+    }
+
+    async fn in_shard(&mut self, shard: ShardId, partition: Partition) -> Result<Option<OffsetCommit>> {
+        self.learn([shard].into()).await;
+        Ok(self.known[&shard].as_ref().map_err(Clone::clone)?.get(&partition.into()).cloned())
+    }
+
+    /// The closed shards that a commit has not passed, and the newest that it has.
+    fn closed_ahead(&self, commit: &OffsetCommit) -> Vec<ShardId> {
+        let (Topic { stream, partitions }, partition) = (&self.topic, commit.partition as Partition);
+        let shards = Vec::from_iter(stream.shards_of_partition(partition));
+        let ahead = shards.iter().take_while(|shard| commit.offset < shard.inherited_offset(*partitions, partition));
+        shards.iter().skip(1).take(ahead.count() + 1).map(|shard| shard.id).collect()
     }
 
     /// Where the group goes on in a partition; `None` if its members decide that.
@@ -242,6 +253,7 @@ impl<'s> Commits<'s> {
     async fn write(mut self, commits: Vec<OffsetCommit>) -> Result<()> {
         let Topic { stream, partitions } = self.topic.clone();
         let (mut open, mut closed) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<_>>::new());
+        self.learn(commits.iter().flat_map(|commit| self.closed_ahead(commit)).collect()).await;
         for commit in commits {
             let partition = commit.partition as Partition;
             let shards = Vec::from_iter(stream.shards_of_partition(partition));
@@ -263,7 +275,7 @@ impl<'s> Commits<'s> {
         }
         // The open shards come first. Until they have a commit, that of a closed one counts, which may be too high.
         let writes = Vec::from_iter(open.into_iter().map(|(shard, commits)| self.write_to(shard, commits)));
-        futures::stream::iter(writes).buffer_unordered(WRITES_MAX).try_collect::<()>().await?;
+        futures::stream::iter(writes).buffer_unordered(CALLS_MAX).try_collect::<()>().await?;
         for (shard, commits) in closed {
             self.write_to(shard, commits).await?;
         }

@@ -174,7 +174,7 @@ impl Group {
         self.stream_generations.extend(generations);
     }
 
-    /// Adds a member or replaces it, and begins a rebalance. `has_restarted` is false if it came with its id.
+    /// Adds a member or replaces it, and begins a rebalance unless a static member returns as it was. `has_restarted` is false if it came with its id.
     pub(super) fn join(
         &mut self,
         id: &str,
@@ -194,17 +194,33 @@ impl Group {
             return Err(Code::InconsistentProtocol
                 .because("the members of a group need a common `partition.assignment.strategy`"));
         }
-        let memory = self.memory.try_reserve(member.bytes()).ok_or_else(no_memory)?;
-        twin.and_then(|twin| self.seats.remove(&twin)).iter_mut().for_each(|twin| twin.refuse(Code::FencedInstance));
+        let mut memory = self.memory.try_reserve(member.bytes()).ok_or_else(no_memory)?;
+        let (answer, joined) = oneshot::channel();
+        if let Some((former_id, mut former)) = twin.and_then(|twin| self.seats.remove_entry(&twin)) {
+            former.refuse(Code::FencedInstance);
+            let is_alike = former.member.topics == member.topics && member.subscription(&self.protocol).is_some();
+            if self.phase == Phase::Stable && is_alike {
+                // The other members go on reading. A rebalance would wait for those that are restarting too.
+                member.assignment = former.member.assignment;
+                former.memory.resize(member.assignment.len());
+                memory.merge(former.memory);
+                self.seats.insert(id.to_owned(), Seat { member, heard: now.at, waiting: None, memory });
+                if self.leader == former_id {
+                    id.clone_into(&mut self.leader);
+                }
+                let _ = answer.send(Ok(self.joined(id)));
+                return Ok(joined);
+            }
+        }
         if let Some(mut before) = self.seats.remove(id) {
             before.refuse(Code::Rebalancing);
             member.joined = if before.member.protocols.is_empty() { member.joined } else { before.member.joined };
         }
         self.rebalance(now);
         if self.generation == 0 {
-            self.gather(now.at + GATHERING);
+            let may_have_heirs = now.is_taking_over && !self.stream_generations.is_empty();
+            self.gather(now.at + if may_have_heirs { GATHERING_MAX } else { GATHERING });
         }
-        let (answer, joined) = oneshot::channel();
         self.topics.extend(member.topics.iter().cloned());
         self.seats.insert(id.to_owned(), Seat { member, heard: now.at, waiting: Some(Waiting::Join(answer)), memory });
         self.end_joining(now);
@@ -345,22 +361,25 @@ impl Group {
         self.generation = self.generation.saturating_add(1).max(now.generation);
         self.phase = Phase::Syncing { since: now.at };
         self.topics = self.members().flat_map(|(_, member)| member.topics.iter().cloned()).collect();
-        let subscription = |member: &Member| member.subscription(&self.protocol).cloned().unwrap_or_default();
-        let mut all = Vec::from_iter(
-            self.members().map(|(id, member)| (id.clone(), member.instance.clone(), subscription(member))),
-        );
-        for (id, seat) in &mut self.seats {
-            let members = if *id == self.leader { std::mem::take(&mut all) } else { Vec::new() };
-            let joined = Joined {
-                generation: self.generation,
-                protocol: self.protocol.clone(),
-                leader: self.leader.clone(),
-                members,
-            };
+        self.stream_generations.retain(|stream, _| self.topics.contains(stream));
+        let answers = Vec::from_iter(self.seats.keys().map(|id| self.joined(id)));
+        for (seat, joined) in self.seats.values_mut().zip(answers) {
             seat.heard = now.at;
             if let Some(Waiting::Join(answer)) = seat.waiting.take() {
                 let _ = answer.send(Ok(joined));
             }
+        }
+    }
+
+    fn joined(&self, id: &str) -> Joined {
+        let described = |(id, member): (&String, &Member)| {
+            (id.clone(), member.instance.clone(), member.subscription(&self.protocol).cloned().unwrap_or_default())
+        };
+        Joined {
+            generation: self.generation,
+            protocol: self.protocol.clone(),
+            leader: self.leader.clone(),
+            members: if id == self.leader { self.members().map(described).collect() } else { Vec::new() },
         }
     }
 }

@@ -114,7 +114,7 @@ impl Session {
         }
         for topic in &topics {
             self.permit(Code::GroupDenied, READ_RECORDS, Some(topic))?;
-            self.check_kind(topic, &request.group_id)?;
+            self.check_group(topic, &request.group_id)?;
         }
         let protocols = request.protocols.iter().map(|it| (it.name.to_string(), Bytes::copy_from_slice(&it.metadata)));
         let duration = |ms: i32| Duration::from_millis(ms.max(0) as u64);
@@ -135,13 +135,18 @@ impl Session {
         })
     }
 
-    /// Fails if Thalweg's own workers have a group of this name in the stream.
-    pub(super) fn check_kind(&self, stream: &StreamName, group: &str) -> Result<()> {
-        match self.catalog().stream(stream).and_then(|stream| stream.groups.get(group)) {
+    /// Fails if the group cannot commit in the stream. A join fails then too, because clients hide failed automatic commits.
+    pub(super) fn check_group(&self, name: &StreamName, group: &str) -> Result<()> {
+        let catalog = self.catalog();
+        let Some(stream) = catalog.stream(name) else { return Ok(()) };
+        match stream.groups.get(group) {
             Some(known) if !known.is_kafka => {
-                let refusal = Refusal::GroupProtocol { stream: stream.clone(), group: group.to_owned() };
+                let refusal = Refusal::GroupProtocol { stream: name.clone(), group: group.to_owned() };
                 Err(Code::InconsistentProtocol.because(refusal.to_string()))
             }
+            None if stream.has_most_groups() => Err(Code::PolicyViolation.because(format!(
+                "stream `{name}` already has the maximum of consumer groups: remove one with `thalweg group delete`"
+            ))),
             _ => Ok(()),
         }
     }

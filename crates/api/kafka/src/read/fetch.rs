@@ -143,6 +143,7 @@ impl Session {
         wait: Duration,
     ) -> Result<ReadPartitionsResponse> {
         let stream = &wanted[places[0]].topic.stream;
+        self.check_quorum(stream, shard)?;
         let partitions = places.iter().map(|place| &wanted[*place]).map(|one| PartitionRead {
             partition: one.partition.into(),
             offset: one.from.offset,

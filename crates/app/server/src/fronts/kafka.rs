@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use thalweg_access::Access;
 use thalweg_consumer_groups::KafkaCoordinator;
 use thalweg_controller::ClusterImage;
 use thalweg_kafka::{ClusterView, Kafka, KafkaMember, KafkaParts};
@@ -11,7 +12,7 @@ use thalweg_shard::partition_service;
 use thalweg_types::{GroupId, NodeId, StreamName};
 use tokio::sync::watch;
 
-use super::{Calling, Front, FrontParts, HttpParts};
+use super::{Calling, Front, FrontParts};
 use crate::core::Core;
 use crate::metrics::calls::CallMetrics;
 use crate::ports::grpc::ImageDirectory;
@@ -26,21 +27,14 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
     }
 }
 
-/// `None` if the node has no public port, or the front is switched off.
-pub(super) fn kafka(
-    core: &Core,
-    calling: &Calling,
-    http: Option<HttpParts<'_>>,
-    node: NodeHandles,
-) -> Option<Arc<Kafka>> {
-    let HttpParts { access, .. } = http.filter(|http| http.config.kafka)?;
+pub(super) fn kafka(core: &Core, calling: &Calling, access: Arc<Access>, node: NodeHandles) -> Arc<Kafka> {
     let (image, own) = (core.image(), (core.id(), calling.address.clone()));
-    Some(Kafka::new(KafkaParts {
+    Kafka::new(KafkaParts {
         node,
-        access: access.clone(),
+        access,
         memory: core.host().memory().clone(),
         cluster: Arc::new(move || Arc::new(View { image: image.borrow().clone(), own: own.clone() })),
-    }))
+    })
 }
 
 /// Tells commands, health and metrics about the members of Kafka's groups.
@@ -91,6 +85,10 @@ impl ClusterView for View {
         let mut nodes = Vec::from_iter(others.chain([self.own.clone()]));
         nodes.sort_unstable();
         nodes
+    }
+
+    fn is_up(&self, node: NodeId) -> bool {
+        node == self.own.0 || self.image.connected.contains(&node)
     }
 
     fn leader(&self, group: GroupId) -> Option<NodeId> {

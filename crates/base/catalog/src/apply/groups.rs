@@ -26,7 +26,7 @@ impl Catalog {
             }
             Some(group) if group.is_created_by(start) => return Ok(Applied::Unchanged),
             Some(_) => return Err(Refusal::GroupExists { stream: stream_name.clone(), group: name.to_owned() }),
-            None if stream.groups.values().filter(|group| group.job.is_none()).count() >= GROUPS_MAX => {
+            None if stream.has_most_groups() => {
                 return Err(Refusal::GroupLimit { stream: stream_name.clone(), limit: GROUPS_MAX });
             }
             None => {}

@@ -141,3 +141,40 @@ fn a_member_that_was_taken_over_is_dismissed_by_a_move_and_not_taken_over_again(
     story.group.follow(|_| Some(6));
     assert_eq!(story.commit("a", 7), Some(Code::UnknownMember));
 }
+
+#[test]
+fn the_deletion_of_a_stream_that_no_member_reads_any_more_dismisses_none() {
+    let mut story = Story::new();
+    let generations = ["t", "gone"].map(|stream| (stream.parse().unwrap(), 5));
+    story.group = Group::new(Share::new(1 << 20), generations.into());
+    let _joined = story.join("a");
+    story.pass(1);
+    story.group.follow(|stream| (stream.as_str() == "t").then_some(5));
+    assert_eq!(story.beat("a", 100), None);
+}
+
+#[test]
+fn a_static_member_that_restarts_gets_its_partitions_back_while_the_others_read_on() {
+    let mut story = Story::new();
+    let _joins = [story.join_as("a", Some("pod-0"), "range"), story.join_as("b", None, "range")];
+    story.pass(1);
+    story.group.sync(from("a", 100), vec![("a", b"0"), ("b", b"1")], story.now).unwrap();
+    let joined = story.join_as("again", Some("pod-0"), "range").unwrap().try_recv().unwrap().unwrap();
+    assert_eq!((joined.generation, joined.leader.as_str(), joined.members.len()), (100, "again", 2));
+    let mut assigned = story.group.sync(from("again", 100), vec![("again", b"other")], story.now).unwrap();
+    assert_eq!(assigned.try_recv().unwrap().unwrap(), "0");
+    assert_eq!([story.beat("b", 100), story.beat("a", 100)], [None, Some(Code::UnknownMember)]);
+}
+
+#[test]
+fn a_newcomer_waits_for_the_members_of_the_last_coordinator() {
+    let mut story = Story::new();
+    story.group = Group::new(Share::new(1 << 20), [("t".parse().unwrap(), 5)].into());
+    story.now.is_taking_over = true;
+    let mut of_new = story.join("new");
+    story.pass(3);
+    assert_eq!(story.commit("a", 7), None);
+    story.join("a");
+    story.pass(2);
+    assert_eq!(of_new.try_recv().unwrap().unwrap().members.len(), 2);
+}
