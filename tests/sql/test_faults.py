@@ -197,6 +197,22 @@ def test_windows_slide_and_wait_for_late_records(nodes):
     assert (timed["n"], ends) == (2, [(now - 3) // 4 * 4 + 4] * 2)
 
 
+def test_windows_go_by_the_time_of_the_producer_if_asked(nodes):
+    for stream in ("stamped", "by-stamp"):
+        nodes.run("stream", "create", stream)
+    now = int(time.time())
+    objects = [{"data": '{"n": 1}', "producer_time_ms": at * 1_000} for at in (now - 3, now - 3, now - 3_600)]
+    nodes.run("put", "stamped", "--input", "json", given="".join(json.dumps(it) + "\n" for it in objects))
+    count = "SELECT sum(n) AS n FROM stamped HAVING count(*) > 0"
+    timing = ["--every", "4s", "--from", "-20s", "--by", "_producer_time", "--delay", "12s"]
+    nodes.run("sql", "schedule", "create", "by-stamp", count, "--into", "by-stamp", *timing)
+    worker = nodes.start("sql", "worker")
+    wait_for_window_after(nodes, "by-stamp", datetime.fromisoformat(nodes.records("stamped")[0]["arrived"]))
+    worker.terminate()
+    (window,) = rows(nodes, "by-stamp")
+    assert (window["n"], datetime.fromisoformat(window["window_end"]).timestamp()) == (2, (now - 3) // 4 * 4 + 4)
+
+
 @pytest.mark.parametrize(
     ("options", "said"),
     [

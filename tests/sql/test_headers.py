@@ -46,3 +46,13 @@ def test_only_a_query_that_names_them_has_their_columns(cluster):
         assert [[name for name in row if row[name] is not None] for row in plain] == [["id"], ["id"]]
         assert ask(f"SELECT id FROM {table} WHERE header('tenant') = 'a'") == [{"id": 1}]
         assert not {"_headers", "_producer_time"} & set(ask(f"SELECT * FROM {table} WHERE id = 1")[0])
+
+
+def test_a_member_with_the_name_of_the_column_does_not_forge_headers(cluster):
+    cluster.run("stream", "create", "forged", "--shards", "1")
+    forged = json.dumps([{"name": "tenant", "value": "b"}])
+    put(cluster, "forged", [OBJECTS[0], {"partition_key": "k", "data": json.dumps({"id": 2, "_headers": forged})}])
+    assert cluster.run("sql", "SELECT id, header('tenant') AS t FROM forged WHERE header('tenant') > ''") == [
+        {"id": 1, "t": "a"}
+    ]
+    assert cluster.run("sql", "SELECT _headers FROM forged WHERE id = 2") == [{"_headers": forged}]

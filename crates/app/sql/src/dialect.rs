@@ -37,8 +37,8 @@ use datafusion::execution::context::{SessionContext, SessionState};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::parser::Statement as Parsed;
 use datafusion::sql::sqlparser::ast::Statement;
-use thalweg_formats::AttributeColumn;
 
+pub(crate) use headers::AttributeUse;
 pub(crate) use zone::{SessionZone, Zone};
 
 /// Adds the dialect to a session.
@@ -73,9 +73,9 @@ pub(crate) async fn plan(state: &SessionState, mut statement: Parsed, zone: &Zon
     alternatives::check_unions(planned?)
 }
 
-/// The columns for attributes that the tables of a statement need.
-pub(crate) fn attribute_columns(statement: &mut Parsed) -> Vec<AttributeColumn> {
-    tree_of(statement).map(headers::named).unwrap_or_default()
+/// What a statement needs of the attributes of records.
+pub(crate) fn attribute_use(statement: &mut Parsed) -> AttributeUse {
+    tree_of(statement).map(headers::attribute_use).unwrap_or_default()
 }
 
 fn tree_of(statement: &mut Parsed) -> Option<&mut Statement> {

@@ -23,8 +23,8 @@ pub(crate) const SHARD: &str = "_shard";
 pub(crate) const SEQ: &str = "_seq";
 pub(crate) const DATA: &str = "_data";
 pub(crate) const ERROR: &str = "_error";
-const HEADERS: &str = AttributeColumn::Headers.name();
-const PRODUCER_TIME: &str = AttributeColumn::ProducerTime.name();
+pub(crate) const HEADERS: &str = AttributeColumn::Headers.name();
+pub(crate) const PRODUCER_TIME: &str = AttributeColumn::ProducerTime.name();
 /// The columns that every table has, after those of its records.
 pub(crate) const RECORD_COLUMNS: [&str; 6] = [TIME, KEY, SHARD, SEQ, DATA, ERROR];
 

@@ -220,7 +220,7 @@ impl Session {
         let state = self.datafusion.state();
         let tables = state.resolve_table_references(&statement)?;
         let is_listing = tables.iter().any(|table| matches!(table.schema(), Some("information_schema" | "pg_catalog")));
-        self.begin(is_listing, dialect::attribute_columns(&mut statement));
+        self.begin(is_listing, dialect::attribute_use(&mut statement));
         if is_listing {
             self.streams.list().await?;
         }
@@ -231,8 +231,12 @@ impl Session {
     }
 
     /// Lets the scans that follow look for the ends of the shards anew.
-    pub(crate) fn begin(&self, is_listing: bool, attribute_columns: Vec<AttributeColumn>) {
-        *self.context.statement.lock() = Arc::new(Statement { is_listing, attribute_columns, ..Statement::default() });
+    pub(crate) fn begin(&self, is_listing: bool, mut attributes: dialect::AttributeUse) {
+        let is_by_producer_time = self.context.window.as_ref().is_some_and(WindowScope::needs_producer_time);
+        if is_by_producer_time && !attributes.columns.contains(&AttributeColumn::ProducerTime) {
+            attributes.columns.push(AttributeColumn::ProducerTime);
+        }
+        *self.context.statement.lock() = Arc::new(Statement { is_listing, attributes, ..Statement::default() });
     }
 }
 

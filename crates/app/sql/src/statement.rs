@@ -5,9 +5,9 @@ use std::sync::atomic::AtomicBool;
 
 use parking_lot::Mutex;
 use thalweg_client::{ShardId, StreamId, StreamName};
-use thalweg_formats::AttributeColumn;
 use thalweg_types::visible;
 
+use crate::dialect::AttributeUse;
 use crate::schedule::Missed;
 
 const CAVEATS_MAX: usize = 32;
@@ -70,8 +70,7 @@ pub(crate) struct Statement {
     pub(crate) ends: Mutex<BTreeMap<(StreamId, ShardId), u64>>,
     /// Whether it describes all tables. One that cannot be read is then left out.
     pub(crate) is_listing: bool,
-    /// The columns that its tables have beside the usual ones.
-    pub(crate) attribute_columns: Vec<AttributeColumn>,
+    pub(crate) attributes: AttributeUse,
     /// Whether it reads numbers of a column that may turn out too narrow.
     pub(crate) may_widen: AtomicBool,
 }

@@ -88,11 +88,14 @@ impl StreamTable {
             definition.columns = Some(archive.columns(&sample.records).await?);
         }
         let mut columns = definition.visible_columns();
+        let statement = context.statement();
+        columns
+            .retain(|column| !(statement.attributes.calls_header && column.name.eq_ignore_ascii_case(rows::HEADERS)));
         let texts = context.learned.widen(log.stream.id, &mut columns);
         let is_inferred_for_good =
             context.window.is_some() && given.columns.is_none() && matches!(decoder, Decoder::Json);
         let untyped = if is_inferred_for_good { untyped::names(&columns, &sample.records) } else { BTreeSet::new() };
-        let schema = rows::with_attributes(rows::schema(&columns), &context.statement().attribute_columns);
+        let schema = rows::with_attributes(rows::schema(&columns), &statement.attributes.columns);
         let is_placed_by_key = sample.is_placed_by_key;
         let (decoder, archive) = (Arc::new(decoder), archive.map(Arc::new));
         Ok(StreamTable {

@@ -25,6 +25,7 @@ use super::{Missed, Schedule, Timing};
 use crate::arrays::{UTC, millis};
 use crate::bounds::Bounds;
 use crate::log::Log;
+use crate::rows::PRODUCER_TIME;
 use crate::table::StreamTable;
 use crate::{Engine, Figures, Session, SqlError, TableDefinition, widening};
 
@@ -54,6 +55,11 @@ impl WindowScope {
     pub(crate) fn indexes(&self, stream: StreamId, shard: ShardId) -> Range<u64> {
         let index = |cuts: &Cuts| cuts.get(&stream.0).and_then(|cut| cut.get(&shard.0)).copied().unwrap_or(0);
         index(&self.starts)..index(&self.ends)
+    }
+
+    /// Whether rows belong to the window by the time that their producer gave.
+    pub(crate) fn needs_producer_time(&self) -> bool {
+        self.by.as_ref().is_some_and(|by| by.column == PRODUCER_TIME)
     }
 
     /// The table, with only the rows whose own time is within the window.
@@ -105,7 +111,11 @@ pub(super) async fn tables(
         if let Some(by) = &schedule.timing.by {
             let missing = || SqlError::Invalid(format!("--by: stream `{name}` has no column `{}`", visible(by)));
             let column = columns.iter_mut().find(|column| column.name.to_lowercase() == by.to_lowercase());
-            column.ok_or_else(missing)?.kind = ColumnType::Timestamp;
+            match column {
+                Some(column) => column.kind = ColumnType::Timestamp,
+                None if by.eq_ignore_ascii_case(PRODUCER_TIME) => {}
+                None => return Err(missing()),
+            }
         }
         tables.insert(name, definition);
     }
