@@ -25,6 +25,7 @@ pub struct AttributeFields {
 
 /// A header. One with Kafka's null has only its name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct HeaderFields {
     /// Its name.
     pub name: String,

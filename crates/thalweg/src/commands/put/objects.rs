@@ -105,6 +105,7 @@ mod tests {
         assert!(refused(r#"{"data": "a", "hash_key": "x"}"#).contains('x'));
         assert!(refused(r#"{"data": "a", "headers": {"a": "b"}}"#).contains(r#"[{"name": "a", "value": "b"}]"#));
         assert!(refused(r#"{"data": "a", "headers": [{"name": "a", "value_base64": "?"}]}"#).contains("no base64"));
+        assert!(refused(r#"{"data": "a", "headers": [{"name": "a", "valu": "7"}]}"#).contains("`valu`"));
         assert!(refused(r#"{"data": "a", "tombstone": true}"#).contains("has no data"));
     }
 }

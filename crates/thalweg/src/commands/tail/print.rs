@@ -71,13 +71,18 @@ fn render(form: Form, record: &UserRecord, out: &mut Vec<u8>) {
     out.push(b'\n');
 }
 
+/// Those that change the direction of the following text count too.
+fn is_control(character: char) -> bool {
+    character.is_control() && character != '\t'
+        || matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
 /// Data as text, with control characters escaped so that they have no effect on the terminal.
 pub(super) fn shown(data: &[u8]) -> String {
     match std::str::from_utf8(data) {
-        Ok(text) => text
-            .chars()
-            .map(|c| if c.is_control() && c != '\t' { c.escape_debug().to_string() } else { c.to_string() })
-            .collect(),
+        Ok(text) => {
+            text.chars().map(|c| if is_control(c) { c.escape_debug().to_string() } else { c.to_string() }).collect()
+        }
         Err(_) => format!("base64:{}", BASE64.encode_to_string(data)),
     }
 }

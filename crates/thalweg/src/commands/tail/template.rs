@@ -13,6 +13,8 @@ use thalweg_types::{UnixMillis, visible};
 use super::print::shown;
 use crate::human;
 
+/// The last moment that can be written as a date, in the year 9999. A later time is shown as a number.
+const DATE_MS_MAX: u64 = 253_402_207_200_000;
 const FIELDS: &str = "{time}, {key}, {shard}, {seq}, {data}, {data.MEMBER}, {header.NAME} or {producer_time}";
 const ESCAPES: [(&str, char); 5] = [("{{", '{'), ("}}", '}'), (r"\t", '\t'), (r"\n", '\n'), (r"\\", '\\')];
 
@@ -105,8 +107,10 @@ impl Field {
             Field::Key => return Cow::Borrowed(record.partition_key.as_bytes()),
             Field::Header(name) => return Cow::Borrowed(record.header(name).unwrap_or_default()),
             Field::ProducerTime => {
-                let shown =
-                    |ms: i64| u64::try_from(ms).map_or_else(|_| ms.to_string(), |ms| human::instant(UnixMillis(ms)));
+                let shown = |ms: i64| match u64::try_from(ms) {
+                    Ok(time @ ..=DATE_MS_MAX) => human::instant(UnixMillis(time)),
+                    _ => ms.to_string(),
+                };
                 record.producer_time_ms().map(shown).unwrap_or_default()
             }
             Field::Time => human::instant(record.arrived),
@@ -165,6 +169,7 @@ mod tests {
     fn control_characters_of_a_record_are_escaped_only_for_a_terminal() {
         assert_eq!(line("{data.a}", r#"{"a":"\u001b[2J"}"#, true), "\\u{1b}[2J\n");
         assert_eq!(line("{data.a}", r#"{"a":"\u001b[2J"}"#, false), "\x1b[2J\n");
+        assert_eq!(line("{data.a}", r#"{"a":"\u202e"}"#, true), "\\u{202e}\n");
     }
 
     #[test]
