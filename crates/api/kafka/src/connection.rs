@@ -227,6 +227,8 @@ pub(crate) fn serving(catalog: &Catalog, name: &StreamName) -> Result<Arc<Stream
     match catalog.stream(name).filter(|stream| stream.status != thalweg_catalog::StreamStatus::Deleting) {
         Some(stream) if stream.serves() => Ok(stream.clone()),
         Some(_) => Err(Code::LeaderNotAvailable.into()),
+        // A node that has just started knows no stream yet.
+        None if catalog.cluster().is_none() => Err(Code::LeaderNotAvailable.into()),
         None => Err(Code::UnknownTopic.because(format!(
             "there is no stream `{name}`, and none is created by itself: `thalweg stream create {name} --partitions 12`"
         ))),

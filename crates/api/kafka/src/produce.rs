@@ -42,7 +42,7 @@ use crate::first_bits;
 use crate::read::Shards;
 use crate::wire::batch::Batch;
 use divide::Division;
-use sequence::{Known, Numbered, Start};
+use sequence::{Known, Numbered, OpenShards, Start, Windows};
 
 /// The partitions that producers see in a stream that is no topic. The number is fixed, so that a key stays in its
 /// partition, and thus in order, while the shards change.
@@ -144,19 +144,24 @@ impl Session {
             let count = stream.settings.partitions.map_or(WRITE_PARTITIONS, |partitions| partitions.0);
             let partition = crate::read::partition(&stream, count, data.index)?;
             let mut write = Write { session: self, stream, partition, batch, producer, deadline };
-            let start = write.start(known).await?;
+            let mut start = write.start(known).await?;
             numbered = start.numbered;
-            write.write(start).await
+            let offset = write.write(&mut start).await?;
+            Ok((
+                offset,
+                if start.has_successor { Known::Repeated } else { Known::Written(numbered, write.open_shards()) },
+            ))
         };
-        let outcome = outcome.await;
+        let outcome: Result<_> = outcome.await;
         if id.is_some() {
             let mut remembered = self.producers.known.lock();
             if remembered.len() >= REMEMBERED_MAX {
                 remembered.pop_first();
             }
-            remembered.insert(producer, Known::after(known, numbered, outcome.is_ok()));
+            remembered
+                .insert(producer, outcome.as_ref().map_or(Known::after_failure(known, numbered), |(_, known)| *known));
         }
-        outcome
+        outcome.map(|(offset, _)| offset)
     }
 }
 
@@ -172,11 +177,15 @@ fn check_request(acks: i16, level: FeatureLevel) -> Result<()> {
 
 impl Write<'_> {
     /// Decides whether the batch may be written. `known` is what the connection has seen of its producer.
-    async fn start(&self, known: Option<Known>) -> Result<Start> {
+    async fn start(&mut self, known: Option<Known>) -> Result<Start> {
         let (first, count) = (self.batch.first_sequence, self.batch.record_count);
         match (self.batch.producer, known) {
-            (Some(_), Some(Known::Written(last))) if last.is_followed_by(first) => Ok(Start::new(last.next(count))),
-            (Some(_), _) => self.ask_shards(|windows| sequence::judge(first, count, known, windows)).await,
+            (Some(_), Some(Known::Written(last, shards)))
+                if last.is_followed_by(first) && shards == self.open_shards() =>
+            {
+                Ok(Start::new(last.next(count)))
+            }
+            (Some(_), _) => sequence::judge(first, count, known, &self.windows().await?),
             (None, _) => {
                 let first = self.session.producers.records.fetch_add(count.into(), Ordering::Relaxed);
                 Ok(Start::new(Numbered::at(first, count)))
@@ -184,12 +193,28 @@ impl Write<'_> {
         }
     }
 
+    fn open_shards(&self) -> OpenShards {
+        OpenShards::of(&self.stream, self.partition)
+    }
+
     fn left(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
     }
 
-    /// Decides by what the shards know of the producer: all that may have a part of its last batches.
-    async fn ask_shards(&self, decide: impl FnOnce(&sequence::Windows) -> Result<Start>) -> Result<Start> {
+    /// What the shards know of the producer. This node's catalog may lack the newest ones, so it follows each seal.
+    async fn windows(&mut self) -> Result<Windows> {
+        loop {
+            let windows = self.ask_shards().await?;
+            let mut sealed = windows.shards.iter().filter(|(.., window)| window.is_sealed).map(|(shard, ..)| *shard);
+            match sealed.find(|shard| self.stream.shards.get(*shard).is_some_and(Shard::is_open)) {
+                Some(shard) => self.stream = self.session.after_closing(&self.stream, shard, self.deadline).await?,
+                None => return Ok(windows),
+            }
+        }
+    }
+
+    /// Asks all shards that may have a part of the producer's last batches.
+    async fn ask_shards(&self) -> Result<Windows> {
         let node = &self.session.front.parts.node;
         let shards = match self.stream.settings.partitions {
             Some(_) => Vec::from_iter(self.stream.shards_of_partition(self.partition)),
@@ -211,13 +236,17 @@ impl Write<'_> {
         }));
         let shards = futures::stream::iter(asks).buffered(CALLS_MAX).try_collect().await?;
         let unasked_until = old.iter().filter_map(|shard| shard.closed_at()).fold(self.stream.trimmed_until, Ord::max);
-        decide(&sequence::Windows { shards, unasked_until })
+        Ok(Windows { shards, unasked_until })
     }
 
     /// Writes the parts that no shard has yet.
-    async fn write(&mut self, mut start: Start) -> Result<Option<u64>> {
+    async fn write(&mut self, start: &mut Start) -> Result<Option<u64>> {
         loop {
-            let (parts, _memory) = self.divide(&start).await?;
+            let mut place = start.written.first().map(|(shard, _, index)| (*shard, *index));
+            if start.has_successor {
+                return self.offset_at(place).await;
+            }
+            let (parts, _memory) = self.divide(start).await?;
             parts.iter().try_for_each(|(shard, _)| self.session.check_quorum(&self.stream, *shard))?;
             let tag = ProducerTag {
                 producer_id: self.producer.to_le_bytes().to_vec().into(),
@@ -229,7 +258,7 @@ impl Write<'_> {
             let appends = parts
                 .iter()
                 .map(|(shard, part)| client.append_numbered(&self.stream.name, *shard, part, &tag, self.left()));
-            let (mut place, mut closed) = (start.written.first().map(|(shard, _, index)| (*shard, *index)), None);
+            let mut closed = None;
             for ((shard, _), answer) in parts.iter().zip(join_all(appends).await) {
                 match answer {
                     Ok(answer) if answer.first_offset.is_some() => return Ok(answer.first_offset),
@@ -243,7 +272,7 @@ impl Write<'_> {
             }
             let Some(closed) = closed else { return self.offset_at(place).await };
             self.stream = self.session.after_closing(&self.stream, closed, self.deadline).await?;
-            start = self.ask_shards(|windows| Ok(windows.start(start.numbered))).await?;
+            *start = self.windows().await?.start(start.numbered)?;
         }
     }
 

@@ -5,10 +5,14 @@
 //! that number if the batch is whole.
 //!
 //! Holds: a batch is refused as out of order only if a predecessor is certain to be missing. If the shards may have
-//! forgotten the producer, it goes on with any sequence, as in Kafka.
+//! forgotten the producer, it goes on with any sequence, as in Kafka. An open shard knows only its own parts, so a batch is
+//! written without asking only if no closed shard can have a part of it.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use thalweg_catalog::Stream;
 use thalweg_proto::v1::{DescribeProducerResponse, ProducerBatch};
-use thalweg_types::{HashRange, ShardId, UnixMillis};
+use thalweg_types::{HashRange, Partition, ShardId, UnixMillis};
 
 use crate::failure::{Code, Result};
 
@@ -56,19 +60,36 @@ impl Numbered {
     }
 }
 
+/// Stands for the open shards to which a batch may go.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct OpenShards(u64);
+
+impl OpenShards {
+    pub(super) fn of(stream: &Stream, partition: Partition) -> OpenShards {
+        let mut hasher = DefaultHasher::new();
+        stream.id.hash(&mut hasher);
+        match stream.settings.partitions {
+            Some(_) => stream.shards_of_partition(partition).next().map(|shard| shard.id).hash(&mut hasher),
+            None => stream.shards.open().for_each(|shard| shard.id.hash(&mut hasher)),
+        }
+        OpenShards(hasher.finish())
+    }
+}
+
 /// What a connection has seen of a producer in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Known {
-    /// Its last batch, which is whole.
-    Written(Numbered),
+    /// Its last batch, which is whole. The parents of these shards have no later one.
+    Written(Numbered, OpenShards),
+    /// Its last batch was a retry, and the following ones may be too.
+    Repeated,
     /// The first batch that has failed since then.
     Failed(Numbered),
 }
 
 impl Known {
-    pub(super) fn after(before: Option<Known>, batch: Numbered, is_written: bool) -> Known {
+    pub(super) fn after_failure(before: Option<Known>, batch: Numbered) -> Known {
         match before {
-            _ if is_written => Known::Written(batch),
             Some(Known::Failed(first)) if first.first() < batch.first() => Known::Failed(first),
             _ => Known::Failed(batch),
         }
@@ -81,11 +102,13 @@ pub(super) struct Start {
     pub(super) numbered: Numbered,
     /// The shards that have their part, each with its range and the log index of the part.
     pub(super) written: Vec<(ShardId, HashRange, u64)>,
+    /// Whether a later batch is written. Then this one is whole, even if some shards have forgotten their parts.
+    pub(super) has_successor: bool,
 }
 
 impl Start {
     pub(super) fn new(numbered: Numbered) -> Start {
-        Start { numbered, written: Vec::new() }
+        Start { numbered, written: Vec::new(), has_successor: false }
     }
 }
 
@@ -102,11 +125,13 @@ impl Windows {
     }
 
     /// Where a batch stands that is in order.
-    pub(super) fn start(&self, numbered: Numbered) -> Start {
+    pub(super) fn start(&self, numbered: Numbered) -> Result<Start> {
         let written = self.shards.iter().filter_map(|(shard, range, window)| {
             window.batches.iter().find(|part| part.sequence == numbered.tag()).map(|part| (*shard, *range, part.index))
         });
-        Start { numbered, written: written.collect() }
+        let has_successor = self.parts().any(|part| part.sequence > numbered.tag());
+        let start = Start { numbered, written: written.collect(), has_successor };
+        if has_successor && start.written.is_empty() { Err(Code::OutOfOrder.into()) } else { Ok(start) }
     }
 }
 
@@ -116,7 +141,7 @@ pub(super) fn judge(first: i32, count: u32, known: Option<Known>, windows: &Wind
     let out_of_order = || Err(Code::OutOfOrder.into());
     let newest = windows.parts().max_by_key(|part| (part.sequence, !part.arrived_ms));
     let last = newest.map(|part| Numbered::of(part.sequence));
-    let start = windows.start(Numbered::near(last.map_or(0, |last| last.end), first, count));
+    let start = windows.start(Numbered::near(last.map_or(0, |last| last.end), first, count))?;
     let first = start.numbered.first();
     let has_overtaken = matches!(known, Some(Known::Failed(failed)) if failed.first() < first);
     let Some((newest, last)) = newest.zip(last) else { return if has_overtaken { out_of_order() } else { Ok(start) } };
@@ -147,7 +172,11 @@ mod tests {
             (
                 ShardId(id),
                 HashRange::FULL,
-                DescribeProducerResponse { batches: parts.iter().map(part).collect(), forgotten_until_ms },
+                DescribeProducerResponse {
+                    batches: parts.iter().map(part).collect(),
+                    forgotten_until_ms,
+                    is_sealed: false,
+                },
             )
         };
         Windows { shards: (0..).zip(shards).map(shard).collect(), unasked_until: UnixMillis(0) }
@@ -170,12 +199,20 @@ mod tests {
 
     #[test]
     fn a_producer_that_may_be_forgotten_goes_on_unless_its_connection_has_seen_a_failure() {
-        let failed = Some(Known::after(None, Numbered::at(10, 5), false));
+        let failed = Some(Known::after_failure(None, Numbered::at(10, 5)));
         for forgetful in [windows(&[&[]], 0), windows(&[&[(0, 5, 2)]], 100)] {
             assert_eq!(holders(15, None, &forgetful), Some(vec![]));
             assert_eq!(holders(15, failed, &forgetful), None);
-            assert_eq!(holders(10, Some(Known::after(failed, Numbered::at(15, 5), false)), &forgetful), Some(vec![]));
+            assert_eq!(holders(10, Some(Known::after_failure(failed, Numbered::at(15, 5))), &forgetful), Some(vec![]));
         }
+    }
+
+    #[test]
+    fn a_batch_with_a_successor_is_not_written_again_where_it_is_forgotten() {
+        let later = windows(&[&[(0, 5, 2)], &[(80, 5, 5)]], 0);
+        assert!(later.start(Numbered::at(0, 5)).unwrap().has_successor);
+        assert_eq!(later.start(Numbered::at(5, 5)), Err(Code::OutOfOrder.into()));
+        assert!(!later.start(Numbered::at(80, 5)).unwrap().has_successor);
     }
 
     proptest! {

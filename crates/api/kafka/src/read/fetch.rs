@@ -1,7 +1,7 @@
 //! Fetch: the next records of many partitions, with one call to each shard that has any of them.
 //!
 //! Holds: a fetch that waits for records holds no memory for them. An offset is called out of range only by the leader of the
-//! shard that would have it.
+//! shard that would have it. A partition goes on in a child only after the seal of the parent.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -255,13 +255,14 @@ impl Wanted {
             self.offset = progress.offset;
         }
         let child = stream.shards_of_partition(self.partition).take_while(|newer| newer.id != shard).last();
-        self.from = match child.filter(|_| progress.offset >= progress.end) {
+        // A leader that was replaced, or has just been elected, may lack the last records of its shard, and the seal.
+        self.from = match child.filter(|_| read.is_sealed && progress.offset >= progress.end) {
             Some(child) => Bookmark { shard: child.id, offset: progress.offset, index: 0, is_at_end: false },
             None => Bookmark {
                 shard,
                 offset: progress.offset,
                 index: progress.index,
-                is_at_end: progress.offset == progress.end && !read.is_sealed,
+                is_at_end: progress.offset == progress.end && !read.is_sealed && child.is_none(),
             },
         };
     }

@@ -318,7 +318,7 @@ impl Appender {
         let (mut spec, mut status) = (self.spec.clone(), self.status.clone());
         let opened = async {
             tokio::select! {
-                _ = spec.wait_for(|spec| spec.takes_appends() || spec.closed) => {}
+                _ = spec.wait_for(|spec| spec.was_opened()) => {}
                 _ = status.wait_for(|status| !status.leading) => {}
             }
         };

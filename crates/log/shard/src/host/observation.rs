@@ -24,7 +24,8 @@ impl Host {
         let status = replica.status();
         let spec = replica.spec();
         let (sealed, last) = replica.state().with(|state| (state.sealed(), state.last()));
-        let inherits = spec.topic.as_ref().filter(|_| sealed.is_some() && spec.children.is_empty());
+        let inherits =
+            spec.topic.as_ref().filter(|_| sealed.is_some() && spec.was_opened() && spec.children.is_empty());
         let ends = inherits.map(|shard| replica.state().with(|state| state.partitions().all(shard)));
         // The server finds out which other replicas are behind. It looks when this changes.
         let behind = status.learners.contains(&replica.node_id());

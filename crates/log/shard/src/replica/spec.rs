@@ -27,6 +27,9 @@ pub(crate) trait ReplicaRules {
 
     /// Whether the catalog allows appends. A seal that is only planned does not stop them.
     fn takes_appends(&self) -> bool;
+
+    /// Whether the catalog has opened the shard. Before that, a shard of a topic may lack the offsets of its parents.
+    fn was_opened(&self) -> bool;
 }
 
 impl ReplicaRules for ReplicaSpec {
@@ -53,6 +56,10 @@ impl ReplicaRules for ReplicaSpec {
 
     fn takes_appends(&self) -> bool {
         self.writable || (self.seal.is_some() && !self.closed)
+    }
+
+    fn was_opened(&self) -> bool {
+        self.takes_appends() || self.closed
     }
 }
 

@@ -141,6 +141,8 @@ impl PartitionService for PartitionApi {
         let replica = self.0.replica(request.get_ref().shard.as_ref())?;
         let start = position::start_position(request.get_ref().position.as_ref())?;
         let found = async {
+            // If this shard seems to have no such record, the caller passes on to its child.
+            replica.read_barrier().await?;
             let index = replica.resolve(start).await?.index;
             let view = replica.topic().await?;
             let offsets = view.offsets_at(index).await?;
@@ -153,6 +155,7 @@ impl PartitionService for PartitionApi {
         let FindTimeRequest { shard, partition, time_ms } = request.into_inner();
         let replica = self.0.replica(shard.as_ref())?;
         let found = async {
+            replica.read_barrier().await?;
             let (offset, time_ms) = replica.topic().await?.first_since(partition, time_ms).await?.unzip();
             Ok(FindTimeResponse { offset, time_ms: time_ms.unwrap_or_default() })
         };
@@ -197,7 +200,8 @@ impl PartitionService for PartitionApi {
             replica.state().with(|state| {
                 let forgotten = state.producers().evicted_until().max(state.trim().map(|trim| trim.arrived));
                 let batches = state.producers().batches(producer).map(batch).collect();
-                DescribeProducerResponse { batches, forgotten_until_ms: forgotten.map_or(0, |time| time.0) }
+                let forgotten_until_ms = forgotten.map_or(0, |time| time.0);
+                DescribeProducerResponse { batches, forgotten_until_ms, is_sealed: state.sealed().is_some() }
             })
         };
         self.answer(&replica, replica.read_barrier().await.map(described))

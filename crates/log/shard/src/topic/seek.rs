@@ -11,6 +11,7 @@ use thalweg_types::{BatchOffsets, Partition, RecordBatch};
 use super::ends::End;
 use crate::read::{DataEntry, Memo, ReadError, data_from};
 use crate::replica::Replica;
+use crate::replica::spec::ReplicaRules;
 use crate::state::Extent;
 
 const PROBE_PAGE_BYTES: usize = 64 * 1024;
@@ -39,7 +40,12 @@ pub(crate) struct TopicView<'r> {
 impl Replica {
     /// The partitions of this shard as of now. All batches that they include can be read.
     pub(crate) async fn topic(&self) -> Result<TopicView<'_>, ReadError> {
-        let shard = self.spec().topic.clone().ok_or(ReadError::NoPartition)?;
+        let spec = self.spec();
+        let shard = spec.topic.clone().ok_or(ReadError::NoPartition)?;
+        // The caller's catalog may be newer than this node's.
+        if !spec.was_opened() {
+            return Err(ReadError::Unavailable { reason: "its node does not know yet that it is open".to_owned() });
+        }
         let (extent, ends) = self.state().with(|state| (state.extent(), state.partitions().all(&shard)));
         let view = TopicView { replica: self, shard, extent, ends };
         self.applied_changes()
