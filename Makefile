@@ -123,6 +123,7 @@ simulate: ## simulate whole clusters under faults, seed by seed (HOURS=10 or SEE
 simulate-known:
 	$(BUILD_SIMULATE)
 	$(SWEEP) --seeds 10 --twice 3
+	$(SIMULATE) sweep --seeds 6 --twice 1 --from 4500000 -- --seconds 70
 	$(SIMULATE) sweep --seeds 3 --twice 1 --from 10000007 -- --seconds 55
 	$(SIMULATE) sweep --seeds 3 --twice 1 --from 11000003 -- --seconds 55
 
@@ -130,6 +131,7 @@ simulate-known:
 NEW_SEED = $(shell echo $$((0x$$(git rev-parse --short=8 HEAD 2> /dev/null || echo 0) % 999900)))
 simulate-new:
 	$(BUILD_SIMULATE)
+	$(SIMULATE) sweep --seeds 20 --twice 1 --from $$((4500000 + $(NEW_SEED) / 2)) -- --seconds 70
 	$(SIMULATE) sweep --seeds 100 --twice 3 --from $$((7000000 + $(NEW_SEED)))
 	$(SIMULATE) sweep --seeds 100 --twice 3 --from $$((8000000 + $(NEW_SEED)))
 	$(SIMULATE) sweep --seeds 20 --twice 1 --from $$((9000000 + $(NEW_SEED)))

@@ -259,6 +259,7 @@ SUITES = (
             "Cargo.lock",
             "chaos/checker",
             "chaos/simulation",
+            "crates/api/kafka",
             "crates/api/node-handles",
             "crates/api/record-api",
             "crates/app/server",

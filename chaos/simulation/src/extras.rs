@@ -29,6 +29,8 @@ pub const IDENTITY_SEED: u64 = 2_000_000;
 pub const THIN_SEED: u64 = 3_000_000;
 /// Seeds from here on also vary the disk space that the nodes' logs keep free.
 pub const RESERVE_SEED: u64 = 4_000_000;
+/// These seeds also have Kafka's clients, and always reshard during faults. No clock leaps in them, so no record expires.
+pub const KAFKA_SEEDS: std::ops::Range<u64> = 4_500_000..5_000_000;
 /// Seeds from here on also do what operators do by accident: they start a copy of the whole cluster, lose the small files
 /// that prove the end of a log, and put back an old disk while no node runs that could tell.
 pub const OPERATOR_SEED: u64 = 5_000_000;
@@ -53,6 +55,7 @@ const OPERATOR_EVENT: u32 = 40_000;
 pub(crate) const APART_EVENT: u32 = 50_000;
 const TIERING_EVENT: u32 = 60_000;
 const FAILOVER_EVENT: u32 = 70_000;
+const KAFKA_EVENT: u32 = 80_000;
 
 /// Additional clients of a seed.
 #[derive(Clone, Copy, Debug, Default)]
@@ -79,6 +82,8 @@ pub struct Extras {
     pub tiering: Option<TieringPlan>,
     /// A standby that an operator opens.
     pub failover: Option<FailoverPlan>,
+    /// Kafka's clients, with streams of their own.
+    pub has_kafka: bool,
 }
 
 /// Adds the additional events and clients of a plan's seed. If `only` is not empty, only these kinds are added.
@@ -150,6 +155,10 @@ pub(crate) fn add(plan: &mut Plan, only: &[FaultKind]) {
     if plan.seed >= FAILOVER_SEED {
         drawing.events.retain(|event| !event.kind.moves_time());
         drawing.events.extend(add_failover(plan));
+    }
+    if KAFKA_SEEDS.contains(&plan.seed) {
+        drawing.events.retain(|event| !event.kind.moves_time());
+        drawing.events.extend(add_kafka(plan));
     }
     let wanted = |event: &Event| event.at_ms < plan.load_ms && (only.is_empty() || only.contains(&event.kind));
     plan.events.extend(drawing.events.into_iter().filter(wanted));
@@ -265,6 +274,14 @@ fn add_failover(plan: &mut Plan) -> Vec<Event> {
         let at_ms = failover.open_at_ms - random.random_range(500..4_000);
         drawing.event(&mut random, FaultKind::KillAll, at_ms, 15_000);
     }
+    drawing.events
+}
+
+/// Adds Kafka's clients. Returns the reshards that they must not notice.
+fn add_kafka(plan: &mut Plan) -> Vec<Event> {
+    plan.extras.has_kafka = true;
+    let mut drawing = Drawing { events: Vec::new(), nodes: plan.nodes, first: KAFKA_EVENT };
+    drawing.reshards_under_fire(&mut StdRng::seed_from_u64(plan.seed ^ 0x6578_7472_6173_6b61));
     drawing.events
 }
 

@@ -24,6 +24,8 @@ use turmoil::net::{TcpListener, TcpStream};
 pub const PUBLIC_PORT: u16 = 4567;
 /// Port for other nodes, on every node.
 pub const PEER_PORT: u16 = 4568;
+/// Port for Kafka's clients. A real node tells them from others on its public port.
+pub const KAFKA_PORT: u16 = 9092;
 
 /// All connections of the cluster, registered by the side that opened them.
 #[derive(Clone, Default)]
@@ -128,9 +130,13 @@ impl Dialler {
     async fn dial(self, to: Uri) -> io::Result<TokioIo<Wire>> {
         let host = to.host().ok_or(io::ErrorKind::InvalidInput)?.to_owned();
         let port = to.port_u16().ok_or(io::ErrorKind::InvalidInput)?;
-        let stream = TcpStream::connect((host.as_str(), port)).await?;
-        let cut = self.connections.add(&self.from, &host);
-        Ok(TokioIo::new(Wire { stream, cut }))
+        self.wire(&host, port).await.map(TokioIo::new)
+    }
+
+    /// A connection without gRPC.
+    pub async fn wire(&self, host: &str, port: u16) -> io::Result<Wire> {
+        let stream = TcpStream::connect((host, port)).await?;
+        Ok(Wire { stream, cut: self.connections.add(&self.from, host) })
     }
 }
 

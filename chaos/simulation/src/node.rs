@@ -1,14 +1,19 @@
 //! One run of a node: the core of the real server, on this machine's disk, clock and network.
 
 use std::future::pending;
+use std::io;
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures::{Stream, StreamExt};
+use thalweg_access::{Access, AccessConfig, Auth, Peer};
 use thalweg_client::{Client, Options};
 use thalweg_controller::Advertised;
 use thalweg_delivery::{Outside, PlacelessBuckets, Storage};
+use thalweg_kafka::Kafka;
 use thalweg_server::core::{Core, CoreOptions, CoreParts};
 use thalweg_server::{Calling, Data, serve, without_access_control};
 use thalweg_storage::{Driver, RecordStore};
@@ -18,7 +23,7 @@ use crate::bucket::BucketAccess;
 use crate::elsewhere::Elsewhere;
 use crate::invariants;
 use crate::machine::{Machine, View};
-use crate::network::{Dialler, PEER_PORT, PUBLIC_PORT, listen};
+use crate::network::{Accepted, Dialler, KAFKA_PORT, PEER_PORT, PUBLIC_PORT, listen};
 use crate::plan::Tuning;
 use crate::storage;
 use crate::store::{self, User};
@@ -98,12 +103,17 @@ async fn start(world: &Arc<World>, machine: &Arc<Machine>) -> Result<Core, Strin
         triggers: trigger::node_options(world, machine),
         stores: Some(store::opener(world, user(world, machine))),
     };
-    let services = core.public_services(&calling, None);
+    let kafka_access = world.plan.extras.has_kafka.then(|| open_access(&core));
+    let services = core.public_services(&calling, kafka_access.as_ref());
+    if let Some(kafka) = services.kafka {
+        let connections = listen(KAFKA_PORT).await.map_err(|error| error.to_string())?;
+        core.add_task(tokio::spawn(serve_kafka(kafka, connections)));
+    }
     if world.plan.extras.delivery.is_some() {
         core.add_task(tokio::spawn(services.jobs.run()));
     }
     // Lower seeds keep the runs that they had without these tasks.
-    if world.plan.extras.tiering.is_some() {
+    if world.plan.extras.tiering.is_some() || world.plan.extras.has_kafka {
         services.tasks.into_iter().for_each(|task| core.add_task(tokio::spawn(task)));
     }
     let public_routes = without_access_control(services.routes);
@@ -113,6 +123,17 @@ async fn start(world: &Arc<World>, machine: &Arc<Machine>) -> Result<Core, Strin
     let view = View { groups: core.groups().clone(), log, host: core.host().clone(), image: core.image() };
     *machine.view.lock() = Some(view);
     Ok(core)
+}
+
+fn open_access(core: &Core) -> Arc<Access> {
+    let config = AccessConfig { auth: Auth::Off, account: "0".repeat(12), region: "us-east-1".to_owned() };
+    Access::new(config, core.controller().catalog(), core.clock())
+}
+
+async fn serve_kafka(kafka: Arc<Kafka>, connections: impl Stream<Item = io::Result<Accepted>>) {
+    let peer = Peer { ip: Ipv4Addr::LOCALHOST.into(), secure: false };
+    let accepted = connections.filter_map(async |connection| connection.ok());
+    accepted.for_each_concurrent(None, |connection| kafka.clone().serve(connection, peer, None, pending())).await;
 }
 
 /// A copy of a node may reach as much as its original, and must hold its jobs by itself.

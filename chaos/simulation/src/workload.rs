@@ -9,6 +9,7 @@ pub mod backup;
 pub mod delivery;
 pub mod failover;
 pub mod finale;
+pub mod kafka;
 pub mod operations;
 pub mod plain;
 pub mod probes;
@@ -63,14 +64,18 @@ pub fn client_of(world: &World, from: &str, machines: impl IntoIterator<Item = S
 
 /// The open shards of the stream under load.
 pub(crate) async fn open_shards(client: &Client) -> Result<Vec<ShardDescription>, CallError> {
-    let shards = client.streams().list_shards(&stream(), ListShards::default()).await?;
+    open_shards_of(client, &stream()).await
+}
+
+async fn open_shards_of(client: &Client, stream: &StreamName) -> Result<Vec<ShardDescription>, CallError> {
+    let shards = client.streams().list_shards(stream, ListShards::default()).await?;
     Ok(shards.into_iter().filter(ShardDescription::is_open).collect())
 }
 
 /// Runs the clients from the beginning to the end.
 pub async fn run(world: Arc<World>) -> turmoil::Result {
     let ops = client(&world, 0);
-    create(&world, &ops).await;
+    prepare(&world, &ops).await;
     world.phase.send_replace(Phase::Load);
     let mut producing = Vec::new();
     for number in 0..world.plan.load.producers {
@@ -106,6 +111,9 @@ pub async fn run(world: Arc<World>) -> turmoil::Result {
     if let Some(plan) = world.plan.extras.tables {
         producing.push(tokio::spawn(tables::contend(world.clone(), plan)));
     }
+    if world.plan.extras.has_kafka {
+        producing.push(tokio::spawn(kafka::run(world.clone())));
+    }
     if let Some(plan) = world.plan.extras.tiering {
         tokio::spawn(tiering::operate(world.clone(), plan));
     }
@@ -134,22 +142,29 @@ async fn finish(world: &Arc<World>, ops: &Client, producing: Vec<JoinHandle<()>>
     finale::read(world, ops).await;
 }
 
-async fn create(world: &World, ops: &Client) {
-    let settings = || CreateStream {
+async fn prepare(world: &World, ops: &Client) {
+    let settings = CreateStream {
         shard_count: Some(world.plan.shards),
         replication: Some(REPLICATION),
         ..CreateStream::default()
     };
+    create(world, ops, &stream(), settings).await;
+    world.recorder.retention(0, now_ns(), 24);
+    world.trace(format_args!("app: the stream is there"));
+    if world.plan.extras.has_kafka {
+        kafka::prepare(world, ops).await;
+    }
+}
+
+async fn create(world: &World, ops: &Client, name: &StreamName, settings: CreateStream) {
     loop {
-        match ops.streams().create(&stream(), settings()).await {
+        match ops.streams().create(name, settings.clone()).await {
             Ok(_) => break,
             Err(error) => world.trace(format_args!("app: not created yet: {error}")),
         }
-        if ops.streams().describe(&stream()).await.is_ok() {
+        if ops.streams().describe(name).await.is_ok() {
             break;
         }
         sleep(Duration::from_millis(500)).await;
     }
-    world.recorder.retention(0, now_ns(), 24);
-    world.trace(format_args!("app: the stream is there"));
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use thalweg_client::{CallError, Client, CreateStream, NodeId, StreamName};
 use tokio::time::{sleep, timeout};
 
-use super::{REPLICATION, now_ns, open_shards, stream};
+use super::{REPLICATION, kafka, now_ns, open_shards_of, stream};
 use crate::faults::FaultKind;
 use crate::world::World;
 
@@ -43,62 +43,68 @@ const SHARDS_MAX: u64 = 6;
 pub async fn operate(world: Arc<World>, client: Client) {
     let Some(mut to_do) = world.to_do.lock().take() else { return };
     while let Some(operation) = to_do.recv().await {
-        let (world, client) = (world.clone(), client.clone());
-        tokio::spawn(async move {
-            let doing = async {
-                let mut done = perform(&world, &client, operation).await;
-                for _ in 0..ATTEMPTS_MAX {
-                    if done.is_ok() || !operation.is_insisted_on() {
-                        break;
-                    }
-                    sleep(ATTEMPT_PAUSE).await;
-                    done = perform(&world, &client, operation).await;
-                }
-                done
-            };
-            let outcome = match timeout(OPERATION_TIMEOUT, doing).await {
-                Ok(Ok(what)) => what,
-                Ok(Err(error)) if error.perhaps_applied() => format!("perhaps: {error}"),
-                Ok(Err(error)) => format!("refused: {error}"),
-                Err(_) => "took too long".to_owned(),
-            };
-            let word = outcome.split(':').next().unwrap_or_default().to_owned();
-            world.cover(format!("operation {} {word}", operation.kind));
-            world.trace(format_args!("operation {operation:?}: {outcome}"));
-        });
+        let is_about_shards =
+            matches!(operation.kind, FaultKind::Split | FaultKind::Merge | FaultKind::Scale | FaultKind::Transfer);
+        let others = kafka::streams().into_iter().filter(|_| world.plan.extras.has_kafka && is_about_shards);
+        for name in [stream()].into_iter().chain(others) {
+            tokio::spawn(execute(world.clone(), client.clone(), name, operation));
+        }
     }
 }
 
-async fn perform(world: &World, client: &Client, operation: Operation) -> Result<String, CallError> {
+async fn execute(world: Arc<World>, client: Client, name: StreamName, operation: Operation) {
+    let doing = async {
+        let mut done = perform(&world, &client, &name, operation).await;
+        for _ in 0..ATTEMPTS_MAX {
+            if done.is_ok() || !operation.is_insisted_on() {
+                break;
+            }
+            sleep(ATTEMPT_PAUSE).await;
+            done = perform(&world, &client, &name, operation).await;
+        }
+        done
+    };
+    let outcome = match timeout(OPERATION_TIMEOUT, doing).await {
+        Ok(Ok(what)) => what,
+        Ok(Err(error)) if error.perhaps_applied() => format!("perhaps: {error}"),
+        Ok(Err(error)) => format!("refused: {error}"),
+        Err(_) => "took too long".to_owned(),
+    };
+    let word = outcome.split(':').next().unwrap_or_default().to_owned();
+    world.cover(format!("operation {} {word}", operation.kind));
+    world.trace(format_args!("operation {operation:?} of {name}: {outcome}"));
+}
+
+async fn perform(world: &World, client: &Client, name: &StreamName, operation: Operation) -> Result<String, CallError> {
     let streams = client.streams();
-    let (name, dice, node) = (stream(), operation.dice, NodeId(operation.node));
+    let (dice, node) = (operation.dice, NodeId(operation.node));
     let done = || Ok("done".to_owned());
     match operation.kind {
         FaultKind::Split => {
-            let open = open_shards(client).await?;
+            let open = open_shards_of(client, name).await?;
             if open.len() as u64 >= SHARDS_MAX {
                 return Ok("enough shards".to_owned());
             }
-            streams.split(&name, open[dice as usize % open.len()].id, None).await?;
+            streams.split(name, open[dice as usize % open.len()].id, None).await?;
             done()
         }
         FaultKind::Merge => {
-            let mut open = open_shards(client).await?;
+            let mut open = open_shards_of(client, name).await?;
             open.sort_by_key(|shard| shard.range.start());
             if open.len() < 2 {
                 return Ok("nothing to merge".to_owned());
             }
             let at = dice as usize % (open.len() - 1);
-            streams.merge(&name, open[at].id, open[at + 1].id).await?;
+            streams.merge(name, open[at].id, open[at + 1].id).await?;
             done()
         }
         FaultKind::Scale => {
-            streams.scale(&name, 1 + (dice % SHARDS_MAX) as u32).await?;
+            streams.scale(name, 1 + (dice % SHARDS_MAX) as u32).await?;
             done()
         }
         FaultKind::Retention => {
             let (call, hours) = (now_ns(), 24 + (dice % 1_000) as u32);
-            match streams.set_retention(&name, hours).await {
+            match streams.set_retention(name, hours).await {
                 Ok(_) => world.recorder.retention(call, now_ns(), hours),
                 Err(error) => {
                     world.recorder.perhaps_retention(call, now_ns(), hours);
@@ -117,10 +123,10 @@ async fn perform(world: &World, client: &Client, operation: Operation) -> Result
             done()
         }
         FaultKind::Transfer => {
-            let open = open_shards(client).await?;
+            let open = open_shards_of(client, name).await?;
             let shard = &open[dice as usize % open.len()];
             let to = shard.replicas[(dice >> 8) as usize % shard.replicas.len()];
-            client.cluster().transfer_leader(&name, shard.id, to).await?;
+            client.cluster().transfer_leader(name, shard.id, to).await?;
             done()
         }
         FaultKind::ReplaceNode | FaultKind::ReturnEmpty => {

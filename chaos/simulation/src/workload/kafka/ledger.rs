@@ -1,0 +1,100 @@
+//! What the clients know of one stream, and the rules that it must keep. Pure.
+//!
+//! Each method that fails returns the rule that is broken.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A record: its writer, its key, and its place among the records of that writer with that key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Mark {
+    pub(super) writer: u32,
+    pub(super) key: u32,
+    pub(super) serial: u32,
+}
+
+impl Mark {
+    pub(super) fn data(self) -> Vec<u8> {
+        [self.writer, self.key, self.serial].map(u32::to_be_bytes).concat()
+    }
+
+    pub(super) fn of(data: &[u8]) -> Option<Mark> {
+        let ([writer, key, serial], []) = data.as_chunks() else { return None };
+        let [writer, key, serial] = [*writer, *key, *serial].map(u32::from_be_bytes);
+        Some(Mark { writer, key, serial })
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Ledger {
+    acknowledged: BTreeSet<Mark>,
+    /// By partition and offset, from acknowledgements and from reads.
+    offsets: BTreeMap<(i32, i64), Mark>,
+    /// The offsets that a fetch has passed over.
+    unused: BTreeSet<(i32, i64)>,
+}
+
+impl Ledger {
+    pub(super) fn acknowledge(&mut self, mark: Mark) {
+        self.acknowledged.insert(mark);
+    }
+
+    /// An offset never changes its record.
+    pub(super) fn place(&mut self, partition: i32, offset: i64, mark: Mark) -> Result<(), String> {
+        if self.unused.contains(&(partition, offset)) {
+            return Err(format!("offset {offset} of partition {partition} was passed over, and has {mark:?}"));
+        }
+        match *self.offsets.entry((partition, offset)).or_insert(mark) {
+            known if known == mark => Ok(()),
+            known => Err(format!("offset {offset} of partition {partition} had {known:?}, and has {mark:?}")),
+        }
+    }
+
+    /// A fetch passes over no record.
+    pub(super) fn pass_over(&mut self, partition: i32, offset: i64) -> Result<(), String> {
+        self.unused.insert((partition, offset));
+        let known = self.offsets.get(&(partition, offset));
+        known.map_or(Ok(()), |mark| {
+            Err(format!("offset {offset} of partition {partition} has {mark:?}, and is passed over"))
+        })
+    }
+
+    /// The offset after the newest record that a client has seen.
+    pub(super) fn end(&self, partition: i32) -> i64 {
+        self.offsets.range((partition, 0)..(partition + 1, 0)).next_back().map_or(0, |((_, offset), _)| offset + 1)
+    }
+
+    /// Judges the whole stream, in an order that keeps that of each key.
+    pub(super) fn judge(&self, records: &[Mark]) -> Result<(), String> {
+        let mut last = BTreeMap::new();
+        for mark in records {
+            if let Some(before) = last.insert((mark.writer, mark.key), mark.serial).filter(|it| *it >= mark.serial) {
+                return Err(format!("{mark:?} is doubled or out of order: it follows serial {before}"));
+            }
+        }
+        let read = BTreeSet::from_iter(records);
+        let lost = self.acknowledged.iter().chain(self.offsets.values()).find(|mark| !read.contains(mark));
+        lost.map_or(Ok(()), |mark| Err(format!("{mark:?} is lost")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lost_doubled_reordered_and_moved_records_are_found() {
+        let [first, second] = [0, 1].map(|serial| Mark { writer: 1, key: 2, serial });
+        let mut ledger = Ledger::default();
+        ledger.acknowledge(first);
+        assert_eq!(ledger.place(3, 7, second), Ok(()));
+        assert!(ledger.place(3, 7, first).is_err());
+        assert_eq!(ledger.pass_over(3, 6), Ok(()));
+        assert!(ledger.place(3, 6, first).is_err() && ledger.pass_over(3, 7).is_err());
+        assert_eq!([ledger.end(2), ledger.end(3)], [0, 8]);
+        assert_eq!(ledger.judge(&[first, second]), Ok(()));
+        for wrong in [&[first][..], &[second], &[second, first], &[first, first, second]] {
+            assert!(ledger.judge(wrong).is_err(), "{wrong:?}");
+        }
+        assert_eq!(Mark::of(&second.data()), Some(second));
+    }
+}

@@ -1,0 +1,126 @@
+//! Consumers of Kafka: they fetch, ask for ends and commit, at any node.
+
+use std::collections::BTreeSet;
+
+use rand::Rng;
+use thalweg_client::{Client, ListShards, Position, ReadOptions, StreamName};
+
+use super::ledger::Mark;
+use super::wire::{Connection, Failure, Partition};
+use super::{Actor, HEADER};
+use crate::faults::FaultKind;
+
+/// Follows a partition until the load ends. Now and then it goes on at another offset that exists.
+pub(super) async fn follow(mut actor: Actor, partition: Partition) {
+    let mut offset = 0;
+    while actor.is_loading() {
+        actor.pause().await;
+        let known = actor.shared.topic.lock().end(partition.index);
+        match actor.random.random_range(0..10) {
+            0 => offset = actor.random.random_range(0..=known),
+            1 | 2 => offset = known,
+            3 => drop(end(&mut actor, partition).await),
+            _ => {}
+        }
+        fetch(&mut actor, partition, &mut offset).await;
+    }
+}
+
+/// Commits until the load ends, also backwards, and asks for what it has committed.
+pub(super) async fn commit(mut actor: Actor, partition: Partition) {
+    // A commit without an acknowledgement may take effect at any later time.
+    let (mut last, mut in_doubt) = (-1, BTreeSet::new());
+    while actor.is_loading() {
+        actor.pause().await;
+        let known = actor.shared.topic.lock().end(partition.index);
+        let offset = if actor.random.random_bool(0.7) { known } else { actor.random.random_range(0..=known) };
+        if actor.random.random_bool(0.3) {
+            match actor.call("commit", async |it: &mut Connection| it.commit(partition, offset).await).await {
+                Ok(()) => last = offset,
+                Err(_) => drop(in_doubt.insert(offset)),
+            }
+        } else if let Ok(found) = actor.call("committed", async |it: &mut Connection| it.committed(partition).await).await
+            // Before its first commit in a partition, a group may be sent to the start of the records.
+            && last >= 0
+            && found != last
+            && !in_doubt.contains(&found)
+        {
+            return actor.shared.violated(format!("{last} was committed in {partition:?}, and {found} is returned"));
+        }
+    }
+}
+
+/// All records of a partition.
+pub(super) async fn read_partition(actor: &mut Actor, partition: Partition) -> Vec<Mark> {
+    let (mut marks, mut offset) = (Vec::new(), 0);
+    loop {
+        match fetch(actor, partition, &mut offset).await {
+            Some(fetched) if !fetched.is_empty() => marks.extend(fetched),
+            Some(_) if end(actor, partition).await.is_some_and(|end| end == offset || may_have_gaps(actor)) => {
+                return marks;
+            }
+            _ => {}
+        }
+    }
+}
+
+/// All records of a stream by the native API, those of parents before those of their children.
+pub(super) async fn read_stream(client: &Client, stream: &StreamName) -> anyhow::Result<Vec<Mark>> {
+    let mut shards = client.streams().list_shards(stream, ListShards::default()).await?;
+    shards.sort_by_key(|shard| shard.id);
+    let mut marks = Vec::new();
+    for shard in shards {
+        let mut position = Position::TrimHorizon;
+        loop {
+            let page = client.read_page(stream, shard.id, position, ReadOptions::default()).await?;
+            marks.extend(page.records.iter().filter_map(|record| Mark::of(&record.data)));
+            if page.end.is_some() || (page.records.is_empty() && page.millis_behind_latest == 0) {
+                break;
+            }
+            position = Position::Index(page.next_index);
+        }
+    }
+    Ok(marks)
+}
+
+/// The end of a partition, which must be after every record that a client has seen.
+async fn end(actor: &mut Actor, partition: Partition) -> Option<i64> {
+    let known = actor.shared.topic.lock().end(partition.index);
+    let end = actor.call("end", async |it: &mut Connection| it.end(partition).await).await.ok()?;
+    if end < known {
+        actor.shared.violated(format!("{partition:?} has reached offset {known}, and its end is called {end}"));
+    }
+    Some(end)
+}
+
+/// A batch that a full disk refuses may leave its offsets unused.
+fn may_have_gaps(actor: &Actor) -> bool {
+    actor.shared.world.plan.events.iter().any(|event| event.kind == FaultKind::DiskFull)
+}
+
+/// The next records, which must have the next offsets. Moves `offset` behind them.
+async fn fetch(actor: &mut Actor, partition: Partition, offset: &mut i64) -> Option<Vec<Mark>> {
+    let from = *offset;
+    let fetched = actor.call("fetch", async |it: &mut Connection| it.fetch(partition, from).await).await;
+    let shared = &actor.shared;
+    // A consumer would skip or repeat records after this.
+    if fetched == Err(Failure::OUT_OF_RANGE) {
+        shared.violated(format!("offset {offset} of {partition:?} exists, and is called out of range"));
+    }
+    let mut marks = Vec::new();
+    for record in fetched.ok()? {
+        let header = record.headers.iter().find(|(name, _)| name.as_str() == HEADER).map(|(_, value)| value);
+        let is_next = record.offset == *offset || record.offset > *offset && may_have_gaps(actor);
+        match record.value.as_deref().and_then(Mark::of) {
+            Some(mark) if is_next && header == Some(&record.value) => {
+                let mut ledger = shared.topic.lock();
+                shared.check((*offset..record.offset).try_for_each(|unused| ledger.pass_over(partition.index, unused)));
+                shared.check(ledger.place(partition.index, record.offset, mark));
+                marks.push(mark);
+            }
+            _ => shared.violated(format!("offset {offset} of {partition:?} is fetched as {record:?}")),
+        }
+        *offset = record.offset + 1;
+    }
+    Some(marks)
+}

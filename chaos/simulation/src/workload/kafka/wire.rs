@@ -1,0 +1,198 @@
+//! A connection that speaks Kafka's protocol. Each request is about one partition.
+//!
+//! The messages are written by hand, so that they do not share a mistake with the node's.
+
+use std::io;
+use std::time::Duration;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use kafka_protocol::records::{Compression, Record, RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::timeout;
+
+use crate::network::{Dialler, KAFKA_PORT, Wire};
+
+/// Shorter than the node tries, so that it still works on requests that the client has sent to another node.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
+const PRODUCE_TIMEOUT_MS: i32 = 10_000;
+const FETCH_WAIT_MS: i32 = 500;
+const FETCH_BYTES: i32 = 16 * 1024;
+const GROUP: &str = "billing";
+
+/// The key and the version of each request.
+const PRODUCE: [i16; 2] = [0, 3];
+const FETCH: [i16; 2] = [1, 4];
+const LIST_OFFSETS: [i16; 2] = [2, 1];
+const OFFSET_COMMIT: [i16; 2] = [8, 2];
+const OFFSET_FETCH: [i16; 2] = [9, 2];
+
+/// Why a request has no result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Failure {
+    /// The connection has failed, or the answer is late.
+    Lost,
+    /// An error code of the protocol.
+    Code(i16),
+}
+
+impl Failure {
+    pub(super) const OUT_OF_RANGE: Failure = Failure::Code(1);
+    pub(super) const OUT_OF_ORDER: Failure = Failure::Code(45);
+}
+
+impl From<io::Error> for Failure {
+    fn from(_: io::Error) -> Failure {
+        Failure::Lost
+    }
+}
+
+/// A partition of a stream.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Partition {
+    pub(super) stream: &'static str,
+    pub(super) index: i32,
+}
+
+pub(super) struct Connection(Wire);
+
+impl Connection {
+    pub(super) async fn open(dialler: &Dialler, node: u64) -> Result<Connection, Failure> {
+        let wire = timeout(ANSWER_TIMEOUT, dialler.wire(&format!("node-{node}"), KAFKA_PORT)).await;
+        Ok(Connection(wire.map_err(|_| Failure::Lost)??))
+    }
+
+    /// Sends a batch. [`Connection::produced`] reads the answer, so that several can be on their way.
+    pub(super) async fn produce(&mut self, partition: Partition, records: &[Record]) -> Result<(), Failure> {
+        let mut batch = BytesMut::new();
+        let options = RecordEncodeOptions { version: 2, compression: Compression::None };
+        RecordBatchEncoder::encode(&mut batch, records, &options).expect("the records are valid");
+        let mut body = BytesMut::new();
+        // No transaction, and `acks=all`.
+        body.put_i16(-1);
+        body.put_i16(-1);
+        body.put_i32(PRODUCE_TIMEOUT_MS);
+        put_partition(&mut body, partition);
+        body.put_i32(batch.len() as i32);
+        body.put(batch);
+        self.send(PRODUCE, &body).await
+    }
+
+    /// The offset of the oldest batch that has no answer yet.
+    pub(super) async fn produced(&mut self) -> Result<i64, Failure> {
+        let mut answer = at_partition(self.receive().await?);
+        check(&mut answer)?;
+        Ok(answer.get_i64())
+    }
+
+    /// The records from an offset on.
+    pub(super) async fn fetch(&mut self, partition: Partition, offset: i64) -> Result<Vec<Record>, Failure> {
+        let mut body = BytesMut::new();
+        // No replica, the wait, and the least and the most bytes; then the isolation level.
+        [-1, FETCH_WAIT_MS, 1, FETCH_BYTES].into_iter().for_each(|number| body.put_i32(number));
+        body.put_i8(0);
+        put_partition(&mut body, partition);
+        body.put_i64(offset);
+        body.put_i32(FETCH_BYTES);
+        self.send(FETCH, &body).await?;
+        let mut answer = at_partition(self.receive().await?.split_off(4));
+        check(&mut answer)?;
+        // Two ends, an empty list of transactions, and the length of the rest.
+        answer.advance(8 + 8 + 4 + 4);
+        let batches = RecordBatchDecoder::decode_all(&mut answer).expect("a node sends whole and valid batches");
+        Ok(batches.into_iter().flat_map(|batch| batch.records).collect())
+    }
+
+    /// The offset after the newest record.
+    pub(super) async fn end(&mut self, partition: Partition) -> Result<i64, Failure> {
+        let mut body = BytesMut::new();
+        // No replica, and the time that stands for the end.
+        body.put_i32(-1);
+        put_partition(&mut body, partition);
+        body.put_i64(-1);
+        self.send(LIST_OFFSETS, &body).await?;
+        let mut answer = at_partition(self.receive().await?);
+        check(&mut answer)?;
+        Ok(answer.split_off(8).get_i64())
+    }
+
+    /// Commits as a consumer that is no member of the group.
+    pub(super) async fn commit(&mut self, partition: Partition, offset: i64) -> Result<(), Failure> {
+        let mut body = BytesMut::new();
+        put_text(&mut body, GROUP);
+        // No generation, no member, and no retention.
+        body.put_i32(-1);
+        put_text(&mut body, "");
+        body.put_i64(-1);
+        put_partition(&mut body, partition);
+        body.put_i64(offset);
+        put_text(&mut body, "");
+        self.send(OFFSET_COMMIT, &body).await?;
+        check(&mut at_partition(self.receive().await?))
+    }
+
+    /// The offset that the group has committed, or -1.
+    pub(super) async fn committed(&mut self, partition: Partition) -> Result<i64, Failure> {
+        let mut body = BytesMut::new();
+        put_text(&mut body, GROUP);
+        put_partition(&mut body, partition);
+        self.send(OFFSET_FETCH, &body).await?;
+        let mut answer = at_partition(self.receive().await?);
+        let offset = answer.get_i64();
+        skip_text(&mut answer);
+        // The code of the partition, and that of the whole answer.
+        check(&mut answer).and(check(&mut answer)).map(|()| offset)
+    }
+
+    async fn send(&mut self, api: [i16; 2], body: &[u8]) -> Result<(), Failure> {
+        let mut header = BytesMut::new();
+        api.into_iter().for_each(|number| header.put_i16(number));
+        // Answers come in order, so the correlation id is not needed.
+        header.put_i32(0);
+        put_text(&mut header, "simulation");
+        let length = ((header.len() + body.len()) as u32).to_be_bytes();
+        let frame = [&length[..], &header, body].concat();
+        Ok(timeout(ANSWER_TIMEOUT, self.0.write_all(&frame)).await.map_err(|_| Failure::Lost)??)
+    }
+
+    /// The next answer, without its header.
+    async fn receive(&mut self) -> Result<Bytes, Failure> {
+        let reading = async {
+            let mut frame = vec![0; self.0.read_u32().await? as usize];
+            self.0.read_exact(&mut frame).await?;
+            Ok(Bytes::from(frame).split_off(4))
+        };
+        timeout(ANSWER_TIMEOUT, reading).await.map_err(|_| Failure::Lost)?
+    }
+}
+
+fn put_text(body: &mut BytesMut, text: &str) {
+    body.put_i16(text.len() as i16);
+    body.put(text.as_bytes());
+}
+
+fn skip_text(answer: &mut Bytes) {
+    let length = answer.get_i16().max(0);
+    answer.advance(length as usize);
+}
+
+/// Begins a list of one topic with a list of one partition.
+fn put_partition(body: &mut BytesMut, partition: Partition) {
+    body.put_i32(1);
+    put_text(body, partition.stream);
+    body.put_i32(1);
+    body.put_i32(partition.index);
+}
+
+/// Passes what [`put_partition`] writes, which answers repeat.
+fn at_partition(mut answer: Bytes) -> Bytes {
+    answer.advance(4);
+    skip_text(&mut answer);
+    answer.split_off(4 + 4)
+}
+
+fn check(answer: &mut Bytes) -> Result<(), Failure> {
+    match answer.get_i16() {
+        0 => Ok(()),
+        code => Err(Failure::Code(code)),
+    }
+}
