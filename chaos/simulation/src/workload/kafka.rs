@@ -1,7 +1,7 @@
 //! Kafka's clients, on a topic and on a stream without partitions. Both are resharded whenever the stream under load is.
 //!
-//! Holds: no acknowledged record is lost, doubled or out of order; offsets never change their records, and have gaps only
-//! after a full disk; an offset that exists is never out of range; a group gets back its last commit.
+//! Holds: no acknowledged record is lost, doubled or out of order; offsets never change their records, and no fetch
+//! passes over one; an offset that exists is never out of range; a group gets back its last commit.
 
 mod ledger;
 mod readers;

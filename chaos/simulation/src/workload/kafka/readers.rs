@@ -8,7 +8,6 @@ use thalweg_client::{Client, ListShards, Position, ReadOptions, StreamName};
 use super::ledger::Mark;
 use super::wire::{Connection, Failure, Partition};
 use super::{Actor, HEADER};
-use crate::faults::FaultKind;
 
 /// Follows a partition until the load ends. Now and then it goes on at another offset that exists.
 pub(super) async fn follow(mut actor: Actor, partition: Partition) {
@@ -56,9 +55,8 @@ pub(super) async fn read_partition(actor: &mut Actor, partition: Partition) -> V
     loop {
         match fetch(actor, partition, &mut offset).await {
             Some(fetched) if !fetched.is_empty() => marks.extend(fetched),
-            Some(_) if end(actor, partition).await.is_some_and(|end| end == offset || may_have_gaps(actor)) => {
-                return marks;
-            }
+            // The last offsets may be unused. If records were missing, the ledger would show it.
+            Some(_) if end(actor, partition).await.is_some() => return marks,
             _ => {}
         }
     }
@@ -93,12 +91,7 @@ async fn end(actor: &mut Actor, partition: Partition) -> Option<i64> {
     Some(end)
 }
 
-/// A batch that a full disk refuses may leave its offsets unused.
-fn may_have_gaps(actor: &Actor) -> bool {
-    actor.shared.world.plan.events.iter().any(|event| event.kind == FaultKind::DiskFull)
-}
-
-/// The next records, which must have the next offsets. Moves `offset` behind them.
+/// The next records, with rising offsets. Moves `offset` behind them.
 async fn fetch(actor: &mut Actor, partition: Partition, offset: &mut i64) -> Option<Vec<Mark>> {
     let from = *offset;
     let fetched = actor.call("fetch", async |it: &mut Connection| it.fetch(partition, from).await).await;
@@ -110,9 +103,11 @@ async fn fetch(actor: &mut Actor, partition: Partition, offset: &mut i64) -> Opt
     let mut marks = Vec::new();
     for record in fetched.ok()? {
         let header = record.headers.iter().find(|(name, _)| name.as_str() == HEADER).map(|(_, value)| value);
-        let is_next = record.offset == *offset || record.offset > *offset && may_have_gaps(actor);
+        if record.offset > *offset {
+            shared.world.cover("kafka unused offsets fetched");
+        }
         match record.value.as_deref().and_then(Mark::of) {
-            Some(mark) if is_next && header == Some(&record.value) => {
+            Some(mark) if record.offset >= *offset && header == Some(&record.value) => {
                 let mut ledger = shared.topic.lock();
                 shared.check((*offset..record.offset).try_for_each(|unused| ledger.pass_over(partition.index, unused)));
                 shared.check(ledger.place(partition.index, record.offset, mark));

@@ -399,6 +399,7 @@ impl Appender {
             tag,
             facts: EntryFacts { index: 0, arrived, record_count },
             first_offset: stamped.as_ref().map(|stamped| stamped.first_offset),
+            stamp: stamped.as_ref().map(|stamped| stamped.number),
             bytes: batch.uncompressed_len(),
             since,
             applied: self.group.applied(),

@@ -82,6 +82,8 @@ pub(super) struct PendingAppend {
     pub(super) facts: EntryFacts,
     /// Set in a topic.
     pub(super) first_offset: Option<u64>,
+    /// Its number for the [`Stamper`](crate::topic::stamp::Stamper), until it is settled.
+    pub(super) stamp: Option<u64>,
     pub(super) bytes: usize,
     pub(super) since: Instant,
     pub(super) applied: watch::Receiver<u64>,
@@ -126,6 +128,7 @@ impl PendingAppend {
             }
             Err(error) => Err(to_append_error(error)),
         };
+        self.settle(outcome.as_ref().is_ok_and(|appended| !appended.duplicate));
         if outcome.is_ok() {
             self.written.add(self.bytes as u64, u64::from(self.facts.record_count));
             self.written_to_stream.add(self.counted_bytes as u64, u64::from(self.facts.record_count));
@@ -143,16 +146,19 @@ impl PendingAppend {
         drop(permits);
         self.sender.send_replace(Some(outcome));
     }
+
+    fn settle(&mut self, is_written: bool) {
+        let Some(number) = self.stamp.take() else { return };
+        let mut in_flight = self.in_flight.lock();
+        if in_flight.is_of(self.term) {
+            in_flight.offsets.settle(number, is_written);
+        }
+    }
 }
 
 impl Drop for PendingAppend {
     fn drop(&mut self) {
-        if self.first_offset.is_some() {
-            let mut in_flight = self.in_flight.lock();
-            if in_flight.is_of(self.term) {
-                in_flight.offsets.settle();
-            }
-        }
+        self.settle(false);
         if let Some(tag) = self.tag {
             self.in_flight.lock().remove(self.term, tag);
         }

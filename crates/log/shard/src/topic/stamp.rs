@@ -1,7 +1,7 @@
 //! Gives the records of a batch their offsets, before the leader proposes it. Pure.
 //!
-//! Holds: a batch continues the applied ends and the batches in flight. When none is in flight, only the applied ends count,
-//! so the offsets of a batch that was refused are given again.
+//! Holds: a batch continues the applied ends and the batches in flight. The offsets of a batch that was refused are given
+//! again, unless a later batch has continued them meanwhile.
 
 use std::collections::BTreeMap;
 
@@ -60,13 +60,18 @@ pub(crate) struct Stamped {
     pub(crate) batch: Bytes,
     /// The first offset in the lowest of its partitions.
     pub(crate) first_offset: u64,
+    /// Names it for [`Stamper::settle`].
+    pub(crate) number: u64,
 }
 
 /// What a leader knows of offsets beyond the applied state, in one term.
 #[derive(Debug, Default)]
 pub(crate) struct Stamper {
+    /// Where the batches in flight end. Empty if that has to be computed again.
     proposed: BTreeMap<Partition, End>,
-    in_flight: usize,
+    /// The runs of each batch, by its number.
+    in_flight: BTreeMap<u64, Vec<Run>>,
+    next_number: u64,
     /// How many batches and bytes may follow before the next table. A term begins with one.
     batches_left: usize,
     bytes_left: usize,
@@ -81,6 +86,9 @@ impl Stamper {
         shard: &TopicShard,
         applied: &PartitionEnds,
     ) -> Result<Stamped, BatchError> {
+        if self.proposed.is_empty() {
+            self.proposed.extend(self.in_flight.values().flatten().map(|run| (run.partition, End::of(*run))));
+        }
         let run = |partition| {
             let end = applied.get(shard, partition);
             let end = self.proposed.get(&partition).map_or(end, |proposed| end.max(*proposed));
@@ -106,14 +114,16 @@ impl Stamper {
         self.batches_left = self.batches_left.saturating_sub(1);
         self.bytes_left = self.bytes_left.saturating_sub(batch.bytes().len());
         self.proposed.extend(runs.iter().map(|run| (run.partition, End::of(*run))));
-        self.in_flight += 1;
-        Ok(Stamped { batch: stamped, first_offset: runs.first().map_or(0, |run| run.first) })
+        let (number, first_offset) = (self.next_number, runs.first().map_or(0, |run| run.first));
+        self.next_number += 1;
+        self.in_flight.insert(number, runs);
+        Ok(Stamped { batch: stamped, first_offset, number })
     }
 
-    /// A batch was applied, or refused.
-    pub(crate) fn settle(&mut self) {
-        self.in_flight = self.in_flight.saturating_sub(1);
-        if self.in_flight == 0 {
+    /// A batch was written, or refused.
+    pub(crate) fn settle(&mut self, number: u64, is_written: bool) {
+        self.in_flight.remove(&number);
+        if !is_written || self.in_flight.is_empty() {
             self.proposed.clear();
         }
     }
@@ -166,7 +176,7 @@ mod tests {
                         next[usize::from(run.partition)] = run.end();
                     }
                     prop_assert_eq!(apply(&mut state, log.len() as u64 + 1, &batch), ApplyOutcome::Done);
-                    stamper.settle();
+                    stamper.settle(log.len() as u64, true);
                     log.push(batch);
                 }
             }
@@ -177,10 +187,20 @@ mod tests {
     }
 
     #[test]
+    fn batches_that_are_refused_while_another_waits_for_a_quorum_leave_no_gap() {
+        let (shard, state, mut stamper) = (shard(0), ReplicatedState::default(), Stamper::default());
+        stamp(&mut stamper, &shard, &state, &[0]);
+        stamp(&mut stamper, &shard, &state, &[0, 0]);
+        stamper.settle(1, false);
+        let next = stamp(&mut stamper, &shard, &state, &[0]);
+        assert_eq!(BatchOffsets::of(&next).unwrap().runs().next().unwrap().offsets(), 6..7);
+    }
+
+    #[test]
     fn the_batch_of_a_leader_that_has_missed_another_is_rejected_and_a_refused_one_leaves_no_gap() {
         let (shard, mut state, mut stamper) = (shard(0), ReplicatedState::default(), Stamper::default());
         let refused = stamp(&mut stamper, &shard, &state, &[0, 0]);
-        stamper.settle();
+        stamper.settle(0, false);
         let next = stamp(&mut stamper, &shard, &state, &[0]);
         assert_eq!(BatchOffsets::of(&next).unwrap().runs().next().unwrap().offsets(), 5..6);
         assert_eq!(
