@@ -185,7 +185,7 @@ impl Write<'_> {
             {
                 Ok(Start::new(last.next(count)))
             }
-            (Some(_), _) => sequence::judge(first, count, known, &self.windows().await?),
+            (Some(_), _) => self.decide(|windows| sequence::judge(first, count, known, windows)).await,
             (None, _) => {
                 let first = self.session.producers.records.fetch_add(count.into(), Ordering::Relaxed);
                 Ok(Start::new(Numbered::at(first, count)))
@@ -199,6 +199,14 @@ impl Write<'_> {
 
     fn left(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
+    }
+
+    /// Asks again before a refusal: shards answer at different moments, between which another attempt may write its parts.
+    async fn decide(&mut self, rule: impl Fn(&Windows) -> Result<Start>) -> Result<Start> {
+        match rule(&self.windows().await?) {
+            Ok(start) => Ok(start),
+            Err(_) => rule(&self.windows().await?),
+        }
     }
 
     /// What the shards know of the producer. This node's catalog may lack the newest ones, so it follows each seal.
@@ -272,7 +280,7 @@ impl Write<'_> {
             }
             let Some(closed) = closed else { return self.offset_at(place).await };
             self.stream = self.session.after_closing(&self.stream, closed, self.deadline).await?;
-            *start = self.windows().await?.start(start.numbered)?;
+            *start = self.decide(|windows| windows.start(start.numbered)).await?;
         }
     }
 
