@@ -900,9 +900,11 @@ type ReadResponse struct {
 	// backup, should pause the longer the higher it is. Pages of Tail have 0.
 	WriteLoadPercent uint32 `protobuf:"varint,6,opt,name=write_load_percent,json=writeLoadPercent,proto3" json:"write_load_percent,omitempty"`
 	// For backups. Only Read sets it, at the position `latest` of a shard that has tiered records.
-	Tiered        *TieredRecords `protobuf:"bytes,7,opt,name=tiered,proto3" json:"tiered,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Tiered *TieredRecords `protobuf:"bytes,7,opt,name=tiered,proto3" json:"tiered,omitempty"`
+	// For backups. Only Read sets it: the index of the shard's first batch that had headers or offsets, or else 0.
+	FirstExtendedIndex uint64 `protobuf:"varint,8,opt,name=first_extended_index,json=firstExtendedIndex,proto3" json:"first_extended_index,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *ReadResponse) Reset() {
@@ -982,6 +984,13 @@ func (x *ReadResponse) GetTiered() *TieredRecords {
 		return x.Tiered
 	}
 	return nil
+}
+
+func (x *ReadResponse) GetFirstExtendedIndex() uint64 {
+	if x != nil {
+		return x.FirstExtendedIndex
+	}
+	return 0
 }
 
 // Where the tiered records of a shard are, in the storage of TieringService.
@@ -1444,7 +1453,7 @@ const file_thalweg_v1_record_proto_rawDesc = "" +
 	"\n" +
 	"arrived_ms\x18\x02 \x01(\x04R\tarrivedMs\x12!\n" +
 	"\fskip_records\x18\x03 \x01(\rR\vskipRecords\x12\x14\n" +
-	"\x05batch\x18\x04 \x01(\fR\x05batch\"\xc5\x02\n" +
+	"\x05batch\x18\x04 \x01(\fR\x05batch\"\xf7\x02\n" +
 	"\fReadResponse\x121\n" +
 	"\abatches\x18\x01 \x03(\v2\x17.thalweg.v1.StoredBatchR\abatches\x12\x1d\n" +
 	"\n" +
@@ -1453,7 +1462,8 @@ const file_thalweg_v1_record_proto_rawDesc = "" +
 	"\x03end\x18\x04 \x01(\v2\x14.thalweg.v1.ShardEndR\x03end\x12(\n" +
 	"\x10shard_created_ms\x18\x05 \x01(\x04R\x0eshardCreatedMs\x12,\n" +
 	"\x12write_load_percent\x18\x06 \x01(\rR\x10writeLoadPercent\x121\n" +
-	"\x06tiered\x18\a \x01(\v2\x19.thalweg.v1.TieredRecordsR\x06tiered\"g\n" +
+	"\x06tiered\x18\a \x01(\v2\x19.thalweg.v1.TieredRecordsR\x06tiered\x120\n" +
+	"\x14first_extended_index\x18\b \x01(\x04R\x12firstExtendedIndex\"g\n" +
 	"\rTieredRecords\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\tR\x06folder\x12\x1d\n" +
 	"\n" +

@@ -138,7 +138,7 @@ class StoredBatch(_message.Message):
     def __init__(self, index: _Optional[int] = ..., arrived_ms: _Optional[int] = ..., skip_records: _Optional[int] = ..., batch: _Optional[bytes] = ...) -> None: ...
 
 class ReadResponse(_message.Message):
-    __slots__ = ("batches", "next_index", "millis_behind_latest", "end", "shard_created_ms", "write_load_percent", "tiered")
+    __slots__ = ("batches", "next_index", "millis_behind_latest", "end", "shard_created_ms", "write_load_percent", "tiered", "first_extended_index")
     BATCHES_FIELD_NUMBER: _ClassVar[int]
     NEXT_INDEX_FIELD_NUMBER: _ClassVar[int]
     MILLIS_BEHIND_LATEST_FIELD_NUMBER: _ClassVar[int]
@@ -146,6 +146,7 @@ class ReadResponse(_message.Message):
     SHARD_CREATED_MS_FIELD_NUMBER: _ClassVar[int]
     WRITE_LOAD_PERCENT_FIELD_NUMBER: _ClassVar[int]
     TIERED_FIELD_NUMBER: _ClassVar[int]
+    FIRST_EXTENDED_INDEX_FIELD_NUMBER: _ClassVar[int]
     batches: _containers.RepeatedCompositeFieldContainer[StoredBatch]
     next_index: int
     millis_behind_latest: int
@@ -153,7 +154,8 @@ class ReadResponse(_message.Message):
     shard_created_ms: int
     write_load_percent: int
     tiered: TieredRecords
-    def __init__(self, batches: _Optional[_Iterable[_Union[StoredBatch, _Mapping]]] = ..., next_index: _Optional[int] = ..., millis_behind_latest: _Optional[int] = ..., end: _Optional[_Union[ShardEnd, _Mapping]] = ..., shard_created_ms: _Optional[int] = ..., write_load_percent: _Optional[int] = ..., tiered: _Optional[_Union[TieredRecords, _Mapping]] = ...) -> None: ...
+    first_extended_index: int
+    def __init__(self, batches: _Optional[_Iterable[_Union[StoredBatch, _Mapping]]] = ..., next_index: _Optional[int] = ..., millis_behind_latest: _Optional[int] = ..., end: _Optional[_Union[ShardEnd, _Mapping]] = ..., shard_created_ms: _Optional[int] = ..., write_load_percent: _Optional[int] = ..., tiered: _Optional[_Union[TieredRecords, _Mapping]] = ..., first_extended_index: _Optional[int] = ...) -> None: ...
 
 class TieredRecords(_message.Message):
     __slots__ = ("folder", "next_index", "first_index")
