@@ -174,7 +174,8 @@ fn a_newcomer_waits_for_the_members_of_the_last_coordinator() {
     let mut of_new = story.join("new");
     story.pass(3);
     assert_eq!(story.commit("a", 7), None);
-    story.join("a");
+    assert!(of_new.try_recv().is_err(), "a still reads its partitions");
+    let mut of_a = story.join("a");
     story.pass(2);
-    assert_eq!(of_new.try_recv().unwrap().unwrap().members.len(), 2);
+    assert_eq!([&mut of_a, &mut of_new].map(|join| join.try_recv().unwrap().unwrap().members.len()), [2, 0]);
 }
