@@ -1,0 +1,135 @@
+# The values of the chart of commit 542d423f, with their defaults.
+replicas: 3
+image:
+  repository: thalweg
+  tag: ""
+  digest: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+fullnameOverride: ""
+labels: {}
+config:
+  auth: required
+logLevel: ""
+env: []
+accessKey:
+  secretName: ""
+sealing:
+  secretName: ""
+  enabled: true
+metricsToken:
+  secretName: ""
+  enabled: true
+persistence:
+  size: 20Gi
+  storageClass: ""
+resources:
+  requests:
+    cpu: 250m
+    memory: 1Gi
+  limits:
+    memory: 2Gi
+terminationGracePeriodSeconds: 90
+upgradeCheck:
+  enabled: true
+service:
+  type: ClusterIP
+  annotations: {}
+  loadBalancerClass: ""
+  loadBalancerSourceRanges: []
+  nodePort: null
+ingress:
+  host: ""
+  className: ""
+  annotations: {}
+  tlsSecretName: ""
+external:
+  domain: ""
+  type: LoadBalancer
+  annotations: {}
+  loadBalancerClass: ""
+  loadBalancerSourceRanges: []
+tls:
+  enabled: true
+  secretName: ""
+  issuerRef: {}
+  hosts: []
+  nodes: required
+  clients: optional
+apply:
+  definitions: null
+  secretName: ""
+  prune: false
+  allowLoss: false
+backup:
+  schedule: ""
+  to: ""
+  secretName: ""
+  claimName: ""
+backupSchedule:
+  to: ""
+  every: 30s
+  keep: 24h
+  connection: ""
+standby:
+  follow: ""
+  connection: ""
+  sourceCluster: ""
+sql:
+  workers: 0
+  memory: 512MiB
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+    limits: {memory: 1536Mi}
+networkPolicy:
+  enabled: true
+  clients: []
+admissionPolicy:
+  enabled: false
+serviceMonitor:
+  enabled: false
+  interval: 30s
+  labels: {}
+alerts:
+  enabled: false
+  labels: {}
+  page: docs/operations.md
+dashboard:
+  enabled: false
+  labels:
+    grafana_dashboard: "1"
+podLabels: {}
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []
+affinity: {}
+priorityClassName: ""
+runAsUser: 65532
+serviceAccount:
+  name: ""
+  create: false
+  annotations: {}
+volumes: []
+volumeMounts: []
+merge:
+  statefulSet: {}
+  container: {}
+  configMap: {}
+  definitions: {}
+  secrets: {}
+  service: {}
+  nodesService: {}
+  podServices: {}
+  ingress: {}
+  networkPolicy: {}
+  disruptionBudget: {}
+  serviceAccount: {}
+  certificate: {}
+  jobs: {}
+  backup: {}
+  sqlWorkers: {}
+  admissionPolicy: {}
+  admissionPolicyBinding: {}
+  serviceMonitor: {}
+  alerts: {}
+  dashboard: {}
