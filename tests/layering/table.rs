@@ -41,16 +41,17 @@ pub(crate) const TABLE: &[Row] = &[
     Row { name: "video", floor: 2, uses: &["types", "memory", "media", "client"] },
     Row { name: "definitions", floor: 3, uses: &["types", "input", "formats", "sql-filter", "client", "schedules"] },
     Row { name: "backup", floor: 3, uses: &["types", "memory", "catalog", "proto", "egress", "client"] },
+    Row { name: "ownership", floor: 3, uses: &["types", "catalog", "proto", "node-handles", "backup"] },
     Row {
         name: "standby",
         floor: 3,
-        uses: &["types", "memory", "catalog", "proto", "client", "node-handles", "backup"],
+        uses: &["types", "memory", "catalog", "proto", "client", "node-handles", "backup", "ownership"],
     },
     Row { name: "shard", floor: 3, uses: &["types", "memory", "catalog", "proto", "lease-tables", "raft"] },
     Row {
         name: "tiering",
         floor: 3,
-        uses: &["types", "memory", "catalog", "proto", "client", "node-handles", "backup", "shard"],
+        uses: &["types", "memory", "catalog", "proto", "client", "node-handles", "backup", "ownership", "shard"],
     },
     Row { name: "controller", floor: 3, uses: &["types", "proto", "catalog", "raft"] },
     Row {
@@ -192,6 +193,7 @@ const SERVER_BUILDS: &[&str] = &[
     "kafka",
     "console",
     "backup",
+    "ownership",
     "standby",
     "tiering",
 ];
@@ -261,6 +263,7 @@ pub(crate) const FENCES: &[Fence] = &[
             "health",
             "history",
             "record-api",
+            "ownership",
             "standby",
             "tiering",
             "server",
@@ -287,6 +290,7 @@ pub(crate) const FENCES: &[Fence] = &[
             "client",
             "node-handles",
             "backup",
+            "ownership",
             "standby",
             "tiering",
             "definitions",

@@ -110,7 +110,7 @@ async fn start(world: &Arc<World>, machine: &Arc<Machine>) -> Result<Core, Strin
         core.add_task(tokio::spawn(serve_kafka(kafka, connections)));
     }
     if world.plan.extras.delivery.is_some() {
-        core.add_task(tokio::spawn(services.jobs.run()));
+        core.add_task(tokio::spawn(services.jobs));
     }
     // Lower seeds keep the runs that they had without these tasks.
     if world.plan.extras.tiering.is_some() || world.plan.extras.has_kafka {

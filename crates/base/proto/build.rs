@@ -12,6 +12,7 @@ const FILES: &[&str] = &[
     "thalweg/v1/cluster.proto",
     "thalweg/v1/backup.proto",
     "thalweg/v1/standby.proto",
+    "thalweg/v1/ownership.proto",
     "thalweg/v1/error.proto",
     "thalweg/v1/cursor.proto",
     "thalweg/v1/partition.proto",

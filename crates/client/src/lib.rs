@@ -75,8 +75,8 @@ pub mod worker;
 
 // Applications name these modules without their folders.
 pub use admin::{
-    access_keys, backup, cluster, deliveries, describe, events, fan_out, functions, groups, history, queues, readers,
-    sizes, standby, streams, tiering, traffic, triggers,
+    access_keys, backup, cluster, deliveries, describe, events, fan_out, functions, groups, history, ownership, queues,
+    readers, sizes, standby, streams, tiering, traffic, triggers,
 };
 pub use fronts::{cursors, numbered, partitions, producers};
 pub use shard::{raw, read, tail};

@@ -7,7 +7,7 @@ use thalweg_test_cluster::TestNode;
 
 use super::*;
 
-async fn next_backup(client: &Client) {
+pub(super) async fn next_backup(client: &Client) {
     let now = SystemClock.now();
     let made =
         async || client.standby().schedule().await.ok()?.filter(|it| it.last_backup_ms > now.0 && it.failure.is_none());

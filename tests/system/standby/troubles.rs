@@ -107,7 +107,9 @@ async fn after_the_source_was_set_back_its_backups_have_its_new_records_and_the_
     site_a.restart_all().await.unwrap();
     write(&a, &orders(), 10..20).await;
     bucket.set(Gate::Open);
-    has_problem(&b, "set back").await;
+    has_problem(&a, "its disks were rolled back").await;
+    a.ownership().take_over().await.unwrap();
+    has_problem(&b, "rolled back").await;
     let (store, progress, now) = (bucket.store(), Progress::default(), SystemClock.now());
     let has_all = async || a.standby().schedule().await.ok()?.filter(|schedule| schedule.last_backup_ms > now.0);
     eventually("a scheduled backup has the new records", PATIENCE, has_all).await.unwrap();
@@ -120,7 +122,7 @@ async fn after_the_source_was_set_back_its_backups_have_its_new_records_and_the_
         crate::backup::restore(&a, &store, &backup, &name).await;
         assert_eq!(all(&a, &name).await, all(&a, &orders()).await);
     }
-    assert!(open(&b, false).await.unread.contains("set back"));
+    assert!(open(&b, false).await.unread.contains("rolled back"));
     assert_eq!(all(&b, &orders()).await, before);
 }
 

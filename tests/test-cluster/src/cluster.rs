@@ -112,8 +112,17 @@ impl TestCluster {
     /// Copies the data of all nodes for processes that have other addresses, and each other as seeds. They are not
     /// started yet.
     pub fn copies(&self) -> anyhow::Result<Vec<TestNode>> {
+        self.copies_keeping(&[])
+    }
+
+    /// As [`TestCluster::copies`], but the copies of these nodes have the peer addresses of their originals.
+    pub fn copies_keeping(&self, kept: &[NodeId]) -> anyhow::Result<Vec<TestNode>> {
         let copy = |node: &TestNode| {
-            let copy = TestNode::new(node.id(), self.dir.path().join(format!("copy-{}", node.id())), self.launch())?;
+            let mut copy =
+                TestNode::new(node.id(), self.dir.path().join(format!("copy-{}", node.id())), self.launch())?;
+            if kept.contains(&node.id()) {
+                copy.take_peer_address_of(node);
+            }
             node.copy_data_to(&copy.data_dir())?;
             Ok(copy)
         };

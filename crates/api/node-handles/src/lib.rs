@@ -3,6 +3,8 @@
 //! The server makes one [`NodeHandles`] and gives a clone to plain records, consumer groups, jobs, queues and functions.
 //! So these crates need neither the controller nor each other to reach their node.
 
+mod leading;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -57,8 +59,7 @@ impl NodeHandles {
         Ok(self.catalog.borrow().clone())
     }
 
-    /// Whether deliveries and triggers wait until a move of the cluster is confirmed. [`thalweg_catalog::JOBS_HELD`] is
-    /// the text for it.
+    /// Whether deliveries and triggers wait for an operator. [`thalweg_catalog::JOBS_HELD`] is the text for it.
     pub fn holds_jobs(&self) -> bool {
         self.job_terms.borrow().is_held
     }

@@ -5,13 +5,15 @@
 
 mod finder;
 mod positions;
+mod writers;
 
 use std::collections::BTreeMap;
 
-pub use finder::{Finder, Newest, clusters};
+pub use finder::{Finder, Newest};
 use futures::TryStreamExt;
 pub use positions::Positions;
 use thalweg_client::{ShardId, StreamDefinition, StreamName};
+pub use writers::{Writer, last_active, writers};
 
 use crate::location::Store;
 use crate::manifest::{self, StreamContent};

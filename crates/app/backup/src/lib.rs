@@ -31,6 +31,7 @@ pub mod manifest;
 mod memory;
 mod missing;
 mod outage;
+pub mod owners;
 pub mod progress;
 mod records;
 pub mod remainder;

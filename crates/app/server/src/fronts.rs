@@ -23,6 +23,7 @@ mod kinesis;
 mod leadership;
 mod lease_tables;
 mod native;
+mod ownership;
 mod plain_records;
 mod queues;
 mod readers;
@@ -43,6 +44,7 @@ use thalweg_delivery::Outside;
 use thalweg_jobs::Runner;
 use thalweg_kafka::Kafka;
 use thalweg_node_handles::NodeHandles;
+use thalweg_ownership::Owner;
 use tonic::service::Routes;
 
 use crate::Config;
@@ -60,6 +62,7 @@ const FRONTS: &[fn(&FrontParts<'_>) -> Front] = &[
     sizes::front,
     tiering::front,
     standby::front,
+    ownership::front,
     lease_tables::front,
     plain_records::front,
     kafka::front,
@@ -123,12 +126,18 @@ struct FrontParts<'a> {
     kafka: Option<Arc<Kafka>>,
 }
 
+impl FrontParts<'_> {
+    fn owner(&self) -> Owner {
+        Owner { node: self.node.clone(), stores: self.stores.clone() }
+    }
+}
+
 /// All fronts together. The caller serves the routes, and runs the jobs and the tasks.
 pub struct PublicServices {
     /// The gRPC services.
     pub routes: Routes,
-    /// Works on the jobs of this node while it [runs](Runner::run).
-    pub jobs: Runner,
+    /// Works on the jobs of this node, once it has checked that its cluster may run them.
+    pub jobs: BoxFuture<'static, ()>,
     /// What the fronts do in the background, such as measuring the lag of consumer groups.
     pub tasks: Vec<BoxFuture<'static, ()>>,
     /// Answers all requests that are not gRPC.
@@ -181,7 +190,12 @@ pub(crate) fn build(
     let all = FRONTS.iter().map(|front| front(&parts)).fold(Front::default(), Front::and);
     let Front { services, http, metrics, tasks, jobs, drains } = all;
     let routes = services.into_iter().fold(Routes::default(), |routes, add| add(routes));
-    let jobs = Runner::new(core.id(), parts.consumer_groups, core.groups().peers_up(), jobs);
+    let owner = parts.owner();
+    let runner = Runner::new(core.id(), parts.consumer_groups, core.groups().peers_up(), jobs);
+    let jobs = Box::pin(async move {
+        owner.check_at_start().await;
+        runner.run().await;
+    });
     core.drain_at_shutdown(drains);
     PublicServices { routes, jobs, tasks, http, metrics, kafka }
 }

@@ -1,28 +1,31 @@
 //! Carries out the phases of a standby: loads each new backup, and opens it when an operator says so.
 //!
-//! [`backup`] loads one backup, [`stream`] one of its streams, and [`sealing`] ends the logs.
+//! [`backup`] loads one backup, [`stream`] one of its streams, and [`sealing`] ends the logs. [`writer`] tells the
+//! source from its copies.
 //!
 //! Holds: shards give up their records with their node only while the backups can be read, or if an operator forces it.
 
 mod backup;
 mod sealing;
 mod stream;
+mod writer;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use thalweg_backup::Backup;
-use thalweg_backup::follow::{Finder, LoadedUntil, Newest, clusters};
+use thalweg_backup::follow::{Finder, LoadedUntil, Newest};
 use thalweg_backup::location::Store;
 use thalweg_catalog::{Catalog, Standby, StandbyChange, StandbyPhase, StorageAddress, TroubleCause};
-use thalweg_types::{GroupId, UnixMillis};
-use tokio::time::{sleep, timeout};
+use thalweg_types::{GroupId, StreamId, UnixMillis};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use crate::report::is_overdue;
 use crate::{FAILURES_TO_REPORT, Failure, PAUSES, Site};
+use writer::Origin;
 
 /// The bounds of the time between two looks at the storage, which is a tenth of the interval of the backups.
 const POLL_MIN: Duration = Duration::from_millis(200);
@@ -31,6 +34,8 @@ const POLL_MAX: Duration = Duration::from_secs(5);
 const POLL_FIRST: Duration = Duration::from_secs(1);
 /// How long the storage may be silent when the standby is being opened. It may be lost with the source.
 const OPENING_PATIENCE: Duration = Duration::from_secs(4);
+/// How long a second writer is reported after its last backup, although the source's own backups are being loaded.
+const SECOND_WRITER_REPORTED: Duration = Duration::from_secs(180);
 
 /// How far this node has loaded the log of each group.
 type Loaded = Mutex<BTreeMap<GroupId, LoadedUntil>>;
@@ -54,9 +59,9 @@ impl Site {
         let loaded = Loaded::default();
         let work = |task| {
             let (finder, tables) = (Finder::default(), BTreeMap::new());
-            Follower { site: &self, task, loaded: &loaded, finder, tables, poll: POLL_FIRST }.run()
+            Follower { site: &self, task, loaded: &loaded, finder, tables, poll: POLL_FIRST, second_writer: None }.run()
         };
-        self.while_leading(due, work).await;
+        self.node.while_leading(due, work, || ()).await;
     }
 }
 
@@ -68,6 +73,8 @@ struct Follower<'a> {
     /// The SHA-256 of each lease table that it has loaded.
     tables: BTreeMap<String, String>,
     poll: Duration,
+    /// When it last met a backup of a second writer, and why it refused that.
+    second_writer: Option<(Instant, Failure)>,
 }
 
 impl Follower<'_> {
@@ -124,13 +131,15 @@ impl Follower<'_> {
                 .clamp(POLL_MIN, POLL_MAX);
             self.load_if_needed(&store, backup).await?;
         }
-        Ok(remark(&newest, self.site.node.clock.now()))
+        self.second_writer.take_if(|(met, _)| met.elapsed() >= SECOND_WRITER_REPORTED);
+        let second_writer = self.second_writer.as_ref().map(|(_, failure)| failure.clone());
+        Ok(second_writer.or_else(|| remark(&newest, self.site.node.clock.now())))
     }
 
     async fn look(&mut self, store: &Store) -> Result<Newest, Failure> {
         let source = match self.standby()?.cluster {
             Some(source) => Some(source),
-            None => self.site.only_source(store).await?,
+            None => self.site.find_source(store).await?.map(|writer| writer.cluster),
         };
         match source {
             Some(source) => Ok(self.finder.newest(store, &source, self.site.node.clock.now()).await?),
@@ -148,16 +157,43 @@ impl Follower<'_> {
             return Ok(());
         }
         if backup.set_back_ms.is_some_and(|set_back_ms| (1..set_back_ms).contains(&standby.begun.0)) {
-            let text = "the source was set back, or a copy of it has made a backup there: the standby has records that the \
-                 source has not. `thalweg standby open` keeps them, but `standby remainder` then misses what the source has \
-                 taken since; `standby stop` and `standby follow` give them up";
+            let text = "the source was rolled back, or a copy of it has made a backup there, so the standby has records that \
+                 the source does not have. `thalweg standby open` keeps them, but `standby remainder` then misses what the \
+                 source has accepted since. `standby stop` and `standby follow` discard them";
             return Err(Failure::new(TroubleCause::OtherCluster, text));
         }
         if backup.created_ms < standby.begun.0 {
             let text = format!("backup {} is the newest, and a newer one that was being loaded is gone", backup.id);
             return Err(Failure::new(TroubleCause::NoBackup, text));
         }
+        self.check_writer(store, backup, &standby).await?;
         self.load(store, backup).await
+    }
+
+    /// Refuses a backup that a second cluster has written under the id of the source.
+    async fn check_writer(&mut self, store: &Store, backup: &Backup, standby: &Standby) -> Result<(), Failure> {
+        let catalog = self.site.catalog();
+        let listed: BTreeSet<StreamId> = backup.streams.iter().map(|stream| stream.stream_id).collect();
+        let lacking = catalog.standby_streams().find(|(source, _)| !listed.contains(source));
+        let evidence = match writer::origin(standby.writer, backup, lacking.map(|(_, stream)| &stream.name)) {
+            Origin::Source => return Ok(()),
+            Origin::SecondWriter(evidence) => evidence,
+            Origin::ManualWithout(stream) => {
+                let writers = self.site.other_writers(store).await?;
+                if !writers.iter().any(|writer| writer.cluster == backup.cluster && writer.is_writing) {
+                    return Ok(());
+                }
+                // The next scheduled backup settles whether the source has deleted the stream.
+                let text =
+                    format!("backup {} was made by hand and lacks the stream {stream}, so it is skipped", backup.id);
+                return Err(Failure::new(TroubleCause::OtherCluster, text));
+            }
+        };
+        let text =
+            format!("a second cluster writes backups under the id of the source, and they are not loaded: {evidence}");
+        let failure = Failure::new(TroubleCause::OtherCluster, text);
+        self.second_writer = Some((Instant::now(), failure.clone()));
+        Err(failure)
     }
 
     /// Loads what is new for the last time, as far as the storage allows.
@@ -183,20 +219,6 @@ impl Follower<'_> {
         let newest = in_opening_time(self.look(&store)).await?;
         self.load_if_needed(&store, newest.backup.as_ref().ok_or_else(no_backup)?).await?;
         newest.unreadable.map_or(Ok(()), |error| Err(Failure::new(TroubleCause::Damaged, error.to_string())))
-    }
-}
-
-impl Site {
-    /// The one other cluster that has backups at a location; `None` if there is none.
-    pub(crate) async fn only_source(&self, store: &Store) -> Result<Option<String>, Failure> {
-        let mut clusters = clusters(store).await?;
-        clusters.remove(self.catalog().cluster().map_or("", |cluster| &cluster.id));
-        if clusters.len() > 1 {
-            let ids = Vec::from_iter(clusters).join(", ");
-            let text = format!("the backups there are of several clusters: name one of {ids} with --source-cluster");
-            return Err(Failure::new(TroubleCause::OtherCluster, text));
-        }
-        Ok(clusters.pop_first())
     }
 }
 

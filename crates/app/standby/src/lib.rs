@@ -4,17 +4,18 @@
 //!   site A: scheduler ──backups──► storage ──► site B: follower ──► loading shards ──open──► streams
 //! ```
 //! The catalog has the schedule and the standby, and `service` changes them. The node that leads the controller does the
-//! work, as a client of its own cluster: `scheduler` at one site, `follower` at the other. `duty` starts and stops both,
-//! and `report` says how they are.
+//! work, as a client of its own cluster: `scheduler` at one site, `follower` at the other. `source` finds and watches the
+//! other site, and `report` says how both are, with the streams that `stale` lists.
 //!
 //! Holds: all that must outlast a leader is in the catalog, in the logs of shards, or in the storage. Work may be dropped at
 //! any point, and the next leader repeats it.
 
-mod duty;
 mod follower;
 mod report;
 mod scheduler;
 mod service;
+mod source;
+mod stale;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,11 +23,12 @@ use std::time::Duration;
 use thalweg_backup::location::Store;
 use thalweg_backup::{BackupError, Memory, OpenStore};
 use thalweg_catalog::{
-    BackupTrouble, Catalog, CatalogOperation, ScheduleChange, StandbyChange, StorageAddress, TroubleCause,
+    BackupTrouble, Catalog, CatalogOperation, JobTerms, ScheduleChange, StandbyChange, StorageAddress, TroubleCause,
 };
 use thalweg_client::Client;
 use thalweg_memory::Share;
 use thalweg_node_handles::NodeHandles;
+use thalweg_ownership::{Owner, OwnershipError};
 use thalweg_proto::errors::WireError;
 use thalweg_types::{Backoff, NodeId};
 
@@ -53,6 +55,14 @@ pub struct Site {
 impl Site {
     fn catalog(&self) -> Arc<Catalog> {
         self.node.catalog.borrow().clone()
+    }
+
+    fn terms(&self) -> JobTerms {
+        self.node.job_terms.borrow().clone()
+    }
+
+    fn owner(&self) -> Owner {
+        Owner { node: self.node.clone(), stores: self.stores.clone() }
     }
 
     fn client(&self) -> Client {
@@ -97,6 +107,19 @@ impl From<BackupError> for Failure {
             BackupError::Store(_) => TroubleCause::Storage,
             BackupError::Manifest(_) | BackupError::Damaged { .. } => TroubleCause::Damaged,
             BackupError::Call(_) | BackupError::Table(_) | BackupError::Read(_) => TroubleCause::Cluster,
+        };
+        Failure::new(cause, error.to_string())
+    }
+}
+
+impl From<OwnershipError> for Failure {
+    fn from(error: OwnershipError) -> Failure {
+        let cause = match error {
+            OwnershipError::Store(_) | OwnershipError::NotStored(_) | OwnershipError::Lost(_) => TroubleCause::Storage,
+            OwnershipError::Catalog(_) => TroubleCause::Cluster,
+            OwnershipError::Held | OwnershipError::Verifying | OwnershipError::Displaced(_) => {
+                TroubleCause::OtherCluster
+            }
         };
         Failure::new(cause, error.to_string())
     }

@@ -4,13 +4,16 @@
 
 use std::time::Duration;
 
-use thalweg_catalog::{BackupTrouble, Catalog, JOBS_HELD, StandbyPhase, StorageAddress, TroubleCause};
+use thalweg_catalog::{
+    BackupTrouble, Catalog, JOBS_HELD, JobTerms, StaleStreams, StandbyPhase, StorageAddress, TroubleCause,
+};
+use thalweg_ownership::suspension;
 use thalweg_proto::v1::{
     BackupFailure, BackupLocation, BackupScheduleDescription, SourceStream, StandbyDescription, StandbyState,
 };
 use thalweg_types::UnixMillis;
 
-use crate::Site;
+use crate::{Site, stale};
 
 /// Time between two looks at the problems.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -18,24 +21,16 @@ const INTERVAL: Duration = Duration::from_secs(1);
 impl Site {
     /// Tells `problems` what needs attention, while this node leads. Ends with the node.
     pub async fn report(self, set: impl Fn(Vec<String>) + Send + Sync) {
-        /// Takes the problems back when another node reports them.
-        struct Reported<'a, F: Fn(Vec<String>)>(&'a F);
-        impl<F: Fn(Vec<String>)> Drop for Reported<'_, F> {
-            fn drop(&mut self) {
-                (self.0)(Vec::new());
-            }
-        }
         let due = |catalog: &Catalog| {
             (catalog.backup_schedule().is_some() || catalog.closed_standby().is_some()).then_some(())
         };
         let work = |()| async {
-            let reported = Reported(&set);
             loop {
-                (reported.0)(problems(&self.catalog(), self.node.holds_jobs(), self.node.clock.now()));
+                set(problems(&self.catalog(), &self.terms(), self.node.clock.now()));
                 tokio::time::sleep(INTERVAL).await;
             }
         };
-        self.while_leading(due, work).await;
+        self.node.while_leading(due, work, || set(Vec::new())).await;
     }
 }
 
@@ -44,7 +39,7 @@ pub(crate) fn is_overdue(last: UnixMillis, every_secs: u32, now: UnixMillis) -> 
     now.0.saturating_sub(last.0) > (2 * u64::from(every_secs) + 120) * 1000
 }
 
-fn problems(catalog: &Catalog, is_held: bool, now: UnixMillis) -> Vec<String> {
+fn problems(catalog: &Catalog, terms: &JobTerms, now: UnixMillis) -> Vec<String> {
     let told = |what: &str, trouble: &BackupTrouble, command: &str| {
         let (cause, remedy) = explained(trouble.cause);
         format!("{what}, because {cause}: {remedy}; `thalweg {command}` has the error")
@@ -53,18 +48,40 @@ fn problems(catalog: &Catalog, is_held: bool, now: UnixMillis) -> Vec<String> {
         let reloads =
             "the standby loads the shards of a lost or draining node again, and cannot be opened before it has: wait";
         let trouble =
-            standby.trouble.as_ref().map(|trouble| told("the standby does not get on", trouble, "standby status"));
-        return trouble.into_iter().chain(standby.reloading_from.map(|_| reloads.to_owned())).collect();
+            standby.trouble.as_ref().map(|trouble| told("the standby makes no progress", trouble, "standby status"));
+        let stale = behind(&standby.stale, "the standby lacks", "standby status");
+        return trouble.into_iter().chain(stale).chain(standby.reloading_from.map(|_| reloads.to_owned())).collect();
     }
     let (Some(schedule), Some(until)) = (catalog.backup_schedule(), catalog.backed_up_until()) else {
         return Vec::new();
     };
     let slow = "the scheduled backups are overdue, because one takes longer than their interval: wait if it is the first, or \
         give the storage a faster connection";
-    Vec::from_iter(match &schedule.trouble {
-        _ if is_held => Some(format!("no scheduled backups are made while {JOBS_HELD}")),
+    if terms.is_move_unconfirmed {
+        return vec![format!("no scheduled backups are made while {JOBS_HELD}")];
+    }
+    // The ownership of the cluster reports the other reasons for which no backups are made.
+    if suspension(catalog, terms).is_some() {
+        return Vec::new();
+    }
+    let last = schedule.last.as_ref().map_or(until, |last| last.created_at);
+    let failing = match &schedule.trouble {
         Some(trouble) => Some(told("scheduled backups or their deletion fail", trouble, "backup schedule describe")),
-        None => is_overdue(until, schedule.settings.every_secs, now).then(|| slow.to_owned()),
+        None => is_overdue(last, schedule.settings.every_secs, now).then(|| slow.to_owned()),
+    };
+    failing
+        .into_iter()
+        .chain(behind(&schedule.stale, "the scheduled backups lack", "backup schedule describe"))
+        .collect()
+}
+
+fn behind(stale: &StaleStreams, who_lacks: &str, command: &str) -> Option<String> {
+    let streams = if stale.count == 1 { "1 stream".to_owned() } else { format!("{} streams", stale.count) };
+    (!stale.is_empty()).then(|| {
+        format!(
+            "{who_lacks} the newest records of {streams}, while the others are protected: `thalweg {command}` shows the lag \
+             and the cause of each"
+        )
     })
 }
 
@@ -81,15 +98,16 @@ fn explained(cause: TroubleCause) -> (&'static str, &'static str) {
         ),
         TroubleCause::Cluster => (
             "nodes or shards refuse or do not answer",
-            "start the nodes that `thalweg admin nodes` misses, or remove them if they are lost",
+            "read the error; if `thalweg admin nodes` shows nodes as out of contact, start them, or remove them if they are lost",
         ),
         TroubleCause::NoBackup => (
             "no new backup arrives",
             "look at `thalweg backup schedule describe` at the other site, or run `thalweg standby open` if that is lost",
         ),
         TroubleCause::OtherCluster => (
-            "the backups are of another cluster, or of one that was set back",
-            "name the source with --source-cluster; if it was recovered, replaced or set back, stop the standby and follow again",
+            "a second cluster writes the backups, or the source was rolled back",
+            "stop any copy of the source; if the source itself was recovered, replaced or rolled back, run `thalweg standby stop` \
+             and follow again",
         ),
         TroubleCause::Incomplete => (
             "it lacks records of the backups and cannot load them",
@@ -107,12 +125,11 @@ fn location(address: &StorageAddress) -> Option<BackupLocation> {
     Some(BackupLocation { url: address.url.clone(), connection: address.connection.clone().unwrap_or_default() })
 }
 
-pub(crate) fn schedule(catalog: &Catalog, is_held: bool, now: UnixMillis) -> Option<BackupScheduleDescription> {
+pub(crate) fn schedule(catalog: &Catalog, terms: &JobTerms, now: UnixMillis) -> Option<BackupScheduleDescription> {
     let schedule = catalog.backup_schedule()?;
-    let suspended = match (catalog.closed_standby(), is_held) {
-        (Some(_), _) => "this cluster is a standby, and makes backups once it is open",
-        (None, true) => JOBS_HELD,
-        (None, false) => "",
+    let suspended = match catalog.closed_standby() {
+        Some(_) => "this cluster is a standby, and makes backups once it is open".to_owned(),
+        None => suspension(catalog, terms).unwrap_or_default(),
     };
     Some(BackupScheduleDescription {
         location: location(&schedule.settings.to),
@@ -121,7 +138,8 @@ pub(crate) fn schedule(catalog: &Catalog, is_held: bool, now: UnixMillis) -> Opt
         last_backup: schedule.last.as_ref().map(|last| last.id.clone()).unwrap_or_default(),
         last_backup_ms: schedule.last.as_ref().map_or(0, |last| last.created_at.0),
         age_ms: catalog.backed_up_until().map_or(0, |until| now.0.saturating_sub(until.0)),
-        suspended: suspended.to_owned(),
+        suspended,
+        stale: stale::describe(&schedule.stale, now),
         failure: schedule.trouble.as_ref().map(failure),
     })
 }
@@ -146,6 +164,7 @@ pub(crate) fn standby(catalog: &Catalog, now: UnixMillis) -> Option<StandbyDescr
         tables: standby.tables.iter().cloned().collect(),
         opened_ms: standby.opened_at.unwrap_or_default().0,
         failure: standby.trouble.as_ref().map(failure),
+        stale: stale::describe(&standby.stale, standby.opened_at.unwrap_or(now)),
         unread: standby.unread.as_ref().map(|unread| unread.text.clone()).unwrap_or_default(),
     })
 }
@@ -174,7 +193,10 @@ mod tests {
             catalog.apply(&Command::ChangeBackupSchedule { change: Box::new(change), now: UnixMillis(0) }).unwrap();
             catalog.clone()
         };
-        let told = |catalog: &Catalog, is_held, secs: u64| problems(catalog, is_held, UnixMillis(secs * 1000)).concat();
+        let told = |catalog: &Catalog, is_held, secs: u64| {
+            let terms = JobTerms { is_held, is_move_unconfirmed: is_held, ..JobTerms::default() };
+            problems(catalog, &terms, UnixMillis(secs * 1000)).concat()
+        };
         let set = change(ScheduleChange::Set(ScheduleSettings { to: to.clone(), every_secs: 30, keep_secs: 60 }));
         assert_eq!(told(&set, false, 100), "");
         assert!(told(&set, false, 200).contains("overdue"));

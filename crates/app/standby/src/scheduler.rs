@@ -1,19 +1,23 @@
 //! Makes the backups of the schedule, and deletes those that are not kept.
 //!
-//! Holds: a cluster that may be a copy, and a standby that is not open, make and delete no backup. Old backups are deleted
-//! only after a new one was made.
+//! Holds: only the owner of the location makes and deletes backups, and not while it is a standby that is not open. Old
+//! backups are deleted only after a new one was made, and not while another cluster contests the location.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use thalweg_backup::scheduled::{Ledger, Schedule};
 use thalweg_backup::{Free, create_scheduled};
-use thalweg_catalog::{BackupMark, Catalog, ScheduleChange, ScheduleSettings, TroubleCause};
+use thalweg_catalog::{
+    BackupMark, Catalog, Dispute, OwnedLocation, ScheduleChange, ScheduleSettings, StaleStreams, TroubleCause,
+};
+use thalweg_ownership::{OwnershipError, is_recorded, suspension};
 use thalweg_types::UnixMillis;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::warn;
 
-use crate::{FAILURES_TO_REPORT, Failure, PAUSES, Site};
+use crate::{FAILURES_TO_REPORT, Failure, PAUSES, Site, stale};
 
 /// When a new leader first frees the objects that backups share, and when it tries again after a failure.
 const SWEEP_SOON: Duration = Duration::from_secs(600);
@@ -25,18 +29,31 @@ const TIDY_MAX: Duration = Duration::from_secs(60);
 impl Site {
     /// Carries out the schedule of backups. Ends with the node.
     pub async fn make_backups(self) {
+        let (owner, may_write) = (self.owner(), watch::Sender::new(None));
+        let keep = owner.keep(OwnedLocation::Backups, |outcome| {
+            let outcome = match outcome {
+                // These suspend the schedule, and are reported as the ownership of the cluster.
+                Some(Err(OwnershipError::Held | OwnershipError::Verifying)) => None,
+                Some(Err(OwnershipError::Displaced(_))) if is_recorded(&self.catalog()) => None,
+                outcome => outcome.map(|outcome| outcome.map_err(Failure::from)),
+            };
+            may_write.send_replace(outcome);
+        });
         let due = |catalog: &Catalog| {
-            let schedule =
-                catalog.backup_schedule().filter(|_| catalog.closed_standby().is_none() && !self.node.holds_jobs())?;
-            Some((schedule.settings.clone(), catalog.cluster()?.id.clone()))
+            let is_due = catalog.closed_standby().is_none() && suspension(catalog, &self.terms()).is_none();
+            let schedule = catalog.backup_schedule().filter(|_| is_due)?;
+            let writer = is_recorded(catalog).then(|| catalog.ownership().writer);
+            Some((schedule.settings.clone(), catalog.cluster()?.id.clone(), writer))
         };
-        let site = &self;
-        let work = |(settings, cluster): (ScheduleSettings, String)| async move {
-            let schedule = Schedule::new(cluster, settings.every_secs);
-            let scheduler = Scheduler { site, settings, schedule, sweep_failure: Mutex::new(None) };
+        let (site, may_write) = (&self, &may_write);
+        let work = |(settings, cluster, writer): (ScheduleSettings, String, Option<u64>)| async move {
+            let mut schedule = Schedule::new(cluster, settings.every_secs);
+            schedule.writer = writer;
+            let scheduler = Scheduler { site, settings, schedule, may_write, sweep_failure: Mutex::new(None) };
             futures::future::join(scheduler.back_up(), scheduler.sweep()).await;
         };
-        self.while_leading(due, work).await;
+        // The keeper comes first, so that it withdraws its answer for an old location before a backup to the new one begins.
+        futures::future::join(keep, self.node.while_leading(due, work, || ())).await;
     }
 }
 
@@ -44,6 +61,8 @@ struct Scheduler<'a> {
     site: &'a Site,
     settings: ScheduleSettings,
     schedule: Schedule,
+    /// Whether the location has this cluster's token; `None` until this node knows.
+    may_write: &'a watch::Sender<Option<Result<(), Failure>>>,
     sweep_failure: Mutex<Option<Failure>>,
 }
 
@@ -75,7 +94,7 @@ impl Scheduler<'_> {
                     (began.elapsed() + PAUSES.pause(failures)).min(every)
                 }
             };
-            if is_written {
+            if is_written && !self.is_contested() {
                 tidy_failure = self.tidy(&mut ledger, Instant::now() + TIDY_MAX.min(every / 2)).await.err();
             }
             sleep_until(began + pause).await;
@@ -84,16 +103,42 @@ impl Scheduler<'_> {
 
     /// Makes a backup. The inner failure is that of one which was written, and is partial.
     async fn make(&self) -> Result<Result<BackupMark, Failure>, Failure> {
+        self.wait_for_token().await?;
         let (site, now) = (self.site, self.site.node.clock.now());
         let store = site.store(&self.settings.to)?;
         let catalog = site.node.confirmed_catalog().await?;
         let all =
             Vec::from_iter(catalog.streams().map(|stream| stream.name.clone()).filter(|name| !name.is_internal()));
         let created = create_scheduled(&site.client(), &store, &self.schedule, &all, &site.memory(), now).await?;
-        Ok(match created.outage {
-            None => Ok(BackupMark { id: created.backup.id, created_at: now }),
-            Some(cause) => Err(Failure::new(TroubleCause::Cluster, cause).of("the backups are partial")),
-        })
+        if !created.backup.lists_everything() {
+            let cause = created.outage.unwrap_or_default();
+            return Ok(Err(Failure::new(TroubleCause::Cluster, cause).of("the backups are partial")));
+        }
+        let noted = self.note_stale(StaleStreams::new(stale::of_backup(&created.backup))).await;
+        Ok(noted.map(|()| BackupMark { id: created.backup.id, created_at: now }))
+    }
+
+    async fn wait_for_token(&self) -> Result<(), Failure> {
+        let mut may_write = self.may_write.subscribe();
+        let known = may_write.wait_for(Option::is_some).await.ok().and_then(|known| known.clone());
+        known.expect("the scheduler borrows the sender")
+    }
+
+    /// Whether a cluster that may be the original objects to this one. It would need the older backups.
+    fn is_contested(&self) -> bool {
+        self.site.catalog().dispute(OwnedLocation::Backups) == Some(&Dispute::Contested)
+    }
+
+    /// Comes before the note of the backup, so that the catalog never shows a stale stream as protected.
+    async fn note_stale(&self, stale: StaleStreams) -> Result<(), Failure> {
+        let catalog = self.site.catalog();
+        if !is_recorded(&catalog) {
+            return stale::as_failure(&stale);
+        }
+        if catalog.backup_schedule().is_some_and(|schedule| schedule.stale != stale) {
+            self.site.change_schedule(ScheduleChange::NoteStale { to: self.settings.to.clone(), stale }).await?;
+        }
+        Ok(())
     }
 
     async fn note(&self, made: Option<BackupMark>, failure: Option<Failure>) {
@@ -121,6 +166,10 @@ impl Scheduler<'_> {
     }
 
     async fn sweep_once(&self) -> Result<(), Failure> {
+        self.wait_for_token().await?;
+        if self.is_contested() {
+            return Ok(());
+        }
         let store = self.site.store(&self.settings.to)?;
         let swept = thalweg_backup::delete(&store, &[], Free::Later, self.site.node.clock.now()).await?;
         swept.unreadable.map_or(Ok(()), |why| Err(Failure::new(TroubleCause::Damaged, why)))

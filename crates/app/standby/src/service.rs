@@ -45,7 +45,17 @@ impl Site {
 
     async fn described_schedule(&self) -> Result<Option<BackupScheduleDescription>, WireError> {
         let catalog = self.node.confirmed_catalog().await?;
-        Ok(report::schedule(&catalog, self.node.holds_jobs(), self.node.clock.now()))
+        Ok(report::schedule(&catalog, &self.terms(), self.node.clock.now()))
+    }
+
+    /// Another cluster that is writing to a location which is new to this one.
+    async fn other_owner(&self, to: &StorageAddress) -> Result<Option<String>, Failure> {
+        let is_known = self.catalog().backup_schedule().is_some_and(|known| known.settings.to.url == to.url);
+        if is_known || !self.node.has_level(FeatureLevel::OWNERSHIP).await {
+            return Ok(None);
+        }
+        let writers = self.other_writers(&self.store(to)?).await?;
+        Ok(writers.into_iter().find(|writer| writer.is_writing).map(|writer| writer.cluster))
     }
 
     fn described_standby(&self) -> Option<StandbyDescription> {
@@ -68,7 +78,7 @@ impl StandbyService for Site {
         &self,
         request: Request<SetBackupScheduleRequest>,
     ) -> Answer<SetBackupScheduleResponse> {
-        let SetBackupScheduleRequest { location, every_secs, keep_secs } = request.into_inner();
+        let SetBackupScheduleRequest { location, every_secs, keep_secs, unless_in_use } = request.into_inner();
         let or = |given, default| if given == 0 { default } else { given };
         let settings = ScheduleSettings {
             to: address(location),
@@ -80,7 +90,12 @@ impl StandbyService for Site {
         // Its connection may have been created at another node a moment ago.
         self.node.confirmed_catalog().await?;
         checked(&settings.to, async { Ok(scheduled::check_access(&self.store(&settings.to)?).await?) }).await?;
-        self.change_schedule(ScheduleChange::Set(settings)).await?;
+        let owner = if unless_in_use { checked(&settings.to, self.other_owner(&settings.to)).await? } else { None };
+        let change = match owner {
+            Some(yields_to) => ScheduleChange::SetSuspended { settings, yields_to },
+            None => ScheduleChange::Set(settings),
+        };
+        self.change_schedule(change).await?;
         Ok(Response::new(SetBackupScheduleResponse { schedule: self.described_schedule().await? }))
     }
 
@@ -114,7 +129,10 @@ impl StandbyService for Site {
             let store = self.store(&from)?;
             match known {
                 Some(known) => Ok((Some(known), thalweg_backup::manifest::exist(&store).await?)),
-                None => self.only_source(&store).await.map(|found| (found.clone(), found.is_some())),
+                None => self.find_source(&store).await.map(|found| match found {
+                    Some(writer) => (Some(writer.cluster), writer.last_backup.is_some()),
+                    None => (None, false),
+                }),
             }
         };
         let (cluster, has_backups) = checked(&from, source).await?;
@@ -142,7 +160,14 @@ impl StandbyService for Site {
 
     async fn open_standby(&self, request: Request<OpenStandbyRequest>) -> Answer<OpenStandbyResponse> {
         self.must_be_upgraded().await?;
-        self.change_standby(StandbyChange::Open { force: request.get_ref().force }).await?;
+        let OpenStandbyRequest { force, offset_gap } = request.into_inner();
+        if let Some(offset_gap) = offset_gap {
+            if !self.node.has_level(FeatureLevel::OWNERSHIP).await {
+                return Err(not_upgraded(Reason::InUse, "small gaps in Kafka offsets").into());
+            }
+            self.change_standby(StandbyChange::SetOffsetGap { offset_gap }).await?;
+        }
+        self.change_standby(StandbyChange::Open { force }).await?;
         Ok(Response::new(OpenStandbyResponse { standby: self.described_standby() }))
     }
 

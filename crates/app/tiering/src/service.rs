@@ -8,7 +8,8 @@ use bytes::Bytes;
 use futures::TryStreamExt;
 use futures::future::join_all;
 use thalweg_backup::tiered::ShardKey;
-use thalweg_catalog::{CatalogOperation, FeatureLevel, Refusal, StorageAddress, TieringChange};
+use thalweg_catalog::{CatalogOperation, FeatureLevel, OwnedLocation, Refusal, StorageAddress, TieringChange};
+use thalweg_ownership::OwnershipError;
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_proto::v1::tiering_service_server::TieringService;
 use thalweg_proto::v1::{
@@ -20,7 +21,7 @@ use thalweg_types::{NodeId, ShardId, StreamId, trim_invisible};
 use tokio::time::{Instant, timeout};
 use tonic::{Request, Response, Status};
 
-use crate::claim::{self, Marker, OWNER, RIVALS, Verdict};
+use crate::claim::{self, Marker, OWNER, Verdict};
 use crate::storage::{Storage, TierError};
 use crate::sweep::audit::Audit;
 use crate::{Tiering, upload};
@@ -163,7 +164,7 @@ impl Tiering {
             let markers = claim::markers(storage).await?;
             let claim = self.storages.claim();
             if claim::judge(&markers, claim) == Verdict::Rival {
-                return Err(TierError::Rival);
+                return Err(claim::DISPLACED.into());
             }
             let damage = audit.finish().first(storage);
             if damage.is_none() {
@@ -198,28 +199,11 @@ impl Tiering {
         if self.storages.catalog().tiering().is_none() {
             return Err(invalid(Refusal::NoTiering));
         }
-        let unavailable = |why: String| WireError::new(Reason::Unavailable, why);
-        let storage = self.storages.current().map_err(invalid)?;
-        let (is_owner, rival_epoch) =
-            match in_time(async { Ok(claim::check(self, &storage).await) }).await.map_err(unavailable)? {
-                Ok(_) => (true, 0),
-                Err(TierError::Rival | TierError::Lost(_)) => {
-                    let markers = in_time(claim::markers(&storage)).await.map_err(unavailable)?;
-                    (false, markers.iter().map(|marker| marker.epoch).max().unwrap_or(0))
-                }
-                Err(error) => return Err(invalid(error)),
-            };
-        if !is_owner {
-            self.change(TieringChange::TakeOver { rival_epoch, token: self.draw_token() }).await?;
-        }
-        let forgotten = in_time(async {
-            let rivals = storage.objects.files(RIVALS).await?;
-            for rival in &rivals {
-                storage.objects.delete_file(RIVALS, rival).await?;
-            }
-            Ok(rivals.len())
-        });
-        Ok(forgotten.await.map_err(unavailable)? > 0 || !is_owner)
+        self.owner().take(OwnedLocation::Tiering).await.map_err(|error| match error {
+            OwnershipError::Catalog(error) => error,
+            OwnershipError::Store(error) => WireError::new(Reason::Unavailable, error.to_string()),
+            error => invalid(error),
+        })
     }
 }
 

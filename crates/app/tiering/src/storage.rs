@@ -6,6 +6,7 @@ use thalweg_backup::location::Store;
 use thalweg_backup::tiered::TierStore;
 use thalweg_backup::{BackupError, OpenStore, StoreError};
 use thalweg_catalog::{Catalog, Claim, StorageAddress};
+use thalweg_ownership::OwnershipError;
 use thalweg_proto::errors::WireError;
 use thalweg_shard::ChangeError;
 use thalweg_shard::read::ReadError;
@@ -28,21 +29,11 @@ pub(crate) enum TierError {
     Batch(String),
     #[error("the storage has acknowledged the object {0}, but does not return or list it as it was written")]
     NotStored(String),
-    #[error(
-        "a copy of this cluster has used the storage, or the disks of this one were set back; if this is the cluster to \
-         keep, stop the other one and run `thalweg tiering claim`"
-    )]
-    Rival,
-    #[error(
-        "{0} lacks the objects of this cluster: correct the connection, or the address with `thalweg tiering change`; \
-         if they are lost for good, run `thalweg tiering claim`"
-    )]
-    Lost(String),
-    #[error("the cluster may be a copy; if it has moved and the original is gone, run `thalweg admin confirm-move`")]
-    Held,
+    #[error(transparent)]
+    NotOwner(#[from] OwnershipError),
     #[error(
         "a copy of this cluster has tried to use the storage within the last week, and may be the original; if it is not, \
-         stop it and run `thalweg tiering claim`"
+         stop it and run `thalweg admin take-over` or `thalweg tiering claim`"
     )]
     Contested,
     #[error("the cluster is taking the objects over")]

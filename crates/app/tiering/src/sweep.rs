@@ -23,7 +23,7 @@ use thalweg_types::UnixMillis;
 use tokio::time::{Instant, sleep};
 
 use crate::Tiering;
-use crate::claim::{self, RIVALS};
+use crate::claim;
 use crate::report::Topic;
 use crate::storage::{Storage, TierError};
 use audit::Audit;
@@ -35,8 +35,6 @@ const SWEEP_INTERVAL_MAX: Duration = Duration::from_secs(3_600);
 const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// A sweep is followed by a rest of this many times its length.
 const REST: u32 = 10;
-/// How long a rival that has lost keeps this cluster from deleting.
-const RIVAL_RESPECTED_MS: u64 = 7 * 24 * 3_600_000;
 const DELETIONS_MAX: usize = 16;
 /// The folder of the notes, which are named by their times.
 const NOTES: &str = "horizons";
@@ -62,7 +60,7 @@ pub(crate) async fn run(tiering: &Tiering) {
         let began = Instant::now();
         let problem = match sweep(tiering, delay).await {
             // The renewal reports these.
-            Ok(()) | Err(TierError::Held | TierError::Rival | TierError::Lost(_) | TierError::TakingOver) => None,
+            Ok(()) | Err(TierError::NotOwner(_) | TierError::TakingOver) => None,
             Err(error) => Some(format!("objects with expired records cannot be deleted: {error}")),
         };
         // A sweep that has only waited for the storage needs no rest.
@@ -103,8 +101,7 @@ struct Deletable {
 }
 
 async fn allowed(storage: &Storage, note: Option<&String>, now: UnixMillis) -> Result<Deletable, TierError> {
-    let is_recent = |name: &String| name.parse().is_ok_and(|at: u64| at > now.minus_ms(RIVAL_RESPECTED_MS).0);
-    if storage.objects.files(RIVALS).await?.iter().any(is_recent) {
+    if thalweg_ownership::has_recent_objection(&storage.objects, now).await? {
         return Err(TierError::Contested);
     }
     let Some(note) = note else { return Ok(Deletable::default()) };

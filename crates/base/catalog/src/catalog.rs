@@ -19,8 +19,8 @@ use crate::revisions::summary::{ShardPlace, Summary};
 use crate::settings::fan_out::Retired;
 use crate::streams::index::Streams;
 use crate::{
-    AccessKey, AccountSettings, BackupSchedule, Demands, FeatureLevel, FormerSecret, Function, Node, Place, Reshard,
-    ReshardId, Shard, Standby, StandbyStream, StorageAddress, Stream, TableSchema, Tiering,
+    AccessKey, AccountSettings, BackupSchedule, Demands, FeatureLevel, FormerSecret, Function, Node, Ownership, Place,
+    Reshard, ReshardId, Shard, Standby, StandbyStream, StorageAddress, Stream, TableSchema, Tiering,
 };
 
 /// Default limit of open shards in all streams together.
@@ -63,6 +63,8 @@ pub struct Catalog {
     pub(crate) standby: Option<Arc<Standby>>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub(crate) standby_streams: OrdMap<StreamId, Arc<StandbyStream>>,
+    #[serde(default, skip_serializing_if = "Ownership::is_default")]
+    pub(crate) ownership: Arc<Ownership>,
     /// Derived from the other fields, never stored.
     #[serde(skip)]
     pub(crate) summary: Summary,
@@ -127,6 +129,7 @@ impl Default for Catalog {
             backup_schedule: None,
             standby: None,
             standby_streams: OrdMap::new(),
+            ownership: Arc::default(),
             summary: Summary::default(),
         }
     }

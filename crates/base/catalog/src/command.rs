@@ -18,8 +18,8 @@ use crate::groups::{GroupTrouble, HandledRecords};
 use crate::on_demand::ScalingReason;
 use crate::{
     AccessKey, AccountPatch, ConsumerPatch, ConsumerRef, Demands, FeatureLevel, Function, GroupStart, Incident,
-    JobChange, NodeChange, NodeRegistration, Place, ReshardId, Rules, ScheduleChange, Secret, SizeLimit, StandbyChange,
-    StreamDefinition, StreamNote, StreamPatch, TableSchema, TieringChange,
+    JobChange, NodeChange, NodeRegistration, OwnershipChange, Place, ReshardId, Rules, ScheduleChange, Secret,
+    SizeLimit, StandbyChange, StreamDefinition, StreamNote, StreamPatch, TableSchema, TieringChange,
 };
 pub use new_stream::NewStream;
 
@@ -135,6 +135,13 @@ pub enum Command {
     ChangeBackupSchedule {
         /// The change.
         change: Box<ScheduleChange>,
+        /// The proposer's clock.
+        now: UnixMillis,
+    },
+    /// Changes what the cluster knows about its ownership.
+    ChangeOwnership {
+        /// The change.
+        change: OwnershipChange,
         /// The proposer's clock.
         now: UnixMillis,
     },

@@ -26,7 +26,7 @@
 //! | [`streams`] | streams, their shards and lineage, and what each node has to run |
 //! | [`reshards`] | splits, merges and changes of the shard count, by users and by the cluster |
 //! | [`settings`] | settings of streams and of the account, consumers, tags and access keys |
-//! | [`sites`] | the schedule of backups, and the standby that loads them |
+//! | [`sites`] | the schedule of backups, the standby that loads them, and the ownership of their location |
 //! | [`revisions`] | how a catalog is encoded, and how its changes travel |
 //! | [`events`] | the log of changes for operators |
 //!
@@ -105,9 +105,11 @@ pub use settings::tiering::{Claim, Tiering, TieringChange};
 pub use settings::video::{VideoPatch, VideoSettings};
 pub use sites::BackupMark;
 pub use sites::event::SiteEvent;
+pub use sites::ownership::{Dispute, OwnedLocation, Ownership, OwnershipChange, Standing};
 pub use sites::problem::SiteProblem;
 pub use sites::schedule::{BackupSchedule, ScheduleChange, ScheduleSettings};
-pub use sites::standby::{Standby, StandbyChange, StandbyPhase, StandbyStream};
+pub use sites::stale::{StaleStream, StaleStreams};
+pub use sites::standby::{SourceWriter, Standby, StandbyChange, StandbyPhase, StandbyStream};
 pub use sites::trouble::{BackupTrouble, TroubleCause};
 pub use streams::create;
 pub use streams::definition::{ShardClosing, ShardDefinition, StreamDefinition};

@@ -11,9 +11,9 @@ use thalweg_types::{HashKey, NodeId, SequenceNumber, ShardId, StreamId, StreamNa
 
 use crate::{
     AccessKey, AccountPatch, Catalog, Command, ConsumerPatch, ConsumerRef, Function, GroupStart, GroupTrouble,
-    HandledRecords, Incident, JobChange, NewStream, NodeChange, Place, Refusal, ReshardCause, ReshardKind,
-    RetentionChange, Rules, ScheduleChange, Secret, SizeLimit, StandbyChange, StreamDefinition, StreamNote,
-    StreamPatch, TableSchema, TieringChange, placement, scale,
+    HandledRecords, Incident, JobChange, NewStream, NodeChange, OwnershipChange, Place, Refusal, ReshardCause,
+    ReshardKind, RetentionChange, Rules, ScheduleChange, Secret, SizeLimit, StandbyChange, StreamDefinition,
+    StreamNote, StreamPatch, TableSchema, TieringChange, placement, scale,
 };
 
 /// A user's request, without time and placement.
@@ -28,6 +28,8 @@ pub enum CatalogOperation {
     EndLoading { stream: StreamName, id: StreamId },
     /// Changes the schedule of backups, or notes how they go.
     ChangeBackupSchedule { change: Box<ScheduleChange> },
+    /// Changes what the cluster knows about its ownership.
+    ChangeOwnership { change: OwnershipChange },
     /// Changes the standby that this cluster is, or one of its streams.
     ChangeStandby { change: Box<StandbyChange> },
     /// Deletes a stream and its data.
@@ -198,6 +200,7 @@ impl CatalogOperation {
             | CatalogOperation::RestoreStream { .. }
             | CatalogOperation::EndLoading { .. }
             | CatalogOperation::ChangeBackupSchedule { .. }
+            | CatalogOperation::ChangeOwnership { .. }
             | CatalogOperation::ChangeStandby { .. }
             | CatalogOperation::UpdateAccount { .. } => true,
             CatalogOperation::UpdateStream { patch, .. } => patch.is_idempotent(),
@@ -256,6 +259,7 @@ impl CatalogOperation {
                 Command::EndLoading { stream, id, placement, now }
             }
             CatalogOperation::ChangeBackupSchedule { change } => Command::ChangeBackupSchedule { change, now },
+            CatalogOperation::ChangeOwnership { change } => Command::ChangeOwnership { change, now },
             CatalogOperation::ChangeStandby { change } => {
                 Command::ChangeStandby { placement: change.placement(catalog, seed), change, now }
             }

@@ -15,6 +15,7 @@ pub mod functions;
 pub mod groups;
 pub mod history;
 mod kcl;
+pub mod ownership;
 mod problems;
 pub mod queues;
 pub mod readers;

@@ -4,11 +4,12 @@
 
 use std::time::Duration;
 
+use thalweg_catalog::FeatureLevel;
 pub use thalweg_catalog::ScheduleSettings;
-use thalweg_proto::errors::{Reason, is_unknown_method, not_upgraded};
 use thalweg_proto::v1;
 pub use thalweg_proto::v1::{
-    BackupFailure, BackupLocation, BackupScheduleDescription, SourceStream, StandbyDescription, StandbyState,
+    BackupFailure, BackupLocation, BackupScheduleDescription, SourceStream, StaleStream, StaleStreams,
+    StandbyDescription, StandbyState,
 };
 use thalweg_types::{ShardId, StreamId, StreamName};
 use tonic::{Response, Status};
@@ -16,6 +17,7 @@ use tonic::{Response, Status};
 use crate::Client;
 use crate::transport::retry::{CallChannel, CallError, Idempotency};
 use crate::transport::stub;
+use crate::transport::version::{self, or_default as question};
 
 /// Calls about scheduled backups and standbys. Made by [`Client::standby`].
 #[derive(Clone, Debug)]
@@ -30,28 +32,19 @@ impl Client {
     }
 }
 
-/// A node of an earlier version cannot carry out a change.
 fn change<T>(answer: Result<Response<T>, Status>) -> Result<Response<T>, Status> {
-    match answer {
-        Err(status) if is_unknown_method(&status) => {
-            Err(not_upgraded(Reason::InUse, "scheduled backups and standbys").into())
-        }
-        answer => answer,
-    }
-}
-
-/// The cluster of such a node has no schedule, and is no standby.
-fn question<T: Default>(answer: Result<Response<T>, Status>) -> Result<Response<T>, Status> {
-    match answer {
-        Err(status) if is_unknown_method(&status) => Ok(Response::new(T::default())),
-        answer => answer,
-    }
+    version::or_not_upgraded(answer, "scheduled backups and standbys")
 }
 
 macro_rules! call {
-    ($self:ident, $repeat:ident, $kind:ident, $method:ident, $request:expr) => {{
+    ($self:ident, $repeat:ident, $kind:ident, $method:ident, $request:expr) => {
+        call!($self, $repeat, $kind, $method, $request, None)
+    };
+    ($self:ident, $repeat:ident, $kind:ident, $method:ident, $request:expr, $needs:expr) => {{
         let request = &$request;
-        let call = |line: CallChannel| async move { $kind(stub::standby(line).$method(request.to_owned()).await) };
+        let call = |line: CallChannel| async move {
+            $kind(stub::standby(version::checked(line, $needs).await?).$method(request.to_owned()).await)
+        };
         $self.client.call(Idempotency::$repeat, call).await
     }};
 }
@@ -65,6 +58,15 @@ fn secs(duration: Option<Duration>) -> u32 {
     duration.map_or(0, |given| u32::try_from(given.as_millis().div_ceil(1000)).unwrap_or(u32::MAX).max(1))
 }
 
+fn schedule(to: BackupLocation, every: Option<Duration>, keep: Option<Duration>) -> v1::SetBackupScheduleRequest {
+    v1::SetBackupScheduleRequest {
+        location: Some(to),
+        every_secs: secs(every),
+        keep_secs: secs(keep),
+        unless_in_use: false,
+    }
+}
+
 impl Standby {
     /// Lets the cluster back itself up, by default every 30 seconds and for one day back.
     pub async fn set_schedule(
@@ -73,8 +75,18 @@ impl Standby {
         every: Option<Duration>,
         keep: Option<Duration>,
     ) -> Result<BackupScheduleDescription, CallError> {
-        let request =
-            v1::SetBackupScheduleRequest { location: Some(to), every_secs: secs(every), keep_secs: secs(keep) };
+        present(call!(self, IdempotentAndSlow, change, set_backup_schedule, schedule(to, every, keep))?.schedule)
+    }
+
+    /// As [`Standby::set_schedule`], but if the location is new to the cluster and another one is writing there, the schedule
+    /// is suspended until a [takeover](crate::ownership::Ownership::take_over). A node of an earlier version does not check.
+    pub async fn set_schedule_unless_in_use(
+        &self,
+        to: BackupLocation,
+        every: Option<Duration>,
+        keep: Option<Duration>,
+    ) -> Result<BackupScheduleDescription, CallError> {
+        let request = v1::SetBackupScheduleRequest { unless_in_use: true, ..schedule(to, every, keep) };
         present(call!(self, IdempotentAndSlow, change, set_backup_schedule, request)?.schedule)
     }
 
@@ -102,7 +114,19 @@ impl Standby {
 
     /// Begins to open the standby; with `force` even if records of the backups cannot be loaded.
     pub async fn begin_open(&self, force: bool) -> Result<StandbyDescription, CallError> {
-        present(call!(self, IdempotentAndSlow, change, open_standby, v1::OpenStandbyRequest { force })?.standby)
+        self.begin_open_with_offset_gap(force, None).await
+    }
+
+    /// As [`Standby::begin_open`]. With a gap, that many Kafka offsets stay unused in each partition, instead of all that the
+    /// source can have used.
+    pub async fn begin_open_with_offset_gap(
+        &self,
+        force: bool,
+        offset_gap: Option<u64>,
+    ) -> Result<StandbyDescription, CallError> {
+        let request = v1::OpenStandbyRequest { force, offset_gap };
+        let needs = offset_gap.map(|_| (FeatureLevel::OWNERSHIP, "small gaps in Kafka offsets"));
+        present(call!(self, IdempotentAndSlow, change, open_standby, request, needs)?.standby)
     }
 
     /// The standby, if the cluster is or was one.

@@ -9,6 +9,7 @@ use thalweg_proto::v1::function_service_client::FunctionServiceClient;
 use thalweg_proto::v1::group_service_client::GroupServiceClient;
 use thalweg_proto::v1::history_service_client::HistoryServiceClient;
 use thalweg_proto::v1::load_service_client::LoadServiceClient;
+use thalweg_proto::v1::ownership_service_client::OwnershipServiceClient;
 use thalweg_proto::v1::partition_service_client::PartitionServiceClient;
 use thalweg_proto::v1::plain_record_service_client::PlainRecordServiceClient;
 use thalweg_proto::v1::queue_service_client::QueueServiceClient;
@@ -41,6 +42,10 @@ pub(crate) fn backups(channel: CallChannel) -> BackupServiceClient<CallChannel> 
     BackupServiceClient::new(channel)
         .max_decoding_message_size(DEFINITION_BYTES_MAX)
         .max_encoding_message_size(DEFINITION_BYTES_MAX)
+}
+
+pub(crate) fn ownership(channel: CallChannel) -> OwnershipServiceClient<CallChannel> {
+    OwnershipServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 pub(crate) fn standby(channel: CallChannel) -> StandbyServiceClient<CallChannel> {

@@ -7,7 +7,7 @@
 use thalweg_catalog::FeatureLevel;
 use thalweg_proto::errors::{Reason, is_unknown_method, not_upgraded};
 use thalweg_proto::v1;
-use tonic::Status;
+use tonic::{Response, Status};
 
 use crate::transport::retry::{CallChannel, is_broken_connection};
 use crate::transport::stub;
@@ -20,6 +20,22 @@ pub(crate) async fn checked(channel: CallChannel, needs: Needs) -> Result<CallCh
     match needs {
         Some((level, what)) if !has_level(&channel, level).await? => Err(not_upgraded(Reason::InUse, what).into()),
         _ => Ok(channel),
+    }
+}
+
+/// The answer to a change. A node that does not know the method cannot carry out `what`, which is in the plural.
+pub(crate) fn or_not_upgraded<T>(answer: Result<Response<T>, Status>, what: &str) -> Result<Response<T>, Status> {
+    match answer {
+        Err(status) if is_unknown_method(&status) => Err(not_upgraded(Reason::InUse, what).into()),
+        answer => answer,
+    }
+}
+
+/// The answer to a question. The cluster of a node that does not know the method has nothing of that kind.
+pub(crate) fn or_default<T: Default>(answer: Result<Response<T>, Status>) -> Result<Response<T>, Status> {
+    match answer {
+        Err(status) if is_unknown_method(&status) => Ok(Response::new(T::default())),
+        answer => answer,
     }
 }
 

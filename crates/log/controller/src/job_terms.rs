@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use thalweg_catalog::{
@@ -36,6 +37,10 @@ pub(crate) struct Terms {
     /// What the leader has sent last; `None` from an older version.
     of_leader: watch::Sender<Option<Moves>>,
     confirms_moves: bool,
+    /// Whether the catalog holds the jobs because of a dispute.
+    is_disputed: AtomicBool,
+    /// Whether this process has received an update from a leader.
+    has_followed: AtomicBool,
     outgoing: OutgoingSettings,
     keeper: Arc<Keeper>,
     problems: Problems,
@@ -50,6 +55,8 @@ impl Terms {
             moves: watch::Sender::default(),
             of_leader: watch::Sender::default(),
             confirms_moves: options.confirm_move,
+            is_disputed: AtomicBool::new(false),
+            has_followed: AtomicBool::new(false),
             outgoing: options.outgoing.clone(),
             keeper,
             problems,
@@ -63,11 +70,36 @@ impl Terms {
         self.moves.send_if_modified(|moves| {
             let merged = moves.merged(other);
             let merged = if self.confirms_moves { merged.confirmed() } else { merged };
-            let is_held = merged.holds_jobs();
-            self.current.send_if_modified(|terms| std::mem::replace(&mut terms.is_held, is_held) != is_held);
-            self.problems.set("move", is_held.then(|| JOBS_HELD.to_owned()));
+            self.publish(merged);
             std::mem::replace(moves, merged) != merged
         });
+    }
+
+    /// Must be called while `moves` is locked, so that no older value overwrites a newer one.
+    fn publish(&self, moves: Moves) {
+        let is_held = moves.holds_jobs() || self.is_disputed.load(Ordering::Relaxed);
+        self.current.send_if_modified(|terms| {
+            let before = (terms.is_held, terms.moves, terms.is_move_unconfirmed);
+            (terms.is_held, terms.moves, terms.is_move_unconfirmed) = (is_held, moves.count(), moves.holds_jobs());
+            before != (terms.is_held, terms.moves, terms.is_move_unconfirmed)
+        });
+        self.problems.set("move", is_held.then(|| JOBS_HELD.to_owned()));
+    }
+
+    /// Takes the hold that a dispute has put on the jobs. The node must not use the catalog before this call.
+    pub(crate) fn follow_ownership(&self, catalog: &Catalog) {
+        let is_disputed = catalog.ownership().holds_jobs();
+        if self.is_disputed.swap(is_disputed, Ordering::Relaxed) != is_disputed {
+            self.merge(Moves::default());
+        }
+    }
+
+    /// Counts a move of the cluster, unless this process has already worked with a leader: then the cluster was running, and
+    /// only single nodes have moved.
+    pub(crate) fn note_move_at_start(&self) {
+        if !self.has_followed.load(Ordering::Relaxed) {
+            self.merge(self.keeper.get().moves.moved());
+        }
     }
 
     /// Saves the moves, if they have changed.
@@ -81,6 +113,7 @@ impl Terms {
 
     /// Takes an update of the leader. After an error, the node must not use the catalog of the update.
     pub(crate) fn follow(&self, update: &CatalogUpdate) -> Result<(), SaveError> {
+        self.has_followed.store(true, Ordering::Relaxed);
         let moves = update.moves.map(Moves::from);
         self.merge(moves.unwrap_or_default());
         self.save()?;
@@ -98,7 +131,7 @@ impl Terms {
         Ok(())
     }
 
-    /// Ends the hold, and waits until the leader knows it. Returns whether jobs were held.
+    /// Ends the hold of a move, and waits until the leader knows it. Returns whether there was one.
     pub(crate) async fn confirm_move(&self, deadline: Instant) -> Result<bool, WireError> {
         if self.of_leader.borrow().is_none() {
             return Err(not_upgraded(Reason::InUse, "confirmations of a move"));

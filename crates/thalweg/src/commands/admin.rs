@@ -7,6 +7,7 @@ mod access_key;
 mod drain;
 mod events;
 mod recover;
+pub(crate) mod take_over;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
@@ -37,8 +38,11 @@ pub(crate) enum AdminCommand {
     Remove(RemoveArgs),
     /// Continue without most of the nodes, after they were lost for good
     Recover(recover::RecoverArgs),
-    /// Let deliveries and triggers go on after the whole cluster has moved to other addresses
+    /// Release held deliveries and triggers, for example after the whole cluster has moved to other addresses
     ConfirmMove(ConfirmMoveArgs),
+    /// Make this cluster the owner of its jobs and its backup and tiering locations, in place of any other
+    #[command(alias = "takeover")]
+    TakeOver(take_over::TakeOverArgs),
     /// Make another replica the leader of a shard
     TransferLeader(TransferArgs),
     /// Show what happened to nodes, streams and shards, and why
@@ -82,7 +86,9 @@ pub(crate) struct RemoveArgs {
 #[derive(Args, Debug)]
 #[command(after_help = "\
 A cluster that starts at other addresses may be a copy, so it holds its deliveries and triggers. After this command
-they write to the same buckets and call the same webhooks as before. In a copy, first delete or change them.")]
+they write to the same buckets and call the same webhooks as before. In a copy, first delete or change them.
+Backups and tiering resume within about two minutes, unless another cluster is using their location: this command
+never takes a location from a running owner. `thalweg admin take-over` does.")]
 pub(crate) struct ConfirmMoveArgs {
     #[command(flatten)]
     connect: ConnectArgs,
@@ -122,6 +128,7 @@ pub(crate) async fn run(command: AdminCommand) -> anyhow::Result<()> {
         AdminCommand::Remove(args) => remove(args).await,
         AdminCommand::Recover(args) => recover::run(args).await,
         AdminCommand::ConfirmMove(args) => confirm_move(args).await,
+        AdminCommand::TakeOver(args) => take_over::run(args).await,
         AdminCommand::TransferLeader(args) => transfer(args).await,
         AdminCommand::Events(args) => events::run(args).await,
         AdminCommand::Place(command) => connection::run(command).await,
@@ -230,7 +237,9 @@ async fn remove(args: RemoveArgs) -> anyhow::Result<()> {
 async fn confirm_move(args: ConfirmMoveArgs) -> anyhow::Result<()> {
     let connection = args.connect.open()?;
     tell(match connection.change("confirming the move", NODES_COMMAND, connection.cluster().confirm_move()).await? {
-        true => "the move is confirmed; deliveries and triggers go on",
+        true => {
+            "the move is confirmed, and deliveries and triggers resume; `thalweg status` shows whether this cluster also owns its backup and tiering locations"
+        }
         false => "no jobs are held, so there is nothing to confirm",
     });
     Ok(())

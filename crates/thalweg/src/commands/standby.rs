@@ -10,7 +10,9 @@ use serde_json::{Value, json};
 use thalweg_cli::confirm;
 use thalweg_cli::connection::Connection;
 use thalweg_client::UnixMillis;
-use thalweg_client::standby::{BackupFailure, BackupLocation, StandbyDescription, StandbyState};
+use thalweg_client::standby::{
+    BackupFailure, BackupLocation, StaleStream, StaleStreams, StandbyDescription, StandbyState,
+};
 use thalweg_input::duration;
 use thalweg_types::visible;
 
@@ -21,6 +23,8 @@ use crate::{human, names};
 
 /// The command that shows the standby, for error messages.
 const LOOK: &str = "thalweg standby status";
+/// The most stale streams in a table.
+const STALE_SHOWN: usize = 10;
 pub(crate) const LOCATION_HELP: &str =
     "s3://BUCKET/PREFIX or az://CONTAINER/PREFIX; file:///FOLDER within `outgoing_dir`, if all nodes share that";
 
@@ -29,10 +33,11 @@ pub(crate) const LOCATION_HELP: &str =
 pub(crate) enum StandbyCommand {
     /// Make this cluster load each new backup of another one
     Follow(FollowArgs),
-    /// Show how far the standby is behind, and why it does not get on
+    /// Show how far the standby is behind, and why it makes no progress
     #[command(alias = "describe", alias = "show")]
     Status(StatusArgs),
-    /// Take over: load the last backup, and let the streams take records; repeat it after an interruption
+    /// Promote the standby: load the last backup, and let the streams accept records; repeat it after an interruption
+    #[command(alias = "promote")]
     Open(open::OpenArgs),
     /// List the records that the other site has and this one never got, and put them into the streams
     Remainder(remainder::RemainderArgs),
@@ -52,7 +57,7 @@ pub(crate) struct FollowArgs {
     /// The connection with the address and the key of the storage: see `thalweg connection` [default: default]
     #[arg(long, value_name = "NAME", value_parser = names::plain)]
     connection: Option<String>,
-    /// The id of the cluster to follow, as its `thalweg status` shows it [default: the only one with backups there]
+    /// The id of the cluster to follow, as its `thalweg status` shows it [default: the one that is writing there]
     #[arg(long, value_name = "ID", value_parser = names::plain)]
     source_cluster: Option<String>,
     /// Do nothing in a standby that was opened; for scripts that run at each deployment
@@ -117,7 +122,7 @@ async fn follow(args: FollowArgs) -> anyhow::Result<()> {
     print(&standby, args.output.format())?;
     tell(match standby.source_cluster.is_empty() {
         true => "there is no backup of all streams at this location yet; the nodes wait for one",
-        false => "the nodes load the backups; `thalweg standby status` shows how far they are",
+        false => "the nodes load the backups of that cluster; `thalweg standby status` shows their progress",
     });
     Ok(())
 }
@@ -177,6 +182,7 @@ pub(crate) fn object(standby: &StandbyDescription) -> Value {
         "tables": standby.tables,
         "opened": time(standby.opened_ms),
         "unread": text(&standby.unread),
+        "stale_streams": stale_objects(standby.stale.as_ref()),
         "failure": standby.failure.as_ref().map(failure_object),
     })
 }
@@ -189,9 +195,12 @@ fn print(standby: &StandbyDescription, format: Format) -> std::io::Result<()> {
     );
     if !standby.loaded_backup.is_empty() {
         let begun = human::instant(UnixMillis(standby.loaded_backup_ms));
-        facts.push(("loaded backup", format!("{}, with all records before {begun}", visible(&standby.loaded_backup))));
+        let except = if standby.stale.is_some() { " except those of stale streams" } else { "" };
+        let id = visible(&standby.loaded_backup);
+        facts.push(("loaded backup", format!("{id}, with all records before {begun}{except}")));
     }
     facts.extend([("streams", standby.streams.to_string()), ("lease tables", standby.tables.len().to_string())]);
+    facts.extend(stale_facts(standby.stale.as_ref()));
     facts.extend(standby.failure.iter().flat_map(failure_facts));
     print_facts(format, &facts, &object(standby))
 }
@@ -199,6 +208,34 @@ fn print(standby: &StandbyDescription, format: Format) -> std::io::Result<()> {
 pub(crate) fn location_facts(location: Option<&BackupLocation>) -> Vec<(&'static str, String)> {
     let facts = location.into_iter().flat_map(|at| [("location", &at.url), ("connection", &at.connection)]);
     facts.filter(|(_, text)| !text.is_empty()).map(|(name, text)| (name, visible(text).to_string())).collect()
+}
+
+/// One line for each stream that is behind the others.
+pub(crate) fn stale_facts(stale: Option<&StaleStreams>) -> Vec<(&'static str, String)> {
+    let Some(stale) = stale else { return Vec::new() };
+    let line = |stream: &StaleStream| {
+        let name =
+            if stream.name.is_empty() { "the lease tables".to_owned() } else { visible(&stream.name).to_string() };
+        let behind = duration::about(Duration::from_millis(stream.behind_ms));
+        let why = if stream.why.is_empty() { String::new() } else { format!(": {}", visible(&stream.why)) };
+        format!("{name}, {behind} behind{why}")
+    };
+    let shown = Vec::from_iter(stale.oldest.iter().take(STALE_SHOWN).map(line));
+    let more = (stale.count as usize).saturating_sub(shown.len());
+    let more = (more > 0).then(|| format!("and {more} more; `-o json` lists up to 200"));
+    shown.into_iter().chain(more).map(|line| ("stale stream", line)).collect()
+}
+
+pub(crate) fn stale_objects(stale: Option<&StaleStreams>) -> Value {
+    let object = |stream: &StaleStream| {
+        json!({
+            "stream": Some(&stream.name).filter(|name| !name.is_empty()),
+            "complete_until": human::instant(UnixMillis(stream.complete_until_ms)),
+            "behind_seconds": stream.behind_ms / 1000,
+            "why": Some(&stream.why).filter(|why| !why.is_empty()),
+        })
+    };
+    stale.iter().flat_map(|stale| &stale.oldest).map(object).collect()
 }
 
 pub(crate) fn failure_facts(failure: &BackupFailure) -> [(&'static str, String); 2] {

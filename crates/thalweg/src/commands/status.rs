@@ -7,11 +7,13 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::{Value, json};
 use thalweg_cli::health;
+use thalweg_client::ownership::OwnershipDescription;
 use thalweg_client::readers::{ReaderHealth, ReaderState};
 use thalweg_client::standby::{BackupScheduleDescription, StandbyDescription, StandbyState};
-use thalweg_client::{ClusterDescription, NodeDescription, NodeState};
+use thalweg_client::{CallError, ClusterDescription, NodeDescription, NodeState};
 use thalweg_types::visible;
 
+use super::admin::take_over;
 use super::backup::schedule;
 use super::standby;
 use crate::cli::{ConnectArgs, Format, OutputArgs};
@@ -20,7 +22,7 @@ use crate::output::{Listing, print_facts, print_text};
 
 /// Most readers in the table.
 const READERS_SHOWN: usize = 20;
-/// How long to wait for the schedule and the standby. No node answers while the controller has no leader.
+/// How long to wait for the schedule, the standby and the ownership. No node answers while the controller has no leader.
 const SITES_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Arguments of `thalweg status`.
@@ -49,18 +51,22 @@ pub(crate) async fn run(args: StatusArgs) -> anyhow::Result<()> {
     problems.extend(report.problems);
     let mut readers = report.readers;
     readers.sort_by_key(|reader| (is_well(reader), std::cmp::Reverse(reader.state)));
-    // Only administrators may ask. The problems of both are among those of the cluster.
-    let sites = connection.client().standby();
-    let asked = futures::future::join(sites.schedule(), sites.describe());
-    let (schedule, standby) = tokio::time::timeout(SITES_TIMEOUT, asked).await.unwrap_or((Ok(None), Ok(None)));
-    let standby = standby.ok().flatten().filter(|standby| standby.state() != StandbyState::Open);
-    let status = Status { cluster, problems, readers, schedule: schedule.ok().flatten(), standby };
+    // Only administrators may ask. The problems of all three are among those of the cluster.
+    let (sites, owner) = (connection.client().standby(), connection.client().ownership());
+    let (schedule, standby, ownership) =
+        tokio::join!(optional(sites.schedule()), optional(sites.describe()), optional(owner.describe()));
+    let standby = standby.filter(|standby| standby.state() != StandbyState::Open);
+    let status = Status { cluster, problems, readers, schedule, standby, ownership };
     status.print(args.all, args.output.format())?;
     match status.problems.len() + status.troubled().len() {
         0 => Ok(()),
         1 => Err(Failure::new(Exit::Generic, "1 thing needs attention").into()),
         things => Err(Failure::new(Exit::Generic, format!("{things} things need attention")).into()),
     }
+}
+
+async fn optional<T>(question: impl Future<Output = Result<Option<T>, CallError>>) -> Option<T> {
+    tokio::time::timeout(SITES_TIMEOUT, question).await.ok()?.ok()?
 }
 
 fn is_well(reader: &ReaderHealth) -> bool {
@@ -74,6 +80,7 @@ struct Status {
     readers: Vec<ReaderHealth>,
     schedule: Option<BackupScheduleDescription>,
     standby: Option<StandbyDescription>,
+    ownership: Option<OwnershipDescription>,
 }
 
 impl Status {
@@ -111,12 +118,18 @@ impl Status {
             ("nodes", format!("{connected} of {nodes} in contact")),
             ("readers", readers),
         ];
+        if let Some(described) = &self.ownership {
+            facts.push(("ownership", take_over::summary(described)));
+            object["ownership"] = take_over::object(described);
+        }
         if let Some(described) = &self.schedule {
             facts.push(("last backup", schedule::summary(described)));
+            facts.extend(standby::stale_facts(described.stale.as_ref()));
             object["backup_schedule"] = schedule::object(described);
         }
         if let Some(described) = &self.standby {
             facts.push(("standby", standby::summary(described)));
+            facts.extend(standby::stale_facts(described.stale.as_ref()));
             object["standby"] = standby::object(described);
         }
         facts.extend(self.problems.iter().map(|problem| ("problem", visible(problem).to_string())));

@@ -2,7 +2,7 @@
 //!
 //! Holds: a look costs one listing, and one read for each new backup that is not older than the one that it finds.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use thalweg_types::UnixMillis;
@@ -34,15 +34,10 @@ pub struct Newest {
     pub other_cluster: Option<String>,
 }
 
-fn is_loadable(backup: &Backup) -> bool {
+pub(super) fn is_loadable(backup: &Backup) -> bool {
     // A backup by hand names no cluster if it has no streams.
     let has_all = backup.all_streams && backup.has_all_jobs && !backup.is_partial();
     has_all && !backup.without_majority && !backup.cluster.is_empty()
-}
-
-/// The clusters that have backups at a location which a standby can load.
-pub async fn clusters(store: &Store) -> Result<BTreeSet<String>, BackupError> {
-    Ok(manifest::list(store).await?.backups.into_iter().filter(is_loadable).map(|backup| backup.cluster).collect())
 }
 
 impl Finder {
@@ -118,6 +113,7 @@ mod tests {
             assert_eq!((newest.backup.unwrap().created_ms, newest.other_cluster.as_deref()), (2_900, Some("b")));
             assert!(newest.unreadable.is_some());
         }
-        assert_eq!(clusters(&store).await.unwrap(), ["a".to_owned(), "b".to_owned()].into());
+        let writers = crate::follow::writers(&store, UnixMillis(8_000)).await.unwrap();
+        assert_eq!(Vec::from_iter(writers.iter().map(|writer| &writer.cluster)), ["a", "b"]);
     }
 }

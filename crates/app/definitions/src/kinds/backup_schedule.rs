@@ -63,6 +63,7 @@ pub(super) async fn apply(cluster: &Cluster, Step { action, after, .. }: &Step) 
     }
     let to = BackupLocation { url: after["to"].text(), connection: after["connection"].text() };
     let time = |setting: &str| after[setting].as_u64().map(Duration::from_millis);
-    calls.set_schedule(to, time("every"), time("keep")).await?;
+    // The file may be production's, and this cluster a test.
+    calls.set_schedule_unless_in_use(to, time("every"), time("keep")).await?;
     Ok(())
 }

@@ -23,5 +23,6 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
         .metrics(None, StandbyMetrics { catalog: parts.node.catalog.clone(), clock: parts.node.clock.clone() })
         .task(site.clone().make_backups())
         .task(site.clone().follow_backups())
+        .task(site.clone().watch_source())
         .task(site.report(move |texts| problems.set("second site", texts)))
 }

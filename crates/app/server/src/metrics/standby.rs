@@ -29,12 +29,12 @@ impl Collector for StandbyMetrics {
         let mut seconds = |name, help, value: Option<i64>| {
             value.map_or(Ok(()), |value| gauge(&mut to, name, help, Some(&Unit::Seconds), value))
         };
-        let help =
-            "Time since the last complete scheduled backup began; every node of a cluster with a schedule reports it";
+        let help = "Time since the last scheduled backup began, or the lag of the stream that is furthest behind in it. \
+            Every node of a cluster with a schedule reports it";
         seconds("backup_age", help, catalog.backed_up_until().map(since))?;
         let every = catalog.backup_schedule().map(|schedule| schedule.settings.every_secs.into());
         seconds("backup_interval", "Interval of the scheduled backups", every)?;
-        let help = "Time since the backup began that the standby has loaded last: what the source took since would be lost. \
+        let help = "Age of the newest records that the standby has of every stream; newer ones would be lost with the source. \
             Every node of a standby reports it until it is open";
         seconds("standby_behind", help, catalog.closed_standby().map(|standby| since(standby.loaded_until())))
     }

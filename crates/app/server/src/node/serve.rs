@@ -68,7 +68,7 @@ pub(super) fn start(core: &mut Core, listeners: Listeners, fronts: PublicService
     core.add_task(tokio::spawn(grpc::serve(peer_sockets(peers, tls), core.peer_routes(), core.ending())));
     core.add_task(tokio::spawn(admin));
     core.add_task(tokio::spawn(disk_forecast.watch(core.log().clone())));
-    core.add_task(tokio::spawn(jobs.run()));
+    core.add_task(tokio::spawn(jobs));
     for task in tasks {
         core.add_task(tokio::spawn(task));
     }

@@ -1,9 +1,9 @@
 //! Loads one backup into a standby: its streams, what its jobs use, and its lease tables.
 //!
-//! Holds: the backup counts as loaded only when all of it is. A stream that fails does not hold up the others. Lease tables
-//! come last, so that no lease names a shard that the standby lacks.
+//! Holds: the backup counts as loaded only when all of it is. A stream that fails does not hold up the others, and is
+//! listed as stale. Lease tables come last, so that no lease names a shard that the standby lacks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -11,23 +11,36 @@ use thalweg_backup::follow::SavedStream;
 use thalweg_backup::location::Store;
 use thalweg_backup::{Backup, BackupError, StreamInBackup, tables};
 use thalweg_catalog::{
-    BackupMark, Catalog, CatalogOperation, JobResource, StandbyChange, StandbyPhase, TableSchema, TroubleCause,
+    BackupMark, Catalog, CatalogOperation, JobResource, StaleStream, StaleStreams, StandbyChange, StandbyPhase,
+    TableSchema, TroubleCause,
 };
-use thalweg_types::{StreamId, UnixMillis};
+use thalweg_types::{StreamId, StreamName, UnixMillis};
 
 use super::Follower;
-use crate::Failure;
+use crate::{Failure, stale};
 
 /// Streams that are loaded at the same time.
 const STREAMS_MAX: usize = 8;
 /// How long a stream waits for the deletion of an earlier one of its name.
 const DELETION_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The outcome of loading the streams of a backup.
+struct LoadedStreams {
+    /// The number of moves that the standby has had, if no other node has made one meanwhile.
+    moves: u64,
+    failed: BTreeMap<StreamName, Failure>,
+}
+
 impl Follower<'_> {
     pub(super) async fn load(&mut self, store: &Store, backup: &Backup) -> Result<(), Failure> {
         let created_at = UnixMillis(backup.created_ms);
         self.site.change_standby(StandbyChange::Begin { cluster: backup.cluster.clone(), backup: created_at }).await?;
         let catalog = self.site.catalog();
+        let is_recorded = thalweg_ownership::is_recorded(&catalog);
+        let known_writer = self.standby()?.writer.map(|known| known.current);
+        if let Some(writer) = backup.writer.filter(|writer| is_recorded && known_writer != Some(*writer)) {
+            self.site.change_standby(StandbyChange::NoteWriter { backup: created_at, writer }).await?;
+        }
         self.loaded.lock().retain(|group, _| catalog.groups().contains_key(group));
         let present: BTreeSet<StreamId> = backup.streams.iter().map(|stream| stream.stream_id).collect();
         let gone =
@@ -35,42 +48,68 @@ impl Follower<'_> {
         for source in gone {
             self.site.change_standby(StandbyChange::Forget { backup: created_at, source }).await?;
         }
-        let moves = self.load_streams(store, backup).await?;
+        let LoadedStreams { moves, failed } = self.load_streams(store, backup).await?;
+        let stale = self.stale_streams(backup, &failed)?;
+        if is_recorded && stale != self.standby()?.stale {
+            self.site.change_standby(StandbyChange::NoteStale { backup: created_at, stale: stale.clone() }).await?;
+        }
         self.load_resources(&backup.resources).await?;
+        if let Some((name, failure)) = failed.into_iter().next() {
+            return Err(failure.of(format_args!("stream {name}")));
+        }
+        if !is_recorded {
+            stale::as_failure(&stale)?;
+        }
         self.load_tables(store, backup).await?;
         let tables = backup.tables.iter().map(|table| table.name.clone()).collect();
         let backup = BackupMark { id: backup.id.clone(), created_at };
         Ok(self.site.change_standby(StandbyChange::Loaded { backup, tables, moves }).await?)
     }
 
-    /// Returns the number of moves that the standby has had if no other node has made one meanwhile.
-    async fn load_streams(&self, store: &Store, backup: &Backup) -> Result<u64, Failure> {
+    /// The streams that the source could not copy, and those that this standby could not load.
+    fn stale_streams(&self, backup: &Backup, failed: &BTreeMap<StreamName, Failure>) -> Result<StaleStreams, Failure> {
+        let standby = self.standby()?;
+        let loaded_at = standby.loaded.as_ref().map_or(standby.since, |loaded| loaded.created_at);
+        let mut stale = stale::of_backup(backup);
+        stale.retain(|stream| failed.keys().all(|name| name.as_str() != stream.name));
+        stale.extend(failed.iter().map(|(name, failure)| {
+            let known = standby.stale.oldest.iter().find(|known| known.name == name.as_str());
+            let complete_until = known.map_or(loaded_at, |known| known.complete_until);
+            StaleStream { name: name.to_string(), complete_until, why: failure.0.text.clone() }
+        }));
+        Ok(StaleStreams::new(stale))
+    }
+
+    /// Fails as a whole only if the storage does.
+    async fn load_streams(&self, store: &Store, backup: &Backup) -> Result<LoadedStreams, Failure> {
         let mut moves = self.standby()?.moves;
         let mut streams: Vec<&StreamInBackup> = backup.streams.iter().collect();
         // A cluster gives ids in rising order.
         streams.sort_by_key(|stream| stream.stream_id);
-        let mut failures = Vec::new();
+        let mut failed = BTreeMap::new();
         for streams in streams.chunks(STREAMS_MAX) {
             let reads =
                 Vec::from_iter(streams.iter().map(|stream| SavedStream::read(store, &stream.name, &stream.sha256)));
-            let mut defined = Vec::new();
+            let (mut defined, mut failures) = (Vec::new(), Vec::new());
             for (stream, read) in streams.iter().zip(join_all(reads).await) {
                 match self.define(stream, read, UnixMillis(backup.created_ms), &mut moves).await {
                     Ok(saved) => defined.push((*stream, saved)),
-                    Err(failure) => failures.push(failure.of(format_args!("stream {}", stream.name))),
+                    Err(failure) => failures.push((stream.name.clone(), failure)),
                 }
             }
             let loads = Vec::from_iter(
                 defined.iter().map(|(stream, saved)| self.load_stream(store, stream.stream_id, saved, None)),
             );
-            failures.extend(join_all(loads).await.into_iter().filter_map(Result::err));
+            let loaded = defined.iter().zip(join_all(loads).await);
+            failures.extend(loaded.filter_map(|((stream, _), loaded)| Some((stream.name.clone(), loaded.err()?))));
             // Each further stream would wait for the storage too.
-            if let Some(failure) = failures.iter().find(|failure| failure.0.cause == TroubleCause::Storage) {
-                return Err(failure.clone());
+            if let Some((name, failure)) = failures.iter().find(|(_, failure)| failure.0.cause == TroubleCause::Storage)
+            {
+                return Err(failure.clone().of(format_args!("stream {name}")));
             }
-            failures.truncate(1);
+            failed.extend(failures);
         }
-        failures.pop().map_or(Ok(moves), Err)
+        Ok(LoadedStreams { moves, failed })
     }
 
     /// Brings the stream in the catalog up to date, on nodes that can load it.

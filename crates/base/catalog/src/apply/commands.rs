@@ -64,12 +64,13 @@ impl Command {
                 (level.max(definition.settings.feature_level()), CatalogGrowth::Restore(definition))
             }
             Command::EndLoading { .. } => (NAMED_PEERS, CatalogGrowth::Nothing),
-            Command::ChangeBackupSchedule { .. } => (FeatureLevel::MANAGED_JOBS, CatalogGrowth::Nothing),
+            Command::ChangeBackupSchedule { change, .. } => (change.feature_level(), CatalogGrowth::Nothing),
+            Command::ChangeOwnership { .. } => (FeatureLevel::OWNERSHIP, CatalogGrowth::Nothing),
             Command::ChangeStandby { change, .. } => match &**change {
                 StandbyChange::Define { definition, .. } => {
-                    (FeatureLevel::MANAGED_JOBS, CatalogGrowth::Restore(definition))
+                    (change.feature_level(), CatalogGrowth::Restore(definition))
                 }
-                _ => (FeatureLevel::MANAGED_JOBS, CatalogGrowth::Nothing),
+                _ => (change.feature_level(), CatalogGrowth::Nothing),
             },
             Command::DeleteStream { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::FinishDelete { .. } => (FIRST, CatalogGrowth::Nothing),
@@ -102,10 +103,10 @@ impl Command {
             Command::PutFunction { .. } => (FeatureLevel::JOBS, CatalogGrowth::Content),
             Command::DeleteFunction { .. } => (FeatureLevel::JOBS, CatalogGrowth::Nothing),
             Command::DeletePlace { .. } => (FeatureLevel::JOBS, CatalogGrowth::Nothing),
-            Command::ChangeTiering { change: TieringChange::Store { .. }, .. } => {
-                (FeatureLevel::MANAGED_JOBS, CatalogGrowth::Content)
+            Command::ChangeTiering { change: change @ TieringChange::Store { .. }, .. } => {
+                (change.feature_level(), CatalogGrowth::Content)
             }
-            Command::ChangeTiering { .. } => (FeatureLevel::MANAGED_JOBS, CatalogGrowth::Nothing),
+            Command::ChangeTiering { change, .. } => (change.feature_level(), CatalogGrowth::Nothing),
             Command::CreateAccessKey { key } if key.named_rights().next().is_some() => {
                 (FeatureLevel::MANAGED_JOBS, CatalogGrowth::Content)
             }
@@ -209,6 +210,7 @@ impl Command {
                 mode: definition.settings.mode,
             }),
             Command::ChangeBackupSchedule { change, .. } => change.event(before),
+            Command::ChangeOwnership { change, .. } => change.event(),
             Command::ChangeStandby { change, .. } => change.event(before),
             Command::DeleteStream { stream, .. } => Some(EventKind::StreamDeleted { stream: stream.clone() }),
             Command::TrimStream { stream, before, by_limit, .. } => Some(EventKind::StreamTrimmed {
@@ -308,6 +310,7 @@ impl Catalog {
                 self.end_loading(stream, *id, placement, *now)
             }
             Command::ChangeBackupSchedule { change, now } => self.change_backup_schedule(change, *now),
+            Command::ChangeOwnership { change, now } => self.change_ownership(change, *now),
             Command::ChangeStandby { change, placement, now } => self.change_standby(change, placement, *now),
             Command::DeleteStream { stream, with_consumers } => {
                 self.check_not_followed(stream)?;

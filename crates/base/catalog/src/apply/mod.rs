@@ -15,6 +15,7 @@ mod consumers;
 mod groups;
 mod jobs;
 mod nodes;
+mod ownership;
 mod recovery;
 mod replicas;
 mod reshards;

@@ -11,7 +11,8 @@ use thalweg_types::{NodeId, StreamId, StreamName, UnixMillis};
 
 use crate::StandbyPhase::{Following, Open, Opening, Sealing};
 use crate::{
-    Applied, Catalog, Outcome, Refusal, SiteProblem, Standby, StandbyChange, StandbyPhase, StorageAddress, StreamStatus,
+    Applied, Catalog, Outcome, Refusal, SiteProblem, SourceWriter, StaleStreams, Standby, StandbyChange, StandbyPhase,
+    StorageAddress, StreamStatus,
 };
 
 /// More than the id of a cluster has.
@@ -34,6 +35,24 @@ impl Catalog {
                     standby.trouble = None;
                 }
             }),
+            StandbyChange::SetOffsetGap { offset_gap } if self.standby_in(..)?.offset_gap == Some(*offset_gap) => {
+                Ok(Applied::Unchanged)
+            }
+            StandbyChange::SetOffsetGap { offset_gap } => {
+                self.edit_standby(..Sealing, |standby| standby.offset_gap = Some(*offset_gap))
+            }
+            StandbyChange::NoteStale { backup, stale } => {
+                self.loading_from(*backup)?;
+                self.edit_standby(.., |standby| standby.stale = stale.clone())
+            }
+            StandbyChange::NoteWriter { backup, writer } => {
+                let known = self.loading_from(*backup)?.writer;
+                if known.is_some_and(|known| known.current == *writer) {
+                    return Ok(Applied::Unchanged);
+                }
+                let next = SourceWriter { current: *writer, former: known.map(|known| known.current) };
+                self.edit_standby(.., |standby| standby.writer = Some(next))
+            }
             StandbyChange::Begin { cluster, backup } => {
                 check_cluster(self.loading_from(*backup)?, Some(cluster))?;
                 self.edit_standby(.., |standby| {
@@ -136,10 +155,14 @@ impl Catalog {
             trouble: None,
             unread: None,
             opened_at: None,
+            offset_gap: None,
+            stale: StaleStreams::default(),
+            writer: None,
         };
         check_cluster(&standby, cluster)?;
         self.standby = Some(Arc::new(standby));
         self.standby_streams.clear();
+        Arc::make_mut(&mut self.ownership).is_source_running = false;
         Ok(Applied::Changed)
     }
 

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_types::NodeId;
 
 /// Why jobs do nothing while they are [held](JobTerms::is_held), and the remedy.
-pub const JOBS_HELD: &str = "jobs are held, because this cluster has started at other addresses and may be a copy; if it \
-    has moved and the original is gone, run `thalweg admin confirm-move`";
+pub const JOBS_HELD: &str = "jobs are held, because this cluster may be a copy or has been replaced, which `thalweg status` \
+    shows as its ownership. If this cluster is to run the jobs, run `thalweg admin confirm-move`";
 
 /// The settings of a node that say what its jobs may use outside the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,8 +22,12 @@ pub struct OutgoingSettings {
 /// The terms on which a node works on jobs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct JobTerms {
-    /// Whether deliveries and triggers wait until an operator confirms that the cluster has moved.
+    /// Whether deliveries and triggers wait for an operator: after a move, or because of a [dispute](crate::Dispute).
     pub is_held: bool,
+    /// How often the cluster has started at other addresses.
+    pub moves: u64,
+    /// Whether an operator has yet to confirm the last of these moves.
+    pub is_move_unconfirmed: bool,
     /// Whether the catalog's feature level stays below that of this node for now, because of an older node or of
     /// `rollback_window`. Otherwise a lower level is about to rise, and a call may wait for that.
     pub is_upgrading: bool,

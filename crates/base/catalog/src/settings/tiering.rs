@@ -10,7 +10,7 @@
 use serde::{Deserialize, Serialize};
 use thalweg_types::UnixMillis;
 
-use crate::StorageAddress;
+use crate::{FeatureLevel, StorageAddress};
 
 /// The longest time for which records may stay on the disks before they are tiered, and for which expired objects stay.
 pub(crate) const TIERING_SECS_MAX: u64 = 365 * 24 * 3_600;
@@ -72,6 +72,18 @@ pub enum TieringChange {
         /// The next token.
         token: u64,
     },
+}
+
+impl TieringChange {
+    /// The level from which on all nodes understand the change.
+    pub(crate) fn feature_level(&self) -> FeatureLevel {
+        match self {
+            TieringChange::Store { .. }
+            | TieringChange::Remove
+            | TieringChange::Renew { .. }
+            | TieringChange::TakeOver { .. } => FeatureLevel::MANAGED_JOBS,
+        }
+    }
 }
 
 impl Claim {

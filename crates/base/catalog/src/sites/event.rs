@@ -1,8 +1,11 @@
-//! What the event log shows of scheduled backups and of a standby.
+//! What the event log shows of scheduled backups, of a standby, and of the cluster's ownership.
 
 use serde::{Deserialize, Serialize};
 
-use crate::{BackupTrouble, Catalog, EventKind, ScheduleChange, StandbyChange};
+use crate::{
+    BackupTrouble, Catalog, Dispute, EventKind, OwnedLocation, OwnershipChange, ScheduleChange, StaleStreams,
+    StandbyChange,
+};
 
 /// The events.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,6 +23,9 @@ pub enum SiteEvent {
     Reloads,
     Opening { force: bool },
     Opened { backup: Option<String> },
+    Disputed { location: OwnedLocation, dispute: Dispute },
+    TakenOver { location: OwnedLocation },
+    SourceRuns,
 }
 
 impl SiteEvent {
@@ -36,6 +42,9 @@ impl SiteEvent {
             SiteEvent::Reloads => "standby_reloads",
             SiteEvent::Opening { .. } => "standby_opening",
             SiteEvent::Opened { .. } => "standby_opened",
+            SiteEvent::Disputed { .. } => "ownership_disputed",
+            SiteEvent::TakenOver { .. } => "ownership_taken",
+            SiteEvent::SourceRuns => "standby_source_runs",
         }
     }
 
@@ -54,6 +63,19 @@ impl SiteEvent {
             SiteEvent::Opening { force: true } => "the standby is being opened, even if it lacks records".to_owned(),
             SiteEvent::Opened { backup: Some(id) } => format!("the standby is open, as of backup {id}"),
             SiteEvent::Opened { backup: None } => "the standby is open, and has loaded no whole backup".to_owned(),
+            SiteEvent::Disputed { location, dispute: Dispute::Displaced } => {
+                format!("another cluster owns the {} location", location.name())
+            }
+            SiteEvent::Disputed { location, dispute: Dispute::Contested } => {
+                format!("another cluster with the same id has tried to use the {} location", location.name())
+            }
+            SiteEvent::Disputed { dispute: Dispute::TakenOver { by }, .. } => {
+                format!("the standby {by} has taken over from this cluster")
+            }
+            SiteEvent::TakenOver { location } => {
+                format!("this cluster has taken over the {} location", location.name())
+            }
+            SiteEvent::SourceRuns => "the source of this open standby is running".to_owned(),
         }
     }
 
@@ -79,11 +101,50 @@ fn of_trouble(
     }
 }
 
+/// The same for streams that fall behind the others.
+fn of_stale(
+    was_stale: bool,
+    stale: &StaleStreams,
+    fails: fn(String) -> SiteEvent,
+    works: SiteEvent,
+) -> Option<SiteEvent> {
+    match (was_stale, stale.oldest.first()) {
+        (false, Some(oldest)) => Some(fails(format!("some streams are behind: {}", oldest.why))),
+        (true, None) => Some(works),
+        _ => None,
+    }
+}
+
+impl OwnershipChange {
+    /// The event of a change that had an effect.
+    pub(crate) fn event(&self) -> Option<EventKind> {
+        let event = match self {
+            OwnershipChange::Note { location, dispute, .. } => {
+                SiteEvent::Disputed { location: *location, dispute: dispute.clone()? }
+            }
+            OwnershipChange::Take { location, .. } => SiteEvent::TakenOver { location: *location },
+            OwnershipChange::NoteSource { is_running: true } => SiteEvent::SourceRuns,
+            OwnershipChange::NoteSource { is_running: false }
+            | OwnershipChange::Renew { .. }
+            | OwnershipChange::Settle { .. }
+            | OwnershipChange::ReleaseJobs => return None,
+        };
+        Some(EventKind::Site { event })
+    }
+}
+
 impl ScheduleChange {
     /// The event of a change that had an effect.
     pub(crate) fn event(&self, before: &Catalog) -> Option<EventKind> {
         let event = match self {
-            ScheduleChange::Set(set) => SiteEvent::ScheduleSet { to: set.to.url.clone(), every_secs: set.every_secs },
+            ScheduleChange::Set(set) | ScheduleChange::SetSuspended { settings: set, .. } => {
+                SiteEvent::ScheduleSet { to: set.to.url.clone(), every_secs: set.every_secs }
+            }
+            ScheduleChange::Resume => SiteEvent::TakenOver { location: OwnedLocation::Backups },
+            ScheduleChange::NoteStale { stale, .. } => {
+                let was_stale = !before.backup_schedule()?.stale.is_empty();
+                of_stale(was_stale, stale, |why| SiteEvent::BackupsFail { why }, SiteEvent::BackupsWork)?
+            }
             ScheduleChange::Delete => SiteEvent::ScheduleDeleted,
             ScheduleChange::Note { trouble, .. } => {
                 let troubles = (before.backup_schedule()?.trouble.as_ref(), trouble.as_ref());
@@ -113,10 +174,16 @@ impl StandbyChange {
                 let troubles = (before.standby()?.trouble.as_ref(), trouble.as_ref());
                 of_trouble(troubles, |why| SiteEvent::LoadingFails { why }, SiteEvent::LoadingWorks)?
             }
+            StandbyChange::NoteStale { stale, .. } => {
+                let was_stale = !before.standby()?.stale.is_empty();
+                of_stale(was_stale, stale, |why| SiteEvent::LoadingFails { why }, SiteEvent::LoadingWorks)?
+            }
             StandbyChange::Opened => {
                 SiteEvent::Opened { backup: before.standby()?.loaded.as_ref().map(|loaded| loaded.id.clone()) }
             }
             StandbyChange::Begin { .. }
+            | StandbyChange::SetOffsetGap { .. }
+            | StandbyChange::NoteWriter { .. }
             | StandbyChange::Define { .. }
             | StandbyChange::Move { .. }
             | StandbyChange::Loaded { .. }

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use serde::{Deserialize, Serialize};
 use thalweg_types::UnixMillis;
 
-use crate::{BackupMark, BackupTrouble, Catalog, Refusal, SiteProblem, StorageAddress};
+use crate::{BackupMark, BackupTrouble, Catalog, FeatureLevel, Refusal, SiteProblem, StaleStreams, StorageAddress};
 
 pub(crate) const BACKUP_EVERY_SECS: RangeInclusive<u32> = 1..=86_400;
 pub(crate) const BACKUP_KEEP_SECS: RangeInclusive<u32> = 1..=365 * 86_400;
@@ -28,10 +28,16 @@ pub struct BackupSchedule {
     pub settings: ScheduleSettings,
     /// Since when backups go to this address.
     pub since: UnixMillis,
-    /// The newest complete backup there.
+    /// The newest backup there that lists all streams.
     pub last: Option<BackupMark>,
     /// Why the last attempt failed.
     pub trouble: Option<BackupTrouble>,
+    /// The streams whose newest records that backup lacks.
+    #[serde(default, skip_serializing_if = "StaleStreams::is_empty")]
+    pub stale: StaleStreams,
+    /// Another cluster that was writing to the location when a file of definitions set the schedule. No backups are made.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub yields_to: Option<String>,
 }
 
 /// A change of the schedule.
@@ -50,6 +56,34 @@ pub enum ScheduleChange {
         /// What has failed.
         trouble: Option<BackupTrouble>,
     },
+    /// Notes the stale streams of the newest backup. Changes nothing if the backups go elsewhere by now.
+    NoteStale {
+        /// Where the backup is.
+        to: StorageAddress,
+        /// The streams.
+        stale: StaleStreams,
+    },
+    /// As `Set`, for a location that another cluster writes to: the schedule is suspended.
+    SetSuspended {
+        /// The settings.
+        settings: ScheduleSettings,
+        /// The other cluster.
+        yields_to: String,
+    },
+    /// Ends that suspension.
+    Resume,
+}
+
+impl ScheduleChange {
+    /// The level from which on all nodes understand the change.
+    pub(crate) fn feature_level(&self) -> FeatureLevel {
+        match self {
+            ScheduleChange::Set(_) | ScheduleChange::Delete | ScheduleChange::Note { .. } => FeatureLevel::MANAGED_JOBS,
+            ScheduleChange::NoteStale { .. } | ScheduleChange::SetSuspended { .. } | ScheduleChange::Resume => {
+                FeatureLevel::OWNERSHIP
+            }
+        }
+    }
 }
 
 impl ScheduleSettings {
@@ -76,11 +110,11 @@ impl Catalog {
         self.backup_schedule.as_deref()
     }
 
-    /// The time since which no scheduled backup has begun that is complete. `None` if none is due: without a schedule,
+    /// The time up to which the scheduled backups have the records of all streams. `None` if none is due: without a schedule,
     /// and in a standby that is not open.
     pub fn backed_up_until(&self) -> Option<UnixMillis> {
         let schedule = self.backup_schedule().filter(|_| self.closed_standby().is_none())?;
         let due_since = schedule.since.max(self.standby().and_then(|standby| standby.opened_at).unwrap_or_default());
-        Some(schedule.last.as_ref().map_or(due_since, |last| last.created_at))
+        Some(schedule.stale.complete_until(schedule.last.as_ref().map_or(due_since, |last| last.created_at)))
     }
 }

@@ -18,7 +18,8 @@ use serde::{Deserialize, Serialize};
 use thalweg_types::{GroupId, NodeId, ShardId, StreamId, StreamName, UnixMillis};
 
 use crate::{
-    BackupMark, BackupTrouble, Catalog, Shard, StorageAddress, Stream, StreamDefinition, StreamStatus, placement,
+    BackupMark, BackupTrouble, Catalog, FeatureLevel, Shard, StaleStreams, StorageAddress, Stream, StreamDefinition,
+    StreamStatus, placement,
 };
 
 /// The state of a standby.
@@ -52,6 +53,24 @@ pub struct Standby {
     pub unread: Option<BackupTrouble>,
     /// When its last stream was opened.
     pub opened_at: Option<UnixMillis>,
+    /// How many Kafka offsets stay unused when it opens. Without it, offsets jump to a number that follows from the clock.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub offset_gap: Option<u64>,
+    /// The streams that are behind the others, because the source cannot back them up or the standby cannot load them.
+    #[serde(default, skip_serializing_if = "StaleStreams::is_empty")]
+    pub stale: StaleStreams,
+    /// The stamps of the scheduled backups that it has loaded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub writer: Option<SourceWriter>,
+}
+
+/// The [stamps](crate::Ownership::writer) with which the source has written its backups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SourceWriter {
+    /// The newest one.
+    pub current: u64,
+    /// The one before it. If that returns, two clusters are writing.
+    pub former: Option<u64>,
 }
 
 /// The phases of a standby, in their order.
@@ -95,6 +114,8 @@ pub enum StandbyChange {
     Stop,
     /// Begins to open. A repetition forgets the last failure, so that its caller sees only newer ones.
     Open { force: bool },
+    /// Sets the gap in Kafka offsets, before the streams are opened.
+    SetOffsetGap { offset_gap: u64 },
     /// Begins to load a backup.
     Begin { cluster: String, backup: UnixMillis },
     /// Creates a loading stream as this backup has it, or brings it up to date.
@@ -107,6 +128,10 @@ pub enum StandbyChange {
     Loaded { backup: BackupMark, tables: BTreeSet<String>, moves: u64 },
     /// Notes why the work fails, or that it does not any more.
     Note { trouble: Option<BackupTrouble> },
+    /// Notes the streams that are behind the others, as of this backup.
+    NoteStale { backup: UnixMillis, stale: StaleStreams },
+    /// Notes the stamp of the backup that is being loaded.
+    NoteWriter { backup: UnixMillis, writer: u64 },
     /// Nothing more is loaded.
     Seal { unread: Option<BackupTrouble> },
     /// All logs of a stream are sealed: creates the shards for new records.
@@ -136,11 +161,21 @@ impl Standby {
 
     /// The time from which on it may lack records of its source. Before the first backup, that of its own beginning.
     pub fn loaded_until(&self) -> UnixMillis {
-        self.loaded.as_ref().map_or(self.since, |loaded| loaded.created_at)
+        self.stale.complete_until(self.loaded.as_ref().map_or(self.since, |loaded| loaded.created_at))
     }
 }
 
 impl StandbyChange {
+    /// The level from which on all nodes understand the change.
+    pub(crate) fn feature_level(&self) -> FeatureLevel {
+        match self {
+            StandbyChange::SetOffsetGap { .. } | StandbyChange::NoteStale { .. } | StandbyChange::NoteWriter { .. } => {
+                FeatureLevel::OWNERSHIP
+            }
+            _ => FeatureLevel::MANAGED_JOBS,
+        }
+    }
+
     /// The nodes of each shard that the change creates.
     pub(crate) fn placement(&self, catalog: &Catalog, seed: u64) -> Vec<Vec<NodeId>> {
         let (shards, replication) = match self {

@@ -109,6 +109,7 @@ async fn receive(
         trust.send_if_modified(|trust| trust.note(!update.catalog.is_empty(), outcome.is_ok()));
         if let Some(catalog) = decoded.catalog() {
             last_sent = catalog.clone();
+            node.terms.follow_ownership(catalog);
             node.show_catalog(catalog);
         }
         job_terms::note_upgrade(node, &update, &last_sent);

@@ -73,6 +73,14 @@ pub(crate) fn all_addresses(node: &Node) -> BTreeSet<String> {
 /// at which a node answered to the transport.
 fn update_peer_address(node: &Node, asked: String, answer: &IdentifyResponse) {
     if answer.node_id != node.id().0 && node.options.seeds.contains(&asked) {
+        // Before the two nodes can form a majority, and run jobs.
+        if place::has_majority_moved(
+            &node.keeper.get(),
+            &node.options.seeds,
+            (NodeId(answer.node_id), &answer.peer_address),
+        ) {
+            node.terms.note_move_at_start();
+        }
         node.groups.set_peer(NodeId(answer.node_id), asked);
     }
 }

@@ -20,6 +20,10 @@ impl Moves {
         self.seen == 0
     }
 
+    pub(crate) fn count(self) -> u64 {
+        self.seen
+    }
+
     pub(crate) fn holds_jobs(self) -> bool {
         self.seen > self.confirmed
     }

@@ -10,6 +10,8 @@
 //!                                                        that only the data names, this is a copy, and ends
 //! ```
 
+use thalweg_types::NodeId;
+
 use crate::identity::Identity;
 
 /// Where a node starts.
@@ -54,13 +56,27 @@ pub(crate) fn former_addresses<'a>(identity: &'a Identity, seeds: &'a [String]) 
     known.filter(|known| !seeds.iter().any(|seed| seed == known))
 }
 
+/// Whether the cluster is starting at other addresses although some of its nodes have kept theirs. The last
+/// argument is another node that is waiting for a leader, with the address that it advertises.
+///
+/// Seeds alone prove nothing, because they may spell the addresses differently or name only some nodes. So a voter must
+/// answer at an address that is new to the cluster, and the seeds must have dropped a majority of the voters.
+pub(crate) fn has_majority_moved(identity: &Identity, seeds: &[String], (node, answering): (NodeId, &str)) -> bool {
+    let voters = Vec::from_iter(identity.members().map(|member| &member.peer_address));
+    let kept = voters.iter().filter(|address| seeds.contains(address)).count();
+    let has_kept_some = (1..=voters.len() / 2).contains(&kept);
+    has_kept_some
+        && identity.members().any(|member| member.node == node)
+        && voters.iter().all(|address| *address != answering)
+}
+
 fn is_of_other(identity: &Identity, address: &str) -> bool {
     identity.members().any(|member| member.node != identity.node && member.peer_address == address)
 }
 
 #[cfg(test)]
 mod tests {
-    use thalweg_types::{Incarnation, NodeId};
+    use thalweg_types::Incarnation;
 
     use super::*;
     use crate::identity::{Belonging, Member};
@@ -71,6 +87,24 @@ mod tests {
         let cluster = Belonging { cluster_id: "c".to_owned(), founders: Vec::new(), formed: true, controllers };
         let fresh = Identity::fresh(NodeId(3), Incarnation(1));
         Identity { cluster: Some(cluster), home: home.map(str::to_owned), ..fresh }
+    }
+
+    #[test]
+    fn a_cluster_has_moved_if_a_voter_answers_at_a_new_address_and_only_a_minority_has_kept_theirs() {
+        let identity = identity(Some("a3"), &[(1, "a1"), (2, "a2"), (3, "a3")]);
+        let has_moved = |seeds: &[&str], node, answering| {
+            has_majority_moved(
+                &identity,
+                &Vec::from_iter(seeds.iter().map(|&seed| seed.into())),
+                (NodeId(node), answering),
+            )
+        };
+        assert!(has_moved(&["b1", "b2", "a3"], 1, "b1"));
+        assert!(!has_moved(&["b1", "a2", "a3"], 1, "b1"), "one node has moved");
+        assert!(!has_moved(&["a1"], 1, "a1"), "a single seed");
+        assert!(!has_moved(&["a1"], 2, "a1"), "two volumes are swapped");
+        assert!(!has_moved(&["a1", "b4"], 4, "b4"), "a node that is not a voter");
+        assert!(!has_moved(&["b1", "b2", "b3"], 1, "b1"), "`Place::Apart` has counted that move");
     }
 
     /// The home, the voters, the address of the start, the seeds, and what follows.

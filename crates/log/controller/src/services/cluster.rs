@@ -4,7 +4,9 @@
 
 use std::sync::Arc;
 
-use thalweg_catalog::{CatalogOperation, FORMER_SECRET_LIFE_MS, FeatureLevel, NodeState, Refusal, Secret};
+use thalweg_catalog::{
+    CatalogOperation, FORMER_SECRET_LIFE_MS, FeatureLevel, NodeState, OwnershipChange, Refusal, Secret,
+};
 use thalweg_proto::convert::{shard_id, stream_name};
 use thalweg_proto::errors::WireError;
 use thalweg_proto::v1::cluster_service_server::{ClusterService, ClusterServiceServer};
@@ -152,8 +154,16 @@ impl ClusterService for ClusterApi {
         request: Request<ConfirmMoveRequest>,
     ) -> Result<Response<ConfirmMoveResponse>, Status> {
         must_be_member(&self.mutator.forwarder.membership)?;
-        let deadline = self.mutator.with_timeout_of(&request).deadline();
-        Ok(Response::new(ConfirmMoveResponse { jobs_were_held: self.node().terms.confirm_move(deadline).await? }))
+        let mutator = self.mutator.with_timeout_of(&request);
+        let deadline = mutator.deadline();
+        let had_moved = self.node().terms.confirm_move(deadline).await?;
+        let is_disputed = self.node().image.borrow().catalog.ownership().holds_jobs();
+        if is_disputed {
+            mutator
+                .mutate(CatalogOperation::ChangeOwnership { change: OwnershipChange::ReleaseJobs }, deadline)
+                .await?;
+        }
+        Ok(Response::new(ConfirmMoveResponse { jobs_were_held: had_moved || is_disputed }))
     }
 
     async fn transfer_leader(

@@ -189,6 +189,9 @@ async fn put(connection: &Connection, url: String, settings: Settings) -> anyhow
 /// One line about the last backup.
 pub(crate) fn summary(schedule: &BackupScheduleDescription) -> String {
     let age = duration::about(Duration::from_millis(schedule.age_ms));
+    if schedule.suspended.is_empty() && schedule.stale.is_some() {
+        return format!("{}, in which some streams are up to {age} behind", schedule.last_backup);
+    }
     match (schedule.suspended.as_str(), schedule.last_backup.as_str()) {
         ("", "") => "none yet".to_owned(),
         ("", id) => format!("{id}, begun {age} ago"),
@@ -208,6 +211,7 @@ pub(crate) fn object(schedule: &BackupScheduleDescription) -> Value {
         "last_backup_created": has_backup.then(|| human::instant(UnixMillis(schedule.last_backup_ms))),
         "age_seconds": schedule.age_ms / 1000,
         "suspended": Some(&schedule.suspended).filter(|why| !why.is_empty()),
+        "stale_streams": crate::commands::standby::stale_objects(schedule.stale.as_ref()),
         "failure": schedule.failure.as_ref().map(failure_object),
     })
 }
@@ -221,5 +225,6 @@ fn print(schedule: &BackupScheduleDescription, format: Format) -> std::io::Resul
         ("last backup", summary(schedule)),
     ]);
     facts.extend(schedule.failure.iter().flat_map(failure_facts));
+    facts.extend(crate::commands::standby::stale_facts(schedule.stale.as_ref()));
     print_facts(format, &facts, &object(schedule))
 }

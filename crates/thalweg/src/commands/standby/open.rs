@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{LOOK, existing, print};
 use crate::cli::{ConnectArgs, OutputArgs};
+use crate::commands::admin::take_over::take_over;
 use crate::commands::backup::tell_what_jobs_need;
 use crate::exit::{Exit, Failure};
 use crate::human;
@@ -23,12 +24,16 @@ const POLL: Duration = Duration::from_millis(100);
 /// Arguments of `thalweg standby open`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-It cannot be taken back: the cluster loads no backup afterwards. Deliveries, triggers, queues and schedules of SQL come up
-paused. The nodes go on opening if the command is interrupted, or has waited for --timeout [default: 2m].")]
+This cannot be undone: the cluster loads no backup afterwards. Deliveries, triggers, queues and SQL schedules start
+paused. Without --take-over, the source is not affected, as a drill requires. The nodes continue to open the standby if
+the command is interrupted, or has waited for --timeout [default: 2m].")]
 pub(crate) struct OpenArgs {
     /// Open even if the standby lacks records of the backups, and cannot load them
     #[arg(long)]
     force: bool,
+    /// Also run `thalweg admin take-over`, so that the source holds its jobs if it returns. Not for a drill
+    #[arg(long)]
+    take_over: bool,
     #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]
@@ -54,7 +59,8 @@ pub(super) async fn run(args: OpenArgs) -> anyhow::Result<()> {
     }
     let lacking = match standby.complete {
         true => {
-            format!("records that the other site took after {}", human::instant(UnixMillis(standby.loaded_backup_ms)))
+            let until = human::instant(UnixMillis(standby.opened_ms.saturating_sub(standby.behind_ms)));
+            format!("records that the other site accepted after {until}")
         }
         false => "records of any age".to_owned(),
     };
@@ -63,6 +69,10 @@ pub(super) async fn run(args: OpenArgs) -> anyhow::Result<()> {
     if let Err(error) = tell_what_jobs_need(connection.watcher()).await {
         tell(&format!("jobs are paused, and cannot be listed: {error}"));
     }
+    if args.take_over {
+        return take_over(&args.connect.open()?).await;
+    }
+    tell("unless this is a drill, run `thalweg admin take-over`, so that the source holds its jobs if it returns");
     Ok(())
 }
 

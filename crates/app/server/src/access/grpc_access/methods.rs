@@ -201,6 +201,7 @@ const METHODS: &[Method] = &[
     question("thalweg.v1.TieringService/DescribeTiering", ADMINISTERS),
     change("thalweg.v1.TieringService/RemoveTiering", ADMINISTERS),
     change("thalweg.v1.TieringService/ClaimTiering", ADMINISTERS),
+    change("thalweg.v1.TieringService/AbandonTieredObject", ADMINISTERS),
     question("thalweg.v1.TieringService/ProbeTiering", ADMINISTERS),
     question("thalweg.v1.TieringService/ListTieredShards", ADMINISTERS),
     // Every client asks for the nodes and the account.
@@ -222,6 +223,8 @@ const METHODS: &[Method] = &[
     change("thalweg.v1.BackupService/EndRestore", Rule::Administrators),
     question("thalweg.v1.BackupService/GetJobDefinitions", Rule::Administrators),
     change("thalweg.v1.BackupService/RestoreJobResources", Rule::Administrators),
+    question("thalweg.v1.OwnershipService/DescribeOwnership", ADMINISTERS),
+    change("thalweg.v1.OwnershipService/TakeOver", ADMINISTERS),
     change("thalweg.v1.StandbyService/SetBackupSchedule", ADMINISTERS),
     change("thalweg.v1.StandbyService/DeleteBackupSchedule", ADMINISTERS),
     question("thalweg.v1.StandbyService/DescribeBackupSchedule", ADMINISTERS),

@@ -2,26 +2,29 @@
 
 use thalweg_catalog::Catalog;
 
-use crate::Site;
+use crate::NodeHandles;
 
-impl Site {
-    /// Runs `work` for what `due` returns. When that changes, the work is dropped, and begins again. Ends with the node.
-    pub(crate) async fn while_leading<T, F>(&self, due: impl Fn(&Catalog) -> Option<T>, work: impl Fn(T) -> F)
+impl NodeHandles {
+    /// Runs `work` for what `due` returns. When that changes, the work is dropped and begins again. `idle` is called
+    /// whenever the node no longer has any such work. Ends with the node.
+    pub async fn while_leading<T, F>(&self, due: impl Fn(&Catalog) -> Option<T>, work: impl Fn(T) -> F, idle: impl Fn())
     where
         T: Clone + PartialEq,
         F: Future<Output = ()>,
     {
         let (mut catalog, mut terms, mut leads) =
-            (self.node.catalog.clone(), self.node.job_terms.clone(), self.node.leads_controller.clone());
+            (self.catalog.clone(), self.job_terms.clone(), self.leads_controller.clone());
         let due_now = || {
-            let leads = *self.node.leads_controller.borrow();
-            due(&self.catalog()).filter(|_| leads)
+            let leads = *self.leads_controller.borrow();
+            let catalog = self.catalog.borrow().clone();
+            if leads { due(&catalog) } else { None }
         };
         loop {
             let task = due_now();
             let mut working = Box::pin(async {
-                if let Some(task) = task.clone() {
-                    work(task).await;
+                match task.clone() {
+                    Some(task) => work(task).await,
+                    None => idle(),
                 }
                 std::future::pending::<()>().await;
             });

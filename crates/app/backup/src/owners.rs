@@ -1,0 +1,160 @@
+//! The empty files with which clusters show each other who writes to a backup location.
+//!
+//! ```text
+//! owners/token.<lineage>.<cluster>.<epoch>-<token>    the newest token of a cluster, which it renews while it runs
+//! owners/objection.<lineage>                          rewritten by a cluster that has lost the token, while it runs
+//! owners/taken-over.<cluster>.<standby>               left by a standby that has taken over from the cluster
+//! ```
+//! The *lineage* is the first id of a cluster. It survives a recovery, and all copies of the cluster share it.
+//!
+//! Holds: one listing returns all of these files. Each cluster keeps at most two tokens.
+
+use std::time::Duration;
+
+use object_store::path::Path;
+use thalweg_catalog::Claim;
+use thalweg_types::UnixMillis;
+
+use crate::location::{Store, StoreError};
+
+const FOLDER: &str = "owners";
+
+/// The longest time between two renewals of a token.
+pub const RENEWAL_INTERVAL_MAX: Duration = Duration::from_secs(60);
+/// Allows for slow requests, and for storage that reports times in whole seconds.
+const SLACK: Duration = Duration::from_secs(5);
+
+/// The time after which a cluster that writes at this interval counts as stopped.
+pub fn silence(interval: Duration) -> Duration {
+    2 * interval + SLACK
+}
+
+/// Whether a cluster that writes at this interval, and has last done so at `written`, is still running.
+pub fn is_recent(written: UnixMillis, interval: Duration, now: UnixMillis) -> bool {
+    Duration::from_millis(now.0.saturating_sub(written.0)) <= silence(interval)
+}
+
+/// A token in the storage. Tiering locations have the same tokens in a folder of their own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Token {
+    /// Rises with each renewal.
+    pub epoch: u64,
+    /// Random.
+    pub value: u64,
+}
+
+impl Token {
+    /// The token of a claim.
+    pub fn of(claim: Claim) -> Token {
+        Token { epoch: claim.epoch, value: claim.token }
+    }
+
+    /// The token as a part of a file name.
+    pub fn name(self) -> String {
+        format!("{:020}-{:016x}", self.epoch, self.value)
+    }
+
+    /// The inverse of [`Token::name`].
+    pub fn parse(name: &str) -> Option<Token> {
+        let (epoch, value) = name.split_once('-')?;
+        let token = Token { epoch: epoch.parse().ok()?, value: u64::from_str_radix(value, 16).ok()? };
+        (token.name() == name).then_some(token)
+    }
+}
+
+/// One of the files.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "the module's documentation explains the fields")]
+pub enum Sign {
+    Token { lineage: String, cluster: String, token: Token },
+    Objection { lineage: String },
+    TakenOver { cluster: String, by: String },
+}
+
+impl Sign {
+    fn name(&self) -> String {
+        match self {
+            Sign::Token { lineage, cluster, token } => format!("token.{lineage}.{cluster}.{}", token.name()),
+            Sign::Objection { lineage } => format!("objection.{lineage}"),
+            Sign::TakenOver { cluster, by } => format!("taken-over.{cluster}.{by}"),
+        }
+    }
+
+    /// `None` for the files of people and their tools.
+    fn parse(name: &str) -> Option<Sign> {
+        match Vec::from_iter(name.split('.'))[..] {
+            ["token", lineage, cluster, token] => {
+                Some(Sign::Token { lineage: lineage.into(), cluster: cluster.into(), token: Token::parse(token)? })
+            }
+            ["objection", lineage] => Some(Sign::Objection { lineage: lineage.into() }),
+            ["taken-over", cluster, by] => Some(Sign::TakenOver { cluster: cluster.into(), by: by.into() }),
+            _ => None,
+        }
+    }
+
+    /// Writes the file, or renews its time.
+    pub async fn put(&self, store: &Store) -> Result<(), StoreError> {
+        store.put(&Path::from(FOLDER).join(self.name()), Vec::new()).await
+    }
+
+    /// Deletes the file, if it exists.
+    pub async fn delete(&self, store: &Store) -> Result<(), StoreError> {
+        store.delete(&Path::from(FOLDER).join(self.name())).await
+    }
+}
+
+/// The files of a location, each with the time at which it was written, by the clock of the storage.
+#[derive(Clone, Debug, Default)]
+pub struct Signs(pub Vec<(Sign, UnixMillis)>);
+
+impl Signs {
+    /// Lists them.
+    pub async fn list(store: &Store) -> Result<Signs, StoreError> {
+        let found = store.list(&Path::from(FOLDER)).await?;
+        Ok(Signs(
+            found.iter().filter_map(|found| Some((Sign::parse(found.name.filename()?)?, found.written))).collect(),
+        ))
+    }
+
+    /// The ids of the clusters that have a token, with the time of each token.
+    pub fn renewals(&self) -> impl Iterator<Item = (&str, UnixMillis)> {
+        self.0.iter().filter_map(|(sign, written)| match sign {
+            Sign::Token { cluster, .. } => Some((cluster.as_str(), *written)),
+            _ => None,
+        })
+    }
+
+    /// The standby that has taken over from a cluster.
+    pub fn successor_of(&self, source: &str) -> Option<&str> {
+        self.0.iter().find_map(|(sign, _)| match sign {
+            Sign::TakenOver { cluster, by } if cluster == source => Some(by.as_str()),
+            _ => None,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn names_read_back_and_other_files_are_ignored(
+            (epoch, value) in any::<(u64, u64)>(),
+            (first, second) in ("[0-9a-f]{32}", "[0-9a-f]{32}"),
+            other in "\\PC{0,40}",
+        ) {
+            let signs = [
+                Sign::Token { lineage: first.clone(), cluster: second.clone(), token: Token { epoch, value } },
+                Sign::Objection { lineage: first.clone() },
+                Sign::TakenOver { cluster: first, by: second },
+            ];
+            for sign in signs {
+                prop_assert_eq!(Sign::parse(&sign.name()), Some(sign));
+            }
+            prop_assert_eq!((Sign::parse(&other), Token::parse(&other)), (None, None));
+        }
+    }
+}
