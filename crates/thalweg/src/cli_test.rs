@@ -1,4 +1,4 @@
-//! The examples of the README parse, and wrong arguments are refused.
+//! The examples of the README and the introductory pages parse, and wrong arguments are refused.
 
 use clap::CommandFactory;
 
@@ -15,12 +15,16 @@ fn the_definition_is_consistent() {
 
 #[test]
 fn every_command_line_of_the_tour_is_understood() {
-    let readme = include_str!("../../../README.md");
+    let pages = [
+        include_str!("../../../README.md"),
+        include_str!("../../../docs/getting-started.md"),
+        include_str!("../../../docs/operating/deployment.md"),
+    ];
     let mut seen = 0;
-    for line in readme.lines().map(|line| line.split(" #").next().unwrap_or(line)) {
+    for line in pages.into_iter().flat_map(str::lines).map(|line| line.split(" #").next().unwrap_or(line)) {
         let Some(at) = line.find("thalweg ").filter(|at| *at == 0 || line[..*at].ends_with("| ")) else { continue };
         let line = &line[at..];
-        assert!(parses(line), "the README says `{line}`");
+        assert!(parses(line), "the manual says `{line}`");
         seen += 1;
     }
     assert!(seen >= 15, "only {seen} command lines were found");
