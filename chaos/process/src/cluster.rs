@@ -186,7 +186,7 @@ impl Cluster {
 }
 
 /// Small logs and caches, so that a short run uses several segments. Settings of the plan override them.
-fn environment(plan: &ClusterPlan) -> Vec<(String, String)> {
+pub(crate) fn environment(plan: &ClusterPlan) -> Vec<(String, String)> {
     let defaults = [
         ("segment_bytes", "50331648"),
         ("cache_bytes", "33554432"),

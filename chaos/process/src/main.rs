@@ -9,10 +9,13 @@
 //!                 ├─ observe, timeline, live: current state and progress
 //!                 └─ finale ──► verdict ──► report.html, exit code
 //! ```
+//! [`drill`] uses the same nodes, disks and network for several clusters and an operator.
+//!
 //! Usage and coverage: chaos/process/README.md.
 
 mod cluster;
 mod disk;
+mod drill;
 mod faults;
 mod finale;
 mod gaps;
@@ -52,6 +55,8 @@ struct Arguments {
 enum Command {
     /// Run a scenario; the exit code is 1 if it fails
     Run(RunArguments),
+    /// Use every feature at once while an operator restores, copies and fails over; the exit code is 1 if a seed fails
+    Drill(drill::DrillArguments),
     /// List the kinds of faults
     Kinds,
 }
@@ -84,6 +89,7 @@ fn main() -> ExitCode {
             Ok(ExitCode::SUCCESS)
         }
         Command::Run(arguments) => run_scenario(&arguments),
+        Command::Drill(arguments) => drill::run(&arguments),
     };
     outcome.unwrap_or_else(|error| {
         eprintln!("error: {error:#}");

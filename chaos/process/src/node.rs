@@ -53,6 +53,7 @@ pub(crate) struct Node {
     id: NodeId,
     /// The node id that it is started with.
     given_id: String,
+    peer_address: String,
     disk: Disk,
     log: PathBuf,
     clock: PathBuf,
@@ -123,7 +124,7 @@ impl Node {
         let log = logs.join(format!("node-{id}.log"));
         let clock = logs.join(format!("node-{id}.clock"));
         let (given_id, state) = (id.to_string(), SharedState::default());
-        Node { id, given_id, disk, log, clock, launch, child: None, state, log_begun: 0 }
+        Node { id, given_id, peer_address: peer_address(id), disk, log, clock, launch, child: None, state, log_begun: 0 }
     }
 
     /// A node for a copy of this one's disk, at the address that belongs to `id`.
@@ -131,6 +132,11 @@ impl Node {
         let mut copy = Node::new(id, disk, logs, Launch { seeds, ..self.launch.clone() });
         copy.given_id.clone_from(&self.given_id);
         copy
+    }
+
+    /// Sets its address for other nodes from its next start on. Its namespace must have that address.
+    pub(crate) fn set_peer_address(&mut self, address: String) {
+        self.peer_address = address;
     }
 
     /// Lets the cluster choose its id at its next start with an empty disk.
@@ -186,7 +192,7 @@ impl Node {
             ("--node-id", self.given_id.clone()),
             ("--data-dir", self.disk.data_dir().display().to_string()),
             ("--public-address", public_address(self.id)),
-            ("--peer-address", peer_address(self.id)),
+            ("--peer-address", self.peer_address.clone()),
             ("--admin-address", admin_address(self.id)),
             ("--zone", format!("zone-{}", self.id)),
             ("--seeds", self.launch.seeds.join(",")),
