@@ -26,14 +26,14 @@ BUILD := $(CARGO) build $(LOCKED) $(if $(filter dev,$(PROFILE)),,--profile $(PRO
 .DEFAULT_GOAL := help
 .PHONY: help dev test test-all test-sql check-sql unsteady soak simulate simulate-known simulate-new simulate-seed chaos \
 	models planted crash dist crates kubernetes verify fmt-check links scripts layering planted-places clippy docs fix bench \
-	compare install test-postgres test-iceberg test-video test-kafka
+	compare install test-postgres test-iceberg test-video test-kafka drill
 
 help: ## say what there is
 	@echo "Thalweg: make TARGET [ARGS=...] [PROFILE=release]"
 	@echo
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1|\2/p' Makefile | awk -F'|' '{ printf "%-21s %s\n", $$1, $$2 }'
 	@echo
-	@echo "First time here: \`make dev\`, then the tour in README.md from a second terminal."
+	@echo "First time here: \`make dev\`, then docs/getting-started.md in a second terminal."
 	@echo "One crate at a time: .ci/cargo test -p thalweg-wal"
 	@echo "Builds are kept in $(CARGO_TARGET_DIR)"
 
@@ -114,6 +114,10 @@ SWEEP := $(SIMULATE) sweep --regressions chaos/simulation/seeds.txt
 BUILD_SIMULATE := $(CARGO) build $(LOCKED) --profile simulation -p thalweg-simulation
 HOURS ?=
 SEEDS ?=
+drill: ## use every feature at once through restores, copies and failovers, judged by a ledger (SEEDS=30)
+	$(CARGO) build $(LOCKED) -p thalweg -p thalweg-chaos
+	@$(CARGO_TARGET_DIR)/debug/thalweg-chaos drill $(if $(SEEDS),--seeds 1-$(SEEDS)) $(ARGS)
+
 simulate: ## simulate whole clusters under faults, seed by seed (HOURS=10 or SEEDS=200, MINUTES=5)
 	$(BUILD_SIMULATE)
 	@$(SWEEP) $(if $(HOURS),--hours $(HOURS)) \

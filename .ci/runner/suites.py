@@ -178,6 +178,25 @@ SUITES = (
     tables("postgres", "deliveries into PostgreSQL, with faults", ("openssl", "pgbouncer", "postgresql")),
     tables("iceberg", "deliveries into Iceberg, with faults, read by pyiceberg and DuckDB", ("java",)),
     Suite(
+        "drill",
+        "one seed of the drill: every feature at once through a rollback, a returning site and a full disk",
+        subject=(
+            "chaos/process",
+            "chaos/sandbox",
+            "crates/app",
+            "crates/base/catalog",
+            "crates/consumers",
+            "crates/data",
+            "crates/log",
+            "crates/thalweg",
+            "tests/tables/iceberg_catalog",
+        ),
+        tools=("chaos", "java", "kcat", "postgresql"),
+        commands=(
+            Job("drill", ("make", "--no-print-directory", "drill", "ARGS=--episodes rollback,returning-site,full-disk")),
+        ),
+    ),
+    Suite(
         "video",
         "video streams with AWS's clients, ffmpeg and GStreamer, with faults",
         subject=(*AWS_API, *VIDEO, "crates/app/cli", "crates/client", "tests/video", "tests/sql/cluster.py"),
