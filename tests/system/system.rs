@@ -3,6 +3,9 @@
 
 mod backlog;
 mod backup;
+mod backup_azure;
+mod backup_independence;
+mod backup_requests;
 mod backup_s3;
 mod backup_survivor;
 mod bad_input;
@@ -38,6 +41,7 @@ mod readiness;
 mod recovery;
 mod reshard;
 mod retention;
+mod rollback;
 mod sealing;
 mod secured;
 mod settings;

@@ -1,6 +1,8 @@
 //! Topics with real processes: an offset names the same record whatever happens to shards, nodes and sites, and the groups of
 //! Kafka's clients are saved and described like others. The few requests of Kafka's protocol are encoded by hand.
 
+mod offset_gap;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;

@@ -84,7 +84,7 @@ pub use transport::{call, connect, credentials};
 
 pub use admin::access_keys::{AccessKeyDescription, NewAccessKey};
 pub use admin::backup::Backups;
-pub use admin::cluster::{ArnScope, Cluster, DiskContents, DrainProgress, Recovery, RecoveryDisk};
+pub use admin::cluster::{ArnScope, Cluster, DiskContents, DrainProgress, Recovery, RecoveryDisk, RollbackProgress};
 pub use admin::describe::{ClusterDescription, NodeDescription, ReplicaCounts, ShardDescription, StreamDescription};
 pub use admin::events::{ClusterEvent, EventPage, ListEvents};
 pub use admin::groups::{GroupDescription, GroupMember, GroupShard, Groups, KafkaClient, Lag, MoveEffect, ShardStart};
@@ -121,8 +121,8 @@ pub use worker::{
 
 pub use thalweg_catalog::{
     AccessKey, AccountPatch, AccountSettings, Commitment, CommitmentStatus, ConsumerGroup, ConsumerPatch, ConsumerRef,
-    Distribution, Edit, FanOutConsumer, GroupStart, LimitsProfile, Refusal, RetentionChange, Secret, ShardLimits,
-    ShardMetric, StreamDefinition, StreamMode, StreamPatch, StreamSettings, VideoPatch, VideoSettings,
+    Distribution, Edit, FanOutConsumer, GroupStart, LimitsProfile, OFFSET_GAP_MAX, Refusal, RetentionChange, Secret,
+    ShardLimits, ShardMetric, StreamDefinition, StreamMode, StreamPatch, StreamSettings, VideoPatch, VideoSettings,
 };
 pub use thalweg_proto::errors::{Reason, WireError};
 pub use thalweg_proto::v1::{

@@ -18,6 +18,7 @@ pub(crate) mod export;
 pub(crate) mod function;
 pub(crate) mod group;
 pub(crate) mod job;
+pub(crate) mod offset_gap;
 pub(crate) mod put;
 pub(crate) mod queue;
 pub(crate) mod schema;

@@ -13,6 +13,7 @@ mod json_output;
 mod notice;
 mod queues;
 mod released;
+mod rolled_back;
 mod sizes;
 #[cfg(not(feature = "sql"))]
 mod sql_hand_over;

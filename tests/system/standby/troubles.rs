@@ -73,7 +73,8 @@ async fn a_remainder_is_put_once_if_its_progress_is_lost_and_the_standby_reshard
     write(&a, &orders(), 5..15).await;
     let (name, before) = (orders(), b.standby().source_streams().await.unwrap());
     assert_eq!(remainder(&a, &b, &name, true).await, 10);
-    b.streams().merge(&name, ShardId(1_000_000), ShardId(1_000_001)).await.unwrap();
+    let first_own = before[0].first_own_shard;
+    b.streams().merge(&name, ShardId(first_own), ShardId(first_own + 1)).await.unwrap();
     a.append(&name, (15..40).map(|number| Record::new(format!("key {}", number % 7), number.to_string())).collect())
         .await
         .unwrap();

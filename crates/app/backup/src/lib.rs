@@ -16,7 +16,7 @@
 //! (the format of record objects), [`manifest`], `written` (what earlier backups have), then [`create`](mod@create) with
 //! `source`, [`verify`](mod@verify) and [`restore`](mod@restore). [`deletion`] says how objects that backups share are
 //! deleted, with `used` (what backups need) and `set_aside`. [`tables`] copies the lease tables, and [`jobs`] the
-//! positions of jobs. `outage` leaves out what does not answer, and `choice` finds the backup to restore.
+//! positions of jobs. `outage` continues without what cannot be read, and `choice` finds the backup to restore.
 //! `shard_batches` reads the records of a backup, and `shard_writer` loads them. For a second site, [`scheduled`] keeps
 //! frequent backups small, [`follow`] loads them into a standby, and [`remainder`] adds what no backup had.
 
@@ -42,6 +42,7 @@ mod set_back;
 mod shard_batches;
 mod shard_writer;
 mod source;
+mod stale;
 mod store;
 pub mod tables;
 pub mod tiered;
@@ -55,7 +56,10 @@ pub use location::{Location, LocationError, OpenStore, S3Access, StoreError};
 pub use manifest::{Backup, Listed, ManifestError, StreamInBackup, list};
 pub use memory::Memory;
 pub use progress::Progress;
-pub use restore::{LeftOut, Restore, Restored, begun, restore, restore_with_jobs};
+pub use restore::{
+    LeftOut, Restore, RestoreOptions, Restored, begun, restore, restore_with_jobs, restore_with_options,
+};
+pub use stale::Stale;
 pub use tables::TableInBackup;
 pub use verify::{Damage, Verified, verify};
 

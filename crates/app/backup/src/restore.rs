@@ -33,6 +33,15 @@ pub struct Restore<'a> {
     pub now: UnixMillis,
 }
 
+/// What a restore does beyond restoring records, settings and consumer groups.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RestoreOptions<'a> {
+    /// Those of [the stream's jobs](manifest::read_jobs) that are restored, paused.
+    pub jobs: &'a [SavedJob],
+    /// The number of offsets that each partition of a topic leaves unused; `None` for a jump that reuses no offset.
+    pub offset_gap: Option<u64>,
+}
+
 /// A restored stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Restored {
@@ -117,7 +126,7 @@ pub async fn restore(
     restore: Restore<'_>,
     progress: &Progress,
 ) -> Result<Restored, BackupError> {
-    restore_with_jobs(client, store, restore, &[], progress).await
+    restore_with_options(client, store, restore, RestoreOptions::default(), progress).await
 }
 
 /// As [`restore`], with these of [its jobs](manifest::read_jobs). They are paused. A job is left out if another stream has
@@ -129,7 +138,30 @@ pub async fn restore_with_jobs(
     jobs: &[SavedJob],
     progress: &Progress,
 ) -> Result<Restored, BackupError> {
+    restore_with_options(client, store, restore, RestoreOptions { jobs, offset_gap: None }, progress).await
+}
+
+/// As [`restore_with_jobs`]. A restore that is continued has the offset gap of the call that ends it.
+pub async fn restore_with_options(
+    client: &Client,
+    store: &Store,
+    restore: Restore<'_>,
+    options: RestoreOptions<'_>,
+    progress: &Progress,
+) -> Result<Restored, BackupError> {
     let content = manifest::read_stream(store, restore.stream).await?;
+    restore_content(client, store, restore, content, options, progress).await
+}
+
+/// Restores the shards and the record objects that `content` names.
+pub(crate) async fn restore_content(
+    client: &Client,
+    store: &Store,
+    restore: Restore<'_>,
+    content: StreamContent,
+    RestoreOptions { jobs, offset_gap }: RestoreOptions<'_>,
+    progress: &Progress,
+) -> Result<Restored, BackupError> {
     let mut definition = StreamDefinition { name: restore.name.clone(), ..content.definition.clone() };
     definition.groups.extend(jobs.iter().map(|job| job.group.clone()));
     if let Some(hours) = restore.retention_hours {
@@ -161,7 +193,8 @@ pub async fn restore_with_jobs(
         .run(to)
     });
     let loaded: Vec<Loaded> = futures::stream::iter(loads).buffered(memory.shards_max).try_collect().await?;
-    client.backups().end_restore(&restore.name, stream.id).await?;
+    let offset_gap = offset_gap.filter(|_| definition.settings.partitions.is_some());
+    client.backups().end_restore_with_offset_gap(&restore.name, stream.id, offset_gap).await?;
     Ok(Restored {
         name: restore.name,
         records: restore.stream.records,

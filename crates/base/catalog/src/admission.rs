@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_types::UnixMillis;
 
-use crate::{Catalog, CatalogOperation, NewStream, Refusal, Rules, tags};
+use crate::{Catalog, CatalogOperation, NewStream, OFFSET_GAP_MAX, Refusal, Rules, tags};
 
 impl CatalogOperation {
     /// Checks whether the leader may turn the operation into a command.
@@ -29,6 +29,12 @@ impl CatalogOperation {
                 let current = catalog.stream(stream).and_then(|stream| stream.consumer(consumer));
                 let current = current.map_or(none, |consumer| &consumer.tags);
                 tags::check_change(current, &patch.set_tags, &patch.remove_tags)
+            }
+            CatalogOperation::EndLoading { offset_gap: Some(given), .. }
+            | CatalogOperation::BeginRollback { offset_gap: Some(given), .. }
+                if *given > OFFSET_GAP_MAX =>
+            {
+                Err(Refusal::OffsetGap { given: *given })
             }
             _ => Ok(()),
         }

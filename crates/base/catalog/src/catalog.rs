@@ -20,7 +20,7 @@ use crate::settings::fan_out::Retired;
 use crate::streams::index::Streams;
 use crate::{
     AccessKey, AccountSettings, BackupSchedule, Demands, FeatureLevel, FormerSecret, Function, Node, Ownership, Place,
-    Reshard, ReshardId, Shard, Standby, StandbyStream, StorageAddress, Stream, TableSchema, Tiering,
+    Reshard, ReshardId, Rollback, Shard, Standby, StandbyStream, StorageAddress, Stream, TableSchema, Tiering,
 };
 
 /// Default limit of open shards in all streams together.
@@ -65,6 +65,8 @@ pub struct Catalog {
     pub(crate) standby_streams: OrdMap<StreamId, Arc<StandbyStream>>,
     #[serde(default, skip_serializing_if = "Ownership::is_default")]
     pub(crate) ownership: Arc<Ownership>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) rollback: Option<Rollback>,
     /// Derived from the other fields, never stored.
     #[serde(skip)]
     pub(crate) summary: Summary,
@@ -130,6 +132,7 @@ impl Default for Catalog {
             standby: None,
             standby_streams: OrdMap::new(),
             ownership: Arc::default(),
+            rollback: None,
             summary: Summary::default(),
         }
     }
@@ -210,6 +213,7 @@ impl Catalog {
     pub fn storage_addresses(&self) -> Vec<(&'static str, &StorageAddress)> {
         let uses = [
             ("tiered records", self.tiering().map(|tiering| &tiering.storage)),
+            ("tiered records that are being moved", self.tiering().and_then(|tiering| tiering.moving_from.as_ref())),
             ("scheduled backups", self.backup_schedule().map(|schedule| &schedule.settings.to)),
             ("the backups that this standby follows", self.closed_standby().map(|standby| &standby.from)),
         ];

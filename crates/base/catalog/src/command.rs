@@ -8,20 +8,21 @@
 //! invalidated its plan by then, it is refused as a whole.
 
 mod new_stream;
+mod reshard_kind;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use thalweg_types::{HashKey, NodeId, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
+use thalweg_types::{NodeId, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
 
 use crate::groups::{GroupTrouble, HandledRecords};
-use crate::on_demand::ScalingReason;
 use crate::{
     AccessKey, AccountPatch, ConsumerPatch, ConsumerRef, Demands, FeatureLevel, Function, GroupStart, Incident,
     JobChange, NodeChange, NodeRegistration, OwnershipChange, Place, ReshardId, Rules, ScheduleChange, Secret,
     SizeLimit, StandbyChange, StreamDefinition, StreamNote, StreamPatch, TableSchema, TieringChange,
 };
 pub use new_stream::NewStream;
+pub use reshard_kind::{ReshardCause, ReshardKind};
 
 /// A change of the catalog. It is applied completely or refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,10 +127,27 @@ pub enum Command {
         stream: StreamName,
         /// The incarnation that was loaded.
         id: StreamId,
+        /// The number of offsets that a topic leaves unused; `None` for a jump that follows from the clock.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        offset_gap: Option<u64>,
         /// The nodes of each successor; the first is the preferred leader.
         placement: Vec<Vec<NodeId>>,
         /// The proposer's clock.
         now: UnixMillis,
+    },
+    /// All disks were rolled back to a snapshot: begins to replace every open shard.
+    BeginRollback {
+        /// The caller's random id. Repeating the command with the same id changes nothing.
+        request: u64,
+        /// The number of offsets that topics leave unused; `None` for a jump that follows from the clock.
+        offset_gap: Option<u64>,
+        /// The proposer's clock.
+        now: UnixMillis,
+    },
+    /// All shards that were open at [`Command::BeginRollback`] are closed.
+    EndRollback {
+        /// The id of the request that began it.
+        request: u64,
     },
     /// Changes the schedule of backups, or notes how they go.
     ChangeBackupSchedule {
@@ -527,52 +545,4 @@ pub enum RetentionChange {
     Decrease,
     /// Both directions are allowed.
     Set,
-}
-
-/// A split or a merge, and its parents.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ReshardKind {
-    /// Replaces one shard by two.
-    Split {
-        /// The parent.
-        shard: ShardId,
-        /// First hash key of the upper child; by default the middle of the range.
-        at: Option<HashKey>,
-    },
-    /// Replaces two adjacent shards by one.
-    Merge {
-        /// The parent with the lower range.
-        shard: ShardId,
-        /// The parent whose range starts where the other one's ends.
-        adjacent: ShardId,
-    },
-}
-
-impl ReshardKind {
-    /// The shards that it closes.
-    pub fn parents(&self) -> Vec<ShardId> {
-        match *self {
-            ReshardKind::Split { shard, .. } => vec![shard],
-            ReshardKind::Merge { shard, adjacent } => vec![shard, adjacent],
-        }
-    }
-
-    /// The number of shards that it opens.
-    pub fn child_count(&self) -> usize {
-        match self {
-            ReshardKind::Split { .. } => 2,
-            ReshardKind::Merge { .. } => 1,
-        }
-    }
-}
-
-/// What requested a reshard.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ReshardCause {
-    /// A user. The stream must be Active.
-    Requested,
-    /// A scaling of the stream. Several steps may run at the same time.
-    Scaling,
-    /// The cluster, because of the traffic of an on-demand stream. Several may run at the same time.
-    OnDemand(ScalingReason),
 }

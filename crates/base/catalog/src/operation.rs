@@ -25,7 +25,14 @@ pub enum CatalogOperation {
     /// Creates a stream from a backup, whose records are then written into its shards.
     RestoreStream { definition: Box<StreamDefinition>, source: String },
     /// Opens a restored stream, whose shards have all their records.
-    EndLoading { stream: StreamName, id: StreamId },
+    EndLoading {
+        stream: StreamName,
+        id: StreamId,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        offset_gap: Option<u64>,
+    },
+    /// Replaces every open shard, because all disks were rolled back to a snapshot.
+    BeginRollback { request: u64, offset_gap: Option<u64> },
     /// Changes the schedule of backups, or notes how they go.
     ChangeBackupSchedule { change: Box<ScheduleChange> },
     /// Changes what the cluster knows about its ownership.
@@ -199,6 +206,7 @@ impl CatalogOperation {
             | CatalogOperation::ReplaceSecret { .. }
             | CatalogOperation::RestoreStream { .. }
             | CatalogOperation::EndLoading { .. }
+            | CatalogOperation::BeginRollback { .. }
             | CatalogOperation::ChangeBackupSchedule { .. }
             | CatalogOperation::ChangeOwnership { .. }
             | CatalogOperation::ChangeStandby { .. }
@@ -251,12 +259,15 @@ impl CatalogOperation {
                 let placement = placement::place(catalog, definition.shards.len(), 1, seed);
                 Command::RestoreStream { definition, source, placement }
             }
-            CatalogOperation::EndLoading { stream, id } => {
+            CatalogOperation::EndLoading { stream, id, offset_gap } => {
                 // If the stream does not exist, the command is refused, so its placement does not matter.
                 let restored = catalog.stream(&stream);
                 let (count, replication) = restored.map_or((0, 1), |found| (found.leaves().len(), found.replication));
                 let placement = placement::place(catalog, count, replication, seed);
-                Command::EndLoading { stream, id, placement, now }
+                Command::EndLoading { stream, id, offset_gap, placement, now }
+            }
+            CatalogOperation::BeginRollback { request, offset_gap } => {
+                Command::BeginRollback { request, offset_gap, now }
             }
             CatalogOperation::ChangeBackupSchedule { change } => Command::ChangeBackupSchedule { change, now },
             CatalogOperation::ChangeOwnership { change } => Command::ChangeOwnership { change, now },

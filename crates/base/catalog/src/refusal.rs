@@ -25,7 +25,7 @@ use crate::settings::stream_settings::{
 };
 use crate::settings::tags::{TAG_KEY_CHARS_MAX, TAG_VALUE_CHARS_MAX, TAGS_MAX};
 use crate::settings::video::VIDEO_TEXT_CHARS_MAX;
-use crate::{NodeChange, NodeState, ReshardId, SiteProblem, StreamStatus};
+use crate::{NodeChange, NodeState, OFFSET_GAP_MAX, ReshardId, SiteProblem, StreamStatus};
 
 /// Smallest value for the limit on the size of a record: 1 KiB.
 pub(crate) const RECORD_BYTES_MAX_LEAST: u32 = 1024;
@@ -197,6 +197,8 @@ pub enum Refusal {
     TopicShards { partitions: u32, shards: u32 },
     #[error("cannot split {shard}: it has one partition of the topic, and a partition stays whole")]
     OnePartition { shard: ShardId },
+    #[error("an offset gap of {given} exceeds the maximum of {OFFSET_GAP_MAX}; choose a smaller one, or leave it out")]
+    OffsetGap { given: u64 },
     #[error("stream `{stream}` has no consumer group `{group}`; create it first")]
     GroupUnknown { stream: StreamName, group: String },
     #[error("stream `{stream}` already has the maximum of {limit} consumer groups")]
@@ -338,6 +340,18 @@ pub enum Refusal {
     ScalingRuns { stream: StreamName, target: u32 },
     #[error("stream `{stream}` is not being scaled")]
     NoScaling { stream: StreamName },
+    #[error(
+        "{shard} of stream `{stream}` is about to be replaced, because the disks were rolled back; wait until \
+         `thalweg admin events` shows `rollback_completed`, and then use its child"
+    )]
+    ShardStale { stream: StreamName, shard: ShardId },
+    #[error("{shard} of stream `{stream}` was created after the rollback, and needs no replacement")]
+    ShardNotStale { stream: StreamName, shard: ShardId },
+    #[error(
+        "this cluster is a standby that is not open, so it has no open shards to replace; `thalweg standby open` creates \
+         new shards in any case"
+    )]
+    RollbackOfStandby,
 }
 
 /// The problem with a set of nodes.
@@ -395,6 +409,9 @@ impl Refusal {
         use Refusal::*;
         match self {
             Site { problem } => problem.kind(),
+            OffsetGap { .. } => RefusalKind::Invalid,
+            ShardStale { .. } | RollbackOfStandby => RefusalKind::InUse,
+            ShardNotStale { .. } => RefusalKind::Overtaken,
             NodeUnknown { .. } => RefusalKind::NotFound(Missing::Node),
             StreamUnknown { .. } | StreamIncarnation { .. } => RefusalKind::NotFound(Missing::Stream),
             ShardUnknown { .. } => RefusalKind::NotFound(Missing::Shard),

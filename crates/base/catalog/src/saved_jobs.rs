@@ -11,7 +11,8 @@ use thalweg_types::secrets::{is_masked, masked_address};
 
 use crate::revisions::encoding::{DecodeError, from_bytes, to_bytes};
 use crate::{
-    Catalog, CatalogOperation, ConsumerGroup, DestinationKind, Function, Job, JobKind, Place, Stream, TableSchema,
+    Catalog, CatalogOperation, ConsumerGroup, DestinationKind, FeatureLevel, Function, Job, JobKind, Place, Stream,
+    TableSchema,
 };
 
 /// The members with addresses in the definitions of jobs, and in what they keep of a request to Firehose.
@@ -146,7 +147,11 @@ impl JobResource {
 
     /// Whether an earlier restore has left out a secret that was not set since.
     pub fn lacks_secret(&self) -> bool {
-        matches!(self, JobResource::Place { place, .. } if place.lacks_secret)
+        match self {
+            JobResource::Place { place, .. } => place.lacks_secret,
+            JobResource::Function { function, .. } => function.lacks_secret,
+            JobResource::Schema(_) => false,
+        }
     }
 
     /// Its address, if that is masked.
@@ -166,7 +171,9 @@ impl JobResource {
                 place.lacks_secret |= had_secret;
                 Some(CatalogOperation::PutPlace { place: Box::new(place) })
             }
-            JobResource::Function { function, .. } if catalog.function(&function.name).is_none() => {
+            JobResource::Function { mut function, had_secret } if catalog.function(&function.name).is_none() => {
+                let is_understood = catalog.feature_level() >= FeatureLevel::OWNERSHIP;
+                function.lacks_secret = is_understood && (function.lacks_secret || had_secret);
                 Some(CatalogOperation::PutFunction { function: Box::new(function) })
             }
             JobResource::Schema(schema) if catalog.schema(&schema.name).is_none() => {
@@ -214,7 +221,7 @@ impl Catalog {
         self.resources_with(masked_address)
     }
 
-    fn resources_with(&self, address: fn(&str) -> String) -> Vec<JobResource> {
+    pub(crate) fn resources_with(&self, address: fn(&str) -> String) -> Vec<JobResource> {
         let places = self.places().map(|place| JobResource::Place {
             place: Place { endpoint: place.endpoint.as_deref().map(address), secret: None, ..Place::clone(place) },
             had_secret: place.secret.is_some(),
@@ -225,22 +232,6 @@ impl Catalog {
         });
         let schemas = self.schemas().map(|schema| JobResource::Schema(TableSchema::clone(schema)));
         places.chain(functions).chain(schemas).collect()
-    }
-
-    /// Why a job cannot be resumed. With a masked address its calls would fail, and it would give records up.
-    pub fn obstacle_to_resuming(&self, job: &Job) -> Option<String> {
-        let resources = self.resources_with(str::to_owned);
-        let of_resource = |used: &JobResource| {
-            Some(format!("the address {} of its {} `{}`", used.masked_address()?, used.noun(), used.name()))
-        };
-        let own = job.masked_address().map(|address| format!("its address {address}"));
-        let Some(masked) = own.or_else(|| job.uses(&resources).find_map(of_resource)) else {
-            let place = job.uses(&resources).find(|used| used.lacks_secret())?.name();
-            return Some(format!(
-                "its connection `{place}` is from a backup, which has no secrets: put it again, and then resume"
-            ));
-        };
-        Some(format!("{masked} is from a backup, which has no secrets: set the whole address again, and then resume"))
     }
 }
 

@@ -354,10 +354,22 @@ impl Backups {
 
     /// Opens a stream whose shards have all their batches.
     pub async fn end_restore(&self, stream: &StreamName, id: StreamId) -> Result<StreamDescription, CallError> {
-        let request = v1::EndRestoreRequest { name: stream.to_string(), stream_id: id.0 };
+        self.end_restore_with_offset_gap(stream, id, None).await
+    }
+
+    /// As [`end_restore`](Self::end_restore). Each partition of a topic leaves `offset_gap` offsets unused after its last
+    /// record. With `None`, offsets jump to a value that was never used.
+    pub async fn end_restore_with_offset_gap(
+        &self,
+        stream: &StreamName,
+        id: StreamId,
+        offset_gap: Option<u64>,
+    ) -> Result<StreamDescription, CallError> {
+        let request = v1::EndRestoreRequest { name: stream.to_string(), stream_id: id.0, offset_gap };
+        let needs = offset_gap.map(|_| (FeatureLevel::OWNERSHIP, "restores with an offset gap"));
         let call = |line| {
             let request = request.clone();
-            async move { stub::backups(line).end_restore(request).await }
+            async move { stub::backups(version::checked(line, needs).await?).end_restore(request).await }
         };
         let answer = self.client.call(Idempotency::IdempotentAndSlow, call).await?;
         let summary = answer.stream.ok_or_else(|| CallError::BadAnswer("the stream is missing".to_owned()))?;

@@ -2,7 +2,7 @@
 //!
 //! Access keys: [`super::access_keys`]. Events: [`super::events`].
 
-use thalweg_catalog::{AccountPatch, AccountSettings};
+use thalweg_catalog::{AccountPatch, AccountSettings, FeatureLevel};
 use thalweg_proto::convert::{shard_id, stream_name};
 use thalweg_proto::errors::WireError;
 use thalweg_proto::v1;
@@ -12,7 +12,7 @@ use thalweg_types::{NodeId, ShardId, StreamName};
 use crate::admin::describe::{ClusterDescription, known_node};
 use crate::client::Client;
 use crate::transport::retry::{CallError, Idempotency};
-use crate::transport::stub;
+use crate::transport::{stub, version};
 
 /// Which ARNs belong to a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,6 +22,16 @@ pub struct ArnScope {
     /// The region whose streams have plain names, if each region has streams of its own. A stream of another region is
     /// called `orders@eu-west-1`.
     pub separate_region: Option<String>,
+}
+
+/// How far a cluster is with replacing its shards after [`Cluster::confirm_rollback`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RollbackProgress {
+    /// The number of shards that are not closed yet; 0 if the work is complete.
+    pub shards_left: u32,
+    /// Up to ten of those shards.
+    pub waiting: Vec<(StreamName, ShardId)>,
 }
 
 /// Calls about the cluster. Made by [`Client::cluster`].
@@ -117,6 +127,11 @@ impl Client {
     pub fn cluster(&self) -> Cluster {
         Cluster::new(self.clone())
     }
+}
+
+fn shards(places: Vec<v1::ShardPlace>) -> Result<Vec<(StreamName, ShardId)>, WireError> {
+    let place = |place: v1::ShardPlace| Ok((stream_name(&place.stream_name)?, shard_id(&place.shard_id)?));
+    places.into_iter().map(place).collect()
 }
 
 impl Cluster {
@@ -219,10 +234,6 @@ impl Cluster {
             if survivors.is_empty() { Idempotency::IdempotentAndSlow } else { Idempotency::NotIdempotent };
         let answer = self.client.call(idempotency, call).await?;
         let nodes = |ids: Vec<u64>| ids.into_iter().map(NodeId).collect();
-        let shards = |places: Vec<v1::ShardPlace>| {
-            let place = |place: v1::ShardPlace| Ok((stream_name(&place.stream_name)?, shard_id(&place.shard_id)?));
-            places.into_iter().map(place).collect::<Result<Vec<_>, WireError>>()
-        };
         Ok(Recovery {
             survivors: nodes(answer.survivors),
             left_out: left_out.to_vec(),
@@ -241,6 +252,28 @@ impl Cluster {
     pub async fn confirm_move(&self) -> Result<bool, CallError> {
         let call = |line| async move { stub::cluster(line).confirm_move(v1::ConfirmMoveRequest {}).await };
         Ok(self.client.call(Idempotency::IdempotentAndSlow, call).await?.jobs_were_held)
+    }
+
+    /// Confirms that the disks of all nodes were rolled back to a snapshot. The cluster then closes every open shard and
+    /// gives it a child, so that no sequence number of a lost record is used again. It completes that work by itself;
+    /// [`rollback_progress`](Self::rollback_progress) reports how far it is. Each call replaces all open shards again.
+    ///
+    /// `offset_gap` is the number of offsets that each partition of a topic leaves unused. With `None`, offsets jump to a
+    /// value that was never used.
+    pub async fn confirm_rollback(&self, offset_gap: Option<u64>) -> Result<(), CallError> {
+        let request = v1::ConfirmRollbackRequest { request_id: self.client.random().seed().max(1), offset_gap };
+        let call = |line| async move {
+            let line = version::checked(line, Some((FeatureLevel::OWNERSHIP, "confirmations of a rollback"))).await?;
+            stub::cluster(line).confirm_rollback(request).await
+        };
+        self.client.call(Idempotency::IdempotentAndSlow, call).await.map(drop)
+    }
+
+    /// The shards that still have to be replaced after [`confirm_rollback`](Self::confirm_rollback).
+    pub async fn rollback_progress(&self) -> Result<RollbackProgress, CallError> {
+        let call = |line| async move { stub::cluster(line).describe_rollback(v1::DescribeRollbackRequest {}).await };
+        let answer = self.client.call(Idempotency::Idempotent, call).await?;
+        Ok(RollbackProgress { shards_left: answer.shards_left, waiting: shards(answer.waiting)? })
     }
 
     /// Changes settings of the account. Settings that the patch does not name stay as they are.

@@ -70,7 +70,7 @@ impl Health {
                 seen = of_kafka(seen, kafka_members.get(&group.name).copied(), self.node.clock.now());
             }
             let paused = group.job.as_deref().filter(|job| job.is_paused);
-            seen.obstacle = paused.and_then(|job| catalog.obstacle_to_resuming(job));
+            seen.obstacle = paused.and_then(|job| catalog.obstacle_to_resuming(group.job_name()?, job));
             seen.is_held = self.node.holds_jobs() && matches!(seen.kind, ReaderKind::Delivery | ReaderKind::Trigger);
             let needs_counts = seen.kind == ReaderKind::Delivery || settings.dead_letters.is_some();
             seen.unknown = unknown.clone().or_else(|| (needs_counts && !has_counts).then(|| NOT_COUNTED.to_owned()));

@@ -74,7 +74,14 @@ impl JobAdmin {
             Some(FoundJob { stream: stream.clone(), group: group.clone(), job: group.job.clone()? })
         });
         found.ok_or_else(|| {
-            let text = format!("there is no {} `{}`; create it first", self.kind.noun(), visible(name));
+            let (noun, name) = (self.kind.noun(), visible(name));
+            let text = match catalog.closed_standby() {
+                Some(_) => format!(
+                    "there is no {noun} `{name}` yet: this cluster is a standby, and its jobs appear when \
+                     `thalweg standby open` has opened it"
+                ),
+                None => format!("there is no {noun} `{name}`; create it first"),
+            };
             WireError::new(Reason::JobNotFound, text)
         })
     }
@@ -144,7 +151,7 @@ impl JobAdmin {
 
     /// Changes a job, and returns it as it is then.
     pub async fn change(&self, found: &FoundJob, change: JobChange) -> Result<FoundJob, WireError> {
-        if found.job.is_paused && change == JobChange::Pause(false) {
+        if change == JobChange::Pause(false) {
             self.must_be_resumable(found).await?;
         }
         self.propose(&found.stream.name, found.name(), change).await
@@ -152,11 +159,12 @@ impl JobAdmin {
 
     async fn must_be_resumable(&self, found: &FoundJob) -> Result<(), WireError> {
         let obstacle = |catalog: &Catalog| {
-            catalog.obstacle_to_resuming(catalog.find_job(self.kind, found.name())?.1.job.as_ref()?)
+            catalog.obstacle_to_resuming(found.name(), catalog.find_job(self.kind, found.name())?.1.job.as_ref()?)
         };
         // The address may have been set at another node a moment ago.
         let catalog = self.catalog_soon(|catalog| obstacle(catalog).is_none()).await;
-        let refusal = |why| WireError::new(Reason::InvalidArgument, format!("`{}` stays paused: {why}", found.name()));
+        let result = if found.job.is_paused { "stays paused" } else { "cannot work" };
+        let refusal = |why| WireError::new(Reason::InvalidArgument, format!("`{}` {result}: {why}", found.name()));
         obstacle(&catalog).map(refusal).map_or(Ok(()), Err)
     }
 

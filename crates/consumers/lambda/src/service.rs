@@ -73,7 +73,15 @@ fn define(given: Function, secret: String) -> Result<thalweg_catalog::Function, 
     }
     let (url, secret) =
         (Some(given.url).filter(|url| !url.is_empty()), (!secret.is_empty()).then(|| Secret::new(secret)));
-    Ok(thalweg_catalog::Function { name: given.name, url, concurrency, timeout_ms, secret, changed_at: UnixMillis(0) })
+    Ok(thalweg_catalog::Function {
+        name: given.name,
+        url,
+        concurrency,
+        timeout_ms,
+        secret,
+        lacks_secret: false,
+        changed_at: UnixMillis(0),
+    })
 }
 
 /// The function and the group of each job that names one and that the permit covers. Triggers and deliveries have it in

@@ -1,12 +1,13 @@
 //! `thalweg admin`: nodes, leaders, events and access keys.
 //!
-//! Access keys are in [`access_key`], drains in [`drain`], the events of the cluster in [`events`], and [`recover`]
-//! continues a cluster after the loss of most nodes.
+//! Access keys are in [`access_key`], drains in [`drain`], and the events of the cluster in [`events`]. [`recover`]
+//! continues a cluster after the loss of most nodes, and [`rolled_back`] after a rollback of all disks.
 
 mod access_key;
 mod drain;
 mod events;
 mod recover;
+mod rolled_back;
 pub(crate) mod take_over;
 
 use clap::{Args, Subcommand};
@@ -38,6 +39,8 @@ pub(crate) enum AdminCommand {
     Remove(RemoveArgs),
     /// Continue without most of the nodes, after they were lost for good
     Recover(recover::RecoverArgs),
+    /// Replace all open shards after the disks of all nodes were rolled back to a snapshot
+    RolledBack(rolled_back::RolledBackArgs),
     /// Release held deliveries and triggers, for example after the whole cluster has moved to other addresses
     ConfirmMove(ConfirmMoveArgs),
     /// Make this cluster the owner of its jobs and its backup and tiering locations, in place of any other
@@ -127,6 +130,7 @@ pub(crate) async fn run(command: AdminCommand) -> anyhow::Result<()> {
         AdminCommand::Drain(args) => drain::run(args).await,
         AdminCommand::Remove(args) => remove(args).await,
         AdminCommand::Recover(args) => recover::run(args).await,
+        AdminCommand::RolledBack(args) => rolled_back::run(args).await,
         AdminCommand::ConfirmMove(args) => confirm_move(args).await,
         AdminCommand::TakeOver(args) => take_over::run(args).await,
         AdminCommand::TransferLeader(args) => transfer(args).await,

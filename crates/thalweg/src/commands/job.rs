@@ -2,7 +2,7 @@
 
 use clap::Args;
 use thalweg_cli::confirm;
-use thalweg_client::readers::{ReaderHealth, ReaderKind};
+use thalweg_client::readers::{ReaderHealth, ReaderKind, ReaderState};
 use thalweg_client::sizes::LossSubject;
 use thalweg_client::{CallError, Client, GroupStart, StreamName};
 
@@ -126,6 +126,12 @@ pub(super) async fn pause<J: Job>(NameArgs { name, connect, output }: NameArgs, 
     let cluster = connect.open()?;
     let doing = format!("{} `{name}`", if paused { "pausing" } else { "resuming" });
     let changed = cluster.change(doing, J::LOOK, J::pause(cluster.client(), &name, paused)).await?;
+    if !paused {
+        let conditions = cluster.health_of(J::KIND, &name).await.map(|health| health.conditions).unwrap_or_default();
+        for held in conditions.iter().filter(|condition| condition.state() == ReaderState::Held) {
+            tell(&format!("`{name}` is resumed, but does not work yet: {}", held.reason));
+        }
+    }
     J::PRINT_LIST(&[changed], None, output.format())
 }
 

@@ -218,6 +218,8 @@ impl<'s> Commits<'s> {
     /// Where the group goes on in a partition; `None` if its members decide that.
     async fn position(&mut self, partition: Partition, starts: &mut Shards<'_>) -> Result<Option<OffsetCommit>> {
         let (stream, mut oldest, mut found) = (self.topic.stream.clone(), None, None);
+        // A restored commit may be ahead of the restored records, and beyond a small gap. It must not skip new records.
+        let mut offset_max = u64::MAX;
         for shard in Vec::from_iter(stream.shards_of_partition(partition)) {
             let start = shard.inherited_offset(self.topic.partitions, partition);
             match self.in_shard(shard.id, partition).await? {
@@ -225,8 +227,13 @@ impl<'s> Commits<'s> {
                 Some(commit) if !shard.is_open() && commit.offset == start && commit.metadata.is_empty() => {
                     found = Some(commit)
                 }
-                Some(commit) => return Ok(Some(commit)),
+                // Negative offsets mean that there is no commit.
+                Some(commit) if commit.offset.cast_signed() < 0 => return Ok(Some(commit)),
+                Some(commit) => return Ok(Some(OffsetCommit { offset: commit.offset.min(offset_max), ..commit })),
                 None => {}
+            }
+            if shard.offsets.gap.is_some() {
+                offset_max = start.max(shard.offset_floor(self.topic.partitions, partition));
             }
             oldest = Some(shard);
         }

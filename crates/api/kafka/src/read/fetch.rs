@@ -244,7 +244,8 @@ impl Wanted {
             return;
         }
         let stream = &self.topic.stream;
-        let floor = stream.shards.get(shard).map_or(0, |shard| shard.offsets.floor);
+        let floor =
+            stream.shards.get(shard).map_or(0, |shard| shard.offset_floor(self.topic.partitions, self.partition));
         // A consumer may have read records that a restore has lost. Its offset is below the floor, and it goes on there.
         if progress.is_expired || (!read.is_sealed && self.offset > progress.end.max(floor)) {
             self.failure = Some(out_of_range(&self.topic, self.partition, self.offset));

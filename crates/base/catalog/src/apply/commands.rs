@@ -9,14 +9,16 @@ use thalweg_types::limits::SHARDS_PER_STREAM_MAX;
 use crate::events::derive::{emptied, flipped, given_up, node_changed, open_shards, scaling_ended};
 use crate::revisions::encoding::SHARD_BYTES_MAX;
 use crate::{
-    Applied, Catalog, Command, EventKind, FeatureLevel, Outcome, ReplicasSeen, ReshardCause, StandbyChange,
-    StreamDefinition, TieringChange, scale,
+    Applied, Catalog, Command, EventKind, FeatureLevel, Outcome, ReplicasSeen, ReshardCause, ReshardKind,
+    StandbyChange, StreamDefinition, TieringChange, scale,
 };
 
 /// Most bytes that one command adds to an encoded catalog, apart from shards and from its own content.
 const REST_BYTES_MAX: u64 = 2_048;
 /// Most bytes that a restored shard adds after its loading, when it is closed and gets its other replicas.
 const LOADED_SHARD_BYTES_MAX: u64 = 64;
+/// Bytes that the replacement of a shard adds for good. Only a few of its reshards exist at a time.
+const REPLACED_SHARD_BYTES: u64 = 640;
 
 /// What an encoded catalog may grow by.
 enum CatalogGrowth<'c> {
@@ -30,6 +32,8 @@ enum CatalogGrowth<'c> {
     Restore(&'c StreamDefinition),
     /// By the shards that the stream lacks, and the content.
     Scaling { stream: &'c StreamName, target: u32 },
+    /// By a child for each open shard of the cluster.
+    Rollback,
 }
 
 impl Command {
@@ -61,14 +65,18 @@ impl Command {
                 let level = if is_plain { NAMED_PEERS } else { FeatureLevel::INCIDENTS };
                 let has_jobs = definition.groups.iter().any(|group| group.job.is_some());
                 let level = if has_jobs { FeatureLevel::MANAGED_JOBS } else { level };
-                (level.max(definition.settings.feature_level()), CatalogGrowth::Restore(definition))
+                let level = level.max(definition.settings.feature_level()).max(offsets_level(definition));
+                (level, CatalogGrowth::Restore(definition))
             }
-            Command::EndLoading { .. } => (NAMED_PEERS, CatalogGrowth::Nothing),
+            Command::EndLoading { offset_gap: None, .. } => (NAMED_PEERS, CatalogGrowth::Nothing),
+            Command::EndLoading { .. } => (FeatureLevel::OWNERSHIP, CatalogGrowth::Nothing),
+            Command::BeginRollback { .. } => (FeatureLevel::OWNERSHIP, CatalogGrowth::Rollback),
+            Command::EndRollback { .. } => (FeatureLevel::OWNERSHIP, CatalogGrowth::Nothing),
             Command::ChangeBackupSchedule { change, .. } => (change.feature_level(), CatalogGrowth::Nothing),
             Command::ChangeOwnership { .. } => (FeatureLevel::OWNERSHIP, CatalogGrowth::Nothing),
             Command::ChangeStandby { change, .. } => match &**change {
                 StandbyChange::Define { definition, .. } => {
-                    (change.feature_level(), CatalogGrowth::Restore(definition))
+                    (change.feature_level().max(offsets_level(definition)), CatalogGrowth::Restore(definition))
                 }
                 _ => (change.feature_level(), CatalogGrowth::Nothing),
             },
@@ -100,12 +108,17 @@ impl Command {
             Command::PutPlace { place } => (place.feature_level(), CatalogGrowth::Content),
             Command::PutSchema { .. } => (FeatureLevel::JOBS, CatalogGrowth::Content),
             Command::DeleteSchema { .. } => (FeatureLevel::JOBS, CatalogGrowth::Nothing),
+            Command::PutFunction { function } if function.lacks_secret => {
+                (FeatureLevel::OWNERSHIP, CatalogGrowth::Content)
+            }
             Command::PutFunction { .. } => (FeatureLevel::JOBS, CatalogGrowth::Content),
             Command::DeleteFunction { .. } => (FeatureLevel::JOBS, CatalogGrowth::Nothing),
             Command::DeletePlace { .. } => (FeatureLevel::JOBS, CatalogGrowth::Nothing),
-            Command::ChangeTiering { change: change @ TieringChange::Store { .. }, .. } => {
-                (change.feature_level(), CatalogGrowth::Content)
-            }
+            Command::ChangeTiering {
+                change:
+                    change @ (TieringChange::Store { .. } | TieringChange::Move { .. } | TieringChange::Stream { .. }),
+                ..
+            } => (change.feature_level(), CatalogGrowth::Content),
             Command::ChangeTiering { change, .. } => (change.feature_level(), CatalogGrowth::Nothing),
             Command::CreateAccessKey { key } if key.named_rights().next().is_some() => {
                 (FeatureLevel::MANAGED_JOBS, CatalogGrowth::Content)
@@ -115,7 +128,10 @@ impl Command {
             Command::DeleteAccessKey { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::UpdateAccount { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::OfIncarnation { command, .. } => command.needs(),
-            // The steps of a scaling were counted when it started.
+            // The steps of a rollback and of a scaling were counted when it started.
+            Command::PlanReshard { kind: ReshardKind::Replace { .. }, .. } => {
+                (FeatureLevel::OWNERSHIP, CatalogGrowth::Nothing)
+            }
             Command::PlanReshard { cause: ReshardCause::Scaling, .. } => (FIRST, CatalogGrowth::Nothing),
             Command::PlanReshard { kind, .. } => (FIRST, CatalogGrowth::Shards(kind.child_count() as u32)),
             Command::SealParents { .. } => (FIRST, CatalogGrowth::Nothing),
@@ -145,6 +161,9 @@ impl Command {
             CatalogGrowth::Content => 0,
             CatalogGrowth::Shards(shards) => shards as usize,
             CatalogGrowth::Restore(definition) => return self.restored_bytes_max(definition, catalog),
+            CatalogGrowth::Rollback => {
+                return u64::from(catalog.open_shard_count()) * REPLACED_SHARD_BYTES + REST_BYTES_MAX;
+            }
             CatalogGrowth::Scaling { stream, target } => {
                 let target = target.min(SHARDS_PER_STREAM_MAX);
                 catalog.stream(stream).map_or(0, |stream| scale::shards_to_come(stream, target))
@@ -237,9 +256,11 @@ impl Command {
             Command::ReplaceSecret { .. } => Some(EventKind::SecretReplaced),
             Command::RetireSecret { .. } => Some(EventKind::SecretRetired),
             Command::UpdateAccount { .. } | Command::SetShardLimit { .. } => Some(EventKind::AccountChanged),
-            Command::ChangeTiering { change, .. } => {
-                (!matches!(change, TieringChange::Renew { .. })).then_some(EventKind::AccountChanged)
+            Command::ChangeTiering { change, .. } => change.event(after),
+            Command::BeginRollback { offset_gap, .. } => {
+                Some(EventKind::RolledBack { shards: after.stale_shards().count() as u32, offset_gap: *offset_gap })
             }
+            Command::EndRollback { .. } => Some(EventKind::RollbackCompleted),
             Command::FlipReshard { reshard, .. } => flipped(before, after, *reshard),
             Command::AbortReshard { reshard } => given_up(before, *reshard),
             Command::StartScaling { stream, target, .. } => Some(EventKind::ScalingStarted {
@@ -284,6 +305,12 @@ impl Command {
     }
 }
 
+/// The level from which on all nodes understand the offsets of these shards.
+fn offsets_level(definition: &StreamDefinition) -> FeatureLevel {
+    let has_gap = definition.shards.iter().any(|shard| shard.offsets.gap.is_some() || !shard.offsets.floors.is_empty());
+    if has_gap { FeatureLevel::OWNERSHIP } else { FeatureLevel::FIRST }
+}
+
 impl Catalog {
     /// Checks a command and changes the catalog.
     pub(super) fn carry_out(&mut self, command: &Command) -> Outcome {
@@ -305,10 +332,12 @@ impl Catalog {
             Command::RestoreStream { definition, source, placement } => {
                 self.restore_stream(definition, source, placement)
             }
-            Command::EndLoading { stream, id, placement, now } => {
+            Command::EndLoading { stream, id, offset_gap, placement, now } => {
                 self.check_not_standby()?;
-                self.end_loading(stream, *id, placement, *now)
+                self.end_loading(stream, *id, *offset_gap, placement, *now)
             }
+            Command::BeginRollback { request, offset_gap, now } => self.begin_rollback(*request, *offset_gap, *now),
+            Command::EndRollback { request } => Ok(self.end_rollback(*request)),
             Command::ChangeBackupSchedule { change, now } => self.change_backup_schedule(change, *now),
             Command::ChangeOwnership { change, now } => self.change_ownership(change, *now),
             Command::ChangeStandby { change, placement, now } => self.change_standby(change, placement, *now),
@@ -322,7 +351,9 @@ impl Catalog {
             Command::NoteStream { .. } => Ok(Applied::Unchanged),
             Command::ExpireShards { stream, shards, now } => self.expire_shards(stream, shards, *now),
             Command::PlanReshard { stream, kind, cause, placement, rules, now } => {
-                self.check_reshard_rules(stream, *rules)?;
+                if *cause != ReshardCause::Rollback {
+                    self.check_reshard_rules(stream, *rules)?;
+                }
                 self.plan_reshard(stream, kind, *cause, placement, *now)
             }
             Command::SealParents { reshard } => self.seal_parents(*reshard),

@@ -4,8 +4,8 @@
 //! the catalog and the command.
 //!
 //! [`commands`] lists all commands, with what each does and needs. There is one file for each subject: [`cluster`],
-//! [`nodes`], [`streams`], [`reshards`], [`scaling`], [`restores`], [`replicas`], [`settings`], [`consumers`], [`groups`],
-//! [`account`]. What a recovery changes without a command is in [`recovery`].
+//! [`nodes`], [`streams`], [`reshards`], [`scaling`], [`restores`], [`rollback`], [`replicas`], [`settings`], [`consumers`],
+//! [`groups`], [`account`]. What a recovery changes without a command is in [`recovery`].
 
 mod account;
 mod backup_schedule;
@@ -20,6 +20,7 @@ mod recovery;
 mod replicas;
 mod reshards;
 mod restores;
+mod rollback;
 mod scaling;
 mod settings;
 mod standby;

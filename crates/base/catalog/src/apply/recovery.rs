@@ -20,6 +20,7 @@ use std::sync::Arc;
 use thalweg_types::{GroupId, NodeId, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
 
 use super::reshards::successors;
+use crate::history_ids::first_shard_id;
 use crate::revisions::summary::Summary;
 use crate::{
     Catalog, FeatureLevel, FormerCluster, Node, NodeChange, NodeState, Refusal, Reshard, ReshardId, ReshardPhase,
@@ -78,7 +79,13 @@ impl Catalog {
         next.end_reshards(survivors.now)?;
         let names: Vec<StreamName> = next.streams.by_name().keys().cloned().collect();
         for name in &names {
-            next.stream_mut(name)?.skip_shard_ids();
+            let has_clock_ids = next.feature_level >= FeatureLevel::OWNERSHIP;
+            let stream = next.stream_mut(name)?;
+            if has_clock_ids {
+                stream.next_shard = first_shard_id(stream.next_shard, survivors.now);
+            } else {
+                stream.skip_shard_ids();
+            }
         }
         next.summary = Summary::of(&next);
         for name in names {
@@ -146,7 +153,7 @@ impl Catalog {
         replaced.sort_by_key(|shard| shard.range.start());
         let sets = placement::place(self, replaced.len(), stream.replication, stream.id.0);
         let at = |parent: &Shard| survivors.now.max(parent.opened_at);
-        let successors = successors(&stream, &replaced, &sets, self.next_group, at);
+        let successors = successors(&stream, &replaced, &sets, self.next_group, None, at);
         self.next_group = GroupId(self.next_group.0 + successors.len() as u64);
         let revision = self.revision;
         let stream = self.stream_mut(name)?;
@@ -211,7 +218,7 @@ fn flip(stream: &mut Stream, reshard: &Reshard, now: UnixMillis) {
     let parents = reshard.parents.iter().filter_map(|id| stream.shards.get(*id));
     let at = parents.map(|parent| parent.opened_at).fold(now, UnixMillis::max);
     // The ends of the parents may not be known. The children go on from a floor, which is above any end.
-    let floor = ShardOffsets::after_loss(stream, at).floor;
+    let floor = ShardOffsets::after_loss(stream, at, None).floor;
     stream.shards.edit(|by_id| {
         for id in &reshard.parents {
             if let Some(shard) = by_id.get_mut(id).map(Arc::make_mut) {

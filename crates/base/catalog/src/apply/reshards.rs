@@ -1,4 +1,4 @@
-//! Splits and merges, with one command for each step.
+//! Splits, merges and replacements, with one command for each step.
 //!
 //! Holds: until [`Command::FlipReshard`](crate::Command::FlipReshard) the children are invisible and the
 //! parents are open; after it the parents are closed and the children open. There is no state in
@@ -29,7 +29,15 @@ impl Catalog {
         let ranges = self.child_ranges(stream, kind, cause)?;
         self.check_placement(placement, ranges.len(), stream.replication)?;
         let id = self.next_reshard;
-        let children = children(stream, kind, &ranges, placement, self.next_group, now);
+        let children = match *kind {
+            ReshardKind::Replace { shard } => {
+                let offset_gap = self.rollback().and_then(|rollback| rollback.offset_gap);
+                successors(stream, &[known_shard(stream, shard)?], placement, self.next_group, offset_gap, |_| now)
+            }
+            ReshardKind::Split { .. } | ReshardKind::Merge { .. } => {
+                children(stream, kind, &ranges, placement, self.next_group, now)
+            }
+        };
         let ids: Vec<ShardId> = children.iter().map(|child| child.id).collect();
         let reshard = Reshard {
             id,
@@ -61,6 +69,9 @@ impl Catalog {
     ) -> Result<&Arc<Stream>, Refusal> {
         if let ReshardCause::OnDemand(_) = cause {
             return self.on_demand_stream(name, kind);
+        }
+        if cause == ReshardCause::Rollback {
+            return self.serving_stream(name);
         }
         if cause == ReshardCause::Scaling {
             let stream = self.serving_stream(name)?;
@@ -129,7 +140,7 @@ impl Catalog {
             return Err(Refusal::ReshardNotSealing { reshard: id });
         }
         let stream = self.known_stream(&reshard.stream)?;
-        let closed = closed_parents(stream, &reshard, endings, now)?;
+        let closed = closed_parents(self, stream, &reshard, endings, now)?;
         let opened_at = closed.iter().filter_map(Shard::closed_at).max().unwrap_or(now);
         let stream = self.stream_mut(&reshard.stream)?;
         stream.shards.edit(|by_id| {
@@ -184,6 +195,16 @@ impl Catalog {
         }
     }
 
+    /// The shard, if it can be split or merged. The children of a stale shard would reuse offsets.
+    fn current_parent<'s>(&self, stream: &'s Stream, id: ShardId) -> Result<&'s Shard, Refusal> {
+        let shard = self.open_parent(stream, id)?;
+        if self.is_stale(stream, shard) {
+            Err(Refusal::ShardStale { stream: stream.name.clone(), shard: id })
+        } else {
+            Ok(shard)
+        }
+    }
+
     /// The ranges of the children, or why these parents cannot be resharded.
     fn child_ranges(
         &self,
@@ -193,7 +214,7 @@ impl Catalog {
     ) -> Result<Vec<HashRange>, Refusal> {
         match *kind {
             ReshardKind::Split { shard, at } => {
-                let range = self.open_parent(stream, shard)?.range;
+                let range = self.current_parent(stream, shard)?.range;
                 let at = at.unwrap_or_else(|| range.middle());
                 let at = match stream.settings.partitions.filter(|_| range.contains(at)) {
                     Some(partitions) => partitions.border_near(range, at).ok_or(Refusal::OnePartition { shard })?,
@@ -210,10 +231,15 @@ impl Catalog {
             }
             ReshardKind::Merge { shard, adjacent } => {
                 let (lower, upper) =
-                    (self.open_parent(stream, shard)?.range, self.open_parent(stream, adjacent)?.range);
+                    (self.current_parent(stream, shard)?.range, self.current_parent(stream, adjacent)?.range);
                 let wanted = HashKey(lower.end().0.wrapping_add(1));
                 let merged = lower.merged_with(&upper);
                 Ok(vec![merged.ok_or(Refusal::NotAdjacent { shard, adjacent, wanted })?])
+            }
+            ReshardKind::Replace { shard } => {
+                let parent = self.open_parent(stream, shard)?;
+                let needless = || Refusal::ShardNotStale { stream: stream.name.clone(), shard };
+                self.is_stale(stream, parent).then(|| vec![parent.range]).ok_or_else(needless)
             }
         }
     }
@@ -234,17 +260,21 @@ fn children(
     places.map(|((range, members), ids)| child(&parents, *range, members, ids, now)).collect()
 }
 
-/// A new shard in the place of each of `parents`, with the same range. `at` says when it takes the place.
+/// A new shard in the place of each of `parents`, which may have lost records, with the same range. `at` says when it
+/// takes the place.
 pub(super) fn successors(
     stream: &Stream,
     parents: &[&Shard],
     placement: &[Vec<NodeId>],
     first_group: GroupId,
+    offset_gap: Option<u64>,
     at: impl Fn(&Shard) -> UnixMillis,
 ) -> Vec<Shard> {
     let places = parents.iter().zip(placement).zip(new_ids(stream, first_group));
     let successors = places.map(|((parent, members), ids)| child(&[parent], parent.range, members, ids, at(parent)));
-    successors.map(|shard| Shard { offsets: ShardOffsets::after_loss(stream, shard.created_at), ..shard }).collect()
+    successors
+        .map(|shard| Shard { offsets: ShardOffsets::after_loss(stream, shard.created_at, offset_gap), ..shard })
+        .collect()
 }
 
 /// The ids of the next shards of a stream, and of their groups.
@@ -277,12 +307,13 @@ fn child(
         initial_members: members.to_vec(),
         created_at: whole_second(UnixMillis(at.0.max(earliest))),
         opened_at: at,
-        offsets: ShardOffsets { inherited: Vec::new(), floor },
+        offsets: ShardOffsets { floor, ..ShardOffsets::default() },
     }
 }
 
 /// The parents in state Closed, if each last sequence number lies between parent and children.
 fn closed_parents(
+    catalog: &Catalog,
     stream: &Stream,
     reshard: &Reshard,
     endings: &[(ShardId, SequenceNumber)],
@@ -296,6 +327,9 @@ fn closed_parents(
         let fits = |ending: &SequenceNumber| *ending >= parent.starting() && above.is_none_or(|child| *ending < child);
         let refusal = Refusal::ReshardEnding { reshard: reshard.id, shard: parent.id };
         let ending = given.filter(fits).ok_or(refusal)?;
+        // Consumers may have checkpoints of records that a rollback has lost. Those must be within the shard.
+        let is_stale = catalog.is_stale(stream, parent);
+        let ending = if is_stale { SequenceNumber::shard_end(parent.created_at, parent.id) } else { ending };
         Ok(Shard { state: ShardState::Closed { ending, at }, ..parent.clone() })
     };
     parents.into_iter().map(close).collect()

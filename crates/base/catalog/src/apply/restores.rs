@@ -8,7 +8,7 @@
 //! The restored shards never take another record. Consumers may have checkpoints of records that were
 //! written after the backup. If new records went into the old shards, some would get sequence numbers
 //! below such a checkpoint, and the consumer would skip them. The numbers of a successor are above all
-//! numbers that its parent can ever have had.
+//! numbers that its parent can ever have had, and [its id](crate::history_ids) differs from those of other restores.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,11 +19,12 @@ use super::reshards::successors;
 use super::streams::check_settings;
 use super::wrong_status;
 use crate::groups::{GROUPS_MAX, check_name};
+use crate::history_ids::first_shard_id;
 use crate::jobs::{self, JOBS_MAX, Job};
 use crate::streams::stream::Loading;
 use crate::{
-    Applied, Catalog, ConsumerGroup, Outcome, Refusal, Shard, ShardClosing, ShardDefinition, ShardState, Stream,
-    StreamDefinition, StreamStatus, invariants,
+    Applied, Catalog, ConsumerGroup, FeatureLevel, Outcome, Refusal, Shard, ShardClosing, ShardDefinition, ShardState,
+    Stream, StreamDefinition, StreamStatus, invariants,
 };
 
 /// Highest id of a restored shard, far from the end of the ids.
@@ -60,7 +61,9 @@ impl Catalog {
     }
 
     /// Adds or replaces a loading stream that has so many new shards.
-    pub(super) fn insert_loading(&mut self, stream: Stream, definition: &StreamDefinition, new_shards: usize) {
+    pub(super) fn insert_loading(&mut self, mut stream: Stream, definition: &StreamDefinition, new_shards: usize) {
+        // Nodes of an earlier release ignore the grace period in a definition.
+        stream.tiering.grace.take_if(|_| self.feature_level() < crate::FeatureLevel::OWNERSHIP);
         // The generations of the jobs are revisions that no other change has.
         self.revision += definition.groups.iter().filter(|group| group.job.is_some()).count() as u64;
         self.next_group = GroupId(self.next_group.0 + new_shards as u64);
@@ -94,11 +97,23 @@ impl Catalog {
         })
     }
 
+    /// The id of the first shard that a loading stream creates when it opens at `now`.
+    pub(super) fn first_own_shard(&self, stream: &Stream, now: UnixMillis) -> ShardId {
+        // Log entries of lower levels must have the result that nodes of those levels have computed.
+        if self.feature_level < FeatureLevel::OWNERSHIP {
+            return stream.next_shard;
+        }
+        // `next_shard` has skipped to the next million, which the clock may not reach for days.
+        let unused = stream.shards.iter().map(|shard| shard.id.0.saturating_add(1)).max().unwrap_or(0);
+        first_shard_id(ShardId(unused), now)
+    }
+
     /// All records of a restored stream are in its shards: creates the successors that take new records.
     pub(super) fn end_loading(
         &mut self,
         name: &StreamName,
         id: StreamId,
+        offset_gap: Option<u64>,
         placement: &[Vec<NodeId>],
         now: UnixMillis,
     ) -> Outcome {
@@ -111,10 +126,12 @@ impl Catalog {
         leaves.sort_by_key(|shard| shard.range.start());
         self.check_placement(placement, leaves.len(), stream.replication)?;
         let at = leaves.iter().map(|shard| shard.opened_at).fold(now, UnixMillis::max);
-        let successors = successors(stream, &leaves, placement, self.next_group, |_| at);
+        let first_shard = self.first_own_shard(stream, now);
+        let continued = Stream { next_shard: first_shard, ..Stream::clone(stream) };
+        let successors = successors(&continued, &leaves, placement, self.next_group, offset_gap, |_| at);
         self.next_group = GroupId(self.next_group.0 + successors.len() as u64);
         let stream = self.stream_mut(name)?;
-        stream.next_shard = ShardId(stream.next_shard.0 + successors.len() as u32);
+        stream.next_shard = ShardId(first_shard.0 + successors.len() as u32);
         // A shard that was open may have had more records than the backup contains, so it ends at the last number
         // that it could have given.
         let closing = |shard: &Shard| {

@@ -130,7 +130,7 @@ impl Catalog {
         let (Some(stream), Some(followed)) = (self.followed_stream(source), self.standby_stream(source)) else {
             return Ok(Applied::Unchanged);
         };
-        let first_own_shard = stream.next_shard;
+        let first_own_shard = self.first_own_shard(stream, now);
         let opened = StandbyStream {
             positions: String::new(),
             ends: ends.clone(),
@@ -141,7 +141,8 @@ impl Catalog {
             stream.loading.iter().flat_map(|loading| loading.groups.values()).filter(|group| group.job.is_some());
         let is_taken = |name: &String| self.streams().any(|other| other.groups.contains_key(name));
         let taken: Vec<String> = jobs.map(|group| group.name.clone()).filter(is_taken).collect();
-        self.end_loading(&opened.name, opened.id, placement, now)?;
+        let offset_gap = self.standby().and_then(|standby| standby.offset_gap);
+        self.end_loading(&opened.name, opened.id, offset_gap, placement, now)?;
         self.stream_mut(&opened.name)?.groups.retain(|name, _| !taken.contains(name));
         self.standby_streams.insert(source, Arc::new(opened));
         Ok(Applied::Changed)

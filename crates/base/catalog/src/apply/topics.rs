@@ -17,7 +17,7 @@ impl Catalog {
         let lacks = |shard: &&Shard| shard.state == ShardState::Opening && shard.offsets.inherited.is_empty();
         let changed = Vec::from_iter(inherited.iter().filter_map(|(id, offsets)| {
             let mut shard = stream.shards.get(*id).filter(lacks)?.clone();
-            shard.offsets.inherited.clone_from(offsets);
+            shard.offsets = stream.continued_offsets(&shard, offsets);
             Some((*id, Arc::new(shard)))
         }));
         if changed.is_empty() {

@@ -14,12 +14,13 @@ pub(crate) fn node_changed(before: &Catalog, node: NodeId, change: NodeChange) -
     }
 }
 
-/// The event of a completed split or merge. The steps of a scaling may be thousands, so only its end is
-/// an event.
+/// The event of a completed split or merge. The steps of a scaling or a rollback may be thousands, so only
+/// its end is an event.
 pub(crate) fn flipped(before: &Catalog, after: &Catalog, id: ReshardId) -> Option<EventKind> {
     let Reshard { stream, kind, cause, children, .. } = before.reshard(id)?.clone();
     match cause {
         ReshardCause::Scaling => scaling_ended(before, after, &stream),
+        ReshardCause::Rollback => None,
         ReshardCause::Requested | ReshardCause::OnDemand(_) => {
             Some(EventKind::Resharded { stream, kind, cause, children })
         }

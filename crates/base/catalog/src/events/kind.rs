@@ -27,6 +27,10 @@ pub enum EventKind {
     NodeRemoved { node: NodeId },
     /// The cluster continues without a majority of its nodes, because an operator gave them up.
     ClusterRecovered { founder: NodeId, lost_nodes: Vec<NodeId>, shards_lost: u32, shards_uncertain: u32 },
+    /// An operator has confirmed that all disks were rolled back to a snapshot, so these shards are being replaced.
+    RolledBack { shards: u32, offset_gap: Option<u64> },
+    /// All of those shards are closed, and their children are open.
+    RollbackCompleted,
     /// All nodes run a version with these features, and older versions cannot join any more.
     FeatureLevelRaised { to: FeatureLevel },
     /// The cluster demands something else of its clients, because the settings of its nodes changed.
@@ -118,6 +122,8 @@ impl EventKind {
             EventKind::NodeEmptied { .. } => "node_emptied",
             EventKind::NodeRemoved { .. } => "node_removed",
             EventKind::ClusterRecovered { .. } => "cluster_recovered",
+            EventKind::RolledBack { .. } => "rolled_back",
+            EventKind::RollbackCompleted => "rollback_completed",
             EventKind::FeatureLevelRaised { .. } => "feature_level_raised",
             EventKind::DemandsChanged { .. } => "demands_changed",
             EventKind::ReplicasMissing { .. } => "replicas_missing",
@@ -132,6 +138,7 @@ impl EventKind {
             EventKind::StreamNoted { note, .. } => note.name(),
             EventKind::Resharded { kind: ReshardKind::Split { .. }, .. } => "shard_split",
             EventKind::Resharded { kind: ReshardKind::Merge { .. }, .. } => "shards_merged",
+            EventKind::Resharded { kind: ReshardKind::Replace { .. }, .. } => "shard_replaced",
             EventKind::ReshardGivenUp { .. } => "reshard_given_up",
             EventKind::ScalingStarted { .. } => "scaling_started",
             EventKind::ScalingEnded { .. } => "scaling_ended",
@@ -220,6 +227,13 @@ impl EventKind {
                 counted(*shards_lost),
                 counted(*shards_uncertain)
             ),
+            EventKind::RolledBack { shards, offset_gap } => {
+                let gap = offset_gap.map(|gap| format!(", with a gap of {gap} offsets in topics")).unwrap_or_default();
+                format!("replacing {}{gap}", counted(*shards))
+            }
+            EventKind::RollbackCompleted => {
+                "all shards of the snapshot are closed, and their children are open".to_owned()
+            }
             EventKind::FeatureLevelRaised { to } => {
                 format!("all nodes have the features of level {to}; older versions cannot join any more")
             }
@@ -287,6 +301,9 @@ impl EventKind {
                 Some(member) => format!("worker {member} was the last to read the shard"),
                 None => "no worker reads the shard".to_owned(),
             },
+            EventKind::RolledBack { .. } => {
+                "an operator confirmed that all disks were rolled back to a snapshot".to_owned()
+            }
             EventKind::DemandsChanged { .. } => "the settings of the nodes changed".to_owned(),
             EventKind::ClusterRecovered { lost_nodes, .. } if lost_nodes.is_empty() => {
                 "the nodes could not elect a leader, and an operator let them continue".to_owned()
@@ -306,6 +323,7 @@ fn done(kind: &ReshardKind) -> String {
     match kind {
         ReshardKind::Split { shard, .. } => format!("split {shard}"),
         ReshardKind::Merge { shard, adjacent } => format!("merged {shard} and {adjacent}"),
+        ReshardKind::Replace { shard } => format!("replaced {shard}"),
     }
 }
 
@@ -313,6 +331,7 @@ fn begun(kind: &ReshardKind) -> String {
     match kind {
         ReshardKind::Split { shard, .. } => format!("splitting {shard}"),
         ReshardKind::Merge { shard, adjacent } => format!("merging {shard} and {adjacent}"),
+        ReshardKind::Replace { shard } => format!("replacing {shard}"),
     }
 }
 

@@ -2,8 +2,10 @@
 //!
 //! [`reshard`] is the workflow of one split or merge. [`scale`] plans the series of reshards that leads to a
 //! number of shards, and [`on_demand`] decides by the measured [`rate`] when the cluster reshards by itself.
+//! [`rollback`] replaces every shard after the disks were rolled back to a snapshot.
 
 pub mod on_demand;
 pub(crate) mod rate;
 pub mod reshard;
+pub mod rollback;
 pub mod scale;

@@ -178,7 +178,7 @@ pub fn due(
     // Steps that start together share the remaining number of shards below the limit.
     let mut room = room(catalog);
     steps.retain(|step| match step.kind {
-        ReshardKind::Merge { .. } => true,
+        ReshardKind::Merge { .. } | ReshardKind::Replace { .. } => true,
         ReshardKind::Split { .. } => {
             let fits = room > 0;
             room = room.saturating_sub(1);

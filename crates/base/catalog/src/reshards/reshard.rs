@@ -112,9 +112,13 @@ pub(crate) fn groups_not_serving<'s>(shards: impl Iterator<Item = &'s Shard>, ob
     shards.filter(|shard| !serves(shard)).map(|shard| shard.group).collect()
 }
 
-/// Whether a reshard of this shard can start and complete: no other reshard uses it, and it has not lost
-/// its majority.
+/// Whether a split or merge of this shard can start and complete.
 pub(crate) fn can_begin(catalog: &Catalog, stream: &Stream, shard: &Shard) -> bool {
+    is_available(catalog, stream, shard) && !catalog.is_stale(stream, shard)
+}
+
+/// Whether no reshard uses the shard, and it has not lost its majority.
+pub(crate) fn is_available(catalog: &Catalog, stream: &Stream, shard: &Shard) -> bool {
     catalog.reshard_of(stream, shard.id).is_none() && majority_lives(catalog, shard)
 }
 

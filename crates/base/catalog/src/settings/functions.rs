@@ -31,6 +31,9 @@ pub struct Function {
     /// What a runtime has to show that asks a node without an access key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<Secret>,
+    /// Whether it is from a backup that has left its secret out, and has not received a new one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_secret: bool,
     /// When it was created or changed.
     pub changed_at: UnixMillis,
 }
@@ -68,7 +71,9 @@ impl Catalog {
     pub(crate) fn put_function(&mut self, given: &Function) -> Outcome {
         let known = self.functions.get(&given.name);
         let secret = given.secret.clone().or_else(|| known?.secret.clone());
-        let function = Function { secret, ..given.clone() };
+        let lacked_secret = given.lacks_secret || known.is_some_and(|known| known.lacks_secret);
+        let lacks_secret = lacked_secret && secret.is_none() && given.url.is_none();
+        let function = Function { secret, lacks_secret, ..given.clone() };
         function.check()?;
         match known {
             Some(known) if **known == (Function { changed_at: known.changed_at, ..function.clone() }) => {
@@ -92,7 +97,15 @@ mod tests {
 
     fn mail(secret: Option<&str>, timeout_ms: u64) -> Function {
         let (name, secret) = ("mail".to_owned(), secret.map(Secret::new));
-        Function { name, url: None, concurrency: 1, timeout_ms, secret, changed_at: UnixMillis(timeout_ms) }
+        Function {
+            name,
+            url: None,
+            concurrency: 1,
+            timeout_ms,
+            secret,
+            lacks_secret: false,
+            changed_at: UnixMillis(timeout_ms),
+        }
     }
 
     #[test]

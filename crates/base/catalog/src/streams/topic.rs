@@ -1,13 +1,15 @@
 //! Topics: streams with a fixed number of partitions, whose records have counted offsets.
 //!
 //! ```text
-//!   partition 2   shard 0: offsets 0..70 ──split──► shard 3: 70..95 ──restore──► shard 1000000: from its floor on
+//!   partition 2   shard 0: offsets 0..70 ──split──► shard 3: 70..95 ──restore──► shard 125000000: from its floor on
 //! ```
 //! A shard counts on from where its parents ended. The controller copies those ends into the catalog before it opens the
 //! shard, so they outlive the parents.
 //!
 //! Holds: after a restore, a failover to a standby or a recovery, lost records may have had any offset. So new offsets then
 //! begin at a floor that follows from the clock, and that no partition can have reached by counting.
+//! An operator may choose a *gap* instead: each partition then has a floor of its own, that many offsets after its last
+//! record. That reuses offsets if more records were lost.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -20,6 +22,8 @@ use crate::{Command, Observations, Refusal, Shard, ShardState, Step, Stream, Str
 
 /// The floor rises by 2^22 a second, which is more records than a partition takes. It stays below 2^53 until 2038.
 const FLOOR_BITS_PER_SECOND: u32 = 22;
+/// The largest gap. The floor from the clock rises by as much in 40 minutes, so a later jump is above it again.
+pub const OFFSET_GAP_MAX: u64 = 10_000_000_000;
 
 /// Where a shard of a topic begins to count.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +33,12 @@ pub struct ShardOffsets {
     pub inherited: Vec<u64>,
     /// No record of the shard has a lower offset.
     pub floor: u64,
+    /// The number of offsets that an operator has chosen to leave unused between its parent and this shard.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gap: Option<u64>,
+    /// A further floor for each of its partitions, from its own gap or from one of an ancestor. Empty if there is none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub floors: Vec<u64>,
 }
 
 impl ShardOffsets {
@@ -37,9 +47,12 @@ impl ShardOffsets {
     }
 
     /// For a shard that is created at `time`, and whose parents may lack records.
-    pub(crate) fn after_loss(stream: &Stream, time: UnixMillis) -> ShardOffsets {
-        let floor = stream.settings.partitions.map_or(0, |_| time.secs() << FLOOR_BITS_PER_SECOND);
-        ShardOffsets { inherited: Vec::new(), floor }
+    pub(crate) fn after_loss(stream: &Stream, time: UnixMillis, gap: Option<u64>) -> ShardOffsets {
+        match (stream.settings.partitions, gap) {
+            (None, _) => ShardOffsets::default(),
+            (Some(_), None) => ShardOffsets { floor: time.secs() << FLOOR_BITS_PER_SECOND, ..ShardOffsets::default() },
+            (Some(_), Some(gap)) => ShardOffsets { gap: Some(gap.min(OFFSET_GAP_MAX)), ..ShardOffsets::default() },
+        }
     }
 }
 
@@ -59,6 +72,11 @@ impl Shard {
     pub fn inherited_offset(&self, partitions: Partitions, partition: Partition) -> u64 {
         inherited(&self.offsets, partitions.of(self.range.start()), partition)
     }
+
+    /// No record of this partition in the shard has a lower offset.
+    pub fn offset_floor(&self, partitions: Partitions, partition: Partition) -> u64 {
+        floor(&self.offsets, partitions.of(self.range.start()), partition)
+    }
 }
 
 impl TopicShard {
@@ -66,6 +84,16 @@ impl TopicShard {
     pub fn inherited_offset(&self, partition: Partition) -> u64 {
         inherited(&self.offsets, self.own.start, partition)
     }
+
+    /// No record of this partition in the shard has a lower offset.
+    pub fn offset_floor(&self, partition: Partition) -> u64 {
+        floor(&self.offsets, self.own.start, partition)
+    }
+}
+
+fn floor(offsets: &ShardOffsets, lowest: Partition, partition: Partition) -> u64 {
+    let own = offsets.floors.get(usize::from(partition.wrapping_sub(lowest)));
+    own.map_or(offsets.floor, |own| offsets.floor.max(*own))
 }
 
 fn inherited(offsets: &ShardOffsets, lowest: Partition, partition: Partition) -> u64 {
@@ -107,6 +135,28 @@ impl Stream {
                 .find(|it| key.is_some_and(|key| it.range.contains(key)))
         };
         std::iter::successors(key.and_then(|key| self.shard_for(key)), parent)
+    }
+
+    /// The offsets of a new shard whose parents have ended at `inherited`.
+    ///
+    /// A partition without a record since a gap still ends before that gap, so children keep the floors of their parents.
+    pub(crate) fn continued_offsets(&self, shard: &Shard, inherited: &[u64]) -> ShardOffsets {
+        let mut offsets = ShardOffsets { inherited: inherited.to_vec(), ..shard.offsets.clone() };
+        let Some(partitions) = self.settings.partitions else { return offsets };
+        let parents: Vec<&Shard> = shard.parents.iter().filter_map(|id| self.shards.get(*id)).collect();
+        if offsets.gap.is_none() && parents.iter().all(|parent| parent.offsets.floors.is_empty()) {
+            return offsets;
+        }
+        let gap = offsets.gap.unwrap_or(0);
+        let floor = |(partition, end): (Partition, &u64)| {
+            let parent = parents.iter().find(|parent| partitions.within(parent.range).contains(&partition));
+            parent.map_or(0, |parent| parent.offset_floor(partitions, partition)).max(*end).saturating_add(gap)
+        };
+        let floors: Vec<u64> = partitions.within(shard.range).zip(inherited).map(floor).collect();
+        if floors.iter().zip(inherited).any(|(floor, end)| *floor > offsets.floor.max(*end)) {
+            offsets.floors = floors;
+        }
+        offsets
     }
 
     /// Whether a shard is wide enough to be split, as far as partitions are concerned.

@@ -136,6 +136,7 @@ proptest! {
             let before = world.open();
             for step in world.pass(&traffic) {
                 match step.kind {
+ReshardKind::Replace { .. } => unreachable!("traffic replaces no shard"),
                     ReshardKind::Split { shard, .. } => {
                         let range = world.range_of(shard);
                         prop_assert!(on_demand::is_hot(traffic.rate_in(&range)));

@@ -42,7 +42,7 @@ fn a_restored_stream_opens_with_its_shards_closed_and_a_successor_for_each_open_
     assert!(stream(&catalog).shards.iter().all(|shard| !shard.is_visible()));
     assert_eq!(create::next_step(stream(&catalog), &all_ready(&catalog)), None, "it does not open by itself");
 
-    let end = CatalogOperation::EndLoading { stream: name("s"), id: definition.id };
+    let end = CatalogOperation::EndLoading { stream: name("s"), id: definition.id, offset_gap: None };
     assert_eq!(ask(&mut catalog, end.clone(), at_hour(10)), Ok(Applied::Changed));
     assert_eq!(ask(&mut catalog, end, at_hour(10)), Ok(Applied::Unchanged));
     catalog.check().unwrap();
@@ -79,7 +79,7 @@ fn a_restore_of_many_closed_shards_reserves_enough_and_little_more() {
         reshard_now(&mut old, merge(children[0].0, children[1].0), at_hour(1));
     }
     let definition = Box::new(StreamDefinition::of(stream(&old)));
-    let end = CatalogOperation::EndLoading { stream: name("s"), id: definition.id };
+    let end = CatalogOperation::EndLoading { stream: name("s"), id: definition.id, offset_gap: None };
     let placement = vec![ids(&[1]); definition.shards.len()];
     let restore = Command::RestoreStream { definition, source: "b1".to_owned(), placement };
     let mut catalog = cluster(&["a", "b", "c"]);
@@ -106,7 +106,12 @@ fn consumer_groups_return_in_a_new_generation_when_all_records_are_there() {
     begin(&mut catalog, &definition, "b1").unwrap();
     let generation = catalog.revision();
     assert!(stream(&catalog).groups.is_empty(), "no worker may read yet");
-    ask(&mut catalog, CatalogOperation::EndLoading { stream: name("s"), id: definition.id }, at_hour(10)).unwrap();
+    ask(
+        &mut catalog,
+        CatalogOperation::EndLoading { stream: name("s"), id: definition.id, offset_gap: None },
+        at_hour(10),
+    )
+    .unwrap();
     let restored = &stream(&catalog).groups["billing"];
     assert_eq!(*restored, ConsumerGroup { generation, ..definition.groups[0].clone() });
 }
@@ -118,7 +123,12 @@ fn new_shards_have_no_id_that_the_old_cluster_has_given_since_the_backup() {
     reshard_now(&mut old, split(0), at_hour(2));
     let mut restored = cluster(&["a"]);
     begin(&mut restored, &definition, "b1").unwrap();
-    ask(&mut restored, CatalogOperation::EndLoading { stream: name("s"), id: definition.id }, at_hour(10)).unwrap();
+    ask(
+        &mut restored,
+        CatalogOperation::EndLoading { stream: name("s"), id: definition.id, offset_gap: None },
+        at_hour(10),
+    )
+    .unwrap();
     let successors = || stream(&restored).shards.iter().filter(|shard| !shard.parents.is_empty());
     assert_eq!(successors().count(), 2);
     assert!(successors().all(|shard| stream(&old).shards.get(shard.id).is_none()), "a checkpoint would skip records");
@@ -210,7 +220,7 @@ fn jobs_return_paused_in_generations_of_their_own_and_keep_their_names_meanwhile
     let Ok(Applied::StreamCreated { id }) = catalog.apply(&restore) else { panic!() };
     let after = catalog.revision();
     assert!(matches!(ask(&mut catalog, create("a"), at_hour(3)), Err(Refusal::JobExists { .. })));
-    ask(&mut catalog, CatalogOperation::EndLoading { stream: name("copy"), id }, at_hour(4)).unwrap();
+    ask(&mut catalog, CatalogOperation::EndLoading { stream: name("copy"), id, offset_gap: None }, at_hour(4)).unwrap();
 
     let restored: Vec<_> = catalog.stream(&name("copy")).unwrap().queues().collect();
     let [a, b] = restored[..] else { panic!("{restored:?}") };

@@ -163,7 +163,7 @@ fn a_standby_has_one_source_and_no_streams_of_its_own() {
         refused(SiteProblem::OtherCluster { follows: "source".to_owned() })
     );
     let create = CatalogOperation::CreateStream(NewStream::named(name("own"), 1));
-    let end = CatalogOperation::EndLoading { stream: name("s"), id: stream(&source).id };
+    let end = CatalogOperation::EndLoading { stream: name("s"), id: stream(&source).id, offset_gap: None };
     let restore = CatalogOperation::RestoreStream { definition: Box::new(of(&source)), source: "b".to_owned() };
     for operation in [create.clone(), end, restore] {
         assert_eq!(ask(&mut catalog, operation, START), refused(SiteProblem::NotOpen));

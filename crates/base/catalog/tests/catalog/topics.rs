@@ -53,7 +53,7 @@ fn a_restored_topic_keeps_its_offsets_and_gives_new_ones_above_a_floor_that_its_
     let original = &mut cluster_with_topic(2, 1);
     reshard_now(original, split(0), START);
     let (definition, catalog) = (StreamDefinition::of(stream(original)), &mut cluster(&["a", "b", "c"]));
-    let end = CatalogOperation::EndLoading { stream: name("s"), id: definition.id };
+    let end = CatalogOperation::EndLoading { stream: name("s"), id: definition.id, offset_gap: None };
     ask(
         catalog,
         CatalogOperation::RestoreStream { definition: Box::new(definition), source: "b".to_owned() },

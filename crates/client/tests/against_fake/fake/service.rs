@@ -297,6 +297,20 @@ impl ClusterService for Node {
         unimplemented()
     }
 
+    async fn confirm_rollback(
+        &self,
+        _: Request<v1::ConfirmRollbackRequest>,
+    ) -> Result<Response<v1::ConfirmRollbackResponse>, Status> {
+        unimplemented()
+    }
+
+    async fn describe_rollback(
+        &self,
+        _: Request<v1::DescribeRollbackRequest>,
+    ) -> Result<Response<v1::DescribeRollbackResponse>, Status> {
+        unimplemented()
+    }
+
     async fn replace_secret(
         &self,
         _: Request<v1::ReplaceSecretRequest>,

@@ -10,7 +10,7 @@ use std::time::Duration;
 use thalweg_catalog::on_demand::NextStep;
 use thalweg_catalog::{
     Catalog, Command, Node, NodeChange, NodeState, Observed, Reshard, ReshardPhase, Shard, Step, Stream, StreamStatus,
-    create, placement, repair, reshard, scale,
+    create, placement, repair, reshard, rollback, scale,
 };
 use thalweg_types::{GroupId, NodeId, UnixMillis};
 
@@ -63,6 +63,7 @@ pub(crate) fn plan(input: &RoundInput<'_>) -> Vec<Command> {
         }
     }
     commands.extend(reshard_steps(input));
+    commands.extend(rollback_steps(input));
     commands.extend(on_demand_steps(input));
     let settled = settled(input);
     if settled.is_empty() && *input.scope == Scope::Everything {
@@ -172,6 +173,15 @@ fn expire(input: &RoundInput<'_>, stream: &Stream) -> Option<Command> {
     }
     let shards = Vec::from_iter(shards);
     (!shards.is_empty()).then(|| Command::ExpireShards { stream: stream.name.clone(), shards, now })
+}
+
+/// Replaces the shards that a rollback of all disks has made stale.
+fn rollback_steps(input: &RoundInput<'_>) -> Vec<Command> {
+    if input.catalog.rollback().is_none_or(|rollback| rollback.is_complete) {
+        return Vec::new();
+    }
+    let plan = |on: &Catalog| rollback::next_commands(on, input.seed, input.now);
+    connected_nodes::place(input.catalog, &input.view.connected, plan)
 }
 
 /// Starts the splits and merges that the traffic of on-demand streams requires.

@@ -132,7 +132,12 @@ impl BackupApi {
 
     async fn end(&self, streams: StreamApi, request: EndRestoreRequest) -> Result<StreamSummary, WireError> {
         let (stream, deadline) = (stream_name(&request.name)?, streams.0.deadline());
-        let operation = CatalogOperation::EndLoading { stream: stream.clone(), id: StreamId(request.stream_id) };
+        let EndRestoreRequest { stream_id, offset_gap, .. } = request;
+        // A controller of an earlier version would ignore the gap.
+        if offset_gap.is_some() && self.catalog(false).await?.feature_level() < FeatureLevel::OWNERSHIP {
+            return Err(not_upgraded(Reason::InUse, "restores with an offset gap"));
+        }
+        let operation = CatalogOperation::EndLoading { stream: stream.clone(), id: StreamId(stream_id), offset_gap };
         streams.0.mutate(operation, deadline).await?;
         streams.opened(&stream, deadline).await
     }

@@ -166,6 +166,20 @@ impl ClusterService for ClusterApi {
         Ok(Response::new(ConfirmMoveResponse { jobs_were_held: had_moved || is_disputed }))
     }
 
+    async fn confirm_rollback(
+        &self,
+        request: Request<ConfirmRollbackRequest>,
+    ) -> Result<Response<ConfirmRollbackResponse>, Status> {
+        Ok(Response::new(self.with_timeout_of(&request).begin_rollback(request.into_inner()).await?))
+    }
+
+    async fn describe_rollback(
+        &self,
+        request: Request<DescribeRollbackRequest>,
+    ) -> Result<Response<DescribeRollbackResponse>, Status> {
+        Ok(Response::new(self.with_timeout_of(&request).rollback_progress().await?))
+    }
+
     async fn transfer_leader(
         &self,
         request: Request<TransferLeaderRequest>,

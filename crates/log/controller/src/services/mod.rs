@@ -15,6 +15,7 @@ pub(crate) mod peer;
 pub(crate) mod present;
 mod recover;
 pub(crate) mod refusals;
+mod rollback;
 pub(crate) mod routing;
 mod settings;
 pub(crate) mod stream;

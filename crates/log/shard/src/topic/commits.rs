@@ -109,7 +109,7 @@ impl TopicView<'_> {
 
     /// The same for one partition. Offsets of the parents, and those below the floor, have no record here.
     fn records_between(&self, partition: Partition, from: u64, to: u64) -> u64 {
-        to.saturating_sub(self.shard.inherited_offset(partition).max(self.shard.offsets.floor).max(from))
+        to.saturating_sub(self.shard.inherited_offset(partition).max(self.shard.offset_floor(partition)).max(from))
     }
 
     /// The next offset of a group in each partition.

@@ -75,15 +75,16 @@ impl TopicView<'_> {
 
     /// For each partition, the offset of its first retained record from `index` on, or its end.
     pub(crate) async fn offsets_at(&self, index: u64) -> Result<Vec<u64>, ReadError> {
-        let (probe, floor) = (self.probe(index.max(self.extent.horizon())).await?, self.shard.offsets.floor);
-        let offset = |(at, end): (&End, &End)| at.offset.max(floor).min(end.offset);
-        Ok(probe.ends.iter().zip(&self.ends).map(offset).collect())
+        let probe = self.probe(index.max(self.extent.horizon())).await?;
+        let floors = self.shard.own.clone().map(|partition| self.shard.offset_floor(partition));
+        let offset = |((at, end), floor): ((&End, &End), u64)| at.offset.max(floor).min(end.offset);
+        Ok(probe.ends.iter().zip(&self.ends).zip(floors).map(offset).collect())
     }
 
     /// Whether records from `offset` on have expired, in a partition whose retained records begin at `start`.
     pub(super) fn has_expired(&self, place: usize, offset: u64, start: u64) -> bool {
-        let inherited = self.shard.inherited_offset(self.shard.own.start + place as Partition);
-        offset.max(inherited).max(self.shard.offsets.floor) < start
+        let partition = self.shard.own.start + place as Partition;
+        offset.max(self.shard.inherited_offset(partition)).max(self.shard.offset_floor(partition)) < start
     }
 
     async fn probe(&self, index: u64) -> Result<Arc<Probe>, ReadError> {

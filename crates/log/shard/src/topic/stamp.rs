@@ -97,7 +97,7 @@ impl Stamper {
             };
             let latest_ms = part.latest_given_ms.max(part.has_untimed.then_some(arrived.0 as i64));
             let latest_ms = latest_ms.map_or(end.latest_ms, |latest| latest.max(end.latest_ms));
-            Run { partition, records: part.records, first: end.offset.max(shard.offsets.floor), latest_ms }
+            Run { partition, records: part.records, first: end.offset.max(shard.offset_floor(partition)), latest_ms }
         };
         let runs = Vec::from_iter(tally.parts.keys().copied().map(run));
         let is_due = self.batches_left == 0 || self.bytes_left < batch.bytes().len();
@@ -140,7 +140,8 @@ mod tests {
     use crate::state::{ApplyOutcome, ReplicatedState};
 
     fn shard(floor: u64) -> TopicShard {
-        TopicShard { partitions: Partitions(3), own: 0..3, offsets: ShardOffsets { inherited: vec![5, 0, 9], floor } }
+        let offsets = ShardOffsets { inherited: vec![5, 0, 9], floor, ..ShardOffsets::default() };
+        TopicShard { partitions: Partitions(3), own: 0..3, offsets }
     }
 
     fn stamp(stamper: &mut Stamper, shard: &TopicShard, state: &ReplicatedState, partitions: &[Partition]) -> Bytes {

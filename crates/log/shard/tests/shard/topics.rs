@@ -19,7 +19,7 @@ const SHARD: Option<ShardRef> = Some(ShardRef { stream_id: 1, shard: 1 });
 const INHERITED: u64 = 100;
 
 fn topic(nodes: &[u64], floor: u64) -> ReplicaSpec {
-    let offsets = ShardOffsets { inherited: vec![INHERITED; 8], floor };
+    let offsets = ShardOffsets { inherited: vec![INHERITED; 8], floor, ..ShardOffsets::default() };
     ReplicaSpec { topic: Some(TopicShard { partitions: PARTITIONS, own: 0..8, offsets }), ..spec(1, nodes) }
 }
 

@@ -4,7 +4,8 @@ use clap::Args;
 use serde_json::json;
 use thalweg_backup::location::Store;
 use thalweg_backup::{
-    Backup, BackupError, LeftOut, Location, ManifestError, Progress, Restore, Restored, StreamInBackup, manifest,
+    Backup, BackupError, LeftOut, Location, ManifestError, Progress, Restore, RestoreOptions, Restored, StreamInBackup,
+    manifest,
 };
 use thalweg_client::{Client, Reason, StreamName, StreamStatus, UnixMillis};
 use thalweg_types::{Clock, SystemClock};
@@ -12,6 +13,7 @@ use thalweg_types::{Clock, SystemClock};
 use super::restore_jobs::Jobs;
 use super::{PLACE_HELP, client, restore_tables, s3_access, warn_of_limits, watched};
 use crate::cli::{ConnectArgs, OutputArgs};
+use crate::commands::offset_gap::OffsetGapArgs;
 use crate::exit::{Exit, Failure};
 use crate::human;
 use crate::names::StreamArg;
@@ -29,7 +31,7 @@ pub(crate) struct RestoreArgs {
     stream: Option<StreamArg>,
     /// Restore only this lease table
     #[arg(long, value_name = "NAME", value_parser = crate::commands::table::name)]
-    #[arg(conflicts_with_all = ["stream", "name", "retention", "skip_damaged", "with_jobs"])]
+    #[arg(conflicts_with_all = ["stream", "name", "retention", "skip_damaged", "with_jobs", "offset_gap"])]
     table: Option<String>,
     /// Give the restored stream another name
     #[arg(long = "as", value_name = "NAME", requires = "stream", value_parser = new_name)]
@@ -43,6 +45,8 @@ pub(crate) struct RestoreArgs {
     /// Restore deliveries, triggers and queues too, paused and without secrets, with their functions, connections and schemas
     #[arg(long)]
     with_jobs: bool,
+    #[command(flatten)]
+    offsets: OffsetGapArgs,
     #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]
@@ -80,7 +84,8 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
         let (retention_hours, skip_damaged, now) = (args.retention, args.skip_damaged, SystemClock.now());
         let restore = Restore { backup, stream, name: name.clone(), retention_hours, skip_damaged, now };
         let its_jobs = if args.with_jobs { jobs.of(&name) } else { &[] };
-        let work = thalweg_backup::restore_with_jobs(&client, &store, restore, its_jobs, &done);
+        let options = RestoreOptions { jobs: its_jobs, offset_gap: args.offsets.offset_gap };
+        let work = thalweg_backup::restore_with_options(&client, &store, restore, options, &done);
         let result = match watched(Some(&client), &format!("restoring {name}"), &done, work).await {
             Ok(restored) => {
                 tell_missing(&restored);

@@ -215,6 +215,8 @@ const METHODS: &[Method] = &[
     question("thalweg.v1.ClusterService/ListAccessKeys", ADMINISTERS),
     change("thalweg.v1.ClusterService/DeleteAccessKey", ADMINISTERS),
     change("thalweg.v1.ClusterService/ConfirmMove", ADMINISTERS),
+    change("thalweg.v1.ClusterService/ConfirmRollback", ADMINISTERS),
+    question("thalweg.v1.ClusterService/DescribeRollback", ADMINISTERS),
     change("thalweg.v1.ClusterService/ReplaceSecret", ADMINISTERS),
     change("thalweg.v1.ClusterService/UpdateAccount", Rule::Message(account_change)),
     question("thalweg.v1.ClusterService/ListEvents", ADMINISTERS),

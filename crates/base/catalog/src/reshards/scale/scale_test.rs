@@ -47,6 +47,7 @@ impl Shards {
         let mut rest = std::mem::take(&mut self.open).into_iter();
         while let Some((id, range)) = rest.next() {
             let children = match steps.next_if(|step| step.parents()[0] == id) {
+                Some(ReshardKind::Replace { .. }) => unreachable!("a scaling replaces no shard"),
                 None => vec![(id, range)],
                 Some(ReshardKind::Merge { .. }) => {
                     let (_, above) = rest.next().unwrap();

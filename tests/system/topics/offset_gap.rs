@@ -1,0 +1,90 @@
+//! With an offset gap, each partition continues shortly after its own last record, and no group skips a new record.
+
+use thalweg_backup::{Restore, RestoreOptions};
+
+use super::*;
+use crate::rollback::{snapshot, until_replaced};
+
+const GAP: u64 = 10;
+/// Where the partitions end after [`Site::write_unevenly`].
+const ENDS: [u64; 4] = [8, 8, 8, 50];
+
+impl Site {
+    async fn write_unevenly(&self) {
+        self.write(0..8).await;
+        let explicit_hash_key = Some(PARTITIONS.range(3).start());
+        let more = (8..50).map(|number| Record { explicit_hash_key, ..Record::new("key", format!("3:{number}")) });
+        self.client.append(&orders(), more.collect()).await.unwrap();
+    }
+
+    /// Where Kafka's clients are told that the group continues.
+    async fn fetch_commit(&self, partition: Partition) -> u64 {
+        let request = Frame::request(9, 2).text(GROUP).int(1).text("orders").int(1).int(partition.into());
+        let answer = self.ask_coordinator(request, |answer| answer.len() - 2).await;
+        // The correlation id, one topic with its name, and one partition with its index precede the offset.
+        let at = 4 + 4 + 2 + "orders".len() + 4 + 4;
+        u64::from_be_bytes(answer[at..at + 8].try_into().unwrap())
+    }
+
+    /// Writes two records into each partition, and checks their offsets for a reader at the end and within the gap.
+    async fn continues_after_the_gap(&self) {
+        self.write(100..102).await;
+        for (partition, end) in ALL.zip(ENDS) {
+            for from in [end, end + GAP / 2, end + GAP] {
+                let expected = BTreeMap::from([(end + GAP, 100), (end + GAP + 1, 101)]);
+                assert_eq!(self.read(partition, from).await, Some(expected), "partition {partition} from {from}");
+            }
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_with_a_gap_moves_a_commit_that_is_beyond_it_back_to_the_first_new_record() {
+    let (site, bucket) = (Site::start(1).await, Bucket::in_memory().await);
+    let (store, progress, now) = (bucket.store(), Progress::default(), SystemClock.now());
+    site.create_topic(1).await;
+    site.write_unevenly().await;
+    // Two are ahead of the records, as when the group keeps reading while they are copied.
+    site.commit([3, 11, 500, 50]).await;
+    let backup = thalweg_backup::create(&site.client, &store, &[], now, &progress).await.unwrap().backup;
+    drop(site);
+
+    let site = Site::start(1).await;
+    let stream = &backup.streams[0];
+    let restore = Restore { backup: &backup, stream, name: orders(), retention_hours: None, skip_damaged: false, now };
+    let options = RestoreOptions { offset_gap: Some(GAP), ..RestoreOptions::default() };
+    thalweg_backup::restore_with_options(&site.client, &store, restore, options, &progress).await.unwrap();
+    // No partition has a new record yet, so the children of a split have to keep the gap.
+    site.split(site.shards_of(0).await[1].shard).await;
+    site.continues_after_the_gap().await;
+    for (partition, offset) in ALL.zip([3, 11, 8 + GAP, 50]) {
+        assert_eq!(site.fetch_commit(partition).await, offset, "partition {partition}");
+    }
+    site.has_lag(5 + 4 * 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn offsets_continue_after_a_gap_or_jump_when_a_rollback_is_confirmed() {
+    let mut site = Site::start(1).await;
+    site.create_topic(2).await;
+    site.write_unevenly().await;
+    site.commit(ENDS).await;
+    let roll_back = snapshot(&mut site.cluster).await;
+    site.write(60..63).await;
+
+    roll_back(&mut site.cluster).await;
+    site.client.cluster().confirm_rollback(Some(GAP)).await.unwrap();
+    until_replaced(&site.client).await;
+    site.continues_after_the_gap().await;
+    site.has_lag(4 * 2).await;
+
+    roll_back(&mut site.cluster).await;
+    site.client.cluster().confirm_rollback(None).await.unwrap();
+    until_replaced(&site.client).await;
+    site.write(200..201).await;
+    for (partition, end) in ALL.zip(ENDS) {
+        // This reader has read the records of the first rollback.
+        let new = Vec::from_iter(site.read(partition, end + GAP + 2).await.unwrap());
+        assert!(matches!(new[..], [(offset, 200)] if offset > 1 << 50), "{new:?}");
+    }
+}
