@@ -81,7 +81,9 @@ impl From<ScheduleError> for SqlError {
         match error {
             ScheduleError::NotFound(_) => SqlError::NotFound(error.to_string()),
             ScheduleError::Exists(_) => SqlError::Exists(error.to_string()),
-            ScheduleError::Busy(_) | ScheduleError::Unreadable { .. } => SqlError::failed(error),
+            ScheduleError::Busy(_) | ScheduleError::StreamMissing { .. } | ScheduleError::Unreadable { .. } => {
+                SqlError::failed(error)
+            }
             ScheduleError::Table(TableError::Failed(error)) => SqlError::Call(error),
             ScheduleError::Table(TableError::Refused(refusal)) => {
                 SqlError::Failed(format!("the table of schedules refuses: {refusal}"))

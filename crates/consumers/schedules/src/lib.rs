@@ -18,7 +18,7 @@ use thalweg_client::{StreamName, UnixMillis};
 use thalweg_types::visible;
 
 pub use missed::Missed;
-pub use progress::{Begun, Counts, Cut, Cuts, LEASE_MS, Owner, Progress};
+pub use progress::{Begun, Counts, Cut, Cuts, LEASE_MS, Owner, Progress, ShardTimes};
 pub use store::{Schedules, Stored};
 pub use timing::Timing;
 
@@ -51,6 +51,17 @@ pub enum ScheduleError {
     /// Rows of a window may be written already, and another query would have other rows.
     #[error("schedule `{0}` has begun a window: try again when that is done, or delete the schedule if it fails")]
     Busy(String),
+    /// It cannot be resumed, because a stream that it reads or writes is missing or not open.
+    #[error(
+        "schedule `{name}` cannot work, because its stream `{stream}` does not exist or is not open: restore or create the \
+         stream, or at a standby run `thalweg standby open`, and then resume"
+    )]
+    StreamMissing {
+        /// The schedule.
+        name: String,
+        /// The stream.
+        stream: StreamName,
+    },
     /// Its item cannot be decoded.
     #[error("schedule `{}` is damaged, or of a newer version; delete it or upgrade: {why}", visible(name))]
     Unreadable {

@@ -15,6 +15,8 @@ const PROBLEM_CHARS_MAX: usize = 500;
 pub type Cut = BTreeMap<u32, u64>;
 /// A cut of each stream, by its incarnation.
 pub type Cuts = BTreeMap<u64, Cut>;
+/// The creation time of each shard of each stream, by the incarnation of the stream.
+pub type ShardTimes = BTreeMap<u64, BTreeMap<u32, UnixMillis>>;
 
 /// How far a schedule is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +48,10 @@ pub struct Progress {
     pub starts: Option<Cuts>,
     /// Where it ends, once a worker has taken it.
     pub begun: Option<Begun>,
+    /// The id and the creation time of the newest shard of each stream when the cuts were last checked. They identify the
+    /// history in which the log indexes are valid. Empty if a worker of an earlier version has saved the progress.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub newest_shards: BTreeMap<u64, (u32, UnixMillis)>,
 }
 
 /// The worker that has a window.
@@ -95,6 +101,7 @@ impl Progress {
             last_error: None,
             starts: None,
             begun: None,
+            newest_shards: BTreeMap::new(),
         }
     }
 
@@ -118,6 +125,26 @@ impl Progress {
         Progress { end, expired_windows, expired_at: Some(now), starts: None, begun: None, ..self }
     }
 
+    /// Drops cuts that were made in another history of the streams, so that the worker finds them again by the times of
+    /// the window. A restored stream may have another id, and its shards may have other records at the same indexes.
+    ///
+    /// Two histories that share a shard share all older shards too, so the newest one identifies a history. A time for
+    /// every shard would not fit into the item of a large schedule.
+    pub fn in_history(self, streams: &ShardTimes) -> Progress {
+        let is_same = |stream: &u64, shards: &BTreeMap<u32, UnixMillis>| {
+            self.newest_shards.get(stream).is_none_or(|(id, created)| shards.get(id) == Some(created))
+        };
+        let is_valid =
+            |cuts: &Cuts| streams.iter().all(|(stream, shards)| cuts.contains_key(stream) && is_same(stream, shards));
+        let starts = self.starts.filter(is_valid);
+        let begun = self.begun.filter(|begun| is_valid(&begun.ends));
+        let newest = streams.iter().filter_map(|(stream, shards)| {
+            let (id, created) = shards.last_key_value()?;
+            Some((*stream, (*id, *created)))
+        });
+        Progress { starts, begun, newest_shards: newest.collect(), ..self }
+    }
+
     /// The owner stays, so that the window is tried again when its lease has ended.
     pub fn failed(self, problem: &str, now: UnixMillis) -> Progress {
         let problem: String = problem.chars().take(PROBLEM_CHARS_MAX).collect();
@@ -136,6 +163,7 @@ impl Progress {
             expired_at: self.expired_at,
             last_error: self.last_error,
             starts: self.begun.map(|begun| begun.ends).filter(|_| timing.tiles()),
+            newest_shards: self.newest_shards,
             ..Progress::new(UnixMillis(self.end.0 + timing.every_ms))
         }
     }
@@ -163,6 +191,36 @@ mod tests {
             begun().done(&Timing { over_ms: 120_000, ..MINUTES }, Counts::default(), UnixMillis(122_000)).starts,
             None
         );
+    }
+
+    /// One stream with the ids and the creation times of its shards.
+    fn history(stream: u64, shards: &[(u32, u64)]) -> ShardTimes {
+        ShardTimes::from([(stream, shards.iter().map(|(id, created)| (*id, UnixMillis(*created))).collect())])
+    }
+
+    #[test]
+    fn cuts_stay_valid_only_in_the_history_in_which_they_were_made() {
+        let checked = begun().in_history(&history(1, &[(0, 1_000), (9, 5_000)]));
+        assert_eq!(checked.begun, begun().begun, "cuts without a creation time are trusted");
+        let next = checked.clone().done(&MINUTES, Counts::default(), UnixMillis(122_000));
+        for (streams, is_kept, why) in [
+            (history(1, &[(0, 1_000), (9, 5_000)]), true, "nothing has changed"),
+            (history(1, &[(9, 5_000), (125_000_000, 9_000)]), true, "a shard has expired, and one is new"),
+            (history(1, &[(0, 1_000), (9, 8_000)]), false, "another restore has given the same id"),
+            (history(1, &[(0, 1_000), (125_000_000, 9_000)]), false, "the newest shard was lost"),
+            (history(2, &[(0, 1_000), (9, 5_000)]), false, "the stream was restored under another id"),
+        ] {
+            assert_eq!(checked.clone().in_history(&streams).begun.is_some(), is_kept, "{why}");
+            assert_eq!(next.clone().in_history(&streams).starts.is_some(), is_kept, "{why}");
+        }
+    }
+
+    #[test]
+    fn progress_of_an_earlier_version_is_read_and_loses_its_cuts_in_a_stream_with_another_id() {
+        let stored = serde_json::to_string(&begun()).unwrap();
+        assert!(!stored.contains("newest_shards"), "{stored}");
+        let read: Progress = serde_json::from_str(&stored).unwrap();
+        assert_eq!(read.in_history(&history(2, &[(0, 1_000)])).begun, None);
     }
 
     #[test]

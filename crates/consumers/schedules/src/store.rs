@@ -9,13 +9,18 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use thalweg_client::readers::{SCHEDULE_PAUSED, SCHEDULES_TABLE as TABLE};
 use thalweg_client::tables::{Operation, RefusalKind, TableError, Tables};
-use thalweg_client::{Client, UnixMillis};
+use thalweg_client::{Client, Reason, StreamStatus, Streams, UnixMillis};
 
 use crate::{Progress, Schedule, ScheduleError};
 
 /// The schedules of a cluster.
 #[derive(Clone, Debug)]
-pub struct Schedules<Table = Value>(Tables, PhantomData<Table>);
+pub struct Schedules<Table = Value> {
+    tables: Tables,
+    /// Checks the streams of a schedule before it is resumed. `None` for a caller that only reads.
+    streams: Option<Streams>,
+    table: PhantomData<Table>,
+}
 
 /// A schedule, as it was read.
 #[derive(Clone, Debug)]
@@ -75,12 +80,12 @@ const GONE_OR_CHANGED: &[RefusalKind] = &[RefusalKind::ResourceNotFound, Refusal
 impl<Table: Clone + Serialize + DeserializeOwned> Schedules<Table> {
     /// With access control, the client needs a key that may administer the cluster.
     pub fn of(client: &Client) -> Schedules<Table> {
-        Schedules::in_tables(client.tables())
+        Schedules { streams: Some(client.streams()), ..Schedules::in_tables(client.tables()) }
     }
 
     /// For a caller that shares its queue of writes.
     pub fn in_tables(tables: Tables) -> Schedules<Table> {
-        Schedules(tables, PhantomData)
+        Schedules { tables, streams: None, table: PhantomData }
     }
 
     /// Creates a schedule whose first window ends after `from`. Creating the same one again changes nothing.
@@ -91,14 +96,14 @@ impl<Table: Clone + Serialize + DeserializeOwned> Schedules<Table> {
             "AttributeDefinitions": [{"AttributeName": "name", "AttributeType": "S"}],
             "BillingMode": "PAY_PER_REQUEST",
         });
-        unless(&[RefusalKind::ResourceInUse], self.0.call_json(Operation::CreateTable, &table).await)?;
+        unless(&[RefusalKind::ResourceInUse], self.tables.call_json(Operation::CreateTable, &table).await)?;
         let new =
             Stored { progress: Progress::new(schedule.timing.end_after(from)), schedule, is_paused: false, saves: 0 };
         let Schedule { name, query, into, timing, .. } = &new.schedule;
         let (schedule, progress) = (attribute(&new.schedule), attribute(&new.progress));
         let item = json!({"name": {"S": name}, "schedule": schedule, "progress": progress, "version": new.version()});
         let put = json!({"TableName": TABLE, "Item": item, "ConditionExpression": "attribute_not_exists(version)"});
-        if unless(GONE_OR_CHANGED, self.0.call_json(Operation::PutItem, &put).await)?.is_some() {
+        if unless(GONE_OR_CHANGED, self.tables.call_json(Operation::PutItem, &put).await)?.is_some() {
             return Ok(new);
         }
         let known = self.get(name).await?;
@@ -128,12 +133,12 @@ impl<Table: Clone + Serialize + DeserializeOwned> Schedules<Table> {
             "ExpressionAttributeNames": {"#schedule": "schedule"},
             "ExpressionAttributeValues": {":schedule": attribute(&new.schedule), ":new": new.version(), ":read": read.version()},
         });
-        unless(GONE_OR_CHANGED, self.0.call_json(Operation::UpdateItem, &update).await)?.map(drop).ok_or_else(busy)
+        unless(GONE_OR_CHANGED, self.tables.call_json(Operation::UpdateItem, &update).await)?.map(drop).ok_or_else(busy)
     }
 
     /// The schedule of this name.
     pub async fn get(&self, name: &str) -> Result<Stored<Table>, ScheduleError> {
-        let answer = self.0.call_json(Operation::GetItem, &json!({"TableName": TABLE, "Key": key(name)})).await;
+        let answer = self.tables.call_json(Operation::GetItem, &json!({"TableName": TABLE, "Key": key(name)})).await;
         let answer = unless(GONE_OR_CHANGED, answer)?.unwrap_or_default();
         Stored::of(answer.get("Item").ok_or_else(|| missing(name))?)
     }
@@ -141,7 +146,7 @@ impl<Table: Clone + Serialize + DeserializeOwned> Schedules<Table> {
     /// All schedules. One that cannot be read hides no other.
     pub async fn list(&self) -> Result<Vec<Result<Stored<Table>, ScheduleError>>, ScheduleError> {
         let (mut all, mut scan) = (Vec::new(), json!({"TableName": TABLE}));
-        while let Some(mut page) = unless(GONE_OR_CHANGED, self.0.call_json(Operation::Scan, &scan).await)? {
+        while let Some(mut page) = unless(GONE_OR_CHANGED, self.tables.call_json(Operation::Scan, &scan).await)? {
             all.extend(page["Items"].as_array().into_iter().flatten().map(Stored::of));
             let Some(last) = page.get_mut("LastEvaluatedKey") else { break };
             scan["ExclusiveStartKey"] = last.take();
@@ -151,6 +156,9 @@ impl<Table: Clone + Serialize + DeserializeOwned> Schedules<Table> {
 
     /// Pauses or resumes a schedule. A window that is being computed is finished.
     pub async fn set_paused(&self, name: &str, is_paused: bool) -> Result<Stored<Table>, ScheduleError> {
+        if !is_paused {
+            self.check_streams(&self.get(name).await?.schedule).await?;
+        }
         let update = json!({
             "TableName": TABLE,
             "Key": key(name),
@@ -159,14 +167,30 @@ impl<Table: Clone + Serialize + DeserializeOwned> Schedules<Table> {
             "ExpressionAttributeValues": {":paused": {"BOOL": is_paused}},
             "ReturnValues": "ALL_NEW",
         });
-        let updated = unless(GONE_OR_CHANGED, self.0.call_json(Operation::UpdateItem, &update).await)?;
+        let updated = unless(GONE_OR_CHANGED, self.tables.call_json(Operation::UpdateItem, &update).await)?;
         Stored::of(&updated.ok_or_else(|| missing(name))?["Attributes"])
+    }
+
+    /// A lease table can be restored without the streams, and the streams of a standby are loading until it is opened.
+    async fn check_streams(&self, schedule: &Schedule<Table>) -> Result<(), ScheduleError> {
+        let Some(streams) = &self.streams else { return Ok(()) };
+        for stream in schedule.tables.keys().chain([&schedule.into]) {
+            let serves = match streams.describe(stream).await {
+                Ok(described) => matches!(described.status, StreamStatus::Active | StreamStatus::Updating),
+                Err(error) if error.reason() == Some(Reason::StreamNotFound) => false,
+                Err(error) => return Err(TableError::Failed(error).into()),
+            };
+            if !serves {
+                return Err(ScheduleError::StreamMissing { name: schedule.name.clone(), stream: stream.clone() });
+            }
+        }
+        Ok(())
     }
 
     /// Deletes a schedule. The rows of a window that is being computed may still be written.
     pub async fn delete(&self, name: &str) -> Result<(), ScheduleError> {
         let delete = json!({"TableName": TABLE, "Key": key(name), "ConditionExpression": "attribute_exists(version)"});
-        let deleted = unless(GONE_OR_CHANGED, self.0.call_json(Operation::DeleteItem, &delete).await)?;
+        let deleted = unless(GONE_OR_CHANGED, self.tables.call_json(Operation::DeleteItem, &delete).await)?;
         deleted.map(drop).ok_or_else(|| missing(name))
     }
 
@@ -181,6 +205,6 @@ impl<Table: Clone + Serialize + DeserializeOwned> Schedules<Table> {
             "ConditionExpression": "version = :read",
             "ExpressionAttributeValues": {":progress": attribute(&saved.progress), ":new": saved.version(), ":read": read.version()},
         });
-        Ok(unless(GONE_OR_CHANGED, self.0.call_json(Operation::UpdateItem, &update).await)?.map(|_| saved))
+        Ok(unless(GONE_OR_CHANGED, self.tables.call_json(Operation::UpdateItem, &update).await)?.map(|_| saved))
     }
 }

@@ -11,7 +11,7 @@ use futures::future::try_join_all;
 use futures::stream::{FuturesUnordered, StreamExt};
 use thalweg_client::{Client, Reason, UnixMillis};
 use thalweg_input::time;
-use thalweg_schedules::{Begun, Counts, Cuts, LEASE_MS};
+use thalweg_schedules::{Begun, Counts, Cuts, LEASE_MS, ShardTimes};
 use thalweg_types::Clock;
 
 use super::computing::{WindowProcesses, WindowRequest};
@@ -158,12 +158,15 @@ impl Worker {
         if timing.due(progress.end) > now {
             return Ok(progress);
         }
+        // Rows of this window may have been written since then, also if its cuts have to be found again.
+        let begun_at = progress.begun.as_ref().map_or(now, |begun| begun.at);
+        progress = progress.in_history(&shard_times(&logs).await?);
         let arrivals = timing.arrivals(progress.end);
         if progress.starts.is_none() {
             progress.starts = Some(cuts(&logs, arrivals.start).await?);
         }
         if progress.begun.is_none() {
-            progress.begun = Some(Begun { at: now, ends: cuts(&logs, arrivals.end).await? });
+            progress.begun = Some(Begun { at: begun_at, ends: cuts(&logs, arrivals.end).await? });
         }
         Ok(progress)
     }
@@ -188,6 +191,15 @@ impl Worker {
         results::write(&self.client, &claimed.schedule, (end, earlier), &rows).await?;
         Ok(counts)
     }
+}
+
+async fn shard_times(logs: &[Log]) -> Result<ShardTimes, SqlError> {
+    let mut times = ShardTimes::new();
+    for log in logs {
+        let shards = log.shards().await?;
+        times.insert(log.stream.id.0, shards.iter().map(|shard| (shard.id.0, shard.created)).collect());
+    }
+    Ok(times)
 }
 
 async fn cuts(logs: &[Log], time: UnixMillis) -> Result<Cuts, SqlError> {
