@@ -3,6 +3,7 @@
 mod azure;
 mod delete;
 mod keys;
+mod listing;
 mod name;
 mod s3;
 mod store;
@@ -19,6 +20,7 @@ use crate::error::{NoAnswer, PlaceError};
 use crate::outgoing::{Outgoing, service_url};
 pub use azure::AzureAccount;
 pub use keys::{KeySource, Profile};
+pub use listing::{Continuation, ListedObject, Page, Pages};
 pub use name::{BucketName, StorageApi};
 pub use store::Bucket;
 

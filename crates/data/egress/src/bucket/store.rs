@@ -1,7 +1,11 @@
-//! An open bucket: the library's store for its API, with [plain deletes](super::delete).
+//! An open bucket: the library's store for its API, with [plain deletes](super::delete) and
+//! [listings that end](super::listing).
+//!
+//! Holds: when a copy returns, its destination is complete, so the caller may delete the source.
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::stream::BoxStream;
@@ -12,25 +16,58 @@ use object_store::{
     CopyOptions, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore, PutMultipartOptions,
     PutOptions, PutPayload, PutResult, Result,
 };
+use thalweg_types::Backoff;
+use tokio::time::Instant;
 
-use super::delete::Deleter;
+use super::TRANSFER_TIMEOUT;
+use super::delete::{Deleter, Signer};
+use super::listing::Pages;
+use super::transport::Recorder;
+
+/// The pauses between two checks of a pending copy.
+const COPY_PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 
 /// An open bucket.
 pub struct Bucket {
     objects: Arc<dyn ObjectStore>,
-    pages: Arc<dyn PaginatedListStore>,
+    pages: Pages,
     deleter: Arc<Deleter>,
 }
 
 impl Bucket {
     pub(super) fn new(store: impl ObjectStore + PaginatedListStore, deleter: Deleter) -> Bucket {
         let store = Arc::new(store);
-        Bucket { objects: store.clone(), pages: store, deleter: Arc::new(deleter) }
+        Bucket { objects: store.clone(), pages: Pages(store), deleter: Arc::new(deleter) }
     }
 
     /// Lists its objects page by page.
-    pub fn pages(&self) -> Arc<dyn PaginatedListStore> {
+    pub fn pages(&self) -> Pages {
         self.pages.clone()
+    }
+
+    /// Azure acknowledges a copy when it begins. The properties of the destination show how it has ended.
+    async fn wait_for_copy(&self, to: &Path) -> Result<()> {
+        let deadline = Instant::now() + TRANSFER_TIMEOUT;
+        let mut checks = 0;
+        loop {
+            let recorder = Recorder::default();
+            let mut options = GetOptions { head: true, ..GetOptions::default() };
+            options.extensions.insert(recorder.clone());
+            let status = match self.objects.get_opts(to, options).await {
+                // For the caller of a copy, this error would mean that the source does not exist.
+                Err(object_store::Error::NotFound { .. }) => Some("deleted".to_owned()),
+                found => found.map(|_| recorder.header("x-ms-copy-status"))?,
+            };
+            match status.as_deref() {
+                None | Some("success") => return Ok(()),
+                Some("pending") if Instant::now() < deadline => tokio::time::sleep(COPY_PAUSES.pause(checks)).await,
+                Some(status) => {
+                    let source = format!("the copy to `{to}` did not complete: its status is `{status}`").into();
+                    return Err(object_store::Error::Generic { store: "Azure", source });
+                }
+            }
+            checks += 1;
+        }
     }
 }
 
@@ -71,7 +108,7 @@ impl ObjectStore for Bucket {
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        self.objects.list(prefix)
+        self.pages.all(prefix).boxed()
     }
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
@@ -79,6 +116,10 @@ impl ObjectStore for Bucket {
     }
 
     async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
-        self.objects.copy_opts(from, to, options).await
+        self.objects.copy_opts(from, to, options).await?;
+        match self.deleter.signer {
+            Signer::Azure { .. } => self.wait_for_copy(to).await,
+            Signer::S3 { .. } => Ok(()),
+        }
     }
 }

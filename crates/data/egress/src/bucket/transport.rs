@@ -3,15 +3,18 @@
 //! Holds: a request goes to one of the services that the bucket was opened with, or nowhere. So the library reaches no
 //! metadata service of a cloud, whatever its defaults are.
 
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use bytes::Bytes;
+use futures::TryStreamExt;
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService, ReqwestConnector,
 };
 use reqwest::Url;
-use reqwest::header::HeaderValue;
+use reqwest::header::{HeaderMap, HeaderValue};
 
 use super::TRANSFER_TIMEOUT;
 use crate::error::PlaceError;
@@ -20,6 +23,29 @@ use crate::outgoing::{CONNECT_TIMEOUT, Outgoing, USER_AGENT};
 /// A client for each service of one bucket.
 #[derive(Clone)]
 pub(super) struct Transport(Vec<(Url, HttpClient)>);
+
+/// An extension of a request that keeps the last response to it, for the fields that the library does not pass on.
+#[derive(Clone, Default)]
+pub(super) struct Recorder(Arc<Mutex<(HeaderMap, Bytes)>>);
+
+impl Recorder {
+    pub(super) fn header(&self, name: &str) -> Option<String> {
+        let (headers, _) = &*self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        Some(headers.get(name)?.to_str().ok()?.to_owned())
+    }
+
+    pub(super) fn body(&self) -> Bytes {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).1.clone()
+    }
+
+    async fn record(&self, response: HttpResponse) -> Result<HttpResponse, HttpError> {
+        let (head, body) = response.into_parts();
+        let pieces: Vec<Bytes> = body.bytes_stream().try_collect().await?;
+        let body = Bytes::from(pieces.concat());
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = (head.headers.clone(), body.clone());
+        Ok(HttpResponse::from_parts(head, body.into()))
+    }
+}
 
 #[derive(Debug, thiserror::Error)]
 #[error("the request is neither for the storage nor for the service that gives its key")]
@@ -69,9 +95,14 @@ impl HttpConnector for Transport {
 impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let origin = Url::parse(&request.uri().to_string()).ok().map(|url| url.origin());
-        match self.0.iter().find(|(service, _)| Some(service.origin()) == origin) {
-            Some((_, client)) => client.execute(request).await,
-            None => Err(HttpError::new(HttpErrorKind::Unknown, OtherService)),
+        let Some((_, client)) = self.0.iter().find(|(service, _)| Some(service.origin()) == origin) else {
+            return Err(HttpError::new(HttpErrorKind::Unknown, OtherService));
+        };
+        let recorder = request.extensions().get::<Recorder>().cloned();
+        let response = client.execute(request).await?;
+        match recorder {
+            Some(recorder) => recorder.record(response).await,
+            None => Ok(response),
         }
     }
 }
