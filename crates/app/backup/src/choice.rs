@@ -1,6 +1,7 @@
 //! Which backup a restore takes if it is given no id. Pure.
 //!
-//! Holds: it is never a partial backup, and never one of single streams in place of one of all. After a loss, the new cluster
+//! Holds: it is never one of single streams in place of one of all. It is partial only if it is a scheduled backup that has
+//! carried over what it could not copy, and so has at least what the backups before it have. After a loss, the new cluster
 //! often makes backups to the same place, so the newest one is not taken for granted where clusters differ.
 
 use std::collections::BTreeMap;
@@ -13,7 +14,8 @@ impl Listed {
     /// The backup from which to restore all streams, or this one.
     pub fn to_restore(self, stream: Option<&StreamName>) -> Result<Backup, ManifestError> {
         let has_stream = |backup: &&Backup| stream.is_none_or(|name| backup.stream(name).is_some());
-        let (partial, whole): (Vec<Backup>, Vec<Backup>) = self.backups.into_iter().partition(Backup::is_partial);
+        let has_holes = |backup: &Backup| backup.is_partial() && !backup.lists_everything();
+        let (partial, whole): (Vec<Backup>, Vec<Backup>) = self.backups.into_iter().partition(has_holes);
         if let (None, Some(partial)) = (whole.iter().find(has_stream), partial.iter().rfind(has_stream)) {
             return Err(ManifestError::OnlyPartial { id: partial.id.clone() });
         }
@@ -57,6 +59,8 @@ mod tests {
             records,
             bytes: 0,
             missing_shards: Vec::new(),
+            stale: None,
+            abandoned_records: 0,
         };
         Backup { id: id.to_owned(), cluster: cluster.to_owned(), streams: vec![stream], ..Backup::default() }
     }
@@ -89,6 +93,15 @@ mod tests {
             let refused = chosen(&[of_all("1", "a", 50), of_all("2", "a", 100), newest], stream);
             assert!(refused.contains("2 (100 records) or 9 ("), "{refused}");
         }
+    }
+
+    #[test]
+    fn a_stale_stream_does_not_send_the_restore_of_the_others_back_to_an_older_backup() {
+        let mut stale = of_all("2", "a", 9);
+        stale.streams[0].missing_shards = vec![thalweg_types::ShardId(0)];
+        stale.streams[0].stale = Some(crate::Stale { complete_until_ms: 1, why: String::new() });
+        assert!(stale.is_partial());
+        assert_eq!(chosen(&[of_all("1", "a", 9), stale], None), "2");
     }
 
     #[test]

@@ -6,7 +6,8 @@
 //! written again. Records that the cluster has tiered to the same location are named, not copied.
 //!
 //! Without a majority, no position can be confirmed. [`create_without_majority`] saves what the nodes have that answer, and
-//! says so in the backup. If only some shards have no majority, [`create`] saves the others in a partial backup.
+//! says so in the backup. If only some shards cannot be read, [`create`] saves the others in a partial backup, and
+//! [`create_scheduled`] carries them over from the backup before it.
 //!
 //! Nodes say how busy they are with new records. The busier they are, the longer the backup pauses between pages.
 //!
@@ -14,29 +15,35 @@
 //! possible. A position that is ahead of the records skips no new one, because restored shards take no more records. In a
 //! topic, the new records begin at a floor that is above any commit.
 
+mod carry;
 mod shard_copy;
+mod stream_copy;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
-use std::sync::OnceLock;
 
 use futures::{StreamExt, TryStreamExt};
 use object_store::path::Path;
-use thalweg_client::{Client, ReadError, Reason, RoutingError, StreamName, UnixMillis};
+use thalweg_client::{Client, ReadError, Reason, RoutingError, StreamDefinition, StreamName, UnixMillis};
 use tokio::time::Instant;
 
 use crate::deletion::DELAY;
 use crate::location::Store;
-use crate::manifest::{self, Backup, Made, ShardContent, StreamContent, StreamInBackup};
+use crate::manifest::{self, Backup, Made, StreamContent, StreamInBackup};
 use crate::outage::Outage;
 use crate::scheduled::Schedule;
+use crate::scheduled::previous::{Previous, PreviousStream};
+use crate::scheduled::probes::Watched;
 use crate::source::StreamSource;
 use crate::used::Used;
-use crate::{BackupError, Memory, Progress, TableInBackup, jobs, layout, set_aside, set_back, tables};
-use shard_copy::ShardCopy;
+use crate::{BackupError, Memory, Progress, Stale, TableInBackup, jobs, layout, set_aside, set_back, tables};
+use carry::Earlier;
+use stream_copy::{Copied, StreamCopy};
 
 /// Shards whose leaders are asked for positions at the same time.
 pub(crate) const POSITIONS_MAX: usize = 32;
+/// Objects of streams that are written at the same time.
+const WRITES_MAX: usize = 16;
 /// How often a stream of dead letters is copied again. Triggers may pass their letters on, also in a circle.
 const REPEATS_MAX: u32 = 4;
 
@@ -51,6 +58,8 @@ pub struct Created {
     pub left_out: Vec<StreamName>,
     /// Why the backup [is partial](Backup::is_partial).
     pub outage: Option<String>,
+    /// Whether the first failure was that of a shard without a majority, and not that of tiered records.
+    pub lacks_majority: bool,
 }
 
 /// Backs up these streams, or all streams and lease tables if none is named. `now` is the time of the backup.
@@ -79,7 +88,8 @@ pub async fn create_without_majority(
 }
 
 /// As [`create`] of all streams, for a node that carries out the [schedule](crate::scheduled) of its cluster. The node
-/// names `all` from a confirmed catalog, because a standby deletes a stream that a backup lacks.
+/// names `all` from a confirmed catalog, because a standby deletes a stream that a backup lacks. Streams that cannot be
+/// copied completely are [stale](Stale) in the backup.
 pub async fn create_scheduled(
     client: &Client,
     store: &Store,
@@ -118,57 +128,75 @@ async fn create_from(
         ([], None) => client.streams().list().await?.into_iter().map(|stream| stream.name).collect(),
         (named, _) => named.to_vec(),
     };
-    let mut run = Run { client, store, how, progress, outage: Outage::default(), saved: Saved::default() };
-    if streams.is_empty() && !without_majority {
-        let tables = run.outage.tolerate(tables::save_all(client, store, schedule).await)?;
-        run.saved.missing_tables = tables.is_none();
-        run.saved.tables = tables.unwrap_or_default();
-        run.saved.used.add_tables(&run.saved.tables);
-    }
-    let mut left_out = Vec::new();
-    let mut waiting = VecDeque::from(names.clone());
-    while let Some(name) = waiting.pop_front() {
-        match run.add_stream(&name).await {
-            Err(error) if streams.is_empty() && is_not_open(&error) => left_out.push(name),
-            added => {
-                added?;
-                waiting.extend(run.saved.take_outdated_by(&name));
-            }
+    let previous = match schedule {
+        Some(schedule) => {
+            schedule.probes.forget_finished();
+            Previous::take(schedule, store).await?
         }
+        None => None,
+    };
+    let outage = Outage::new(schedule.is_some());
+    let mut run =
+        Run { client, store, how, progress, is_of_all: streams.is_empty(), previous, outage, saved: Saved::default() };
+    if run.is_of_all && !without_majority {
+        run.add_tables().await?;
     }
-    let order: BTreeMap<&StreamName, usize> = names.iter().zip(0..).collect();
-    run.saved.streams.sort_by_key(|(stream, _)| order.get(&stream.name).copied());
+    run.add_all(&names).await?;
     // They are read after the jobs, so that no job names one that the backup lacks.
     let resources = client.backups().job_resources(without_majority).await?;
-    run.secure_objects(begun).await?;
     run.secure_tiered().await?;
+    let (mut described, used) = run.describe_securely(begun).await?;
 
-    let Saved { streams: saved, tables, used, missing_streams, missing_tables, .. } = run.saved;
-    let outage = match run.outage.into_cause() {
-        Some(cause) if saved.is_empty() && tables.is_empty() => return Err(cause),
-        cause => cause.map(|cause| cause.to_string()),
+    let Run { previous, outage, saved, is_of_all, .. } = run;
+    let why_partial = saved.why_partial();
+    let lacks_majority = match outage.into_cause() {
+        Some(cause) if schedule.is_none() && saved.streams.is_empty() && saved.tables.is_empty() => return Err(cause),
+        cause => cause.is_some_and(|cause| cause.lacks_majority()),
     };
-    let jobs = || saved.iter().flat_map(|(_, content)| content.jobs.iter().flatten());
-    let has_all_jobs = resources.is_some() && saved.iter().all(|(_, content)| content.jobs.is_some());
+    let contents = || saved.streams.values().map(|copied| &copied.content);
+    let jobs = || {
+        names.iter().filter_map(|name| saved.streams.get(name)).flat_map(|copied| copied.content.jobs.iter().flatten())
+    };
+    let has_all_jobs = resources.is_some() && contents().all(|content| content.jobs.is_some());
     let resources = resources.unwrap_or_default();
-    let cluster = saved.last().map(|(_, content)| &content.cluster).or(schedule.map(|schedule| &schedule.cluster));
+    let cluster = contents().map(|content| &content.cluster).chain(schedule.map(|schedule| &schedule.cluster)).next();
     let cluster = cluster.cloned().unwrap_or_default();
     let made = Made {
         without_majority,
-        all_streams: streams.is_empty() && outage.is_none(),
+        all_streams: is_of_all && (schedule.is_some() || why_partial.is_none()),
         jobs: jobs().map(|job| job.group.name.clone()).collect(),
-        resources: if streams.is_empty() { resources } else { jobs::used_by(&resources, jobs()) },
+        resources: if is_of_all { resources } else { jobs::used_by(&resources, jobs()) },
         has_all_jobs,
-        missing_streams,
-        missing_tables,
+        missing_streams: saved.missing_streams.keys().cloned().collect(),
+        missing_tables: saved.tables_failure.is_some(),
+        tables_stale: saved.tables_stale(previous.as_ref(), now).filter(|_| schedule.is_some()),
         schedule_secs: schedule.map(|schedule| schedule.every_secs),
         set_back_ms: set_back::newest(store, &cluster).await?,
+        writer: schedule.and_then(|schedule| schedule.writer),
+        has_patches: contents().any(|content| content.base.is_some()),
     };
-    let saved = saved.into_iter().map(|(stream, _)| stream).collect();
-    let backup = manifest::write_backup(store, now, cluster, made, saved, tables).await?;
-    // The backup exists. If this fails, its readers look among what is set aside, and the next deletion brings it back.
-    let _ = set_aside::bring_back(store, &used).await;
-    Ok(Created { backup, new_bytes: progress.bytes(), left_out, outage })
+    let Saved { streams: mut copies, tables, left_out, .. } = saved;
+    let (mut entries, mut kept) = (Vec::new(), BTreeMap::new());
+    for (Described { entry, base }, copied) in
+        names.iter().filter_map(|name| described.remove(name).zip(copies.remove(name)))
+    {
+        kept.insert(entry.stream_id, PreviousStream { content: copied.content, sha256: entry.sha256.clone(), base });
+        entries.push(entry);
+    }
+    let backup = manifest::write_backup(store, now, cluster, made, entries, tables).await?;
+    if let Some(used) = used {
+        // The backup exists. If this fails, its readers look among what is set aside, and the next deletion brings it back.
+        let _ = set_aside::bring_back(store, &used).await;
+    }
+    if let Some(schedule) = schedule {
+        let listed = match previous.filter(Previous::is_trusted) {
+            // After another writer has noted a rollback, objects may have marks that only a listing shows.
+            Some(previous) => previous.listed.filter(|_| previous.backup.set_back_ms == backup.set_back_ms),
+            None => Some(begun),
+        };
+        schedule.replace_previous(Some(Previous { backup: backup.clone(), streams: kept, listed }));
+    }
+    Ok(Created { backup, new_bytes: progress.bytes(), left_out, outage: why_partial, lacks_majority })
 }
 
 /// A backup that is being made.
@@ -177,6 +205,9 @@ struct Run<'a> {
     store: &'a Store,
     how: How<'a>,
     progress: &'a Progress,
+    /// Whether the caller has named no streams.
+    is_of_all: bool,
+    previous: Option<Previous>,
     outage: Outage,
     saved: Saved,
 }
@@ -184,86 +215,236 @@ struct Run<'a> {
 /// What it has so far, and what it lacks.
 #[derive(Default)]
 struct Saved {
-    streams: Vec<(StreamInBackup, StreamContent)>,
+    streams: BTreeMap<StreamName, Copied>,
     tables: Vec<TableInBackup>,
-    used: Used,
-    missing_streams: Vec<StreamName>,
-    missing_tables: bool,
-    /// How often each stream was taken out to be copied again.
-    repeats: BTreeMap<StreamName, u32>,
+    left_out: Vec<StreamName>,
+    /// The streams of which a manual backup has nothing, each with the reason.
+    missing_streams: BTreeMap<StreamName, String>,
+    /// Why the tables could not be read.
+    tables_failure: Option<String>,
+}
+
+/// A stream whose object is written.
+struct Described {
+    entry: StreamInBackup,
+    base: Option<manifest::patch::Base>,
 }
 
 impl Saved {
-    /// Takes out the streams with the dead letters of this one's triggers. They were copied before the positions of the
-    /// triggers were read, so they may lack letters for records that count as done.
-    fn take_outdated_by(&mut self, name: &StreamName) -> Vec<StreamName> {
-        let newest = self.streams.last().filter(|(stream, _)| stream.name == *name);
-        let jobs = newest.into_iter().flat_map(|(_, content)| content.jobs.iter().flatten());
-        let mut letters: BTreeSet<StreamName> = jobs.filter_map(jobs::dead_letters).collect();
-        letters.retain(|letters| self.repeats.get(letters).is_none_or(|repeats| *repeats < REPEATS_MAX));
-        let outdated = self.streams.extract_if(.., |(stream, _)| letters.contains(&stream.name));
-        let outdated: Vec<StreamName> = outdated.map(|(stream, _)| stream.name).collect();
-        outdated.iter().for_each(|name| *self.repeats.entry(name.clone()).or_default() += 1);
-        outdated
+    fn why_partial(&self) -> Option<String> {
+        let stale = self.streams.iter().filter_map(|(name, copied)| Some((name, &copied.stale.as_ref()?.why)));
+        let streams = stale.chain(&self.missing_streams).map(|(name, why)| format!("stream {name}: {why}"));
+        streams.chain(self.tables_failure.iter().map(|why| format!("lease tables: {why}"))).next()
+    }
+
+    /// Tables that were never copied count from the creation of the oldest stream, because their leases refer to streams.
+    fn tables_stale(&self, previous: Option<&Previous>, now: UnixMillis) -> Option<Stale> {
+        let complete_until_ms = match previous.map(|previous| &previous.backup) {
+            Some(backup) => backup.tables_stale.as_ref().map_or(backup.created_ms, |stale| stale.complete_until_ms),
+            None => self.streams.values().map(|copied| copied.content.definition.created_at).fold(now, Ord::min).0,
+        };
+        Some(Stale { complete_until_ms, why: self.tables_failure.clone()? })
+    }
+
+    /// The streams with the dead letters of the triggers of these streams.
+    fn dead_letters_of(&self, names: &[StreamName]) -> Vec<StreamName> {
+        let jobs = names
+            .iter()
+            .filter_map(|name| self.streams.get(name))
+            .flat_map(|copied| copied.content.jobs.iter().flatten());
+        let letters: BTreeSet<StreamName> = jobs.filter_map(jobs::dead_letters).collect();
+        letters.into_iter().filter(|name| self.streams.contains_key(name)).collect()
     }
 }
 
 impl Run<'_> {
-    async fn add_stream(&mut self, name: &StreamName) -> Result<(), BackupError> {
-        // Without the controller, no other stream can be saved either.
-        let source = StreamSource::open(self.client, name, self.how.without_majority).await?;
-        let copied = stream(&source, self.store, self.how, &self.outage, self.progress).await;
-        match self.outage.tolerate(copied)?.flatten() {
-            Some((stream, content)) => {
-                self.saved.used.add(&stream, &content);
-                self.saved.streams.push((stream, content));
+    /// The previous backup, if its objects need not be listed or written again.
+    fn trusted(&self) -> Option<&Previous> {
+        self.previous.as_ref().filter(|previous| previous.is_trusted())
+    }
+
+    async fn add_tables(&mut self) -> Result<(), BackupError> {
+        let schedule = self.how.schedule;
+        let mut failure = schedule.and_then(|schedule| schedule.probes.failure(Watched::Tables));
+        if failure.is_none() {
+            let stored = self.trusted().map_or(&[][..], |previous| &previous.backup.tables);
+            match tables::save_all(self.client, self.store, schedule, stored, &self.outage).await {
+                Err(error) if error.is_of_shard() => {
+                    failure = Some(error.explained(false));
+                    self.outage.note(error);
+                }
+                tables => self.saved.tables = tables?,
             }
-            None => self.saved.missing_streams.push(name.clone()),
+        }
+        if let (Some(why), Some(schedule)) = (&failure, schedule) {
+            tables::watch(self.client, schedule, why.clone());
+            self.saved.tables = self.previous.iter().flat_map(|previous| previous.backup.tables.clone()).collect();
+        }
+        self.saved.tables_failure = failure;
+        Ok(())
+    }
+
+    /// Copies the streams, and then again those with the dead letters of their triggers. Otherwise these could lack letters
+    /// for records that count as done.
+    async fn add_all(&mut self, names: &[StreamName]) -> Result<(), BackupError> {
+        let mut seen = BTreeSet::new();
+        let mut round = Vec::from_iter(names.iter().filter(|name| seen.insert(*name)).cloned());
+        for _ in 0..=REPEATS_MAX {
+            self.add_streams(&round).await?;
+            round = self.saved.dead_letters_of(&round);
         }
         Ok(())
     }
 
-    /// See `deletion`: one may have set aside objects since they were found here. If that is long ago, a later one may have
-    /// deleted them.
-    async fn secure_objects(&mut self, mut looked: Instant) -> Result<(), BackupError> {
-        set_aside::bring_back(self.store, &self.saved.used).await?;
-        while looked.elapsed() >= DELAY / 2 {
-            looked = Instant::now();
-            self.saved.tables =
-                tables::save_missing(self.client, self.store, take(&mut self.saved.tables), self.how.schedule).await?;
-            self.saved.used.add_tables(&self.saved.tables);
-            for (stream, content) in take(&mut self.saved.streams) {
-                match is_whole(self.store, &stream, &content).await? {
-                    true => self.saved.streams.push((stream, content)),
-                    false => self.add_stream(&stream.name).await?,
-                }
+    async fn add_streams(&mut self, names: &[StreamName]) -> Result<(), BackupError> {
+        let run = &*self;
+        let copies = Vec::from_iter(names.iter().map(|name| async move {
+            match run.copy(name).await {
+                Err(error) if run.is_of_all && is_not_open(&error) => Ok((name, None)),
+                copied => copied.map(|copied| (name, Some(copied))),
             }
-            set_aside::bring_back(self.store, &self.saved.used).await?;
+        }));
+        let copies: Vec<_> =
+            futures::stream::iter(copies).buffer_unordered(self.how.memory.streams_max).try_collect().await?;
+        for (name, copied) in copies {
+            self.saved.streams.remove(name);
+            match copied {
+                Some(Ok(copied)) => drop(self.saved.streams.insert(name.clone(), copied)),
+                Some(Err(why)) => drop(self.saved.missing_streams.insert(name.clone(), why)),
+                None => self.saved.left_out.push(name.clone()),
+            }
         }
         Ok(())
+    }
+
+    async fn copy(&self, name: &StreamName) -> Result<Result<Copied, String>, BackupError> {
+        // Without the controller, no other stream can be saved either.
+        let source = StreamSource::open(self.client, name, self.how.without_majority).await?.tolerating(&self.outage);
+        let earlier = self.earlier(source.definition());
+        StreamCopy { source: &source, store: self.store, how: self.how, earlier, progress: self.progress }.run().await
+    }
+
+    /// The newest copy of a stream: in this backup, or else in the previous one.
+    fn earlier(&self, stream: &StreamDefinition) -> Option<Earlier<'_>> {
+        let own = self.saved.streams.get(&stream.name);
+        let own = own.map(|copied| Earlier { content: &copied.content, began_ms: self.how.now.0, is_trusted: true });
+        let previous = self.previous.as_ref().and_then(|previous| {
+            let content = &previous.streams.get(&stream.id)?.content;
+            Some(Earlier { content, began_ms: previous.backup.created_ms, is_trusted: previous.is_trusted() })
+        });
+        own.into_iter().chain(previous).find(|earlier| earlier.is_of(stream))
+    }
+
+    /// Copies streams again whose objects have vanished, without relying on any earlier listing.
+    async fn add_again(&mut self, names: &[StreamName]) -> Result<(), BackupError> {
+        for name in names {
+            self.saved.streams.remove(name);
+            self.previous.iter_mut().for_each(|previous| previous.listed = None);
+        }
+        self.add_streams(names).await
     }
 
     /// Until the backup exists, the cluster deletes tiered objects that expire. Streams that lost some are saved again.
     async fn secure_tiered(&mut self) -> Result<(), BackupError> {
-        for (stream, content) in take(&mut self.saved.streams) {
-            let parts = content.shards.iter().filter_map(|shard| Some((shard.shard, shard.tiered.as_ref()?)));
-            let checks =
-                Vec::from_iter(parts.map(|(shard, part)| part.has_oldest(self.store, (content.stream_id, shard))));
-            match futures::stream::iter(checks).buffered(POSITIONS_MAX).try_all(async |exists| exists).await? {
-                true => self.saved.streams.push((stream, content)),
-                false => self.add_stream(&stream.name).await?,
-            }
+        let mut lost = Vec::new();
+        for (name, Copied { content, .. }) in &self.saved.streams {
+            let previous = self.previous.as_ref().and_then(|previous| previous.streams.get(&content.stream_id));
+            let previous = previous.into_iter().flat_map(|previous| &previous.content.shards);
+            let named: BTreeMap<_, _> =
+                previous.filter_map(|shard| Some((shard.shard, shard.tiered.as_ref()?))).collect();
+            let complete = content.shards.iter().filter(|shard| shard.complete_until_ms.is_none());
+            let mut parts = Vec::from_iter(complete.filter_map(|shard| Some((shard.shard, shard.tiered.as_ref()?))));
+            // The cluster deletes no object that the previous backup names.
+            parts.retain(|(shard, part)| {
+                named.get(shard).is_none_or(|old| !(old.first_index..old.next_index).contains(&part.first_index))
+            });
+            let checks = Vec::from_iter(
+                parts.iter().map(|(shard, part)| part.has_oldest(self.store, (content.stream_id, *shard))),
+            );
+            let exist: Vec<bool> = futures::stream::iter(checks).buffered(POSITIONS_MAX).try_collect().await?;
+            lost.extend(exist.contains(&false).then(|| name.clone()));
         }
-        Ok(())
+        self.add_again(&lost).await
+    }
+
+    /// Writes the objects of the streams. Also returns what the backup uses, unless the previous backup names all of it.
+    ///
+    /// See `deletion`: one may have set aside objects since they were found here. If that is long ago, a later one may have
+    /// deleted them.
+    async fn describe_securely(
+        &mut self,
+        mut looked: Instant,
+    ) -> Result<(BTreeMap<StreamName, Described>, Option<Used>), BackupError> {
+        loop {
+            let described = self.describe().await?;
+            let has_same_streams = |previous: &Previous| {
+                let is_same = |entry: &StreamInBackup| {
+                    previous.streams.get(&entry.stream_id).is_some_and(|old| old.sha256 == entry.sha256)
+                };
+                described.values().all(|described| is_same(&described.entry))
+            };
+            if self
+                .trusted()
+                .is_some_and(|previous| has_same_streams(previous) && previous.backup.tables == self.saved.tables)
+            {
+                return Ok((described, None));
+            }
+            let mut used = Used::default();
+            used.add_tables(&self.saved.tables);
+            described
+                .values()
+                .zip(self.saved.streams.values())
+                .for_each(|(described, copied)| used.add(&described.entry, &copied.content));
+            set_aside::bring_back(self.store, &used).await?;
+            if looked.elapsed() < DELAY / 2 {
+                return Ok((described, Some(used)));
+            }
+            looked = Instant::now();
+            if self.saved.tables_failure.is_none() {
+                let tables = take(&mut self.saved.tables);
+                self.saved.tables = tables::save_missing(self.client, self.store, tables, self.how.schedule).await?;
+            }
+            let mut lost = Vec::new();
+            for (name, copied) in &self.saved.streams {
+                lost.extend((!has_records(self.store, &copied.content).await?).then(|| name.clone()));
+            }
+            self.add_again(&lost).await?;
+        }
+    }
+
+    /// Writes the object of each stream that differs from the trusted backup.
+    async fn describe(&mut self) -> Result<BTreeMap<StreamName, Described>, BackupError> {
+        let store = self.store;
+        let trusted = self.previous.as_ref().filter(|previous| previous.is_trusted());
+        let writes_patches = self.how.schedule.is_some_and(|schedule| schedule.writes_patches);
+        let writes = Vec::from_iter(self.saved.streams.iter_mut().map(|(name, copied)| async move {
+            let Copied { content, missing_shards, stale } = copied;
+            let old = trusted.and_then(|previous| previous.streams.get(&content.stream_id));
+            content.base = old.and_then(|old| old.content.base.clone());
+            let (sha256, base) = match old {
+                Some(old) if old.content == *content => (old.sha256.clone(), old.base.clone()),
+                _ if writes_patches => {
+                    manifest::write_patched(store, content, old.and_then(|old| old.base.as_ref())).await?
+                }
+                _ => (manifest::write_stream(store, content, Vec::new()).await?.sha256, None),
+            };
+            content.base = base.as_ref().map(|base| base.sha256.clone());
+            let entry = StreamInBackup {
+                missing_shards: missing_shards.clone(),
+                stale: stale.clone(),
+                ..manifest::entry(content, sha256)
+            };
+            Ok::<_, BackupError>((name.clone(), Described { entry, base }))
+        }));
+        futures::stream::iter(writes).buffer_unordered(WRITES_MAX).try_collect().await
     }
 }
 
-/// Whether the objects of a stream still exist.
-async fn is_whole(store: &Store, stream: &StreamInBackup, content: &StreamContent) -> Result<bool, BackupError> {
+/// Whether the record objects of a stream still exist.
+async fn has_records(store: &Store, content: &StreamContent) -> Result<bool, BackupError> {
     let found = store.found(&layout::stream_folder(&content.cluster, content.stream_id));
     let found: BTreeSet<Path> = found.map_ok(|found| found.name).try_collect().await?;
-    let has_records = content.record_objects().all(|object| found.contains(&object));
-    Ok(has_records && store.has(&layout::stream_object(&stream.name, &stream.sha256)).await?)
+    Ok(content.record_objects().all(|object| found.contains(&object)))
 }
 
 fn is_not_open(error: &BackupError) -> bool {
@@ -273,50 +454,4 @@ fn is_not_open(error: &BackupError) -> bool {
         BackupError::Read(ReadError::Refused { error, .. }) => error.reason == Reason::StreamNotFound,
         _ => false,
     }
-}
-
-/// Copies one stream, and returns its entry in the backup; `None` if none of its shards answers.
-async fn stream(
-    source: &StreamSource<'_>,
-    store: &Store,
-    how: How<'_>,
-    outage: &Outage,
-    progress: &Progress,
-) -> Result<Option<(StreamInBackup, StreamContent)>, BackupError> {
-    let (shards, stream_id) = (&source.definition().shards, source.stream_id());
-    let copies = shards.iter().map(|shard| async move {
-        let source = source.shard(shard.id).await;
-        ShardCopy { store, how, source, is_closed: shard.closed.is_some(), progress, first_extended: OnceLock::new() }
-    });
-    let mut copies: Vec<ShardCopy<'_>> =
-        futures::stream::iter(Vec::from_iter(copies)).buffered(POSITIONS_MAX).collect().await;
-    // All ends are found first. Otherwise the last shards would grow for as long as the others are copied.
-    let ends = Vec::from_iter(copies.iter().map(|copy| outage.probe(copy.end())));
-    let ends: Vec<_> = futures::stream::iter(ends).buffered(POSITIONS_MAX).try_collect().await?;
-    copies.iter_mut().zip(&ends).for_each(|(copy, answer)| copy.source.is_silent = answer.is_none());
-    if copies.iter().all(|copy| copy.source.is_silent) {
-        return Ok(None);
-    }
-    let missing = copies.iter().filter(|copy| copy.source.is_lost()).map(|copy| copy.source.shard).collect();
-    let copied: Vec<_> = copies.iter().zip(ends).map(|(copy, end)| copy.run(end.flatten())).collect();
-    let mut shards: Vec<ShardContent> =
-        futures::stream::iter(copied).buffered(how.memory.shards_max).try_collect().await?;
-    let mut definition = source.definition().clone();
-    definition.groups = source.groups().await?;
-    let positions: Vec<_> = copies.iter().map(|copy| copy.source.positions(&definition.groups)).collect();
-    let positions: Vec<_> = futures::stream::iter(positions).buffered(POSITIONS_MAX).try_collect().await?;
-    shards.iter_mut().zip(positions).for_each(|(shard, positions)| shard.positions = positions);
-    let commits: Vec<_> = copies.iter().map(|copy| copy.source.commits(&definition.groups)).collect();
-    let commits: Vec<_> = futures::stream::iter(commits).buffered(POSITIONS_MAX).try_collect().await?;
-    shards.iter_mut().zip(commits).for_each(|(shard, commits)| shard.commits = commits);
-    let mut content = StreamContent::new(source.cluster().to_owned(), stream_id, definition, shards);
-    content.scheduled = how.schedule.is_some();
-    let sources: Vec<_> = copies.iter().map(|copy| &copy.source).collect();
-    if let Some(saved) = source.jobs().await?
-        && let Some(positions) = jobs::positions(&sources, &saved).await?
-    {
-        content.shards.iter_mut().zip(positions).for_each(|(shard, positions)| shard.jobs = positions);
-        content.jobs = Some(saved);
-    }
-    Ok(Some((manifest::write_stream(store, &content, missing).await?, content)))
 }

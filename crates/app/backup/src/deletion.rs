@@ -186,7 +186,7 @@ async fn delete_old(
 /// The objects that no backup uses.
 ///
 /// A damaged one may be written again under its name at this moment, by a backup that uses it from then on. So it stays,
-/// unless no backup is being made.
+/// unless no backup is being made. The same applies to an archived one, which cannot be moved either.
 async fn unused(store: &Store, used: &Used, free: Free) -> Result<Vec<Found>, StoreError> {
     let (mut unused, mut damaged) = (Vec::new(), BTreeSet::new());
     for folder in [layout::records_folder(), layout::streams_folder(), layout::tables_folder()] {
@@ -195,7 +195,7 @@ async fn unused(store: &Store, used: &Used, free: Free) -> Result<Vec<Found>, St
             let marked = written::marked_object(&found.name);
             let object = found.name.filename().and_then(|name| name.parse::<RecordObject>().ok());
             let is_cut_off = object.is_some_and(|object| object.bytes != found.bytes);
-            damaged.extend(marked.or_else(|| is_cut_off.then(|| found.name.clone())));
+            damaged.extend(marked.or_else(|| (is_cut_off || found.is_archived).then(|| found.name.clone())));
             let object = written::object_of_any_mark(&found.name);
             if !used.contains(&found.name) && layout::is_object(object.as_ref().unwrap_or(&found.name)) {
                 unused.push(found);

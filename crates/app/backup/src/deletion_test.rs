@@ -256,6 +256,8 @@ fn only_backups_of_the_same_streams_take_the_place_of_older_ones() {
         records: 0,
         bytes: 0,
         missing_shards: Vec::new(),
+        stale: None,
+        abandoned_records: 0,
     };
     let backup = |id: &str, all_streams: bool, names: &[&str]| Backup {
         format: 1,

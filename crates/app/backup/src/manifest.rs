@@ -3,6 +3,9 @@
 //! Both are text: a line of JSON, and a line with the SHA-256 of the first in hexadecimal digits. Files that
 //! an editor has saved with other line ends or a byte order mark read alike.
 
+pub(crate) mod patch;
+mod stream_object;
+
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
@@ -18,14 +21,20 @@ use thalweg_types::{ShardId, StreamId, StreamName, UnixMillis, trim_invisible, v
 use crate::layout::{self, RecordObject};
 use crate::location::Store;
 use crate::tiered::TieredPart;
-use crate::{BackupError, TableInBackup, set_aside};
+use crate::{BackupError, Stale, TableInBackup};
+pub use stream_object::read_jobs;
+pub(crate) use stream_object::{entry, read_stream, read_stream_object, write_patched, write_stream};
 
 /// The version of the format.
 pub(crate) const FORMAT: u32 = 1;
 /// That of backups which earlier versions would misread: those of a schedule, and streams that name tiered objects.
 const SECOND_FORMAT: u32 = 2;
 /// That of topics. Earlier versions would restore them without their partitions and commits.
-const NEWEST_FORMAT: u32 = 3;
+const THIRD_FORMAT: u32 = 3;
+/// That of [patches](patch), and of backups that name one. Earlier versions would delete the bases.
+const PATCH_FORMAT: u32 = 4;
+/// The newest one that this program reads.
+const NEWEST_FORMAT: u32 = PATCH_FORMAT;
 /// Backup objects that are read at the same time.
 const READS_MAX: usize = 16;
 
@@ -68,12 +77,19 @@ pub struct Backup {
     /// Whether it should have the lease tables, and they did not answer.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub missing_tables: bool,
+    /// Set if `tables` are carried over from an earlier backup. `missing_tables` is set as well.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tables_stale: Option<Stale>,
     /// The interval of the schedule, if the cluster has made it by itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule_secs: Option<u32>,
     /// Backups of the cluster from before this time may have other records under the same log indexes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub set_back_ms: Option<u64>,
+    /// Identifies the owner that wrote this scheduled backup. It changes when the cluster moves or takes the location over.
+    /// Manual backups and earlier versions have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub writer: Option<u64>,
 }
 
 /// One stream of a backup.
@@ -91,9 +107,21 @@ pub struct StreamInBackup {
     pub records: u64,
     /// Bytes of their record objects.
     pub bytes: u64,
-    /// Shards that did not answer. They are empty in the backup.
+    /// Shards that could not be copied completely. Each is empty, or has the records that could be saved.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_shards: Vec<ShardId>,
+    /// Set if the entry lacks records or positions that the stream had when the backup began. `missing_shards` is then not
+    /// empty, so that earlier versions treat the backup as partial.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stale: Option<Stale>,
+    /// Records of lost tiered objects that an operator had abandoned. The backup has them only if an earlier backup at its
+    /// location had copied them.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub abandoned_records: u64,
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 /// How a backup was made, and what it has beside streams and tables.
@@ -113,10 +141,16 @@ pub struct Made {
     pub missing_streams: Vec<StreamName>,
     /// See [`Backup::missing_tables`].
     pub missing_tables: bool,
+    /// See [`Backup::tables_stale`].
+    pub tables_stale: Option<Stale>,
     /// See [`Backup::schedule_secs`].
     pub schedule_secs: Option<u32>,
     /// See [`Backup::set_back_ms`].
     pub set_back_ms: Option<u64>,
+    /// See [`Backup::writer`].
+    pub writer: Option<u64>,
+    /// Whether the object of one of its streams is a patch.
+    pub has_patches: bool,
 }
 
 /// Everything that a backup knows of one stream.
@@ -133,6 +167,9 @@ pub(crate) struct StreamContent {
     /// Whether it is of a scheduled backup. That gives it a name which no other backup uses.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) scheduled: bool,
+    /// The SHA-256 of its base, if it is stored as a [patch].
+    #[serde(skip)]
+    pub(crate) base: Option<String>,
 }
 
 /// The records of one shard: every batch with a log index from `first_index` on and below `next_index`.
@@ -158,6 +195,9 @@ pub(crate) struct ShardContent {
     /// The records before `first_index`, which the cluster has tiered to the same location.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) tiered: Option<TieredPart>,
+    /// Set if the shard could not be copied completely: the time up to which the entry has all its records.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) complete_until_ms: Option<u64>,
 }
 
 /// The oldest batch of a shard that has not been trimmed.
@@ -167,6 +207,17 @@ pub(crate) struct Horizon {
     pub(crate) index: u64,
     /// Its arrival, or an earlier time if it is tiered.
     pub(crate) arrived: Option<UnixMillis>,
+}
+
+impl Horizon {
+    /// The horizon of a shard whose oldest batch is tiered. Its arrival is not read.
+    pub(crate) fn tiered(index: u64) -> Horizon {
+        Horizon { index, arrived: Some(UnixMillis(0)) }
+    }
+
+    pub(crate) fn is_tiered(&self) -> bool {
+        *self == Horizon::tiered(self.index)
+    }
 }
 
 /// Why a backup cannot be used.
@@ -247,11 +298,12 @@ pub struct Listed {
 }
 
 impl Backup {
-    /// Whether it lacks what did not answer. A backup without a majority is expected to lack shards.
+    /// Whether it lacks anything that could not be copied. A backup without a majority is expected to lack shards.
     pub fn is_partial(&self) -> bool {
         let lacks_shards =
             !self.without_majority && self.streams.iter().any(|stream| !stream.missing_shards.is_empty());
-        lacks_shards || self.missing_tables || !self.missing_streams.is_empty()
+        let is_stale = self.stale_streams().next().is_some();
+        lacks_shards || is_stale || self.missing_tables || !self.missing_streams.is_empty()
     }
 
     /// What it has of a stream.
@@ -382,50 +434,6 @@ pub async fn find(store: &Store, id: Option<&str>) -> Result<Backup, BackupError
     }
 }
 
-/// Writes the object of a stream, and returns its entry in the backup.
-pub(crate) async fn write_stream(
-    store: &Store,
-    content: &StreamContent,
-    missing_shards: Vec<ShardId>,
-) -> Result<StreamInBackup, BackupError> {
-    let (text, sha256) = encode(content);
-    let name = content.definition.name.clone();
-    store.put(&layout::stream_object(&name, &sha256), vec![text]).await?;
-    let objects = || content.shards.iter().flat_map(|shard| &shard.objects);
-    let objects = || objects().filter_map(|name| name.parse::<RecordObject>().ok());
-    let tiered = || content.shards.iter().filter_map(|shard| shard.tiered.as_ref());
-    Ok(StreamInBackup {
-        name,
-        stream_id: content.stream_id,
-        sha256,
-        shards: content.shards.len() as u32,
-        records: objects().map(|object| object.records).chain(tiered().map(|part| part.records)).sum(),
-        bytes: objects().map(|object| object.bytes).chain(tiered().map(|part| part.bytes)).sum(),
-        missing_shards,
-    })
-}
-
-/// Everything that the backup knows of a stream.
-pub(crate) async fn read_stream(store: &Store, stream: &StreamInBackup) -> Result<StreamContent, BackupError> {
-    read_stream_object(store, &stream.name, &stream.sha256).await
-}
-
-pub(crate) async fn read_stream_object(
-    store: &Store,
-    name: &StreamName,
-    sha256: &str,
-) -> Result<StreamContent, BackupError> {
-    let object = layout::stream_object(name, sha256);
-    let missing = || ManifestError::Damaged { object: object.to_string(), what: "it is missing".to_owned() };
-    let content = set_aside::get(store, &object).await?.ok_or_else(missing)?;
-    Ok(decode(object.as_ref(), &content, Some(sha256))?)
-}
-
-/// The deliveries, triggers and queues that a backup has of a stream.
-pub async fn read_jobs(store: &Store, stream: &StreamInBackup) -> Result<Vec<SavedJob>, BackupError> {
-    Ok(read_stream(store, stream).await?.jobs.unwrap_or_default())
-}
-
 /// Writes the object that makes the backup exist.
 pub async fn write_backup(
     store: &Store,
@@ -445,11 +453,19 @@ pub async fn write_backup(
         has_all_jobs,
         missing_streams,
         missing_tables,
+        tables_stale,
         schedule_secs,
         set_back_ms,
+        writer,
+        has_patches,
     } = made;
+    let format = match schedule_secs {
+        _ if has_patches => PATCH_FORMAT,
+        Some(_) => SECOND_FORMAT,
+        None => FORMAT,
+    };
     let backup = Backup {
-        format: if schedule_secs.is_some() { SECOND_FORMAT } else { FORMAT },
+        format,
         id,
         created_ms: created.0,
         cluster,
@@ -462,8 +478,10 @@ pub async fn write_backup(
         has_all_jobs,
         missing_streams,
         missing_tables,
+        tables_stale,
         schedule_secs,
         set_back_ms,
+        writer,
     };
     store.put(&layout::backup_object(&backup.id), vec![encode(&backup).0]).await?;
     Ok(backup)
@@ -479,6 +497,11 @@ impl ShardContent {
         self.horizon.map_or(0, |horizon| horizon.index).max(first)
     }
 
+    /// Whether it has no records.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.objects.is_empty() && self.tiered.is_none()
+    }
+
     /// A shard without records.
     pub(crate) fn empty(shard: ShardId) -> ShardContent {
         let (objects, positions) = (Vec::new(), Vec::new());
@@ -492,6 +515,7 @@ impl ShardContent {
             jobs: Vec::new(),
             horizon: None,
             tiered: None,
+            complete_until_ms: None,
         }
     }
 }
@@ -504,14 +528,35 @@ impl StreamContent {
         definition: StreamDefinition,
         shards: Vec<ShardContent>,
     ) -> StreamContent {
+        let mut content = StreamContent {
+            format: FORMAT,
+            cluster,
+            stream_id,
+            definition,
+            shards,
+            jobs: None,
+            scheduled: false,
+            base: None,
+        };
+        content.set_format();
+        content
+    }
+
+    /// Chooses the format again, after the shards have changed.
+    pub(crate) fn set_format(&mut self) {
+        let StreamContent { shards, definition, .. } = &*self;
         let mut objects = shards.iter().flat_map(|shard| &shard.objects).flat_map(|name| name.parse::<RecordObject>());
-        let format = match definition.settings.partitions {
-            Some(_) => NEWEST_FORMAT,
-            None if objects.any(|object| object.keeps_headers) => NEWEST_FORMAT,
+        self.format = match definition.settings.partitions {
+            Some(_) => THIRD_FORMAT,
+            None if objects.any(|object| object.keeps_headers) => THIRD_FORMAT,
             None if shards.iter().any(|shard| shard.tiered.is_some()) => SECOND_FORMAT,
             None => FORMAT,
         };
-        StreamContent { format, cluster, stream_id, definition, shards, jobs: None, scheduled: false }
+    }
+
+    /// The object with its base, if it is stored as a patch.
+    pub(crate) fn base_object(&self) -> Option<Path> {
+        self.base.as_ref().map(|sha256| layout::stream_object(&self.definition.name, sha256))
     }
 
     /// The names of its record objects.

@@ -39,6 +39,8 @@ fn the_newest_backup_that_has_a_stream_is_found() {
         records: 0,
         bytes: 0,
         missing_shards: Vec::new(),
+        stale: None,
+        abandoned_records: 0,
     };
     let with = |hour, streams: &[&str]| {
         let streams = streams.iter().map(|name| entry(name)).collect();

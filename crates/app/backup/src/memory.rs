@@ -15,7 +15,9 @@ const SMALL_BYTES_MAX: usize = 4 * MIB;
 #[derive(Clone)]
 pub struct Memory {
     share: Share,
-    /// Shards that are copied at the same time.
+    /// Streams that are copied at the same time.
+    pub(crate) streams_max: usize,
+    /// Shards of one stream that are copied at the same time.
     pub(crate) shards_max: usize,
     /// An object is written as soon as it has this many bytes.
     pub(crate) object_bytes: usize,
@@ -25,14 +27,26 @@ pub struct Memory {
 impl Memory {
     /// For a command: three shards at a time, each with one object and one page.
     pub fn of_command() -> Memory {
-        Memory { share: Share::new(usize::MAX), shards_max: 3, object_bytes: OBJECT_BYTES, page_bytes: PAGE_BYTES }
+        Memory {
+            share: Share::new(usize::MAX),
+            streams_max: 1,
+            shards_max: 3,
+            object_bytes: OBJECT_BYTES,
+            page_bytes: PAGE_BYTES,
+        }
     }
 
     /// For a node. Many shards may wait for the storage at the same time, because most have few new records.
     pub fn within(share: Share) -> Memory {
         let limit = share.limit_bytes();
         let object_bytes = (limit / 3).clamp(MIB, OBJECT_BYTES);
-        Memory { share, shards_max: 16, object_bytes, page_bytes: (limit / 16).clamp(MIB / 4, PAGE_BYTES) }
+        Memory {
+            share,
+            streams_max: 16,
+            shards_max: 16,
+            object_bytes,
+            page_bytes: (limit / 16).clamp(MIB / 4, PAGE_BYTES),
+        }
     }
 
     /// Objects below this size are worth merging.

@@ -1,57 +1,128 @@
-//! Lets a backup go on without the shards and tables that do not answer.
+//! Lets a backup continue without the shards and tables that cannot be read, and explains why they cannot.
 //!
 //! Holds: whatever is left out has a cause here. Only the first shard that does not answer costs the whole time limit of a call.
 
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use thalweg_client::{ReadError, Reason};
+use thalweg_client::{CallError, Client, ReadError, Reason, WireError};
 
 use crate::BackupError;
 
-/// How long a shard may take for its first answer when another one has not answered. Elections have ended by then.
+/// The time limit of a small request after a failure. Elections have ended by then.
 const LATER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time limits in a scheduled backup, before and after the first failure. The other streams wait meanwhile, and a
+/// shard that was only slow is copied by the next backup.
+const SCHEDULED_TIMEOUTS: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(2)];
 
 /// The first failure for which a backup has left something out.
-#[derive(Default)]
-pub(crate) struct Outage(OnceLock<BackupError>);
+pub(crate) struct Outage {
+    first: OnceLock<BackupError>,
+    pub(crate) is_scheduled: bool,
+}
 
 impl BackupError {
     /// Whether a call has failed because no majority answers.
     pub fn lacks_majority(&self) -> bool {
-        let reason = match self {
-            BackupError::Call(error) => error.reason(),
-            BackupError::Read(ReadError::Refused { error, .. }) => Some(error.reason),
+        self.refusal().is_some_and(|refusal| is_unanswered(refusal.reason) && !refusal.is_tiered())
+    }
+
+    /// Whether the cause may be limited to one shard, so that the other shards can still be copied.
+    pub(crate) fn is_of_shard(&self) -> bool {
+        match self {
+            BackupError::Damaged { .. }
+            | BackupError::Read(ReadError::BadAnswer { .. })
+            | BackupError::Call(CallError::Unreachable { .. }) => true,
+            _ => self.refusal().is_some_and(|refusal| refusal.reason.is_fault() || refusal.reason == Reason::NotLeader),
+        }
+    }
+
+    /// Whether the cluster has found records damaged or missing.
+    pub(crate) fn is_data_loss(&self) -> bool {
+        self.refusal().is_some_and(|refusal| refusal.reason == Reason::CorruptData)
+    }
+
+    /// The cause and the remedy, for operators. `is_cold` tells whether the failed request was for tiered records.
+    pub(crate) fn explained(&self, is_cold: bool) -> String {
+        match self.refusal() {
+            Some(refusal) if refusal.is_tiered() || !is_unanswered(refusal.reason) => refusal.message.clone(),
+            // The time limit has ended before the node reported the error of the storage.
+            Some(refusal) if is_cold && refusal.reason == Reason::Timeout => {
+                "its tiered records cannot be read in time; `thalweg tiering describe` shows the state of the storage"
+                    .to_owned()
+            }
+            Some(refusal) => {
+                format!("no leader answers ({}); `thalweg admin nodes` shows which nodes are down", refusal.message)
+            }
+            None => self.to_string(),
+        }
+    }
+
+    fn refusal(&self) -> Option<&WireError> {
+        match self {
+            BackupError::Call(CallError::Refused(error)) | BackupError::Read(ReadError::Refused { error, .. }) => {
+                Some(error)
+            }
             _ => None,
-        };
-        matches!(reason, Some(Reason::Unavailable | Reason::NotLeader | Reason::Timeout | Reason::OutcomeUnknown))
+        }
     }
 }
 
+fn is_unanswered(reason: Reason) -> bool {
+    matches!(reason, Reason::Unavailable | Reason::NotLeader | Reason::Timeout | Reason::OutcomeUnknown)
+}
+
 impl Outage {
-    /// `None` if the call has failed because no majority answers.
-    pub(crate) fn tolerate<T>(&self, result: Result<T, BackupError>) -> Result<Option<T>, BackupError> {
-        match result {
-            Err(error) if error.lacks_majority() => {
-                self.0.get_or_init(|| error);
-                Ok(None)
-            }
-            result => result.map(Some),
-        }
+    pub(crate) fn new(is_scheduled: bool) -> Outage {
+        Outage { first: OnceLock::new(), is_scheduled }
     }
 
-    /// As [`Outage::tolerate`], for the first call to a shard.
-    pub(crate) async fn probe<T>(
-        &self,
-        call: impl Future<Output = Result<T, BackupError>>,
-    ) -> Result<Option<T>, BackupError> {
-        match self.0.get() {
-            None => self.tolerate(call.await),
-            Some(_) => tokio::time::timeout(LATER_TIMEOUT, call).await.map_or(Ok(None), |result| self.tolerate(result)),
-        }
+    /// Records a failure that the backup tolerates.
+    pub(crate) fn note(&self, error: BackupError) {
+        self.first.get_or_init(|| error);
+    }
+
+    /// The client for a small request, which shows whether a shard can be read at all.
+    pub(crate) fn impatient(&self, client: &Client) -> Client {
+        let limit = match (self.is_scheduled, self.first.get().is_some()) {
+            (true, has_failed) => SCHEDULED_TIMEOUTS[usize::from(has_failed)],
+            (false, true) => LATER_TIMEOUT,
+            (false, false) => client.request_timeout(),
+        };
+        client.with_request_timeout(limit.min(client.request_timeout()))
     }
 
     pub(crate) fn into_cause(self) -> Option<BackupError> {
-        self.0.into_inner()
+        self.first.into_inner()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use thalweg_client::ShardId;
+    use thalweg_proto::errors::META_TIERED;
+
+    use super::*;
+
+    fn of_read(error: WireError) -> BackupError {
+        ReadError::Refused { shard: ShardId(0), error }.into()
+    }
+
+    #[test]
+    fn only_a_missing_leader_is_blamed_on_the_nodes() {
+        let storage = of_read(WireError::new(Reason::Unavailable, "the bucket refuses").with(META_TIERED, "yes"));
+        assert_eq!((storage.explained(true).as_str(), storage.lacks_majority()), ("the bucket refuses", false));
+        let timeout = of_read(WireError::new(Reason::Timeout, "no page in time"));
+        assert!(timeout.explained(true).contains("tiering describe") && !timeout.explained(true).contains("nodes"));
+        assert!(timeout.explained(false).contains("admin nodes"));
+    }
+
+    #[test]
+    fn a_refused_access_key_fails_the_whole_backup() {
+        let is_of_shard = |reason| of_read(WireError::new(reason, "")).is_of_shard();
+        assert_eq!(
+            [Reason::PermissionDenied, Reason::CorruptData, Reason::NotLeader].map(is_of_shard),
+            [false, true, true]
+        );
     }
 }

@@ -1,7 +1,8 @@
 //! Backups that a cluster makes by itself, perhaps thousands a day.
 //!
 //! Each adds a small record object for each shard with new records. [`merge`] lets a later backup write them as one,
-//! [`keep`] thins the backups out, and the [`Ledger`] deletes them with their small objects.
+//! [`keep`] thins the backups out, and the [`Ledger`] deletes them with their small objects. Each backup builds on
+//! the [`previous`] one, and [`probes`] watch the shards that could not be read.
 //!
 //! Holds: the small record objects of a schedule (`.recent`), and its objects of streams and tables, are never part of
 //! another backup. So they can be deleted as soon as no backup of the schedule uses them. Its large record objects are
@@ -10,6 +11,11 @@
 mod keep;
 mod ledger;
 pub(crate) mod merge;
+pub(crate) mod previous;
+pub(crate) mod probes;
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use bytes::Bytes;
 pub use ledger::Ledger;
@@ -18,14 +24,22 @@ use object_store::path::Path;
 use crate::BackupError;
 use crate::location::Store;
 use crate::set_back::Known;
+use previous::Previous;
+use probes::Probes;
 
-/// The schedule that a backup belongs to.
+/// The schedule that a backup belongs to. Clones share what one backup passes on to the next.
 #[derive(Clone, Debug)]
 pub struct Schedule {
     /// The id of the cluster.
     pub cluster: String,
     /// Its interval.
     pub every_secs: u32,
+    /// See [`crate::Backup::writer`].
+    pub writer: Option<u64>,
+    /// Whether large objects of streams may be written as patches. Nodes below feature level 5 cannot read those.
+    pub writes_patches: bool,
+    pub(crate) probes: Arc<Probes>,
+    previous: Arc<Mutex<Option<Previous>>>,
     /// Disks are not set back under a running node, so it compares each object with its shard only once.
     pub(crate) known: Known,
 }
@@ -33,7 +47,19 @@ pub struct Schedule {
 impl Schedule {
     /// That of the cluster with this id.
     pub fn new(cluster: String, every_secs: u32) -> Schedule {
-        Schedule { cluster, every_secs, known: Known::default() }
+        Schedule {
+            cluster,
+            every_secs,
+            writer: None,
+            writes_patches: false,
+            probes: Arc::new(Probes::new(Duration::from_secs(every_secs.max(1).into()))),
+            previous: Arc::default(),
+            known: Known::default(),
+        }
+    }
+
+    pub(crate) fn replace_previous(&self, previous: Option<Previous>) -> Option<Previous> {
+        std::mem::replace(&mut self.previous.lock().unwrap_or_else(PoisonError::into_inner), previous)
     }
 }
 

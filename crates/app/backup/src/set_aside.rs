@@ -70,7 +70,8 @@ pub(crate) async fn bring_back(store: &Store, used: &Used) -> Result<(), StoreEr
     let mut entries = list(store).await?;
     entries.retain(|entry| used.contains(&entry.name));
     for SetAside { name, found, .. } in entries {
-        if !store.has(&name).await? {
+        // A copy that failed on Azure leaves an empty blob.
+        if store.size(&name).await?.is_none_or(|bytes| bytes < found.bytes) {
             store.rename(&found.name, &name).await?;
         }
     }

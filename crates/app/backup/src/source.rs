@@ -1,8 +1,11 @@
 //! Where a backup reads a stream: in the cluster, whose leaders confirm what is newest, or in single replicas, when a
 //! majority is lost.
+//!
+//! Holds: after a shard has [failed](ShardSource::tolerate), the backup reads no positions from it.
 
 use std::fmt;
 use std::ops::Range;
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use thalweg_client::backup::{
@@ -16,6 +19,8 @@ use thalweg_client::{
 use crate::BackupError;
 use crate::manifest::Horizon;
 use crate::missing::unless_outdated;
+use crate::outage::Outage;
+use crate::scheduled::probes::{Probes, Watched};
 
 /// Pause before a replica that has fewer entries than the leader is asked again.
 pub(crate) const LAG_PAUSE: Duration = Duration::from_millis(50);
@@ -26,6 +31,8 @@ pub(crate) struct StreamSource<'a> {
     name: &'a StreamName,
     found: BackupSource,
     survivors: Option<Survivors>,
+    /// Set if the caller continues without the shards that fail.
+    outage: Option<&'a Outage>,
 }
 
 /// One of its shards.
@@ -33,8 +40,28 @@ pub(crate) struct ShardSource<'a> {
     pub(crate) stream: &'a StreamSource<'a>,
     pub(crate) shard: ShardId,
     survivors: Option<ShardSurvivors>,
-    /// Whether its majority did not answer, so that the backup goes on without it.
-    pub(crate) is_silent: bool,
+    /// Why the backup continues without the rest of it.
+    failure: OnceLock<String>,
+    reads: Mutex<Reads>,
+}
+
+/// What the reads of a shard have shown so far.
+#[derive(Clone, Copy, Default)]
+struct Reads {
+    /// The index after its tiered records, or zero.
+    cold_end: u64,
+    /// The position of the last read, if that has failed.
+    failed_at: Option<Position>,
+}
+
+impl Reads {
+    fn has_failed_at_cold_records(&self) -> bool {
+        match self.failed_at {
+            Some(Position::Index(index)) => index < self.cold_end,
+            Some(Position::TrimHorizon) => self.cold_end > 0,
+            _ => false,
+        }
+    }
 }
 
 impl<'a> StreamSource<'a> {
@@ -45,11 +72,27 @@ impl<'a> StreamSource<'a> {
     ) -> Result<StreamSource<'a>, BackupError> {
         let backups = client.backups();
         if !without_majority {
-            return Ok(StreamSource { client, name, found: backups.source(name).await?, survivors: None });
+            return Ok(StreamSource {
+                client,
+                name,
+                found: backups.source(name).await?,
+                survivors: None,
+                outage: None,
+            });
         }
         let found = backups.source_without_majority(name).await?;
         let survivors = backups.survivors(name, found.stream_id).await.map_err(thalweg_client::ReadError::from)?;
-        Ok(StreamSource { client, name, found, survivors: Some(survivors) })
+        Ok(StreamSource { client, name, found, survivors: Some(survivors), outage: None })
+    }
+
+    /// Lets its shards fail one by one, and records the cause in `outage`.
+    pub(crate) fn tolerating(self, outage: &'a Outage) -> StreamSource<'a> {
+        StreamSource { outage: Some(outage), ..self }
+    }
+
+    /// The client for small requests.
+    fn impatient(&self) -> Client {
+        self.outage.map_or_else(|| self.client.clone(), |outage| outage.impatient(self.client))
     }
 
     /// The id of the cluster.
@@ -84,7 +127,7 @@ impl<'a> StreamSource<'a> {
             Some(survivors) => Some(survivors.of_shard(shard).await),
             None => None,
         };
-        ShardSource { stream: self, shard, survivors, is_silent: false }
+        ShardSource { stream: self, shard, survivors, failure: OnceLock::new(), reads: Mutex::default() }
     }
 }
 
@@ -105,18 +148,73 @@ impl ShardSource<'_> {
         self.survivors.is_none()
     }
 
-    /// Whether the backup gets nothing of the shard.
+    /// Whether the backup gets nothing more of the shard.
     pub(crate) fn is_lost(&self) -> bool {
-        self.is_silent || self.survivors.as_ref().is_some_and(ShardSurvivors::is_empty)
+        self.failure.get().is_some() || self.survivors.as_ref().is_some_and(ShardSurvivors::is_empty)
+    }
+
+    /// Why the shard has failed.
+    pub(crate) fn failure(&self) -> Option<&str> {
+        self.failure.get().map(String::as_str)
+    }
+
+    /// `None` if the error concerns only this shard, which then counts as failed.
+    pub(crate) fn tolerate<T>(&self, result: Result<T, BackupError>) -> Result<Option<T>, BackupError> {
+        match (result, self.stream.outage) {
+            (Err(error), Some(outage)) if error.is_of_shard() => {
+                self.failure.get_or_init(|| error.explained(self.reads().has_failed_at_cold_records()));
+                outage.note(error);
+                Ok(None)
+            }
+            (result, _) => result.map(Some),
+        }
+    }
+
+    /// Lets the shard fail at once if its probe has not succeeded yet.
+    pub(crate) fn skip_if_failing(&self, probes: &Probes) {
+        if let Some(why) = probes.failure(Watched::Shard(self.stream.stream_id(), self.shard)) {
+            self.failure.get_or_init(|| why);
+        }
+    }
+
+    /// Starts a probe that asks the leader of a failed shard, and then repeats the read that has failed.
+    pub(crate) fn watch_if_failed(&self, probes: &Probes) {
+        let Some(why) = self.failure.get() else { return };
+        let (client, name) = (self.stream.client.clone(), self.stream.name.clone());
+        let (stream, shard, reads) = (self.stream.stream_id(), self.shard, *self.reads());
+        let options = ReadOptions { incarnation: Some(stream), max_bytes: 1, ..ReadOptions::default() };
+        probes.start(Watched::Shard(stream, shard), why.clone(), move || {
+            let (backups, name) = (client.with_own_read_trouble().backups(), name.clone());
+            async move {
+                for position in [Some(Position::Latest), reads.failed_at].into_iter().flatten() {
+                    if let Err(error) = backups.read(&name, shard, position, options).await {
+                        let error = BackupError::from(error);
+                        let is_cold = Reads { failed_at: Some(position), ..reads }.has_failed_at_cold_records();
+                        return error.is_of_shard().then(|| error.explained(is_cold));
+                    }
+                }
+                None
+            }
+        });
+    }
+
+    /// Whether the batch at this index is tiered. It is known once the end is.
+    pub(crate) fn is_cold(&self, index: u64) -> bool {
+        index < self.reads().cold_end
+    }
+
+    fn reads(&self) -> MutexGuard<'_, Reads> {
+        self.reads.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) async fn end(&self) -> Result<ShardEnd, BackupError> {
         if let Some(survivors) = &self.survivors {
-            let first_extended =
-                survivors.read(Position::TrimHorizon, 1).await.ok().and_then(|page| page.first_extended);
+            // Without this answer, the backup could reuse objects that lack the headers of their records.
+            let first_extended = survivors.read(Position::TrimHorizon, 1).await?.first_extended;
             return Ok(ShardEnd { index: survivors.end().await.unwrap_or(u64::MAX), tiered: None, first_extended });
         }
         let page = self.read(Position::Latest, 0).await?;
+        self.reads().cold_end = page.tiered.as_ref().map_or(0, |tiered| tiered.next_index);
         Ok(ShardEnd { index: page.next_index, tiered: page.tiered, first_extended: page.first_extended })
     }
 
@@ -125,9 +223,15 @@ impl ShardSource<'_> {
             return Ok(survivors.read(position, max_bytes).await?);
         }
         let StreamSource { client, name, found, .. } = self.stream;
+        // A scheduled backup does not wait long for tiered records either: the next one continues from here.
+        let is_cold = matches!(position, Position::Index(index) if self.is_cold(index));
+        let is_urgent = max_bytes <= 1 || is_cold && self.stream.outage.is_some_and(|outage| outage.is_scheduled);
+        let client = &if is_urgent { self.stream.impatient() } else { Client::clone(client) };
         let options = ReadOptions { incarnation: Some(found.stream_id), max_bytes, ..ReadOptions::default() };
         let read = || async move { Ok(client.backups().read(name, self.shard, position, options).await?) };
-        unless_outdated(read, || self.exists()).await
+        let page = unless_outdated(read, || self.exists()).await;
+        self.reads().failed_at = page.is_err().then_some(position);
+        page
     }
 
     /// Where the readable records begin.
@@ -182,12 +286,13 @@ impl ShardSource<'_> {
         if let Some(survivors) = &self.survivors {
             return Ok(survivors.positions(groups).await);
         }
-        let StreamSource { client, name, found, .. } = self.stream;
+        let StreamSource { name, found, .. } = self.stream;
+        let client = &self.stream.impatient();
         let ask = || async move { Ok(client.backups().positions(name, found.stream_id, self.shard, groups).await?) };
         match unless_outdated(ask, || self.exists()).await {
             // Retention has deleted the shard since it was copied.
             Err(BackupError::Call(error)) if error.reason() == Some(Reason::ShardNotFound) => Ok(Vec::new()),
-            read => read,
+            read => Ok(self.tolerate(read)?.unwrap_or_default()),
         }
     }
 
@@ -199,11 +304,12 @@ impl ShardSource<'_> {
         if let Some(survivors) = &self.survivors {
             return Ok(survivors.commits(groups).await);
         }
-        let StreamSource { client, name, found, .. } = self.stream;
+        let StreamSource { name, found, .. } = self.stream;
+        let client = &self.stream.impatient();
         let ask = || async move { Ok(client.backups().commits(name, found.stream_id, self.shard, groups).await?) };
         match unless_outdated(ask, || self.exists()).await {
             Err(BackupError::Call(error)) if error.reason() == Some(Reason::ShardNotFound) => Ok(Vec::new()),
-            read => read,
+            read => Ok(self.tolerate(read)?.unwrap_or_default()),
         }
     }
 
@@ -215,11 +321,12 @@ impl ShardSource<'_> {
         if let Some(survivors) = &self.survivors {
             return Ok(survivors.job_positions(jobs).await);
         }
-        let StreamSource { client, name, found, .. } = self.stream;
+        let StreamSource { name, found, .. } = self.stream;
+        let client = &self.stream.impatient();
         let ask = || async move { Ok(client.backups().job_positions(name, found.stream_id, self.shard, jobs).await?) };
         match unless_outdated(ask, || self.exists()).await {
             Err(BackupError::Call(error)) if error.reason() == Some(Reason::ShardNotFound) => Ok(Some(Vec::new())),
-            read => read,
+            read => Ok(self.tolerate(read)?.unwrap_or(Some(Vec::new()))),
         }
     }
 }

@@ -15,7 +15,6 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
-use object_store::list::PaginatedListStore;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload};
@@ -58,6 +57,13 @@ pub enum StoreError {
     },
 }
 
+impl StoreError {
+    /// Whether the storage refused a request because the object is archived.
+    pub(crate) fn is_archived(&self) -> bool {
+        matches!(self, StoreError::Object(text) if text.contains("InvalidObjectState") || text.contains("BlobArchived"))
+    }
+}
+
 impl From<PlaceError> for StoreError {
     fn from(error: PlaceError) -> StoreError {
         match error {
@@ -92,7 +98,7 @@ pub struct Store {
 enum Listing {
     /// The files of this folder.
     Folder(Arc<FilePath>),
-    Bucket(Arc<dyn PaginatedListStore>),
+    Bucket(places::bucket::Pages),
     Memory,
 }
 
@@ -122,12 +128,14 @@ pub(crate) struct Found {
     pub(crate) bytes: u64,
     /// When it was written, by the clock of the storage.
     pub(crate) written: UnixMillis,
+    /// Whether a lifecycle rule has moved it to a storage class that cannot be read.
+    pub(crate) is_archived: bool,
 }
 
 impl From<ObjectMeta> for Found {
     fn from(meta: ObjectMeta) -> Found {
         let written = UnixMillis(meta.last_modified.timestamp_millis().try_into().unwrap_or_default());
-        Found { name: meta.location, bytes: meta.size, written }
+        Found { name: meta.location, bytes: meta.size, written, is_archived: false }
     }
 }
 
@@ -209,9 +217,19 @@ impl Store {
         self.change()?;
         let (full, payload) = (self.full(name).await?, PutPayload::from_iter(content));
         let transfer = places::bucket::transfer_time(payload.content_length());
-        let put = self.in_time(transfer, self.objects.put(&full, payload)).await;
         let remedy = "set AWS_REQUEST_CHECKSUM_CALCULATION=when_required";
-        put.map_err(|error| PlaceError::from(error).with_checksum_remedy(remedy))?;
+        let upload = || async {
+            let put = self.in_time(transfer, self.objects.put(&full, payload.clone())).await;
+            put.map(drop).map_err(|error| StoreError::from(PlaceError::from(error).with_checksum_remedy(remedy)))
+        };
+        match upload().await {
+            // Azure refuses to overwrite an archived blob. The new one has the same content, so nothing is lost.
+            Err(error) if error.is_archived() => {
+                self.delete(name).await?;
+                upload().await?;
+            }
+            uploaded => uploaded?,
+        }
         if let Listing::Folder(folder) = &self.listing {
             let file = name.parts().fold(folder.to_path_buf(), |path, part| path.join(part.as_ref()));
             let synced = tokio::task::spawn_blocking({
@@ -256,10 +274,15 @@ impl Store {
 
     /// Whether an object exists.
     pub(crate) async fn has(&self, name: &Path) -> Result<bool, StoreError> {
+        Ok(self.size(name).await?.is_some())
+    }
+
+    /// The size of an object; `None` if it does not exist.
+    pub(crate) async fn size(&self, name: &Path) -> Result<Option<u64>, StoreError> {
         let full = self.full(name).await?;
         match self.in_time(Duration::ZERO, self.objects.head(&full)).await {
-            Err(object_store::Error::NotFound { .. }) => Ok(false),
-            found => Ok(found.map(|_| true)?),
+            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            found => Ok(Some(found?.size)),
         }
     }
 

@@ -12,7 +12,9 @@ use thalweg_client::{CallError, Client};
 
 use crate::location::Store;
 use crate::manifest::{self, FORMAT};
+use crate::outage::Outage;
 use crate::scheduled::Schedule;
+use crate::scheduled::probes::Watched;
 use crate::{BackupError, ManifestError, layout, set_aside};
 
 /// Tables that are copied at the same time.
@@ -45,16 +47,31 @@ impl TableInBackup {
     }
 }
 
-/// Copies all tables of a cluster.
+/// Copies all tables of a cluster. The objects of the tables in `stored` exist, and are not written again.
 pub(crate) async fn save_all(
     client: &Client,
     store: &Store,
     schedule: Option<&Schedule>,
+    stored: &[TableInBackup],
+    outage: &Outage,
 ) -> Result<Vec<TableInBackup>, BackupError> {
+    let names = outage.impatient(client).tables().names().await?;
     let tables = client.tables();
-    let saves: Vec<_> = tables.names().await?.into_iter().map(|name| save(&tables, store, name, schedule)).collect();
+    let saves: Vec<_> = names.into_iter().map(|name| save(&tables, store, name, schedule, stored)).collect();
     let saved: Vec<Option<TableInBackup>> = futures::stream::iter(saves).buffered(TABLES_MAX).try_collect().await?;
     Ok(saved.into_iter().flatten().collect())
+}
+
+/// Lets later scheduled backups skip the tables until they answer again.
+pub(crate) fn watch(client: &Client, schedule: &Schedule, why: String) {
+    let client = client.clone();
+    schedule.probes.start(Watched::Tables, why, move || {
+        let tables = client.tables();
+        async move {
+            let error = BackupError::from(tables.names().await.err()?);
+            error.is_of_shard().then(|| error.explained(false))
+        }
+    });
 }
 
 /// `None` if the table was deleted meanwhile.
@@ -63,6 +80,7 @@ async fn save(
     store: &Store,
     name: String,
     schedule: Option<&Schedule>,
+    stored: &[TableInBackup],
 ) -> Result<Option<TableInBackup>, BackupError> {
     let saved = match tables.save(&name).await {
         Err(error) if error.kind() == Some(RefusalKind::ResourceNotFound) => return Ok(None),
@@ -73,7 +91,9 @@ async fn save(
     let scheduled_by = schedule.map(|schedule| schedule.cluster.clone());
     let (text, sha256) = manifest::encode(&TableContent { format: FORMAT, saved, scheduled_by });
     let table = TableInBackup { name, sha256, items };
-    store.put(&table.object(), vec![text]).await?;
+    if !stored.contains(&table) {
+        store.put(&table.object(), vec![text]).await?;
+    }
     Ok(Some(table))
 }
 
@@ -88,7 +108,7 @@ pub(crate) async fn save_missing(
     for table in saved {
         match store.has(&table.object()).await? {
             true => present.push(table),
-            false => present.extend(save(&client.tables(), store, table.name, schedule).await?),
+            false => present.extend(save(&client.tables(), store, table.name, schedule, &[]).await?),
         }
     }
     Ok(present)

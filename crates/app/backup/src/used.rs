@@ -19,7 +19,7 @@ const READS_MAX: usize = 16;
 pub(crate) struct Used {
     backups: BTreeSet<String>,
     objects: BTreeSet<Path>,
-    /// Folders whose record objects may all be used, because the object that names them is damaged.
+    /// Folders whose objects may all be used, because the object that names them is damaged.
     unknown: BTreeSet<Path>,
 }
 
@@ -60,6 +60,8 @@ impl Used {
                 // A schedule has deleted the backup meanwhile, with this object.
                 Err(BackupError::Manifest(_)) if !store.has(&layout::backup_object(&backup.id)).await? => {}
                 Err(BackupError::Manifest(_)) => {
+                    // The object may have been a patch of any other one.
+                    self.unknown.insert(layout::streams_folder().join(stream.name.as_str()));
                     self.objects.insert(stream.object());
                     self.unknown.insert(layout::stream_folder(&backup.cluster, stream.stream_id));
                 }
@@ -72,7 +74,7 @@ impl Used {
     /// Adds one stream of a backup.
     pub(crate) fn add(&mut self, stream: &StreamInBackup, content: &StreamContent) {
         self.objects.insert(stream.object());
-        self.objects.extend(content.record_objects());
+        self.objects.extend(content.record_objects().chain(content.base_object()));
     }
 
     /// Adds the lease tables of a backup.

@@ -7,6 +7,7 @@ use object_store::path::Path;
 use crate::layout::{self, RecordObject};
 use crate::location::Store;
 use crate::manifest::{self, Backup, ShardContent, StreamContent};
+use crate::scheduled::previous::request_recheck;
 use crate::tiered::TieredRead;
 use crate::{BackupError, ManifestError, Memory, Progress, StoreError, records, set_aside, tables, written};
 
@@ -78,6 +79,9 @@ pub async fn verify(store: &Store, backup: &Backup, progress: &Progress) -> Resu
         content.shards.iter().for_each(|_| progress.add_shard());
     }
     verified.damage.extend(damaged_tables(store, backup).await?);
+    if !verified.damage.is_empty() {
+        request_recheck(store, &backup.cluster).await.unwrap_or_else(|error| verified.note_unmarked(&error));
+    }
     Ok(verified)
 }
 
@@ -136,9 +140,11 @@ async fn check(store: &Store, path: Path, name: &str) -> Result<Checked, BackupE
     let Ok(object) = name.parse::<RecordObject>() else {
         return Ok(Checked { path, object: Err("it has no name of a record object".to_owned()) });
     };
-    let object = match set_aside::get(store, &path).await? {
-        Some(content) => records::read(&object, &content).map(|_| object),
-        None => Err("it is missing".to_owned()),
+    let object = match set_aside::get(store, &path).await {
+        Ok(Some(content)) => records::read(&object, &content).map(|_| object),
+        Ok(None) => Err("it is missing".to_owned()),
+        Err(error) if error.is_archived() => Err("it is archived, and cannot be read".to_owned()),
+        Err(error) => return Err(error.into()),
     };
     Ok(Checked { path, object })
 }

@@ -68,19 +68,24 @@ impl WrittenObjects {
             is_shared && !foreign.contains(object)
         };
         let (mut whole, mut damaged, mut marked) = (Vec::new(), Vec::new(), BTreeSet::new());
-        for Found { name, bytes, .. } in found {
+        for Found { name, bytes, is_archived, .. } in found {
             let name = name.filename().unwrap_or_default();
             if let Some(object) = name.strip_suffix(MARK) {
                 marked.extend(object.parse::<RecordObject>().ok().filter(is_usable));
             } else if let Some(object) = name.parse::<RecordObject>().ok().filter(is_usable) {
-                // A copy of the folder that broke off leaves short files.
-                let is_whole = object.bytes == bytes;
+                // A copy of the folder that broke off leaves short files. A restore could not read an archived object.
+                let is_whole = object.bytes == bytes && !is_archived;
                 if is_whole { whole.push(object) } else { damaged.push(object) }
             }
         }
         whole.retain(|object| !marked.contains(object));
         damaged.extend(marked.iter().cloned());
         WrittenObjects { intact: longest(whole), damaged: longest(damaged), marked, foreign }
+    }
+
+    /// Objects that are known to be intact.
+    pub(crate) fn intact(objects: impl Iterator<Item = RecordObject>) -> WrittenObjects {
+        WrittenObjects { intact: longest(objects.collect()), ..WrittenObjects::default() }
     }
 
     /// Whether an object has a mark.
@@ -91,6 +96,11 @@ impl WrittenObjects {
     /// Whether an object has been taken for one of another log.
     pub(crate) fn is_foreign(&self, object: &RecordObject) -> bool {
         self.foreign.contains(object)
+    }
+
+    /// The intact object that has the batches at `index`.
+    pub(crate) fn containing(&self, index: u64) -> Option<&RecordObject> {
+        self.intact.range(..=index).next_back().map(|(_, object)| object).filter(|object| object.next > index)
     }
 
     /// Leaves out the objects that begin before `index`.
@@ -152,7 +162,7 @@ pub(crate) fn lacks_headers(name: &Path, first_extended: Option<u64>) -> bool {
 pub(crate) fn furthest_first(found: &[Found]) -> Vec<RecordObject> {
     let foreign = foreign(found);
     let whole = |found: &Found| found.name.filename()?.parse().ok().filter(|it: &RecordObject| it.bytes == found.bytes);
-    let mut objects: Vec<RecordObject> = found.iter().filter_map(whole).collect();
+    let mut objects: Vec<RecordObject> = found.iter().filter(|found| !found.is_archived).filter_map(whole).collect();
     objects.retain(|object| object.kind != ObjectKind::Unconfirmed && !foreign.contains(object));
     objects.sort_by_key(|object| std::cmp::Reverse(object.next));
     objects
@@ -230,8 +240,12 @@ mod tests {
         }
     }
 
+    fn file(name: String, bytes: u64) -> Found {
+        Found { name: Path::from(name), bytes, written: UnixMillis(0), is_archived: false }
+    }
+
     fn written(intact: &[(u64, u64)], damaged: &[(u64, u64)]) -> WrittenObjects {
-        let found = |name: String| Found { name: Path::from(name), bytes: 1, written: UnixMillis(0) };
+        let found = |name: String| file(name, 1);
         let intact = intact.iter().map(|(first, next)| found(object(*first, *next).to_string()));
         let marks = damaged.iter().map(|(first, next)| found(format!("{}{MARK}", object(*first, *next))));
         WrittenObjects::of(intact.chain(marks).collect(), false)
@@ -271,7 +285,7 @@ mod tests {
         assert_eq!(parts(&shorter, 2, 30), "2-10 !10-20 20-30", "not in the parts of an interrupted backup");
         let replaced = RecordObject { sha256: "aa".repeat(32), ..object(10, 20) };
         let names = [object(2, 10).to_string(), replaced.to_string(), format!("{}{MARK}", object(10, 20))];
-        let found = names.map(|name| Found { name: Path::from(name), bytes: 1, written: UnixMillis(0) });
+        let found = names.map(|name| file(name, 1));
         assert_eq!(
             parts(&WrittenObjects::of(found.into(), false), 2, 20),
             "2-10 10-20",
@@ -287,15 +301,22 @@ mod tests {
     }
 
     #[test]
+    fn an_archived_object_is_written_again_and_never_read() {
+        let found = |object: RecordObject, is_archived| Found { is_archived, ..file(object.to_string(), 1) };
+        let found = vec![found(object(2, 10), false), found(object(10, 20), true)];
+        assert_eq!(furthest_first(&found), [object(2, 10)]);
+        assert_eq!(parts(&WrittenObjects::of(found, false), 2, 20), "2-10 !10-20");
+    }
+
+    #[test]
     fn a_short_file_is_damaged_and_other_files_are_ignored() {
-        let found = |name: String, bytes| Found { name: Path::from(name), bytes, written: UnixMillis(0) };
         let files = vec![
-            found(object(2, 10).to_string(), 1),
-            found(object(10, 20).to_string(), 0),
-            found("notes.txt".to_owned(), 7),
-            found("notes.txt.damaged".to_owned(), 7),
-            found(RecordObject { kind: ObjectKind::Unconfirmed, ..object(10, 30) }.to_string(), 1),
-            found(RecordObject { kind: ObjectKind::Recent, ..object(10, 20) }.to_string(), 1),
+            file(object(2, 10).to_string(), 1),
+            file(object(10, 20).to_string(), 0),
+            file("notes.txt".to_owned(), 7),
+            file("notes.txt.damaged".to_owned(), 7),
+            file(RecordObject { kind: ObjectKind::Unconfirmed, ..object(10, 30) }.to_string(), 1),
+            file(RecordObject { kind: ObjectKind::Recent, ..object(10, 20) }.to_string(), 1),
         ];
         assert_eq!(parts(&WrittenObjects::of(files.clone(), false), 2, 20), "2-10 !10-20");
         assert_eq!(parts(&WrittenObjects::of(files, true), 2, 20), "2-10 10-20", "a schedule uses its recent objects");

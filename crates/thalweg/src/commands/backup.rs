@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use serde_json::json;
-use thalweg_backup::{Backup, BackupError, Damage, Location, Progress, manifest};
+use thalweg_backup::{Backup, BackupError, Damage, Location, Progress, Stale, StreamInBackup, manifest};
 use thalweg_cli::s3::s3_access;
 use thalweg_client::{Client, StreamName, UnixMillis};
 use thalweg_input::duration;
@@ -184,7 +184,10 @@ async fn create(args: CreateArgs) -> anyhow::Result<()> {
             "backup {} is partial, so it is restored only by its id and does not count for --keep-last: {cause}",
             backup.id
         );
-        return Err(how_to_save_the_rest(&text, args.without_majority));
+        return Err(match created.lacks_majority {
+            true => how_to_save_the_rest(&text, args.without_majority),
+            false => Failure::new(Exit::Unavailable, text).into(),
+        });
     }
     let not_deleted = || format!("backup {} is complete, but older ones cannot be deleted", backup.id);
     deleted.transpose().with_context(not_deleted)?;
@@ -214,19 +217,30 @@ fn warn_of_limits(backup: &Backup) {
              be missing; it has no lease tables"
         ));
     }
-    for stream in backup.streams.iter().filter(|stream| !stream.missing_shards.is_empty()) {
-        let shards: Vec<String> = stream.missing_shards.iter().map(ToString::to_string).collect();
-        tell(&format!(
-            "backup {id} lacks shards of stream {}, which did not answer: {}",
-            stream.name,
-            shards.join(", ")
-        ));
+    for stream in &backup.streams {
+        let name = &stream.name;
+        let shards = Vec::from_iter(stream.missing_shards.iter().map(ToString::to_string)).join(", ");
+        match &stream.stale {
+            Some(stale) => tell(&format!("stream {name} is stale in backup {id}: {}", told_stale(backup, stale))),
+            None if !shards.is_empty() => {
+                tell(&format!("backup {id} lacks shards of stream {name}, which did not answer: {shards}"))
+            }
+            None => {}
+        }
+        if stream.abandoned_records > 0 {
+            tell(&format!(
+                "stream {name} has a gap in backup {id}: up to {} records of lost tiered objects were abandoned",
+                stream.abandoned_records
+            ));
+        }
     }
     for stream in &backup.missing_streams {
-        tell(&format!("backup {id} lacks stream {stream}, which did not answer"));
+        tell(&format!("backup {id} lacks stream {stream}, which could not be read"));
     }
-    if backup.missing_tables {
-        tell(&format!("backup {id} lacks the lease tables, which did not answer"));
+    match &backup.tables_stale {
+        Some(stale) => tell(&format!("the lease tables are stale in backup {id}: {}", told_stale(backup, stale))),
+        None if backup.missing_tables => tell(&format!("backup {id} lacks the lease tables, which did not answer")),
+        None => {}
     }
     if !backup.has_all_jobs {
         tell(&format!(
@@ -234,6 +248,26 @@ fn warn_of_limits(backup: &Backup) {
              nodes and of this program do not save them"
         ));
     }
+}
+
+fn told_stale(backup: &Backup, stale: &Stale) -> String {
+    let lag = Duration::from_secs(backup.created_ms.saturating_sub(stale.complete_until_ms) / 1000);
+    let until = human::instant(UnixMillis(stale.complete_until_ms));
+    format!("the copy is complete only up to {until}, {} before the backup; cause: {}", duration::about(lag), stale.why)
+}
+
+/// Adds the stale parts and the gaps of a backup to a JSON object.
+fn with_limits(backup: &Backup, mut object: serde_json::Value) -> serde_json::Value {
+    let described = |stale: &Stale| json!({ "complete_until": human::instant(UnixMillis(stale.complete_until_ms)), "why": stale.why });
+    let stale_stream = |(name, stale): (&StreamName, &Stale)| {
+        let mut object = described(stale);
+        object["stream"] = name.as_str().into();
+        object
+    };
+    object["stale_streams"] = backup.stale_streams().map(stale_stream).collect();
+    object["stale_tables"] = backup.tables_stale.as_ref().map(described).into();
+    object["abandoned_records"] = backup.streams.iter().map(|stream| stream.abandoned_records).sum::<u64>().into();
+    object
 }
 
 fn records(backup: &Backup) -> u64 {
@@ -248,7 +282,7 @@ fn described(backup: &Backup) -> serde_json::Value {
     let streams: Vec<&str> = backup.streams.iter().map(|stream| stream.name.as_str()).collect();
     let holed = backup.streams.iter().filter(|stream| !stream.missing_shards.is_empty()).map(|stream| &stream.name);
     let missing: Vec<&str> = backup.missing_streams.iter().chain(holed).map(StreamName::as_str).collect();
-    json!({
+    let object = json!({
         "id": backup.id,
         "created": human::instant(UnixMillis(backup.created_ms)),
         "cluster": backup.cluster,
@@ -262,7 +296,8 @@ fn described(backup: &Backup) -> serde_json::Value {
         "partial": backup.is_partial(),
         "missing_streams": missing,
         "missing_tables": backup.missing_tables,
-    })
+    });
+    with_limits(backup, object)
 }
 
 async fn ls(args: LsArgs) -> anyhow::Result<()> {
@@ -270,7 +305,10 @@ async fn ls(args: LsArgs) -> anyhow::Result<()> {
     let listed = manifest::list(&store).await?;
     let mut listing = Listing::new(&["BACKUP", "CREATED", "RECORDS", "SIZE", "MADE", "STREAMS"]);
     for backup in &listed.backups {
-        let names: Vec<&str> = backup.streams.iter().map(|stream| stream.name.as_str()).collect();
+        let marked = |stream: &StreamInBackup| {
+            format!("{}{}", stream.name, if stream.stale.is_some() { " (stale)" } else { "" })
+        };
+        let names: Vec<String> = backup.streams.iter().map(marked).collect();
         let created = human::instant(UnixMillis(backup.created_ms));
         let (records, bytes) = (records(backup).to_string(), human::bytes(bytes(backup)));
         let made = match (backup.is_partial(), backup.without_majority) {
@@ -306,7 +344,7 @@ async fn verify(args: VerifyArgs) -> anyhow::Result<()> {
     let object = json!({
         "id": backup.id, "records": verified.records, "bytes": verified.bytes, "damage": damage,
     });
-    print_facts(args.output.format(), &facts, &object)?;
+    print_facts(args.output.format(), &facts, &with_limits(&backup, object))?;
     for Damage { stream, object, what } in &verified.damage {
         let whole =
             stream.strip_prefix("table/").map_or_else(|| format!("stream {stream}"), |name| format!("table {name}"));

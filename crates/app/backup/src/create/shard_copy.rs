@@ -1,24 +1,30 @@
 //! Copies one shard into a backup: the batches that no earlier backup has written, and that are not tiered there.
+//!
+//! Holds: if a read fails, the shard's entry has the records up to that point, without a hole.
+
+mod named;
 
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::Bytes;
 use object_store::path::Path;
-use thalweg_client::backup::{BatchPage, StoredBatch, TieredRecords};
-use thalweg_client::{Position, ReadError, Reason, UnixMillis};
+use thalweg_client::backup::{BatchPage, StoredBatch};
+use thalweg_client::{Position, ReadError, Reason};
 use tokio::time::Instant;
 
 use super::How;
+use super::stream_copy::StreamCopy;
 use crate::layout::{self, ObjectKind, RecordObject};
 use crate::location::Store;
 use crate::manifest::{FIRST_INDEX, Horizon, ShardContent};
 use crate::records::{OBJECT_BYTES_MAX, ObjectWriter};
 use crate::scheduled::merge;
 use crate::source::{LAG_PAUSE, ShardEnd, ShardSource};
-use crate::tiered::TieredPart;
+use crate::store::Found;
+use crate::tiered::Coverage;
 use crate::written::{self, LARGE_GAP, Part, WrittenObjects};
-use crate::{BackupError, Progress, set_back};
+use crate::{BackupError, Progress, records, set_back};
 
 /// The longest pause after a page, in units of the time that the page took.
 const PAUSES_MAX: f64 = 20.0;
@@ -27,13 +33,26 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Copies one shard.
 pub(super) struct ShardCopy<'a> {
-    pub(super) store: &'a Store,
-    pub(super) how: How<'a>,
+    store: &'a Store,
+    how: How<'a>,
     pub(super) source: ShardSource<'a>,
-    pub(super) is_closed: bool,
-    pub(super) progress: &'a Progress,
+    is_closed: bool,
+    progress: &'a Progress,
+    /// Its entry in an earlier copy of the stream.
+    earlier: Option<&'a ShardContent>,
+    /// The same entry, if its objects need not be listed.
+    trusted: Option<&'a ShardContent>,
     /// The index of its first batch with headers or offsets. It is known once the end is.
-    pub(super) first_extended: OnceLock<u64>,
+    first_extended: OnceLock<u64>,
+    /// Which of the tiered objects that the entry names is lost.
+    loss: OnceLock<String>,
+}
+
+/// What the listings of the whole stream have found of one shard.
+pub(super) struct Listed {
+    /// The names in the folder of its record objects.
+    pub(super) objects: Vec<Found>,
+    pub(super) tiered: Option<Coverage>,
 }
 
 /// How the copy of a part has ended.
@@ -46,10 +65,32 @@ enum PartEnd {
     Expired,
 }
 
-impl ShardCopy<'_> {
-    /// `None` if the shard has been deleted.
+impl<'a> ShardCopy<'a> {
+    pub(super) fn new(stream: &StreamCopy<'a>, source: ShardSource<'a>, is_closed: bool) -> ShardCopy<'a> {
+        ShardCopy {
+            store: stream.store,
+            how: stream.how,
+            is_closed,
+            progress: stream.progress,
+            earlier: stream.earlier.and_then(|earlier| earlier.shard(source.shard)),
+            trusted: stream.earlier.and_then(|earlier| earlier.trusted(source.shard)),
+            source,
+            first_extended: OnceLock::new(),
+            loss: OnceLock::new(),
+        }
+    }
+
+    /// Why its entry lacks records or positions.
+    pub(super) fn problem(&self) -> Option<&str> {
+        self.source.failure().or(self.loss.get().map(String::as_str))
+    }
+
+    /// `None` if the shard has been deleted, or cannot be read.
     pub(super) async fn end(&self) -> Result<Option<ShardEnd>, BackupError> {
-        self.unless_deleted(self.source.end().await)
+        if self.source.is_lost() {
+            return Ok(None);
+        }
+        Ok(self.source.tolerate(self.unless_deleted(self.source.end().await))?.flatten())
     }
 
     /// A closed shard is deleted when all its records have expired, also while a backup is made.
@@ -64,66 +105,78 @@ impl ShardCopy<'_> {
         }
     }
 
-    pub(super) async fn run(&self, end: Option<ShardEnd>) -> Result<ShardContent, BackupError> {
-        let Some(end) = end.filter(|_| !self.source.is_lost()) else {
-            return Ok(ShardContent::empty(self.source.shard));
-        };
-        let copied = self.unless_deleted(self.copy_up_to(end).await)?;
-        Ok(copied.unwrap_or_else(|| ShardContent::empty(self.source.shard)))
+    /// Returns the shard's entry without positions. If the source has failed, the entry ends early.
+    pub(super) async fn run(&self, end: Option<ShardEnd>, listed: Option<Listed>) -> Result<ShardContent, BackupError> {
+        let empty = || ShardContent::empty(self.source.shard);
+        let Some(end) = end else { return Ok(empty()) };
+        let (mut content, mut objects) = (empty(), Vec::new());
+        let copied = self.unless_deleted(self.copy_up_to(end, listed, &mut content, &mut objects).await);
+        if self.source.tolerate(copied)? == Some(None) {
+            return Ok(empty());
+        }
+        self.progress.add_shard();
+        Ok(ShardContent {
+            first_index: objects.first().map_or(content.first_index, |first| first.first),
+            next_index: objects.last().map_or(content.first_index, |last| last.next),
+            objects: objects.iter().map(ToString::to_string).collect(),
+            ..content
+        })
     }
 
-    async fn copy_up_to(&self, end: ShardEnd) -> Result<ShardContent, BackupError> {
-        let ShardEnd { index: end, mut tiered, first_extended } = end;
-        first_extended.map(|index| self.first_extended.set(index));
-        let (horizon, named, from, mut objects) = loop {
-            let mut horizon = match &tiered {
+    /// Fills in `content` and `objects` step by step, so that the caller keeps them after a failure.
+    async fn copy_up_to(
+        &self,
+        mut end: ShardEnd,
+        mut listed: Option<Listed>,
+        content: &mut ShardContent,
+        objects: &mut Vec<RecordObject>,
+    ) -> Result<(), BackupError> {
+        end.first_extended.map(|index| self.first_extended.set(index));
+        loop {
+            let mut horizon = match &end.tiered {
                 // A read would need the storage of the tiered records, even if earlier backups have them all.
-                Some(tiered) => Horizon { index: tiered.first_index, arrived: Some(UnixMillis(0)) },
+                Some(tiered) => Horizon::tiered(tiered.first_index),
                 None => self.source.horizon().await?,
             };
-            horizon.index = horizon.index.clamp(FIRST_INDEX, end.max(FIRST_INDEX));
-            let named = match tiered.as_ref().filter(|tiered| tiered.next_index <= end) {
-                Some(TieredRecords { folder, next_index, .. }) => {
-                    TieredPart::find(
-                        self.store,
-                        folder,
-                        (self.source.stream.stream_id(), self.source.shard),
-                        horizon.index..*next_index,
-                    )
-                    .await?
-                }
-                None => None,
-            };
-            let from = named.as_ref().map_or(horizon.index, |named| named.next_index);
-            let mut written = self.written(horizon.index).await?;
+            horizon.index = horizon.index.clamp(FIRST_INDEX, end.index.max(FIRST_INDEX));
+            let (found, coverage) = listed.take().map(|listed| (listed.objects, listed.tiered)).unzip();
+            let named = self.name_tiered(&end, coverage.flatten()).await?;
+            let from = named.as_ref().map_or(horizon.index, |named| named.part.next_index);
+            let mut written = self.written(horizon.index, found).await?;
             if named.is_some() {
                 // No record may be counted twice.
                 written.forget_before(from);
             }
-            if let Some(objects) = self.complete(&written, from, end).await? {
-                break (horizon, named, from, objects);
+            content.first_index = from;
+            content.horizon = Some(horizon);
+            content.complete_until_ms = named.as_ref().and_then(|named| named.complete_until_ms);
+            content.tiered = named.map(|named| named.part);
+            if self.complete(&written, from, end.index, objects).await? {
+                return self.copy_unconfirmed(objects, from, end.index).await;
             }
-            if tiered.is_some() {
-                tiered = self.source.end().await?.tiered;
+            objects.clear();
+            *content = ShardContent::empty(self.source.shard);
+            if end.tiered.is_some() {
+                end.tiered = self.source.end().await?.tiered;
             }
-        };
-        self.copy_unconfirmed(&mut objects, from, end).await?;
-        self.progress.add_shard();
-        Ok(ShardContent {
-            first_index: objects.first().map_or(from, |first| first.first),
-            next_index: objects.last().map_or(from, |last| last.next),
-            objects: objects.iter().map(ToString::to_string).collect(),
-            horizon: Some(horizon),
-            tiered: named,
-            ..ShardContent::empty(self.source.shard)
-        })
+        }
     }
 
     /// What earlier backups have written of this log. Objects of [another one](set_back) get a mark.
-    async fn written(&self, horizon: u64) -> Result<WrittenObjects, BackupError> {
+    async fn written(&self, horizon: u64, listed: Option<Vec<Found>>) -> Result<WrittenObjects, BackupError> {
         let folder = self.folder();
-        let mut found = self.store.list(&folder).await?;
-        found.retain(|found| !written::lacks_headers(&found.name, self.first_extended.get().copied()));
+        let first_extended = self.first_extended.get().copied();
+        if let Some(trusted) = self.trusted {
+            let objects = trusted.objects.iter().filter_map(|name| name.parse::<RecordObject>().ok());
+            return Ok(WrittenObjects::intact(
+                objects.filter(|it| it.keeps_headers || !it.needs_headers(first_extended)),
+            ));
+        }
+        let mut found = match listed {
+            Some(found) => found,
+            None => self.store.list(&folder).await?,
+        };
+        found.retain(|found| !written::lacks_headers(&found.name, first_extended));
         let known = self.how.schedule.map(|schedule| &schedule.known);
         let doubted = written::furthest_first(&found).into_iter();
         for object in doubted.take_while(|object| self.source.is_confirmed() && object.next > horizon) {
@@ -141,19 +194,19 @@ impl ShardCopy<'_> {
         Ok(WrittenObjects::of(found, self.how.schedule.is_some()))
     }
 
-    /// Writes what earlier backups have not written. `None` if records have expired that were copied before.
+    /// Writes what earlier backups have not written. Returns `false` if records have expired that were copied before.
     async fn complete(
         &self,
         written: &WrittenObjects,
         horizon: u64,
         end: u64,
-    ) -> Result<Option<Vec<RecordObject>>, BackupError> {
+        objects: &mut Vec<RecordObject>,
+    ) -> Result<bool, BackupError> {
         let How { schedule, memory, .. } = self.how;
         let mut parts = written.parts(horizon, end);
         if schedule.is_some() {
             parts = merge::merged(parts, horizon, memory.small_bytes(), self.is_closed);
         }
-        let mut objects = Vec::new();
         for part in parts {
             let (from, to, object_bytes) = match part {
                 Part::Written(object) => {
@@ -163,13 +216,21 @@ impl ShardCopy<'_> {
                 Part::Missing(from, to) => (from, to, memory.object_bytes),
                 Part::Damaged(from, to) => (from, to, OBJECT_BYTES_MAX),
             };
+            if self.source.is_cold(from) && self.small_copy(written, from).is_none() {
+                // If the tiering storage hangs, this shard must not hold the memory that the others wait for.
+                self.source.read(Position::Index(from), 1).await?;
+            }
             // The last page may exceed the size of an object, and arrives as a message that is as large.
             let mut reserved = memory.reserve(object_bytes + 2 * memory.page_bytes).await;
             let mut writer = ObjectWriter::new(from);
-            let part_end = self.copy(&mut objects, &mut writer, to, object_bytes, written).await?;
-            if matches!(part_end, PartEnd::Expired) {
-                return Ok(None);
-            }
+            let part_end = match self.copy(objects, &mut writer, to, object_bytes, written).await {
+                Ok(PartEnd::Expired) => return Ok(false),
+                Err(error) if error.is_of_shard() && !writer.is_empty() => {
+                    objects.push(self.write(writer, written).await?);
+                    return Err(error);
+                }
+                part_end => part_end?,
+            };
             reserved.resize(writer.bytes());
             // Without records, an object is only needed for another one to follow it.
             let is_last = to >= end || matches!(part_end, PartEnd::OfReplicas);
@@ -180,7 +241,7 @@ impl ShardCopy<'_> {
                 break;
             }
         }
-        Ok(Some(objects))
+        Ok(true)
     }
 
     /// Copies what may not be committed, if no majority can say so.
@@ -214,7 +275,7 @@ impl ShardCopy<'_> {
     ) -> Result<PartEnd, BackupError> {
         while writer.next() < to {
             let (next, begun) = (writer.next(), Instant::now());
-            let page = self.source.read(Position::Index(next), self.how.memory.page_bytes as u32).await?;
+            let page = self.page(next, written).await?;
             let pause = pause(begun.elapsed(), page.write_load);
             if page.next_index <= next {
                 if self.source.is_confirmed() {
@@ -238,6 +299,30 @@ impl ShardCopy<'_> {
             }
         }
         Ok(PartEnd::Complete)
+    }
+
+    /// The batches from `index` on. Small objects of tiered records are merged from the backup's own copies, so that a merge
+    /// needs neither the tiering storage nor an object that it has lost.
+    async fn page(&self, index: u64, written: &WrittenObjects) -> Result<BatchPage, BackupError> {
+        if let Some(object) = self.small_copy(written, index).filter(|_| self.source.is_cold(index))
+            && let Some(content) = self.store.get(&self.path(object)).await?
+            && let Ok(batches) = records::read(object, &content)
+        {
+            let batches = batches.into_iter().map(|(batch, _)| batch).filter(|batch| batch.index >= index).collect();
+            return Ok(BatchPage {
+                batches,
+                next_index: object.next,
+                write_load: 0.0,
+                tiered: None,
+                first_extended: None,
+            });
+        }
+        self.source.read(Position::Index(index), self.how.memory.page_bytes as u32).await
+    }
+
+    /// The object with the batch at `index`, if it is small enough to be merged.
+    fn small_copy<'w>(&self, written: &'w WrittenObjects, index: u64) -> Option<&'w RecordObject> {
+        written.containing(index).filter(|object| object.bytes < self.how.memory.small_bytes())
     }
 
     /// Adds the batches of a page below `to`.

@@ -1,7 +1,9 @@
 //! Which scheduled backups are kept: the recent ones, then the first of each hour, then the first of each day. Pure.
 //!
 //! Holds: the newest complete backups stay, however old they are. A partial backup never takes the place of a complete one.
+//! Partial backups are thinned out like complete ones, because they are the only current copies of the intact streams.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use thalweg_types::UnixMillis;
@@ -27,26 +29,27 @@ pub(super) struct Made {
 pub(super) fn expired(mut backups: Vec<Made>, keep: Duration, now: UnixMillis) -> Vec<String> {
     backups.retain(|backup| backup.created <= now);
     backups.sort();
-    let mut newer = backups.iter().filter(|backup| !backup.is_partial).count();
+    let complete = Vec::from_iter(backups.iter().filter(|backup| !backup.is_partial));
+    let mut kept_ids = kept(&complete, keep, now);
+    kept_ids.extend(kept(&Vec::from_iter(&backups), keep, now));
+    backups.iter().filter(|backup| !kept_ids.contains(&backup.id)).map(|backup| backup.id.clone()).collect()
+}
+
+/// The ids of those among `backups` that stay. They are sorted by time.
+fn kept<'b>(backups: &[&'b Made], keep: Duration, now: UnixMillis) -> BTreeSet<&'b String> {
     let mut before: Option<UnixMillis> = None;
-    let mut expired = Vec::new();
-    for (at, backup) in backups.iter().enumerate() {
-        let is_kept = if backup.is_partial {
-            at + 1 == backups.len()
-        } else {
-            newer -= 1;
-            let age_ms = now.0 - backup.created.0;
-            let period_ms = if age_ms <= HOURLY_MS { HOUR_MS } else { DAY_MS };
-            let is_first =
-                before.replace(backup.created).is_none_or(|before| before.0 / period_ms < backup.created.0 / period_ms);
-            let is_recent = newer < RECENT_MAX && age_ms <= HOUR_MS;
-            newer < NEWEST || u128::from(age_ms) <= keep.as_millis() && (is_recent || is_first)
-        };
-        if !is_kept {
-            expired.push(backup.id.clone());
+    let mut kept = BTreeSet::new();
+    for (backup, newer) in backups.iter().zip((0..backups.len()).rev()) {
+        let age_ms = now.0 - backup.created.0;
+        let period_ms = if age_ms <= HOURLY_MS { HOUR_MS } else { DAY_MS };
+        let is_first =
+            before.replace(backup.created).is_none_or(|before| before.0 / period_ms < backup.created.0 / period_ms);
+        let is_recent = newer < RECENT_MAX && age_ms <= HOUR_MS;
+        if newer < NEWEST || u128::from(age_ms) <= keep.as_millis() && (is_recent || is_first) {
+            kept.insert(&backup.id);
         }
     }
-    expired
+    kept
 }
 
 #[cfg(test)]
@@ -85,7 +88,14 @@ mod tests {
     #[test]
     fn the_newest_complete_backups_outlast_their_time_and_any_partial_ones() {
         let backups = (1..=4).map(|secs| made(secs, false)).chain((5..=9).map(|secs| made(secs, true))).collect();
-        assert_eq!(expired(backups, Duration::from_secs(1), UnixMillis(DAY_MS)), ["1", "5", "6", "7", "8"]);
+        assert_eq!(expired(backups, Duration::from_secs(1), UnixMillis(DAY_MS)), ["1", "5", "6"]);
+    }
+
+    #[test]
+    fn a_stream_that_stays_stale_does_not_cost_the_others_their_hourly_backups() {
+        let backups = (0..20).map(|half_hours| made(half_hours * 1800, half_hours > 0)).collect();
+        let expired = expired(backups, Duration::from_millis(DAY_MS), UnixMillis(19 * HOUR_MS / 2));
+        assert_eq!(expired, Vec::from_iter((0..8).map(|hour| (hour * 3600 + 1800).to_string())));
     }
 
     #[test]

@@ -150,7 +150,7 @@ fn described_by(backup: &Backup) -> Vec<Path> {
     backup.streams.iter().map(StreamInBackup::object).chain(backup.tables.iter().map(|table| table.object())).collect()
 }
 
-/// The small record objects of these streams.
+/// The small record objects of these streams, and the bases of their patches.
 async fn recent_objects(store: &Store, streams: Vec<&StreamInBackup>) -> Result<Vec<Path>, BackupError> {
     let reads: Vec<_> = streams.into_iter().map(|stream| recent_objects_of(store, stream)).collect();
     futures::stream::iter(reads).buffered(READS_MAX).try_concat().await
@@ -162,6 +162,7 @@ async fn recent_objects_of(store: &Store, stream: &StreamInBackup) -> Result<Vec
     Ok(content
         .record_objects()
         .filter(|name| object(name).is_some_and(|object| object.kind == ObjectKind::Recent))
+        .chain(content.base_object())
         .collect())
 }
 

@@ -1,12 +1,11 @@
 //! How the objects of a bucket are listed.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{Stream, TryStreamExt};
-use object_store::list::{PaginatedListOptions, PaginatedListStore};
+use object_store::list::PaginatedListOptions;
 use object_store::path::{self, Path};
-use thalweg_egress::bucket::in_time;
+use thalweg_egress::bucket::{Continuation, ListedObject, Pages, in_time};
 
 use super::{Found, StoreError};
 
@@ -17,7 +16,7 @@ const PAGE_MAX: usize = 1000;
 #[derive(Clone, Debug, Default)]
 struct Place {
     /// After this page.
-    token: Option<String>,
+    token: Option<Continuation>,
     /// After this key, if there is no token.
     after: Option<String>,
     /// With at most so many objects in the next page.
@@ -31,7 +30,7 @@ struct Place {
 /// The library refuses a whole page that has a key such as `a//b`, and names the key. The page is then listed in smaller
 /// parts until the key is alone in one, which is passed over.
 pub(super) fn objects(
-    pages: Arc<dyn PaginatedListStore>,
+    pages: Pages,
     folder: &Path,
     after: Option<&Path>,
     page_max: usize,
@@ -44,25 +43,24 @@ pub(super) fn objects(
         async move {
             let Some(place) = place else { return Ok::<_, StoreError>(None) };
             let options = PaginatedListOptions {
-                page_token: place.token.clone(),
                 offset: place.after.clone(),
                 max_keys: (place.page_max < PAGE_MAX).then_some(place.page_max),
                 ..PaginatedListOptions::default()
             };
-            let page = in_time(patience, pages.list_paginated(prefix.as_deref(), options)).await;
+            let page = in_time(patience, pages.page(prefix.as_deref(), place.token.as_ref(), options)).await;
             let (objects, next) = match page {
                 Ok(page) => {
                     let page_max = if place.is_near { place.page_max } else { (place.page_max * 8).min(PAGE_MAX) };
                     let next = |token| Place { token: Some(token), after: None, page_max, is_near: place.is_near };
-                    let next = page.page_token.map(next);
-                    (page.result.objects, next)
+                    (page.objects, page.next.map(next))
                 }
                 Err(object_store::Error::InvalidPath { source }) => {
                     (Vec::new(), Some(before_or_after(&place, source)?))
                 }
                 Err(error) => return Err(error.into()),
             };
-            Ok(Some((futures::stream::iter(objects.into_iter().map(|object| Ok(Found::from(object)))), next)))
+            let found = |ListedObject { meta, is_archived }| Ok(Found { is_archived, ..Found::from(meta) });
+            Ok(Some((futures::stream::iter(objects.into_iter().map(found)), next)))
         }
     });
     found.try_flatten()

@@ -51,7 +51,8 @@ fn entries(folder: &Path, path: &PathBuf, files: &mut Vec<Found>) -> io::Result<
             folders.push(name);
         } else if found.is_file() && !is_upload(&name) {
             let written = found.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
-            files.push(Found { name, bytes: found.len(), written: UnixMillis(written.as_millis() as u64) });
+            let written = UnixMillis(written.as_millis() as u64);
+            files.push(Found { name, bytes: found.len(), written, is_archived: false });
         }
     }
     Ok(folders)

@@ -1,12 +1,15 @@
 //! The part of a shard that a backup names instead of copying it: a range of log indexes that tiered objects at the same
 //! location have. A range takes the same room however many objects there are.
 
+mod coverage;
+
 use std::ops::Range;
 
 use bytes::Bytes;
 use futures::Stream;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+use thalweg_catalog::LostObject;
 use thalweg_client::backup::{LOAD_BYTES_MAX, StoredBatch};
 use thalweg_memory::Reservation;
 use thalweg_types::UnixMillis;
@@ -14,6 +17,7 @@ use thalweg_types::UnixMillis;
 use super::{Listed, ShardKey, Table, TierStore, TieredObject};
 use crate::Memory;
 use crate::location::{Store, StoreError};
+pub(crate) use coverage::Coverage;
 
 /// More objects than interrupted uploads leave at one index.
 const PAGE_NAMES: usize = 64;
@@ -32,6 +36,23 @@ pub(crate) struct TieredPart {
     records_before: u64,
     /// When its last batch arrived. Later objects with its indexes are of a cluster that was set back.
     last_arrived: UnixMillis,
+    /// Lost objects that an operator has abandoned. Their records are not counted, and readers skip them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    gaps: Vec<Gap>,
+}
+
+/// The log indexes of an abandoned object.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Gap {
+    first_index: u64,
+    next_index: u64,
+    records: u64,
+}
+
+impl Gap {
+    fn of(lost: &LostObject) -> Gap {
+        Gap { first_index: lost.first_index, next_index: lost.next_index, records: lost.records }
+    }
 }
 
 /// One object of a part, or a gap.
@@ -88,12 +109,50 @@ impl TieredPart {
             bytes: (last.bytes_before + last.bytes).saturating_sub(first.object.bytes_before),
             records_before: first.object.records_before,
             last_arrived: last.arrived,
+            gaps: Vec::new(),
         }))
+    }
+
+    /// The part from `first_index` to the end of `last`, without the abandoned objects in `gaps`.
+    pub(super) fn between(
+        folder: &str,
+        first_index: u64,
+        records_before: u64,
+        last: &TieredObject,
+        bytes: u64,
+        gaps: &[LostObject],
+    ) -> TieredPart {
+        let abandoned: u64 = gaps.iter().map(|gap| gap.records).sum();
+        TieredPart {
+            folder: folder.to_owned(),
+            first_index,
+            next_index: last.next,
+            records: (last.records_before + last.records).saturating_sub(records_before + abandoned),
+            bytes,
+            records_before,
+            last_arrived: last.arrived,
+            gaps: gaps.iter().map(Gap::of).collect(),
+        }
+    }
+
+    /// Whether it skips abandoned objects.
+    pub(crate) fn has_gaps(&self) -> bool {
+        !self.gaps.is_empty()
+    }
+
+    /// The first position from `at` on that is not abandoned.
+    fn past_gaps(&self, mut at: Progress) -> Progress {
+        while let Some(gap) = self.gaps.iter().find(|gap| (gap.first_index..gap.next_index).contains(&at.index)) {
+            at = Progress { index: gap.next_index, records_before: at.records_before + gap.records };
+        }
+        at
     }
 
     /// Whether the object that is deleted first still exists.
     pub(crate) async fn has_oldest(&self, store: &Store, shard: ShardKey) -> Result<bool, StoreError> {
-        Ok(whole_object_at(&TierStore::new(store.clone(), &self.folder), shard, self.first_index).await?.is_some())
+        let oldest = self.past_gaps(Progress { index: self.first_index, records_before: 0 }).index;
+        let objects = TierStore::new(store.clone(), &self.folder);
+        Ok(oldest >= self.next_index || whole_object_at(&objects, shard, oldest).await?.is_some())
     }
 
     /// Its objects and gaps from the log index `from` on. Drop each before the next one is read.
@@ -107,6 +166,7 @@ impl TieredPart {
         let start = Progress { index: from.max(self.first_index), records_before: self.records_before };
         let reader = (self.clone(), TierStore::new(store.clone(), &self.folder));
         futures::stream::try_unfold((reader, start), move |(reader, at)| async move {
+            let at = reader.0.past_gaps(at);
             if at.index >= reader.0.next_index {
                 return Ok(None);
             }
@@ -153,9 +213,13 @@ impl TieredPart {
                 memory,
             });
         }
-        let end = Progress { index: self.next_index, records_before: self.records_before + self.records };
+        let abandoned: u64 = self.gaps.iter().map(|gap| gap.records).sum();
+        let end = Progress { index: self.next_index, records_before: self.records_before + self.records + abandoned };
         let later = later.iter().map(|it| Progress { index: it.first, records_before: it.records_before });
-        let next = later.chain([end]).min_by_key(|next| next.index).unwrap_or(end);
+        let mut next = later.chain([end]).min_by_key(|next| next.index).unwrap_or(end);
+        while let Some(gap) = self.gaps.iter().find(|gap| gap.next_index == next.index && gap.first_index > at.index) {
+            next = Progress { index: gap.first_index, records_before: next.records_before.saturating_sub(gap.records) };
+        }
         Ok(TieredRead {
             name: objects.name_ending_at(shard, next.index),
             next,

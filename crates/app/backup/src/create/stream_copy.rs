@@ -1,0 +1,155 @@
+//! Copies one stream into a backup: the records of its shards, and then the positions of its groups and jobs.
+//!
+//! Holds: a shard that cannot be read fails alone. Its entry is [carried over](super::carry), and the stream is stale.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::{StreamExt, TryStreamExt};
+use thalweg_client::ShardId;
+
+use super::carry::{self, Earlier};
+use super::shard_copy::{Listed, ShardCopy};
+use super::{How, POSITIONS_MAX};
+use crate::location::Store;
+use crate::manifest::{ShardContent, StreamContent};
+use crate::source::{ShardEnd, StreamSource};
+use crate::store::Found;
+use crate::tiered::Coverage;
+use crate::{BackupError, Progress, Stale, jobs, layout};
+
+/// A stream whose record objects are written.
+pub(super) struct Copied {
+    pub(super) content: StreamContent,
+    pub(super) missing_shards: Vec<ShardId>,
+    pub(super) stale: Option<Stale>,
+}
+
+/// Copies one stream.
+pub(super) struct StreamCopy<'a> {
+    pub(super) source: &'a StreamSource<'a>,
+    pub(super) store: &'a Store,
+    pub(super) how: How<'a>,
+    pub(super) earlier: Option<Earlier<'a>>,
+    pub(super) progress: &'a Progress,
+}
+
+impl StreamCopy<'_> {
+    /// `Err` inside, with the reason, if a manual backup gets nothing of the stream.
+    pub(super) async fn run(&self) -> Result<Result<Copied, String>, BackupError> {
+        let copies = Vec::from_iter(self.source.definition().shards.iter().map(|shard| async move {
+            let source = self.source.shard(shard.id).await;
+            self.how.schedule.inspect(|schedule| source.skip_if_failing(&schedule.probes));
+            ShardCopy::new(self, source, shard.closed.is_some())
+        }));
+        let copies: Vec<ShardCopy<'_>> = futures::stream::iter(copies).buffered(POSITIONS_MAX).collect().await;
+        // All ends are found first. Otherwise the last shards would grow for as long as the others are copied.
+        let ends = Vec::from_iter(copies.iter().map(ShardCopy::end));
+        let ends: Vec<_> = futures::stream::iter(ends).buffered(POSITIONS_MAX).try_collect().await?;
+        let mut listed = self.list(&copies, &ends).await?;
+        let runs = copies.iter().zip(ends).map(|(copy, end)| copy.run(end, listed.remove(&copy.source.shard)));
+        let runs = Vec::from_iter(runs.enumerate().map(|(at, run)| async move { run.await.map(|shard| (at, shard)) }));
+        let shards: BTreeMap<usize, ShardContent> =
+            futures::stream::iter(runs).buffer_unordered(self.how.memory.shards_max).try_collect().await?;
+        let content = self.with_positions(&copies, shards.into_values().collect()).await?;
+        if let Some(schedule) = self.how.schedule {
+            copies.iter().for_each(|copy| copy.source.watch_if_failed(&schedule.probes));
+        }
+        Ok(self.with_failures(&copies, content))
+    }
+
+    /// Lists the folders of all shards at once, unless the earlier copy already knows their objects.
+    async fn list(
+        &self,
+        copies: &[ShardCopy<'_>],
+        ends: &[Option<ShardEnd>],
+    ) -> Result<BTreeMap<ShardId, Listed>, BackupError> {
+        if self.earlier.is_some_and(|earlier| earlier.is_trusted) || ends.iter().all(Option::is_none) {
+            return Ok(BTreeMap::new());
+        }
+        let (cluster, stream) = (self.source.cluster(), self.source.stream_id());
+        let mut by_folder = BTreeMap::<String, Vec<Found>>::new();
+        let mut found = self.store.found(&layout::stream_folder(cluster, stream));
+        while let Some(found) = found.try_next().await? {
+            let folder = found.name.as_ref().rsplit_once('/').map_or("", |(folder, _)| folder);
+            by_folder.entry(folder.to_owned()).or_default().push(found);
+        }
+        let wanted =
+            copies.iter().zip(ends).filter_map(|(copy, end)| Some((copy.source.shard, copy.coverage(end.as_ref()?)?)));
+        let mut tiered = Coverage::of_stream(self.store, stream, BTreeMap::from_iter(wanted)).await?;
+        let listed = |copy: &ShardCopy<'_>| {
+            let id = copy.source.shard;
+            let objects = by_folder.remove(layout::shard_folder(cluster, stream, id).as_ref()).unwrap_or_default();
+            (id, Listed { objects, tiered: tiered.remove(&id) })
+        };
+        Ok(copies.iter().map(listed).collect())
+    }
+
+    async fn with_positions(
+        &self,
+        copies: &[ShardCopy<'_>],
+        mut shards: Vec<ShardContent>,
+    ) -> Result<StreamContent, BackupError> {
+        let source = self.source;
+        let mut definition = source.definition().clone();
+        definition.groups = source.groups().await?;
+        let positions: Vec<_> = copies.iter().map(|copy| copy.source.positions(&definition.groups)).collect();
+        let positions: Vec<_> = futures::stream::iter(positions).buffered(POSITIONS_MAX).try_collect().await?;
+        shards.iter_mut().zip(positions).for_each(|(shard, positions)| shard.positions = positions);
+        let commits: Vec<_> = copies.iter().map(|copy| copy.source.commits(&definition.groups)).collect();
+        let commits: Vec<_> = futures::stream::iter(commits).buffered(POSITIONS_MAX).try_collect().await?;
+        shards.iter_mut().zip(commits).for_each(|(shard, commits)| shard.commits = commits);
+        let mut content = StreamContent::new(source.cluster().to_owned(), source.stream_id(), definition, shards);
+        content.scheduled = self.how.schedule.is_some();
+        let sources: Vec<_> = copies.iter().map(|copy| &copy.source).collect();
+        if let Some(saved) = source.jobs().await?
+            && let Some(positions) = jobs::positions(&sources, &saved).await?
+        {
+            content.shards.iter_mut().zip(positions).for_each(|(shard, positions)| shard.jobs = positions);
+            content.jobs = Some(saved);
+        }
+        Ok(content)
+    }
+
+    /// Carries over the shards that have failed, and says how stale the stream is.
+    fn with_failures(&self, copies: &[ShardCopy<'_>], mut content: StreamContent) -> Result<Copied, String> {
+        let is_scheduled = self.how.schedule.is_some();
+        let failed: BTreeSet<ShardId> =
+            copies.iter().filter(|copy| copy.source.failure().is_some()).map(|copy| copy.source.shard).collect();
+        let why = summary(copies.iter().filter_map(|copy| Some((copy.source.shard, copy.problem()?))).collect());
+        let has_nothing = failed.len() == copies.len() && content.shards.iter().all(ShardContent::is_empty);
+        if let Some(why) = why.clone().filter(|_| has_nothing && !is_scheduled && self.earlier.is_none()) {
+            return Err(why);
+        }
+        let held =
+            if is_scheduled { carry::held_back(&failed, self.earlier, &content.definition) } else { BTreeSet::new() };
+        for at in 0..content.shards.len() {
+            let id = content.shards[at].shard;
+            if failed.contains(&id) || held.contains(&id) {
+                let attempt = if held.contains(&id) { ShardContent::empty(id) } else { content.shards[at].clone() };
+                content.shards[at] = carry::carried(attempt, self.earlier, &content);
+            }
+        }
+        if !failed.is_empty() {
+            // The notes of a delivery are only valid if all are from one moment.
+            content.shards.iter_mut().flat_map(|shard| &mut shard.jobs).for_each(|job| job.note.clear());
+        }
+        content.set_format();
+        let is_missing = |(copy, shard): &(&ShardCopy<'_>, &ShardContent)| {
+            copy.source.is_lost() || shard.complete_until_ms.is_some()
+        };
+        let missing_shards =
+            copies.iter().zip(&content.shards).filter(is_missing).map(|(_, shard)| shard.shard).collect();
+        let complete_until_ms = content.shards.iter().filter_map(|shard| shard.complete_until_ms).min();
+        let stale = complete_until_ms.zip(why).map(|(complete_until_ms, why)| Stale { complete_until_ms, why });
+        Ok(Copied { content, missing_shards, stale })
+    }
+}
+
+/// The problem of the first shard, and how many shards have one.
+fn summary(problems: Vec<(ShardId, &str)>) -> Option<String> {
+    let (shard, why) = problems.first()?;
+    Some(match problems.len() {
+        1 => format!("{shard}: {why}"),
+        count => format!("{count} shards cannot be copied; {shard}: {why}"),
+    })
+}
