@@ -106,10 +106,8 @@ fn deliveries(long: bool) -> Vec<Case> {
 
 fn tables(long: bool) -> Vec<Case> {
     let mut cases =
-        vec![Case::new("table", "", Expected::Holds, Tables { events: if long { 3 } else { 2 }, bug: None })];
-    let with = |bug: table::Bug| {
-        Case::new("table", format!("{bug:?}"), Expected::Broken, Tables { events: 1, bug: Some(bug) })
-    };
+        vec![Case::new("table", "", Expected::Holds, Tables { events: if long { 4 } else { 3 }, bug: None })];
+    let with = |bug: table::Bug| Case::new("table", format!("{bug:?}"), Expected::Broken, Tables::planted(bug));
     cases.extend(table::Bug::ALL.map(with));
     cases
 }

@@ -34,7 +34,7 @@ fn every_planted_bug_is_found() {
         ("membership", 8),
         ("merge", 11),
         ("split", 11),
-        ("table", 6),
+        ("table", 8),
     ];
     assert_eq!(found, BTreeMap::from(expected));
 }

@@ -56,8 +56,8 @@ pub(crate) struct Retry<'a> {
     pub(crate) target: &'a Target,
     /// If set, objects that may have the records of another stream are left alone.
     pub(crate) only: Option<&'a Source<'a>>,
-    /// Set for a table.
-    pub(crate) standing: Option<Arc<Standing>>,
+    /// Set for a table, together with the stream that its positions refer to.
+    pub(crate) standing: Option<(Standing, &'a Source<'a>)>,
 }
 
 impl Retry<'_> {
@@ -72,8 +72,7 @@ impl Retry<'_> {
             retried.next = Some(name.clone()).filter(|_| !names.is_empty());
             let Some(lines) = errors.get(&name).await? else { continue };
             bytes += lines.len();
-            let standing = self.standing.clone();
-            let object = compute(move || read(name, lines, standing.as_deref())).await?;
+            let object = self.read(name, lines).await?;
             if let Some(source) = self.only
                 && !source.has_produced(&object.records).await?
             {
@@ -91,6 +90,16 @@ impl Retry<'_> {
             }
         }
         Ok(retried)
+    }
+
+    async fn read(&self, name: String, lines: Bytes) -> Result<ErrorObject, TargetError> {
+        let (all, name, lines) = compute(move || (failed_records(&name, &lines), name, lines)).await;
+        let all = all?;
+        let fates = match &self.standing {
+            Some((standing, source)) => fates(&all, standing, source).await?,
+            None => vec![Fate::Write; all.len()],
+        };
+        Ok(compute(move || error_object(name, lines, all, &fates)).await)
     }
 
     async fn deliver(
@@ -210,22 +219,31 @@ struct ErrorObject {
     must_wait: bool,
 }
 
-fn read(name: String, lines: Bytes, standing: Option<&Standing>) -> Result<ErrorObject, TargetError> {
-    let mut all = failed_records(&name, &lines)?;
-    let fate = |failed: &FailedRecord| standing.map_or(Fate::Write, |standing| standing.fate(failed));
-    let superseded = all.extract_if(.., |failed| fate(failed) == Fate::Superseded).count() as u64;
-    Ok(ErrorObject {
+/// What to do with each record. The table knows only offsets, which a shard reuses after a rollback. So a record that the
+/// stream has lost is always written: the error output has its last copy.
+async fn fates(all: &[FailedRecord], standing: &Standing, source: &Source<'_>) -> Result<Vec<Fate>, TargetError> {
+    let fates: Vec<_> = all.iter().map(|failed| (number_of(failed), standing.fate(failed))).collect();
+    let unwritten = fates.iter().filter(|(_, fate)| *fate != Fate::Write).filter_map(|(number, _)| *number);
+    let lost = source.lost(unwritten.collect(), standing.expired_until).await?;
+    let is_lost = |number: Option<SequenceNumber>| number.is_some_and(|number| lost.contains(&number));
+    Ok(fates.into_iter().map(|(number, fate)| if is_lost(number) { Fate::Write } else { fate }).collect())
+}
+
+fn error_object(name: String, lines: Bytes, mut all: Vec<FailedRecord>, fates: &[Fate]) -> ErrorObject {
+    let mut next_fate = fates.iter();
+    let superseded = all.extract_if(.., |_| next_fate.next() == Some(&Fate::Superseded)).count() as u64;
+    ErrorObject {
         // The object keeps its name when some of its records are delivered, and those that are left need other names.
         number: HashKey::of_partition_key(&format!("{name}/{}", all.len())).0 as u64,
         time: all.iter().map(|failed| failed.arrived).min().unwrap_or_default(),
         pass: all.first().and_then(|first| first.pass),
-        must_wait: all.iter().any(|failed| fate(failed) == Fate::Wait),
+        must_wait: fates.contains(&Fate::Wait),
         causes: all.iter().map(|failed| Cause::of_code(&failed.error_code)).collect(),
         records: all.into_iter().map(record).collect(),
         superseded,
         name,
         lines,
-    })
+    }
 }
 
 pub(crate) fn failed_records(name: &str, lines: &[u8]) -> Result<Vec<FailedRecord>, TargetError> {
@@ -252,9 +270,12 @@ async fn keep_only(
     Ok(errors.put(Object::plain(name, lines), Existing::Replace).await?)
 }
 
+pub(crate) fn number_of(failed: &FailedRecord) -> Option<SequenceNumber> {
+    failed.sequence_number.as_ref()?.parse().ok()
+}
+
 pub(crate) fn record(failed: FailedRecord) -> UserRecord {
-    let number = failed.sequence_number.and_then(|number| number.parse::<SequenceNumber>().ok());
-    let number = number.unwrap_or_else(|| SequenceNumber::shard_start(UnixMillis(0), ShardId(0)));
+    let number = number_of(&failed).unwrap_or_else(|| SequenceNumber::shard_start(UnixMillis(0), ShardId(0)));
     let whole = ConsumedRecord {
         shard: number.shard(),
         sequence_number: number,

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use thalweg_catalog::{ConsumerGroup, Stream};
 use thalweg_client::{ConsumedRecord, UserRecord};
 use thalweg_consumer_groups::{MemberError, NodeMember};
-use thalweg_sink::positions::{Offset, Span};
+use thalweg_sink::positions::{Doubt, LogPosition, Span};
 use thalweg_sink::{Batch, ErrorOutput, Pending, Record, Refusal, Sink, SinkError, compute};
 use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
 
@@ -47,7 +47,7 @@ pub(crate) struct Attempt {
 
 /// The last record of each shard that this node has written into a table. Soon after a change of the destination, the
 /// cursors do not tell what the table must have.
-pub(crate) type Committed = Mutex<BTreeMap<ShardId, Offset>>;
+pub(crate) type Committed = Mutex<BTreeMap<ShardId, LogPosition>>;
 
 /// A table with what an attempt needs.
 pub(crate) struct Table<'a> {
@@ -65,6 +65,7 @@ pub(crate) struct Extent {
     pass: u64,
     spans: BTreeMap<ShardId, Span>,
     shards: BTreeSet<ShardId>,
+    retention_ms: u64,
 }
 
 /// The contents of a plan.
@@ -129,6 +130,7 @@ impl Extent {
             pass: history.pass(&group),
             spans,
             shards: stream.shards.iter().map(|shard| shard.id).collect(),
+            retention_ms: stream.retention_ms(),
         })
     }
 }
@@ -170,7 +172,7 @@ impl Table<'_> {
 
     async fn send(
         &self,
-        Extent { epoch, only_missing, pass, spans, shards }: Extent,
+        Extent { epoch, only_missing, pass, spans, shards, retention_ms }: Extent,
         errors: &PlanErrors<'_>,
     ) -> Result<(), TargetError> {
         let Attempt { writer, now, random, .. } = self.attempt.clone();
@@ -179,10 +181,11 @@ impl Table<'_> {
             epoch,
             only_missing,
             pass,
-            firsts: errors.rows.firsts(),
             spans,
             shards: Arc::new(shards),
+            expired_until: now.minus_ms(retention_ms),
             records: errors.rows.records.clone(),
+            failed: errors.rows.failed.iter().map(|failed| failed.record.sequence_number).collect(),
             now,
             random,
         };
@@ -198,10 +201,16 @@ impl Table<'_> {
         let seek = format!("thalweg deliver seek {}", self.attempt.delivery);
         TargetError::Service(match error {
             SinkError::Failed(reason) => reason,
-            SinkError::Behind(_) => format!("{error}: `{seek} --to oldest --only-missing` delivers them again"),
-            SinkError::Superseded => {
-                format!("{error}, as after a restore of the cluster: say where it goes on with `{seek}`")
-            }
+            SinkError::Behind(_) => format!("{error}: deliver them again with `{seek} --to oldest --only-missing`"),
+            SinkError::Superseded => format!("{error}: set the resume position with `{seek} --to TIME`"),
+            SinkError::Uncertain(_, Doubt::ArrivedLater) => format!(
+                "{error}: records at or below its position arrived after that position was written. If the cluster was \
+                 restored or rolled back, run `{seek} --to oldest --only-missing`"
+            ),
+            SinkError::Uncertain(_, Doubt::OtherHistory) => format!(
+                "{error}: its position comes from another copy of the stream, or the clock was set back. Stop any other \
+                 cluster that writes to the table, then set the resume position with `{seek} --to TIME`"
+            ),
         })
     }
 }
@@ -214,16 +223,6 @@ impl Rows {
             };
         let records = contents.take_records().unwrap_or_default().into_iter().map(record).collect();
         Rows { records, originals: contents.take_originals(), failed: contents.into_failed() }
-    }
-
-    fn firsts(&self) -> BTreeMap<ShardId, Offset> {
-        let mut firsts = BTreeMap::new();
-        let failed = self.failed.iter().map(|failed| failed.record.sequence_number);
-        for number in self.records.iter().map(|record| record.sequence_number).chain(failed) {
-            let first = firsts.entry(number.shard()).or_insert(Offset::from(number));
-            *first = Offset::from(number).min(*first);
-        }
-        firsts
     }
 
     /// The refused records in their order and as they came, so that a retry passes them through the function once.

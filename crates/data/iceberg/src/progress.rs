@@ -2,11 +2,14 @@
 //!
 //! A property of the table has it, because other programs expire snapshots. A rollback leaves properties as they are, so the
 //! header of each manifest list has a copy, and the ancestry of the current snapshot tells which one [counts](standing).
+//!
+//! Earlier releases ignore the fields `times` and `written`, and drop them when they commit. So both releases can write to
+//! one table.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use thalweg_sink::positions::{Offset, Position};
+use thalweg_sink::positions::{Last, LogPosition, Offset, Position};
 use thalweg_sink::{Batch, Coverage, Pending, WriterState};
 use thalweg_types::ShardId;
 
@@ -24,6 +27,14 @@ pub(crate) struct Progress {
     pub(crate) epoch: u64,
     /// The epoch and the last offset of each.
     shards: BTreeMap<u32, (u64, u64)>,
+    /// The creation time of each shard and the arrival time of its last record, in seconds. A shard that is missing here has
+    /// a [legacy](Last::Legacy) position.
+    #[serde(default)]
+    times: BTreeMap<u32, (u64, u64)>,
+    /// A time in seconds at which all legacy positions had been written. It is stored, because commits for other shards would
+    /// otherwise move it forward.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    written: Option<u64>,
     coverage: BTreeMap<u32, Coverage>,
     /// The newest first.
     receipts: Vec<Receipt>,
@@ -95,15 +106,32 @@ impl Progress {
     /// Its text in the snapshot with this sequence number.
     pub(crate) fn into_text(self, sequence: i64) -> String {
         let first = if self.first == 0 { sequence } else { self.first };
-        serde_json::to_string(&Progress { first, sequence, ..self }).expect("numbers are JSON")
+        let written = self.written.filter(|_| self.times.len() < self.shards.len());
+        serde_json::to_string(&Progress { first, sequence, written, ..self }).expect("numbers are JSON")
+    }
+
+    /// Dates the legacy positions with the writer's last snapshot. If that has expired, the oldest remaining snapshot is the
+    /// nearest later time.
+    pub(crate) fn dated(self, table: &Metadata, writer: &str) -> Progress {
+        let ancestry = table.ancestry(table.current_snapshot_id);
+        let snapshot = ancestry.iter().find(|snapshot| snapshot.is_of(writer)).or(ancestry.last());
+        Progress { written: self.written.or(snapshot.map(|snapshot| snapshot.timestamp_ms / 1_000)), ..self }
+    }
+
+    fn positions(&self) -> BTreeMap<ShardId, Position> {
+        let position = |(shard, &(epoch, offset)): (&u32, &(u64, u64))| {
+            let offset = Offset(offset);
+            let last = match self.times.get(shard) {
+                Some(&(created_secs, arrived_secs)) => Last::Exact(LogPosition { created_secs, arrived_secs, offset }),
+                None => Last::Legacy { offset, written_secs: self.written.unwrap_or_default() },
+            };
+            (ShardId(*shard), Position { epoch, last })
+        };
+        self.shards.iter().map(position).collect()
     }
 
     pub(crate) fn pending(&self, batch: &Batch) -> Result<Pending> {
-        let positions = self
-            .shards
-            .iter()
-            .map(|(shard, (epoch, last))| (ShardId(*shard), Position { epoch: *epoch, last: Offset(*last) }));
-        batch.pending(&positions.collect())
+        batch.pending(&self.positions())
     }
 
     pub(crate) fn receipt(&self, id: u64) -> Option<Receipt> {
@@ -126,14 +154,8 @@ impl Progress {
     /// Takes a step if the table still lacks exactly its records, and returns whether it did.
     pub(crate) fn advance(&mut self, step: &Step) -> bool {
         match step {
-            Step::Write(batch, pending) if self.pending(batch).as_ref() == Ok(pending) => {
-                self.epoch = batch.epoch;
-                self.shards.retain(|shard, _| !batch.has_expired(ShardId(*shard)));
-                self.coverage.retain(|shard, _| !batch.has_expired(ShardId(*shard)));
-                for (shard, position) in &pending.positions {
-                    self.shards.insert(shard.0, (position.epoch, position.last.0));
-                    batch.cover(pending, *shard, self.coverage.entry(shard.0).or_default());
-                }
+            Step::Write(batch, pending) if self.pending(batch).is_ok_and(|current| current.moves_like(pending)) => {
+                self.move_positions(batch, pending);
             }
             Step::Retry(receipt) if self.receipt(receipt.id).is_none() && receipt.number == self.receipts() + 1 => {
                 self.receipts.insert(0, *receipt);
@@ -143,6 +165,24 @@ impl Progress {
         }
         true
     }
+
+    fn move_positions(&mut self, batch: &Batch, pending: &Pending) {
+        let before = self.positions();
+        self.epoch = batch.epoch;
+        for (shard, _) in before.iter().filter(|(shard, position)| batch.has_expired(**shard, Some(position.last))) {
+            self.shards.remove(&shard.0);
+            self.times.remove(&shard.0);
+            self.coverage.remove(&shard.0);
+        }
+        for (shard, advance) in &pending.shards {
+            let LogPosition { created_secs, arrived_secs, offset } = advance.last;
+            self.shards.insert(shard.0, (batch.epoch, offset.0));
+            self.times.insert(shard.0, (created_secs, arrived_secs));
+            let coverage = self.coverage.remove(&shard.0).unwrap_or_default();
+            let last = before.get(shard).map(|position| position.last);
+            self.coverage.insert(shard.0, batch.cover(advance, coverage, last));
+        }
+    }
 }
 
 #[cfg(test)]
@@ -150,6 +190,7 @@ mod tests {
     use std::sync::Arc;
 
     use thalweg_sink::positions::Span;
+    use thalweg_types::UnixMillis;
 
     use super::*;
 
@@ -174,16 +215,18 @@ mod tests {
     }
 
     /// For an empty table, and a stream that has only this shard.
-    fn step(shard: u32, last: u64) -> Step {
+    fn step(shard: u32, offset: u64) -> Step {
+        let last = LogPosition { created_secs: 10, arrived_secs: 20, offset: Offset(offset) };
         let batch = Batch {
             writer: "w".to_owned(),
             epoch: 0,
             only_missing: false,
             pass: 0,
-            firsts: BTreeMap::new(),
-            spans: [(ShardId(shard), Span { after: None, last: Offset(last) })].into(),
+            spans: [(ShardId(shard), Span { after: None, last })].into(),
             shards: Arc::new([ShardId(shard)].into()),
+            expired_until: UnixMillis(30_000),
             records: Arc::default(),
+            failed: Arc::default(),
             now: Default::default(),
             random: 0,
         };
@@ -210,6 +253,41 @@ mod tests {
             });
             assert_eq!([&step(number, 1), &retry, &retry].map(|step| progress.advance(step)), [true, true, false]);
         }
-        assert_eq!((progress.shards.len(), progress.receipts.len()), (1, RECEIPTS_MAX));
+        assert_eq!((progress.shards.len(), progress.times.len(), progress.receipts.len()), (1, 1, RECEIPTS_MAX));
+    }
+
+    #[test]
+    fn a_legacy_position_keeps_its_date_while_other_shards_commit() {
+        let legacy = br#"{"first":1,"sequence":1,"epoch":0,"shards":{"7":[0,5]},"coverage":{},"receipts":[]}"#;
+        let mut table = Metadata::written_by("wx");
+        let date = |table: &mut Metadata, id, ms| table.snapshots.get_mut(&id).unwrap().timestamp_ms = ms;
+        date(&mut table, 1, 40_000);
+        date(&mut table, 2, 50_000);
+        let mut progress = Progress::parse(legacy).unwrap().dated(&table, "w");
+        assert!(progress.advance(&step(0, 1)));
+
+        table.append('w');
+        date(&mut table, 3, 60_000);
+        let mut progress = Progress::parse(progress.into_text(3).as_bytes()).unwrap().dated(&table, "w");
+        assert_eq!(progress.positions()[&ShardId(7)].last, Last::Legacy { offset: Offset(5), written_secs: 40 });
+
+        let Step::Write(batch, _) = step(7, 6) else { unreachable!() };
+        assert!(progress.advance(&Step::Write(batch.clone(), progress.pending(&batch).unwrap())));
+        assert!(!progress.into_text(4).contains("written"));
+    }
+
+    /// The table's metadata and a manifest list may have 16 MiB each.
+    #[test]
+    fn the_positions_of_ten_thousand_shards_with_long_ids_are_small() {
+        let time_ms = 1 << 42;
+        let offset = 1 << 60;
+        let shards = u32::MAX - 9_999..=u32::MAX;
+        let progress = Progress {
+            shards: shards.clone().map(|shard| (shard, (time_ms, offset))).collect(),
+            times: shards.clone().map(|shard| (shard, (time_ms / 1_000, time_ms / 1_000))).collect(),
+            coverage: shards.map(|shard| (shard, Coverage(vec![[time_ms, offset, offset]; 8]))).collect(),
+            ..Progress::default()
+        };
+        assert!(progress.into_text(1).len() < crate::manifest::FILE_BYTES_MAX / 2);
     }
 }

@@ -110,15 +110,18 @@ impl Store {
 
     /// What the current snapshot has of the delivery.
     pub(crate) async fn progress(&self, table: &Metadata, call: &Call) -> Result<Progress> {
-        match standing(table, &call.writer)? {
-            Standing::Known(progress) => Ok(progress),
-            Standing::CopyIn(location) => Progress::parse(&list::progress(&self.get(location).await?)?),
-            Standing::Lost { epoch } if call.epoch > Some(epoch) => Ok(Progress::default()),
-            Standing::Lost { .. } => Err(failed(
-                "the table was rolled back to a snapshot whose positions have expired: say where the delivery goes on with \
-                 `thalweg deliver seek`, without `--only-missing`",
-            )),
-        }
+        let progress = match standing(table, &call.writer)? {
+            Standing::Known(progress) => progress,
+            Standing::CopyIn(location) => Progress::parse(&list::progress(&self.get(location).await?)?)?,
+            Standing::Lost { epoch } if call.epoch > Some(epoch) => Progress::default(),
+            Standing::Lost { .. } => {
+                return Err(failed(
+                    "the table was rolled back to a snapshot whose positions have expired: set the resume position with \
+                     `thalweg deliver seek`, without `--only-missing`",
+                ));
+            }
+        };
+        Ok(progress.dated(table, &call.writer))
     }
 
     async fn get(&self, location: &str) -> Result<Bytes> {

@@ -79,7 +79,7 @@ impl Table {
         for _ in 0..ROUNDS_MAX {
             let table = self.load().await?;
             let pending = self.progress(&call, table.as_deref()).await?.pending(batch)?;
-            if pending.positions.is_empty() {
+            if pending.shards.is_empty() {
                 return Ok(());
             }
             let indexes =
@@ -88,7 +88,7 @@ impl Table {
             let table = self.with_columns(&call, table, &selection).await?;
             let (layout, Encoded { files, refused }) = self.encode(table.clone(), selection).await?;
             errors.keep(&pending, refused).await?;
-            let step = Step::Write(Batch { records: Arc::default(), ..batch.clone() }, pending);
+            let step = Step::Write(Batch { records: Arc::default(), failed: Arc::default(), ..batch.clone() }, pending);
             if self.append(&call, table, layout, files, step).await? {
                 return Ok(());
             }

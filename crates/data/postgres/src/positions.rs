@@ -3,13 +3,17 @@
 //! Each table has its own, so teams that share a schema need no rights on each other's. A row names its table as a
 //! `regclass`, which survives a dump and an upgrade, but does not match a new table of the same name.
 //!
+//! The array `coverage` contains the ranges of a [`Coverage`] as triples, followed by the creation time of the shard and the
+//! arrival time of the record `last`. Earlier releases ignore these two numbers, and drop them when they move the position.
+//! So both releases can write to one table, and no `ALTER TABLE` is needed.
+//!
 //! Holds: a writer locks the rows before it reads them, so a second writer waits and sees what the first has committed.
 
 use std::collections::BTreeMap;
 
-use thalweg_sink::positions::{Offset, Position};
-use thalweg_sink::{Batch, Coverage, Pending};
-use thalweg_types::{HashKey, ShardId};
+use thalweg_sink::positions::{Last, LogPosition, Offset, Position};
+use thalweg_sink::{Advance, Batch, Coverage, Pending};
+use thalweg_types::{HashKey, ShardId, UnixMillis};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
@@ -45,6 +49,21 @@ pub(crate) fn create_statement(address: &Address) -> String {
     )
 }
 
+/// The value of the column `coverage`.
+fn encode(coverage: &Coverage, last: LogPosition) -> Vec<u64> {
+    [coverage.0.as_flattened(), &[last.created_secs, last.arrived_secs]].concat()
+}
+
+/// Reads the values of the columns `coverage`, `last` and `written`.
+fn decode(numbers: &[u64], offset: Offset, written_secs: u64) -> (Coverage, Last) {
+    let (ranges, times) = numbers.as_chunks();
+    let last = match *times {
+        [created_secs, arrived_secs] => Last::Exact(LogPosition { created_secs, arrived_secs, offset }),
+        _ => Last::Legacy { offset, written_secs },
+    };
+    (Coverage(ranges.to_vec()), last)
+}
+
 /// Ends the sessions of nodes that fell silent in the middle of a statement, where no time limit of the server applies.
 pub(crate) async fn end_stalled_writers(session: &Session, address: &Address) -> Result<(), Error> {
     let statement = format!(
@@ -72,6 +91,12 @@ pub(crate) struct Stored {
     shards: Vec<ShardId>,
 }
 
+impl Stored {
+    fn last(&self, shard: ShardId) -> Option<Last> {
+        self.positions.get(&shard).map(|position| position.last)
+    }
+}
+
 impl<'p> Positions<'p> {
     pub(crate) fn new(session: &'p Session, address: &Address, relation: Option<u32>, writer: &'p str) -> Self {
         Positions { session, table: qualified(address), relation, writer }
@@ -93,21 +118,25 @@ impl<'p> Positions<'p> {
         self.query(&statement, &[(&parts, Type::TEXT_ARRAY)]).await.map(drop)
     }
 
-    pub(crate) async fn read(&self) -> Result<Stored, Error> {
+    /// `written` is compared with arrival times, so it is corrected if the server's clock is behind the node's clock, `now`.
+    pub(crate) async fn read(&self, now: UnixMillis) -> Result<Stored, Error> {
         let statement = format!(
-            "SELECT part, relation = $2, epoch, last, coverage FROM {} WHERE writer = $1 AND last >= 0",
+            "SELECT part, relation = $2, epoch, last, coverage,
+                    (extract(epoch FROM coalesce(written, now())) + greatest($3 - extract(epoch FROM now()), 0))::bigint
+             FROM {} WHERE writer = $1 AND last >= 0",
             self.table
         );
         let mut stored = Stored::default();
-        for row in self.query(&statement, &[]).await? {
+        for row in self.query(&statement, &[(&now.secs().cast_signed(), Type::INT8)]).await? {
             let shard = row.try_get::<_, &str>(0)?.parse::<ShardId>();
             let shard = shard.map_err(|error| Error::failed(format!("{} is damaged: {error}", self.table)))?;
             stored.shards.push(shard);
             if row.try_get(1)? {
                 let number = |column: usize| row.try_get(column).map(i64::cast_unsigned);
-                stored.positions.insert(shard, Position { epoch: number(2)?, last: Offset(number(3)?) });
                 let numbers: Vec<u64> = row.try_get::<_, Vec<i64>>(4)?.into_iter().map(i64::cast_unsigned).collect();
-                stored.coverage.insert(shard, Coverage(numbers.as_chunks().0.to_vec()));
+                let (coverage, last) = decode(&numbers, Offset(number(3)?), number(5)?);
+                stored.positions.insert(shard, Position { epoch: number(2)?, last });
+                stored.coverage.insert(shard, coverage);
             }
         }
         Ok(stored)
@@ -116,14 +145,14 @@ impl<'p> Positions<'p> {
     /// Moves locked positions, and forgets those that are no longer needed.
     pub(crate) async fn advance(&self, batch: &Batch, pending: &Pending, stored: &Stored) -> Result<(), Error> {
         let table = &self.table;
-        let parts: Vec<String> = pending.positions.keys().map(ToString::to_string).collect();
-        let lasts: Vec<i64> = pending.positions.values().map(|position| position.last.0.cast_signed()).collect();
-        let covered = |shard: &ShardId| {
-            let mut coverage = stored.coverage.get(shard).cloned().unwrap_or_default();
-            batch.cover(pending, *shard, &mut coverage);
-            format!("{{{}}}", listed(coverage.0.as_flattened().iter().map(ToString::to_string)))
+        let parts: Vec<String> = pending.shards.keys().map(ToString::to_string).collect();
+        let lasts: Vec<i64> = pending.shards.values().map(|advance| advance.last.offset.0.cast_signed()).collect();
+        let covered = |(shard, advance): (&ShardId, &Advance)| {
+            let before = stored.coverage.get(shard).cloned().unwrap_or_default();
+            let numbers = encode(&batch.cover(advance, before, stored.last(*shard)), advance.last);
+            format!("{{{}}}", listed(numbers.iter().map(ToString::to_string)))
         };
-        let coverage: Vec<String> = pending.positions.keys().map(covered).collect();
+        let coverage: Vec<String> = pending.shards.iter().map(covered).collect();
         let statement = format!(
             "UPDATE {table} t SET relation = $2, epoch = $3, last = v.last, coverage = v.coverage::bigint[], written = now()
              FROM unnest($4, $5, $6) v (part, last, coverage) WHERE writer = $1 AND t.part = v.part"
@@ -138,7 +167,8 @@ impl<'p> Positions<'p> {
             ],
         )
         .await?;
-        let has_expired = |shard: &&ShardId| batch.has_expired(**shard) && !batch.spans.contains_key(shard);
+        let has_expired =
+            |shard: &&ShardId| batch.has_expired(**shard, stored.last(**shard)) && !batch.spans.contains_key(shard);
         let expired: Vec<String> = stored.shards.iter().filter(has_expired).map(ToString::to_string).collect();
         if !expired.is_empty() {
             self.forget("writer = $1 AND part = ANY ($3)", &[(&expired, Type::TEXT_ARRAY)]).await?;
@@ -204,6 +234,18 @@ mod tests {
     use super::*;
 
     proptest! {
+        #[test]
+        fn earlier_releases_read_the_ranges_and_ignore_the_times(ranges: Vec<[u64; 3]>, created_secs: u64, arrived_secs: u64) {
+            let coverage = Coverage(ranges);
+            let offset = Offset(7);
+            let last = LogPosition { created_secs, arrived_secs, offset };
+            let numbers = encode(&coverage, last);
+            prop_assert_eq!(numbers.as_chunks::<3>().0, &coverage.0[..]);
+            prop_assert_eq!(decode(&numbers, offset, 9), (coverage.clone(), Last::Exact(last)));
+            let rewritten = decode(coverage.0.as_flattened(), offset, 9);
+            prop_assert_eq!(rewritten, (coverage, Last::Legacy { offset, written_secs: 9 }));
+        }
+
         #[test]
         fn tables_whose_names_begin_alike_have_their_own_positions(start in "[aä]{20,31}") {
             let [one, other] = ["1", "2"].map(|end| table_name(&format!("{start}{end}")));

@@ -13,7 +13,7 @@ use thalweg_sink::{
     compute,
 };
 use thalweg_sql_filter::Filter;
-use thalweg_types::visible;
+use thalweg_types::{UnixMillis, visible};
 
 use crate::address::{Address, NAME_BYTES_MAX, is_name};
 use crate::advice::Advice;
@@ -92,7 +92,8 @@ impl Sink for Postgres {
         let mut state = WriterState::default();
         if table.may_keep_positions.is_some() && table.oid.is_some() {
             let positions = Positions::new(&session, &self.address, table.oid, writer);
-            state = WriterState { coverage: positions.read().await?.coverage, receipts: positions.receipts().await? };
+            let coverage = positions.read(UnixMillis::default()).await?.coverage;
+            state = WriterState { coverage, receipts: positions.receipts().await? };
         }
         self.pool.roll_back(session).await?;
         Ok(state)
@@ -151,20 +152,20 @@ impl Postgres {
         hold_for(advice.table_faults(&table))?;
         hold_for(advice.column_faults(&self.layout(&session, &table).await?))?;
         let stored = match table.may_keep_positions {
-            Some(_) => Positions::new(&session, &self.address, table.oid, &batch.writer).read().await?,
+            Some(_) => Positions::new(&session, &self.address, table.oid, &batch.writer).read(batch.now).await?,
             None => Stored::default(),
         };
         self.pool.roll_back(session).await?;
-        Ok(batch.pending(&stored.positions)?.positions.is_empty())
+        Ok(batch.pending(&stored.positions)?.shards.is_empty())
     }
 
     async fn write_once(&self, batch: &Batch, errors: &dyn ErrorOutput) -> Result<(), Error> {
         let transaction = self.begin(&batch.records).await?;
         let positions = Positions::new(&transaction.session, &self.address, transaction.table.oid, &batch.writer);
         positions.lock(batch.spans.keys().map(ToString::to_string).collect()).await?;
-        let stored = positions.read().await?;
+        let stored = positions.read(batch.now).await?;
         let pending = batch.pending(&stored.positions)?;
-        if pending.positions.is_empty() {
+        if pending.shards.is_empty() {
             return self.pool.roll_back(transaction.session).await;
         }
         let refused = transaction.load(batch.records.clone(), Some(pending.clone())).await?;

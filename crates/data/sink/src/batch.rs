@@ -8,7 +8,7 @@ use thalweg_types::{Attributes, SequenceNumber, ShardId, UnixMillis};
 
 use crate::SinkError;
 use crate::coverage::{Coverage, Covered};
-use crate::positions::{Decision, Offset, Position, Span, decide};
+use crate::positions::{Decision, Doubt, Last, LogPosition, Offset, Position, Span, decide};
 
 /// A record, after unpacking and after the delivery's function.
 #[derive(Clone, Debug)]
@@ -38,14 +38,16 @@ pub struct Batch {
     pub only_missing: bool,
     /// See [`Coverage`].
     pub pass: u64,
-    /// The first record of each span, also if it has failed on its way here.
-    pub firsts: BTreeMap<ShardId, Offset>,
     /// A span may end after its last record here, if a function has dropped some.
     pub spans: BTreeMap<ShardId, Span>,
     /// The shards that the stream has.
     pub shards: Arc<BTreeSet<ShardId>>,
+    /// Records that arrived before this time are past the stream's retention.
+    pub expired_until: UnixMillis,
     /// Those of each shard are in order.
     pub records: Arc<[Record]>,
+    /// The records of the spans that failed before they reached the table, for example in the delivery's function.
+    pub failed: Arc<[SequenceNumber]>,
     /// The present time.
     pub now: UnixMillis,
     /// Differs in each call.
@@ -97,9 +99,19 @@ pub struct Refusal {
 /// What a table lacks of a batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pending {
-    /// The positions to commit. If there are none, the table has the batch.
-    pub positions: BTreeMap<ShardId, Position>,
-    after: BTreeMap<ShardId, Option<Offset>>,
+    /// The shards whose positions must move. If there are none, the table already contains the batch.
+    pub shards: BTreeMap<ShardId, Advance>,
+}
+
+/// How a commit moves the position in one shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Advance {
+    /// The position before the commit, if it applies to the batch's epoch.
+    after: Option<Last>,
+    /// The first record that the table lacks.
+    first: Offset,
+    /// The position to commit, with the batch's epoch.
+    pub last: LogPosition,
 }
 
 impl Batch {
@@ -110,38 +122,89 @@ impl Batch {
             return Err(SinkError::Superseded);
         }
         for (shard, span) in &self.spans {
-            let counted =
-                |stored: &Position| if self.only_missing { Position { epoch: self.epoch, ..*stored } } else { *stored };
-            match decide(stored.get(shard).map(counted), self.epoch, *span) {
-                Decision::TakeAfter(has) => {
-                    pending.positions.insert(*shard, Position { epoch: self.epoch, last: span.last });
-                    pending.after.insert(*shard, has);
+            let position = stored.get(shard).and_then(|position| self.applicable(*position));
+            match decide(position, self.epoch, *span) {
+                Decision::TakeAfter(after) => {
+                    pending.shards.insert(*shard, Advance { after, first: span.last.offset, last: span.last });
                 }
                 Decision::Skip => {}
                 Decision::Behind => return Err(SinkError::Behind(*shard)),
                 Decision::Superseded => return Err(SinkError::Superseded),
             }
+            if let Some(doubt) = position.and_then(|position| self.doubt(*shard, *span, position.last)) {
+                return Err(SinkError::Uncertain(*shard, doubt));
+            }
+        }
+        for number in self.numbers() {
+            if let Some(advance) = pending.shards.get_mut(&number.shard()).filter(|advance| advance.includes(number)) {
+                advance.first = advance.first.min(number.into());
+            }
         }
         Ok(pending)
     }
 
-    /// Adds the pending records of a shard to its coverage.
-    pub fn cover(&self, pending: &Pending, shard: ShardId, coverage: &mut Coverage) {
-        if let Some((Position { last, .. }, after)) = pending.positions.get(&shard).zip(pending.after.get(&shard)) {
-            let first = *self.firsts.get(&shard).unwrap_or(last);
-            coverage.add(Covered { pass: self.pass, after: *after, first, last: *last });
-        }
+    /// A stored position, if the batch must respect it.
+    fn applicable(&self, stored: Position) -> Option<Position> {
+        (self.only_missing || stored.epoch == self.epoch).then_some(Position { epoch: self.epoch, ..stored })
     }
 
-    /// Whether a table may forget its position in a shard. A higher id may be that of a shard that this node does not know yet.
-    pub fn has_expired(&self, shard: ShardId) -> bool {
-        !self.shards.contains(&shard) && self.shards.last().is_some_and(|newest| shard < *newest)
+    /// Why it is not safe to decide by `last` which records of a span to skip.
+    fn doubt(&self, shard: ShardId, span: Span, last: Last) -> Option<Doubt> {
+        // A position that is a record of this log is from this history.
+        let is_last = |record: LogPosition| last == Last::Exact(record);
+        let records = || self.numbers().filter(|number| number.shard() == shard).map(LogPosition::of_record);
+        if span.after.is_some_and(is_last) || is_last(span.last) || records().any(is_last) {
+            return None;
+        }
+        // A seek for the missing records confirms that the clocks can be trusted.
+        let is_open = |doubt: &Doubt| !(self.only_missing && *doubt == Doubt::ArrivedLater);
+        records().find_map(|record| last.doubt(record, self.now.secs())).filter(is_open)
+    }
+
+    fn numbers(&self) -> impl Iterator<Item = SequenceNumber> {
+        self.records.iter().map(|record| record.sequence_number).chain(self.failed.iter().copied())
+    }
+
+    /// The coverage of a shard after a commit, given its coverage and its position before.
+    pub fn cover(&self, advance: &Advance, mut coverage: Coverage, before: Option<Last>) -> Coverage {
+        let Advance { after, first, last } = *advance;
+        if matches!(before, Some(Last::Exact(before)) if before.created_secs != last.created_secs) {
+            // The ranges describe another shard that had the same id.
+            coverage = Coverage::default();
+        }
+        coverage.add(Covered { pass: self.pass, after: after.map(Last::offset), first, last: last.offset });
+        coverage
+    }
+
+    /// Whether a table may forget its position in a shard.
+    ///
+    /// A shard that the stream lacks has not always expired. A higher id may belong to a shard that this node does not know
+    /// yet. A shard whose last record is within retention was lost in a restore, and returns if a newer backup is restored.
+    pub fn has_expired(&self, shard: ShardId, last: Option<Last>) -> bool {
+        !self.shards.contains(&shard)
+            && self.shards.last().is_some_and(|newest| shard < *newest)
+            && last.is_none_or(|last| last.latest_arrival_secs() <= self.expired_until.secs())
     }
 }
 
 impl Pending {
     /// Whether the table lacks this record of the batch.
     pub fn has(&self, record: SequenceNumber) -> bool {
-        self.after.get(&record.shard()).is_some_and(|after| Some(record.into()) > *after)
+        self.shards.get(&record.shard()).is_some_and(|advance| advance.includes(record))
+    }
+
+    /// Whether both move the same positions from the same records to the same records.
+    pub fn moves_like(&self, other: &Pending) -> bool {
+        let ends = |(shard, advance): (&ShardId, &Advance)| (*shard, advance.after, advance.last);
+        self.shards.iter().map(ends).eq(other.shards.iter().map(ends))
     }
 }
+
+impl Advance {
+    fn includes(&self, record: SequenceNumber) -> bool {
+        self.after.is_none_or(|after| !after.covers(LogPosition::of_record(record)))
+    }
+}
+
+#[cfg(test)]
+mod batch_test;

@@ -22,6 +22,7 @@ pub(crate) struct Covered {
     pub(crate) pass: u64,
     /// The position of the table before the commit.
     pub(crate) after: Option<Offset>,
+    /// The first record that the table lacked. After a rollback of the cluster it may be below `after`.
     pub(crate) first: Offset,
     pub(crate) last: Offset,
 }
@@ -29,10 +30,14 @@ pub(crate) struct Covered {
 impl Coverage {
     pub(crate) fn add(&mut self, Covered { pass, after, first, last }: Covered) {
         let first = match self.0.last() {
-            Some(&[known, start, end]) if known == pass && Some(Offset(end)) == after => start,
-            _ => first.0.max(after.map_or(0, |after| after.0 + 1)),
+            Some(&[known, start, end]) if known == pass && Some(Offset(end)) == after && end < first.0 => start,
+            _ => first.0,
         };
-        self.0.retain(|&[known, start, end]| known > pass || start < first || end > last.0);
+        // A later pass can only have covered these offsets in a history that a rollback has abandoned.
+        for [_, _, end] in self.0.iter_mut().filter(|[known, ..]| *known > pass) {
+            *end = first.saturating_sub(1).min(*end);
+        }
+        self.0.retain(|&[_, start, end]| start <= end && (start < first || end > last.0));
         self.0.push([pass, first, last.0]);
         self.0.drain(..self.0.len().saturating_sub(RANGES_MAX));
     }
@@ -49,6 +54,22 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn after_a_rollback_a_pass_of_the_abandoned_history_covers_no_new_record() {
+        let mut coverage = Coverage(vec![[1, 1, 5], [2, 6, 20]]);
+        coverage.add(Covered { pass: 1, after: Some(Offset(20)), first: Offset(9), last: Offset(10) });
+        assert_eq!([3, 7, 9, 15].map(|record| coverage.pass_of(Offset(record))), [Some(1), Some(2), Some(1), None]);
+    }
+
+    /// Otherwise a retry would wait forever for the records that were refused before the rollback.
+    #[test]
+    fn after_a_rollback_the_same_pass_keeps_its_earlier_range() {
+        let mut coverage = Coverage(vec![[1, 1, 20]]);
+        coverage.add(Covered { pass: 1, after: Some(Offset(20)), first: Offset(9), last: Offset(10) });
+        coverage.add(Covered { pass: 1, after: Some(Offset(10)), first: Offset(11), last: Offset(12) });
+        assert_eq!(coverage.0, [[1, 1, 20], [1, 9, 12]]);
+    }
 
     proptest! {
         #[test]

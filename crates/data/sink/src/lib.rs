@@ -20,9 +20,10 @@ use serde::{Deserialize, Serialize};
 use thalweg_formats::{Column, Matching, ParquetCompression};
 use thalweg_types::ShardId;
 
-pub use batch::{Batch, Pending, Record, Refusal, Retried, Retry, WriterState};
+pub use batch::{Advance, Batch, Pending, Record, Refusal, Retried, Retry, WriterState};
 pub use compute::compute;
 pub use coverage::Coverage;
+use positions::Doubt;
 
 /// A table. Calls may run at the same time, and may be cancelled at any point. Each ends within a time limit.
 #[async_trait]
@@ -69,11 +70,14 @@ pub enum SinkError {
     #[error("{0}")]
     Failed(String),
     /// The table has lost commits.
-    #[error("the table lacks records of {0} that it had, as after a restore")]
+    #[error("the table is missing records of {0} that were already delivered, for example after a database restore")]
     Behind(ShardId),
     /// The delivery was moved since, or the cluster is restored from before that.
-    #[error("the table has positions of a later seek")]
+    #[error("the table's positions were written after a later seek, for example before the cluster was restored")]
     Superseded,
+    /// The table's position in a shard may be from another history of that shard.
+    #[error("cannot tell which records of {0} the table already contains")]
+    Uncertain(ShardId, Doubt),
 }
 
 /// How records become rows. `RowSettings` of the API describes the members.

@@ -1,7 +1,5 @@
 //! Shows the error output of a delivery to a caller that may read its stream, and delivers it again.
 
-use std::sync::Arc;
-
 use rand::Rng;
 use thalweg_jobs::FoundJob;
 use thalweg_proto::errors::{Reason, WireError};
@@ -75,7 +73,7 @@ impl DeliveryApi {
             target: &target,
             only: (is_of_team || !permit.covers(Shown::AnyRecords)).then_some(&source),
             standing: match target.table() {
-                Some(table) => Some(Arc::new(self.standing(name, &found, &table, permit).await?)),
+                Some(table) => Some((self.standing(name, &found, &table, permit).await?, &source)),
                 None => None,
             },
         };

@@ -99,10 +99,13 @@ impl DeliveryApi {
         let pass = history.pass(&found.group);
         let described = self.describe(name, permit).await?;
         let is_unknown = described.shards.iter().any(|shard| shard.state() == GroupShardState::Unknown);
+        let stream = &found.stream;
+        let retained_since = self.clock.now().minus_ms(stream.retention_ms().saturating_sub(SKEW_MS));
         Ok(Standing {
             pass,
             is_replaying: is_unknown || described.oldest_waiting_ms.is_some_and(|oldest| oldest <= pass + SKEW_MS),
-            shards: found.stream.shards.iter().map(|shard| (shard.id, shard.created_at)).collect(),
+            shards: stream.shards.iter().map(|shard| (shard.id, shard.created_at)).collect(),
+            expired_until: retained_since.max(stream.trimmed_until).max(stream.dropped_until.unwrap_or_default()),
             table: table.state_with(history.receipts).await?,
         })
     }

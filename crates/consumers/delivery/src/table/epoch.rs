@@ -11,7 +11,7 @@
 
 use serde::{Deserialize, Serialize};
 use thalweg_catalog::ConsumerGroup;
-use thalweg_sink::positions::Span;
+use thalweg_sink::positions::{LogPosition, Span};
 use thalweg_types::{SequenceNumber, UnixMillis};
 
 /// How long after a change a node may still begin a plan for the former destination, with clocks that differ.
@@ -74,7 +74,7 @@ impl TableHistory {
             group.shard_starts.get(&done.shard()).is_none_or(|start| start.after < *done)
                 && self.since.is_none_or(|since| done.record_secs() > since.0 / 1_000 + CHANGE_SECS)
         };
-        Span { after: done.filter(is_in_table).map(Into::into), last: last.into() }
+        Span { after: done.filter(is_in_table).map(LogPosition::of_record), last: LogPosition::of_record(last) }
     }
 }
 

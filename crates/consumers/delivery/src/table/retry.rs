@@ -9,13 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_formats::FailedRecord;
 use thalweg_sink::{Refusal, Retried, Retry, WriterState, compute};
-use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
+use thalweg_types::{ShardId, UnixMillis};
 
 use super::{Attempt, Rows, Table};
 use crate::contents::Contents;
 use crate::failed::{Cause, Failed};
 use crate::naming::Naming;
-use crate::retry::{failed_records, hash_of_ids, record};
+use crate::retry::{failed_records, hash_of_ids, number_of, record};
 use crate::storage::{Existing, Object};
 use crate::target::TargetError;
 
@@ -31,6 +31,8 @@ pub(crate) struct Standing {
     pub(crate) is_replaying: bool,
     /// When the shards of the stream were created. The table knows neither expired ones nor those of a former stream.
     pub(crate) shards: BTreeMap<ShardId, UnixMillis>,
+    /// Records that arrived by this time may have expired or been trimmed.
+    pub(crate) expired_until: UnixMillis,
 }
 
 /// What a retry does with a record.
@@ -45,9 +47,8 @@ pub(crate) enum Fate {
 
 impl Standing {
     pub(crate) fn fate(&self, failed: &FailedRecord) -> Fate {
-        let number = failed.sequence_number.as_ref().and_then(|number| number.parse::<SequenceNumber>().ok());
-        let number =
-            number.filter(|number| self.shards.get(&number.shard()).map(|at| at.secs()) == Some(number.created_secs()));
+        let number = number_of(failed)
+            .filter(|number| self.shards.get(&number.shard()).map(|at| at.secs()) == Some(number.created_secs()));
         let Some((number, pass)) = number.zip(failed.pass) else { return Fate::Write };
         let committed = self.table.coverage.get(&number.shard()).and_then(|ranges| ranges.pass_of(number.into()));
         if committed > Some(pass) {
@@ -70,8 +71,8 @@ impl Table<'_> {
         let state = self.state().await?;
         if state.receipts < receipts {
             return Err(TargetError::Service(format!(
-                "the table lacks rows that `retry` wrote, as after a restore: `thalweg deliver seek {} --to oldest \
-                 --only-missing` returns their records to the error output",
+                "the table is missing rows that `retry` wrote, for example after a database restore: return their records \
+                 to the error output with `thalweg deliver seek {} --to oldest --only-missing`",
                 self.attempt.delivery
             )));
         }
