@@ -35,7 +35,7 @@ const SIZE_BYTES_MIN: u64 = 1024;
 /// Most retries of a call of the function, as in Firehose.
 const FUNCTION_RETRIES_MAX: u64 = 300;
 /// Most bytes of the JSON without `aws`, because it is part of the note of each object.
-const TEXT_BYTES_MAX: usize = 7 * 1024;
+pub(crate) const TEXT_BYTES_MAX: usize = 7 * 1024;
 
 /// What a delivery does.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,8 +7,9 @@ use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
 
 use crate::definition::Definition;
 
-/// Most shards that share an object: the note names each of them.
-pub(crate) const PARTS_MAX: usize = 200;
+/// The maximum number of shards that share an object. The note lists them all, and must fit into a cursor even with ten-digit
+/// shard ids and the largest definition.
+pub(crate) const PARTS_MAX: usize = 180;
 
 /// The note of one shard.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -109,12 +110,15 @@ impl Note {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::definition::TEXT_BYTES_MAX;
 
     /// The cursor of a shard has room for 16 KiB.
     #[test]
     fn the_note_of_the_largest_object_fits() {
-        let last = SequenceNumber::new(UnixMillis(1 << 42), ShardId(99_999), 1 << 40, 99_999, UnixMillis(1 << 42));
-        let definition = Definition { to: "x".repeat(7_000), ..Definition::default() };
+        let shard = ShardId(u32::MAX);
+        let last = SequenceNumber::new(UnixMillis(1 << 42), shard, 1 << 40, 999_999, UnixMillis(1 << 42));
+        // The rest of the definition stands for what the cluster adds after the size was checked.
+        let definition = Definition { to: "x".repeat(TEXT_BYTES_MAX), ..Definition::default() };
         let plan = ObjectPlan {
             id: u64::MAX,
             delivery: "d".repeat(64),
@@ -123,7 +127,7 @@ mod tests {
             time: 1 << 42,
             records: 1 << 30,
             memory_bytes: 1 << 30,
-            parts: vec![Part::new(ShardId(99_999), last, true); PARTS_MAX],
+            parts: vec![Part::new(shard, last, true); PARTS_MAX],
         };
         let note = Note::Object(Box::new(plan));
         let encoded = note.encode();
