@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use thalweg_backup::Backup;
-use thalweg_backup::follow::{Finder, LoadedUntil, Newest};
+use thalweg_backup::follow::{Finder, LoadedUntil, Newest, SavedStream};
 use thalweg_backup::location::Store;
 use thalweg_catalog::{Catalog, Standby, StandbyChange, StandbyPhase, StorageAddress, TroubleCause};
 use thalweg_types::{GroupId, StreamId, UnixMillis};
@@ -58,8 +58,17 @@ impl Site {
         };
         let loaded = Loaded::default();
         let work = |task| {
-            let (finder, tables) = (Finder::default(), BTreeMap::new());
-            Follower { site: &self, task, loaded: &loaded, finder, tables, poll: POLL_FIRST, second_writer: None }.run()
+            let follower = Follower {
+                site: &self,
+                task,
+                loaded: &loaded,
+                finder: Finder::default(),
+                streams: BTreeMap::new(),
+                tables: BTreeMap::new(),
+                poll: POLL_FIRST,
+                second_writer: None,
+            };
+            follower.run()
         };
         self.node.while_leading(due, work, || ()).await;
     }
@@ -70,6 +79,8 @@ struct Follower<'a> {
     task: Task,
     loaded: &'a Loaded,
     finder: Finder,
+    /// The streams of the last backup, by the SHA-256 of their objects.
+    streams: BTreeMap<String, Arc<SavedStream>>,
     /// The SHA-256 of each lease table that it has loaded.
     tables: BTreeMap<String, String>,
     poll: Duration,

@@ -49,6 +49,7 @@ impl Site {
         let work = |(settings, cluster, writer): (ScheduleSettings, String, Option<u64>)| async move {
             let mut schedule = Schedule::new(cluster, settings.every_secs);
             schedule.writer = writer;
+            schedule.writes_patches = writer.is_some();
             let scheduler = Scheduler { site, settings, schedule, may_write, sweep_failure: Mutex::new(None) };
             futures::future::join(scheduler.back_up(), scheduler.sweep()).await;
         };

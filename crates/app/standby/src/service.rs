@@ -5,7 +5,9 @@
 use std::time::Duration;
 
 use thalweg_backup::{BackupError, scheduled, tables};
-use thalweg_catalog::{FeatureLevel, ScheduleChange, ScheduleSettings, StandbyChange, StandbyPhase, StorageAddress};
+use thalweg_catalog::{
+    FeatureLevel, OFFSET_GAP_MAX, ScheduleChange, ScheduleSettings, StandbyChange, StandbyPhase, StorageAddress,
+};
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_proto::v1::standby_service_server::StandbyService;
@@ -162,6 +164,9 @@ impl StandbyService for Site {
         self.must_be_upgraded().await?;
         let OpenStandbyRequest { force, offset_gap } = request.into_inner();
         if let Some(offset_gap) = offset_gap {
+            if offset_gap > OFFSET_GAP_MAX {
+                return Err(invalid(format!("offset gap {offset_gap} exceeds the maximum of {OFFSET_GAP_MAX}")).into());
+            }
             if !self.node.has_level(FeatureLevel::OWNERSHIP).await {
                 return Err(not_upgraded(Reason::InUse, "small gaps in Kafka offsets").into());
             }

@@ -98,8 +98,14 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
         set_up.carry_out(&plan, cluster.client(), |step| done.set(done.get() + usize::from(is_change(step))));
     let outcome = cluster.watch(|| format!("applying: {} of {all} steps are done", done.get()), applying).await;
     if all > 0 {
-        let rest = if outcome.is_ok() { "" } else { "; mend the cause, and apply the file again" };
+        let rest = if outcome.is_ok() { "" } else { "; fix the cause, and apply the file again" };
         tell(&format!("steps done: {} of {all}{rest}", done.get()));
+    }
+    if plan.steps.iter().any(|step| step.kind == Kind::BackupSchedule && is_change(step))
+        && let Ok(Some(schedule)) = cluster.client().standby().schedule().await
+        && !schedule.suspended.is_empty()
+    {
+        tell(&format!("warning: {}", visible(&schedule.suspended)));
     }
     outcome
 }

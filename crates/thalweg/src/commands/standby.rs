@@ -37,7 +37,7 @@ pub(crate) enum StandbyCommand {
     #[command(alias = "describe", alias = "show")]
     Status(StatusArgs),
     /// Promote the standby: load the last backup, and let the streams accept records; repeat it after an interruption
-    #[command(alias = "promote")]
+    #[command(visible_alias = "promote")]
     Open(open::OpenArgs),
     /// List the records that the other site has and this one never got, and put them into the streams
     Remainder(remainder::RemainderArgs),

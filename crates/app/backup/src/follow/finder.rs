@@ -1,4 +1,4 @@
-//! Finds the newest backup that a standby can load: a complete one of all streams of its source.
+//! Finds the newest backup that a standby can load: one that lists all streams of its source.
 //!
 //! Holds: a look costs one listing, and one read for each new backup that is not older than the one that it finds.
 
@@ -36,7 +36,7 @@ pub struct Newest {
 
 pub(super) fn is_loadable(backup: &Backup) -> bool {
     // A backup by hand names no cluster if it has no streams.
-    let has_all = backup.all_streams && backup.has_all_jobs && !backup.is_partial();
+    let has_all = backup.lists_everything() && backup.has_all_jobs;
     has_all && !backup.without_majority && !backup.cluster.is_empty()
 }
 

@@ -4,6 +4,7 @@
 //! listed as stale. Lease tables come last, so that no lease names a shard that the standby lacks.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -61,7 +62,10 @@ impl Follower<'_> {
             stale::as_failure(&stale)?;
         }
         self.load_tables(store, backup).await?;
-        let tables = backup.tables.iter().map(|table| table.name.clone()).collect();
+        let mut tables: BTreeSet<String> = backup.tables.iter().map(|table| table.name.clone()).collect();
+        if backup.tables_stale.is_some() {
+            tables.extend(self.standby()?.tables);
+        }
         let backup = BackupMark { id: backup.id.clone(), created_at };
         Ok(self.site.change_standby(StandbyChange::Loaded { backup, tables, moves }).await?)
     }
@@ -81,15 +85,14 @@ impl Follower<'_> {
     }
 
     /// Fails as a whole only if the storage does.
-    async fn load_streams(&self, store: &Store, backup: &Backup) -> Result<LoadedStreams, Failure> {
+    async fn load_streams(&mut self, store: &Store, backup: &Backup) -> Result<LoadedStreams, Failure> {
         let mut moves = self.standby()?.moves;
         let mut streams: Vec<&StreamInBackup> = backup.streams.iter().collect();
         // A cluster gives ids in rising order.
         streams.sort_by_key(|stream| stream.stream_id);
-        let mut failed = BTreeMap::new();
+        let (mut failed, mut read) = (BTreeMap::new(), BTreeMap::new());
         for streams in streams.chunks(STREAMS_MAX) {
-            let reads =
-                Vec::from_iter(streams.iter().map(|stream| SavedStream::read(store, &stream.name, &stream.sha256)));
+            let reads = Vec::from_iter(streams.iter().map(|stream| self.read_stream(store, stream)));
             let (mut defined, mut failures) = (Vec::new(), Vec::new());
             for (stream, read) in streams.iter().zip(join_all(reads).await) {
                 match self.define(stream, read, UnixMillis(backup.created_ms), &mut moves).await {
@@ -108,18 +111,28 @@ impl Follower<'_> {
                 return Err(failure.clone().of(format_args!("stream {name}")));
             }
             failed.extend(failures);
+            read.extend(defined.into_iter().map(|(stream, saved)| (stream.sha256.clone(), saved)));
         }
+        self.streams = read;
         Ok(LoadedStreams { moves, failed })
+    }
+
+    /// An idle stream has the same object in every backup, and costs no request.
+    async fn read_stream(&self, store: &Store, stream: &StreamInBackup) -> Result<Arc<SavedStream>, BackupError> {
+        match self.streams.get(&stream.sha256) {
+            Some(known) => Ok(known.clone()),
+            None => SavedStream::read(store, &stream.name, &stream.sha256).await.map(Arc::new),
+        }
     }
 
     /// Brings the stream in the catalog up to date, on nodes that can load it.
     async fn define(
         &self,
         stream: &StreamInBackup,
-        read: Result<SavedStream, BackupError>,
+        read: Result<Arc<SavedStream>, BackupError>,
         backup: UnixMillis,
         moves: &mut u64,
-    ) -> Result<SavedStream, Failure> {
+    ) -> Result<Arc<SavedStream>, Failure> {
         let (saved, source, catalog) = (read?, stream.stream_id, self.site.catalog());
         let exists = catalog.followed_stream(source).is_some();
         if !exists {
@@ -150,7 +163,8 @@ impl Follower<'_> {
         let client = self.site.client();
         let mut gone = self.standby()?.tables;
         gone.extend(self.tables.keys().cloned());
-        gone.retain(|name| backup.tables.iter().all(|table| table.name != *name));
+        // A source that could not read its lease tables does not know which of them exist.
+        gone.retain(|name| backup.tables_stale.is_none() && backup.tables.iter().all(|table| table.name != *name));
         for name in gone {
             self.check_not_sealed().await?;
             tables::delete(&client, &name).await?;

@@ -13,6 +13,7 @@ use super::{LOOK, existing, print};
 use crate::cli::{ConnectArgs, OutputArgs};
 use crate::commands::admin::take_over::take_over;
 use crate::commands::backup::tell_what_jobs_need;
+use crate::commands::offset_gap::OffsetGapArgs;
 use crate::exit::{Exit, Failure};
 use crate::human;
 use crate::output::tell;
@@ -35,6 +36,8 @@ pub(crate) struct OpenArgs {
     #[arg(long)]
     take_over: bool,
     #[command(flatten)]
+    offsets: OffsetGapArgs,
+    #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]
     output: OutputArgs,
@@ -44,8 +47,9 @@ pub(super) async fn run(args: OpenArgs) -> anyhow::Result<()> {
     let deadline = Instant::now() + args.connect.timeout.unwrap_or(PATIENCE);
     let connection = args.connect.open()?;
     existing(&connection).await?;
-    let begun =
-        connection.change("opening the standby", LOOK, connection.client().standby().begin_open(args.force)).await?;
+    let calls = connection.client().standby();
+    let opening = calls.begin_open_with_offset_gap(args.force, args.offsets.offset_gap);
+    let begun = connection.change("opening the standby", LOOK, opening).await?;
     let seen = RefCell::new(begun);
     let doing = || match &seen.borrow().failure {
         Some(failure) => format!("opening the standby: {}; trying again", visible(&failure.text)),
