@@ -6,7 +6,9 @@ use thalweg_types::{StreamName, UnixMillis};
 
 use super::streams::{check_record_bytes_max, check_replication, check_retention};
 use crate::settings::stream_settings::{MODE_CHANGES_PER_DAY_MAX, within_day};
-use crate::{Applied, Catalog, Outcome, Refusal, Rules, Stream, StreamMode, StreamPatch, StreamSettings, tags};
+use crate::{
+    Applied, Catalog, FeatureLevel, Outcome, Refusal, Rules, Stream, StreamMode, StreamPatch, StreamSettings, tags,
+};
 
 impl Catalog {
     pub(super) fn update_stream(
@@ -35,7 +37,10 @@ impl Catalog {
         if stream.settings == settings && (stream.record_bytes_max, stream.replication) == others {
             return Ok(Applied::Unchanged);
         }
+        let stops_tiering = stream.is_tiered() && settings.keep_local_secs.is_none();
+        let was_tiered = stops_tiering && self.feature_level() >= FeatureLevel::OWNERSHIP;
         let stream = self.stream_mut(name)?;
+        stream.tiering.was_tiered |= was_tiered;
         stream.settings = settings;
         if let Some(hours) = retention_hours {
             stream.retain_for(hours, now);

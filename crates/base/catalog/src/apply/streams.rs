@@ -12,8 +12,8 @@ use super::restores::STREAM_IDS_END;
 use super::{known_shard, wrong_status};
 use crate::refusal::RECORD_BYTES_MAX_LEAST;
 use crate::{
-    Applied, Catalog, NewStream, Outcome, Refusal, RetentionChange, Shard, ShardOffsets, ShardState, Shards, SizeLimit,
-    Stream, StreamSettings, StreamStatus, VideoPatch,
+    Applied, Catalog, FeatureLevel, NewStream, Outcome, Refusal, RetentionChange, Shard, ShardOffsets, ShardState,
+    Shards, SizeLimit, Stream, StreamSettings, StreamStatus, StreamTiering, VideoPatch,
 };
 
 impl Catalog {
@@ -71,6 +71,7 @@ impl Catalog {
             created_at: now,
             trimmed_until: UnixMillis(0),
             dropped_until: None,
+            tiering: StreamTiering::default(),
             reshards: Vec::new(),
             scaling: None,
             settings: StreamSettings {
@@ -164,9 +165,16 @@ impl Catalog {
         }
         let patch = VideoPatch { retention_hours: Some(hours), ..VideoPatch::default() };
         let video = stream.settings.video.is_some().then(|| patch.applied_to(stream)).transpose()?;
+        // The Kinesis API names the direction of a change, and its changes are final.
+        let has_grace =
+            change == RetentionChange::Set && stream.is_tiered() && self.feature_level() >= FeatureLevel::OWNERSHIP;
+        let grace_secs = self.tiering().filter(|_| has_grace).map(|tiering| tiering.delete_after_secs);
         let stream = self.stream_mut(name)?;
         stream.settings.video = video;
-        stream.retain_for(hours, now);
+        match grace_secs {
+            Some(grace_secs) => stream.retain_with_grace(hours, grace_secs, now),
+            None => stream.retain_for(hours, now),
+        }
         Ok(Applied::Changed)
     }
 
@@ -204,6 +212,7 @@ impl Catalog {
         let stream = self.stream_mut(name)?;
         stream.trimmed_until = trimmed_until;
         stream.shards.edit(|by_id| known.iter().for_each(|id| drop(by_id.remove(id))));
+        stream.tiering.lost.retain(|lost| !known.contains(&lost.shard));
         for group in stream.groups.values_mut() {
             group.shard_starts.retain(|shard, _| !known.contains(shard));
         }

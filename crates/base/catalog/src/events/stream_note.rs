@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::JobKind;
+use crate::{JobKind, LostObject};
 
 /// Most readers that one event names. The event log keeps many events.
 const READERS_MAX: usize = 10;
@@ -24,6 +24,11 @@ pub enum StreamNote {
         cause: LossCause,
         /// The readers.
         readers: Vec<UnhandledRecords>,
+    },
+    /// An operator has given up the records of a tiered object.
+    Abandoned {
+        /// The object.
+        object: Box<LostObject>,
     },
 }
 
@@ -81,6 +86,7 @@ impl StreamNote {
         match self {
             StreamNote::Full { .. } => "stream_full",
             StreamNote::Lost { .. } => "unhandled_records_lost",
+            StreamNote::Abandoned { .. } => "tiered_object_abandoned",
         }
     }
 
@@ -88,6 +94,7 @@ impl StreamNote {
     pub fn what(&self) -> String {
         match self {
             StreamNote::Full { .. } => "is full, and refuses writes".to_owned(),
+            StreamNote::Abandoned { object } => format!("lost: {object}"),
             StreamNote::Lost { readers, .. } => {
                 format!("lost: {}", readers.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
             }
@@ -98,6 +105,7 @@ impl StreamNote {
     pub fn why(&self) -> String {
         match self {
             StreamNote::Full { limit_bytes } => at_limit(*limit_bytes),
+            StreamNote::Abandoned { object } => format!("their tiered object {}, and was abandoned", object.problem),
             StreamNote::Lost { cause: LossCause::StreamDeleted, .. } => "the stream was deleted".to_owned(),
             StreamNote::Lost { cause: LossCause::StreamTrimmed, .. } => "the stream was trimmed".to_owned(),
             StreamNote::Lost { cause: LossCause::JobDeleted, .. } => "the job was deleted".to_owned(),

@@ -8,9 +8,9 @@
 //! owner has the same records up to there.
 
 use serde::{Deserialize, Serialize};
-use thalweg_types::UnixMillis;
+use thalweg_types::{StreamId, UnixMillis};
 
-use crate::{FeatureLevel, StorageAddress};
+use crate::{Catalog, EventKind, FeatureLevel, StorageAddress, StreamNote, TieredStreamChange};
 
 /// The longest time for which records may stay on the disks before they are tiered, and for which expired objects stay.
 pub(crate) const TIERING_SECS_MAX: u64 = 365 * 24 * 3_600;
@@ -28,6 +28,16 @@ pub struct Tiering {
     pub delete_after_secs: u64,
     /// Shows that the objects are this cluster's.
     pub claim: Claim,
+    /// How often the objects have moved to another location. A shard rejects a cut that names an earlier generation.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub generation: u32,
+    /// The previous location, while the cluster copies the objects that the current one lacks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moving_from: Option<StorageAddress>,
+}
+
+fn is_zero(generation: &u32) -> bool {
+    *generation == 0
 }
 
 /// The newest token of the cluster.
@@ -56,6 +66,25 @@ pub enum TieringChange {
         /// See [`Tiering::delete_after_secs`].
         delete_after_secs: u64,
     },
+    /// Sets another storage, and starts a generation. The cluster then copies the objects that are missing there.
+    Move {
+        /// Where it is.
+        storage: StorageAddress,
+        /// See [`Tiering::delete_after_secs`].
+        delete_after_secs: u64,
+    },
+    /// No shard needs the previous storage any longer. Changes nothing in another generation.
+    EndMove {
+        /// The generation that the move has started.
+        generation: u32,
+    },
+    /// Changes what is recorded about the tiered records of a stream, if it still exists.
+    Stream {
+        /// Which stream.
+        id: StreamId,
+        /// How.
+        change: TieredStreamChange,
+    },
     /// Forgets the storage, which no stream has used.
     Remove,
     /// The storage has the token of this epoch and no rival. Changes nothing in another epoch.
@@ -82,6 +111,23 @@ impl TieringChange {
             | TieringChange::Remove
             | TieringChange::Renew { .. }
             | TieringChange::TakeOver { .. } => FeatureLevel::MANAGED_JOBS,
+            TieringChange::Move { .. } | TieringChange::EndMove { .. } | TieringChange::Stream { .. } => {
+                FeatureLevel::OWNERSHIP
+            }
+        }
+    }
+}
+
+impl TieringChange {
+    /// The event that the change causes. `after` is the catalog with it.
+    pub(crate) fn event(&self, after: &Catalog) -> Option<EventKind> {
+        match self {
+            TieringChange::Stream { id, change: TieredStreamChange::Lose(lost) } if lost.is_abandoned => {
+                let note = StreamNote::Abandoned { object: lost.clone() };
+                Some(EventKind::StreamNoted { stream: after.stream_by_id(*id)?.name.clone(), note })
+            }
+            TieringChange::Renew { .. } | TieringChange::EndMove { .. } | TieringChange::Stream { .. } => None,
+            _ => Some(EventKind::AccountChanged),
         }
     }
 }

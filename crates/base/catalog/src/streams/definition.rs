@@ -14,8 +14,8 @@ use thalweg_types::{GroupId, HashRange, SequenceNumber, ShardId, StreamId, Strea
 
 use super::stream::expired_until;
 use crate::{
-    ConsumerGroup, Durability, FanOutConsumer, NewStream, Rules, Shard, ShardOffsets, ShardState, Shards, Stream,
-    StreamSettings, StreamStatus,
+    ConsumerGroup, Durability, FanOutConsumer, LostObject, NewStream, RetentionGrace, Rules, Shard, ShardOffsets,
+    ShardState, Shards, Stream, StreamSettings, StreamStatus, StreamTiering,
 };
 
 /// A stream without the places where it runs.
@@ -49,6 +49,13 @@ pub struct StreamDefinition {
     pub groups: Vec<ConsumerGroup>,
     /// Its shards by rising id, closed ones too.
     pub shards: Vec<ShardDefinition>,
+    /// Its tiered objects that are missing, damaged or abandoned. A restored stream does not inherit them, because a backup
+    /// may contain a copy of their records.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost_objects: Vec<LostObject>,
+    /// Set while a lower retention can be undone. A standby keeps the records for as long.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retention_grace: Option<RetentionGrace>,
 }
 
 /// A shard without the nodes that hold it.
@@ -99,7 +106,26 @@ impl StreamDefinition {
             // Jobs have secrets, and are restored only on request: see `Stream::saved_jobs`.
             groups: stream.groups.values().filter(|group| group.job.is_none()).cloned().collect(),
             shards: with_children(stream.shards.iter().filter(|shard| shard.is_visible()).map(ShardDefinition::of)),
+            lost_objects: stream.tiering.lost.clone(),
+            retention_grace: stream.tiering.grace,
         }
+    }
+
+    /// The definition that is stored beside the tiered objects of a stream. It leaves out what changes often or needs
+    /// positions. `None` while the stream is being opened or deleted.
+    pub fn of_tiered(stream: &Stream) -> Option<StreamDefinition> {
+        let mut definition = StreamDefinition::of(stream);
+        match &stream.loading {
+            Some(loading) => {
+                let closed = |shard: &Shard| loading.closed.get(&shard.id).copied();
+                let shard = |shard| ShardDefinition { closed: closed(shard), ..ShardDefinition::of(shard) };
+                definition.shards = stream.shards.iter().map(shard).collect();
+            }
+            None if stream.serves() => {}
+            None => return None,
+        }
+        definition.lost_objects.retain(|lost| lost.is_abandoned);
+        Some(StreamDefinition { groups: Vec::new(), retention_grace: None, ..definition })
     }
 
     /// Records that arrived before this time are past retention at `now`.
@@ -172,6 +198,7 @@ impl StreamDefinition {
             created_at: self.created_at,
             trimmed_until: self.trimmed_until,
             dropped_until: None,
+            tiering: StreamTiering { grace: self.retention_grace, ..StreamTiering::default() },
             reshards: Vec::new(),
             scaling: None,
             settings: self.settings.clone(),

@@ -19,7 +19,8 @@ use crate::changed;
 use crate::streams::shards::ById;
 use crate::streams::stream::expired_until;
 use crate::{
-    Catalog, Durability, ReshardId, RetentionHold, Shard, ShardState, SizeLimit, Stream, StreamStatus, TopicShard,
+    Catalog, Durability, LostObject, ReshardId, RetentionGrace, RetentionHold, Shard, ShardState, SizeLimit, Stream,
+    StreamStatus, TopicShard,
 };
 
 /// One replica that a node has to run.
@@ -67,6 +68,10 @@ pub struct ReplicaSpec {
     pub trimmed_until: UnixMillis,
     /// Records older than this are deleted, even if a job holds them.
     pub dropped_until: Option<UnixMillis>,
+    /// Set after the retention of a tiered stream was lowered.
+    pub retention_grace: Option<RetentionGrace>,
+    /// The abandoned objects of the shard, by log index. Readers skip them.
+    pub gaps: Vec<LostObject>,
     /// How many bytes all shards of the stream may hold together.
     pub size_limit: Option<SizeLimit>,
     /// The jobs for which retention waits.
@@ -80,9 +85,30 @@ pub struct ReplicaSpec {
 }
 
 impl ReplicaSpec {
-    /// Records that arrived before this time have expired for good.
+    /// Records that arrived before this time are past retention.
     pub fn expired_until(&self, now: UnixMillis) -> UnixMillis {
         expired_until(self.retention_hours, self.trimmed_until, now)
+    }
+
+    /// The grace period of a lower retention, unless it has ended.
+    pub fn running_grace(&self, now: UnixMillis) -> Option<RetentionGrace> {
+        self.retention_grace.filter(|grace| grace.runs_at(now))
+    }
+
+    /// Records that arrived before this time have expired, and no change of the retention brings them back.
+    pub fn deletable_until(&self, now: UnixMillis) -> UnixMillis {
+        let hours = self.running_grace(now).map_or(self.retention_hours, |grace| grace.previous_hours);
+        expired_until(hours, self.trimmed_until, now)
+    }
+
+    /// The abandoned object that had this log index.
+    pub fn gap_at(&self, index: u64) -> Option<&LostObject> {
+        self.gaps.iter().find(|gap| gap.indexes().contains(&index))
+    }
+
+    /// The first log index from `index` on that is in no gap.
+    pub fn after_gaps(&self, index: u64) -> u64 {
+        self.gaps.iter().fold(index, |index, gap| if gap.indexes().contains(&index) { gap.next_index } else { index })
     }
 }
 
@@ -129,6 +155,7 @@ fn common_terms(stream: &Stream) -> impl PartialEq {
         stream.retention_hours,
         stream.trimmed_until,
         stream.dropped_until,
+        stream.tiering.clone(),
         stream.settings.size_limit,
         stream.durability,
         stream.record_bytes_max,
@@ -166,6 +193,8 @@ impl ReplicaSpec {
             retention_hours: stream.retention_hours,
             trimmed_until: stream.trimmed_until,
             dropped_until: stream.dropped_until,
+            retention_grace: stream.tiering.grace,
+            gaps: stream.tiering.gaps(shard.id).cloned().collect(),
             size_limit: stream.settings.size_limit,
             holds: stream.holds(),
             durability: stream.durability,

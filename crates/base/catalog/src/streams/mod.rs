@@ -3,7 +3,7 @@
 //! A [`stream`] owns its [`shards`], each of which is a [`shard`] with a place in the stream's [`lineage`].
 //! [`index`] finds streams by name and by id. [`create`] is the workflow that opens a new stream, and
 //! [`desired`] derives which replicas a node has to run. A [`definition`] is what a backup keeps of a stream. A
-//! [`topic`] is a stream with partitions.
+//! [`topic`] is a stream with partitions. [`tiered`] records lost objects and a lower retention that can be undone.
 
 pub mod create;
 pub(crate) mod definition;
@@ -15,5 +15,6 @@ pub(crate) mod shard;
 pub(crate) mod shards;
 pub(crate) mod size;
 pub(crate) mod stream;
+pub(crate) mod tiered;
 pub(crate) mod topic;
 pub(crate) mod traffic;

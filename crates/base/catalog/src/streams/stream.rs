@@ -13,6 +13,7 @@ use thalweg_types::{HashKey, ShardId, StreamId, StreamName, UnixMillis};
 
 use crate::{
     ConsumerGroup, ConsumerRef, FanOutConsumer, ReshardId, Shard, ShardClosing, Shards, StreamMode, StreamSettings,
+    StreamTiering,
 };
 
 /// After skipped ids, the next shard has a multiple of this as its id. No stream gets as many shards.
@@ -50,6 +51,9 @@ pub struct Stream {
     /// until retention ends, so that their readers find the children. Only moves forward.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dropped_until: Option<UnixMillis>,
+    /// What is known about its tiered records.
+    #[serde(default, skip_serializing_if = "StreamTiering::is_default")]
+    pub tiering: StreamTiering,
     /// Running reshards.
     pub reshards: Vec<ReshardId>,
     /// The running change of the shard count.
@@ -203,6 +207,7 @@ impl Stream {
     pub(crate) fn retain_for(&mut self, hours: u32, now: UnixMillis) {
         self.trimmed_until = self.expired_until(now);
         self.retention_hours = hours;
+        self.tiering.grace = None;
     }
 
     /// Number of shards that count towards limits: the open ones, and those that a stream that is being

@@ -1,8 +1,8 @@
 //! The storage for tiered records: which streams may ask for it, and how the cluster's claim moves.
 
 use thalweg_catalog::{
-    Applied, Catalog, CatalogOperation, Edit, FeatureLevel, Outcome, Refusal, Rules, SizeLimit, StorageAddress,
-    StreamPatch, TieringChange, WhenFull,
+    Applied, Catalog, CatalogOperation, Command, Edit, FeatureLevel, Outcome, Refusal, RetentionChange, Rules,
+    SizeLimit, StorageAddress, StreamPatch, TieringChange, WhenFull,
 };
 use thalweg_types::UnixMillis;
 
@@ -93,4 +93,65 @@ fn a_late_renewal_changes_nothing_and_taking_over_passes_the_rival() {
         assert!(claim.epoch > rival_epoch);
         assert_eq!((claim.foreign_after, claim.confirmed_until), (Some(2), at_hour(1)));
     }
+}
+
+/// A cluster at the newest feature level, whose stream `s` is tiered and has a retention of 1,000 hours.
+fn tiered_for_long() -> Catalog {
+    let mut catalog = cluster_with_stream(1);
+    catalog.apply(&Command::RaiseFeatureLevel { to: FeatureLevel::OWNERSHIP }).unwrap();
+    let storage = StorageAddress { url: "s3://lake/a".to_owned(), connection: None };
+    change(&mut catalog, TieringChange::Store { storage, delete_after_secs: 10 * 3_600 }, 0).unwrap();
+    keep_local(&mut catalog, Edit::Set(60)).unwrap();
+    retain(&mut catalog, 1_000, RetentionChange::Set, START);
+    catalog
+}
+
+/// Changes the retention, and returns the time before which records stay deleted.
+fn retain(catalog: &mut Catalog, hours: u32, change: RetentionChange, now: UnixMillis) -> UnixMillis {
+    ask(catalog, CatalogOperation::SetRetention { stream: name("s"), hours, change }, now).unwrap();
+    catalog.stream(&name("s")).unwrap().trimmed_until
+}
+
+#[test]
+fn a_lower_retention_is_undone_only_in_time_and_not_through_the_kinesis_api() {
+    use RetentionChange::{Decrease, Increase, Set};
+    for (lower, raise, hour, deleted_until) in [
+        (Set, Set, 2_009, 1_009),
+        (Set, Set, 2_010, 1_986),
+        (Decrease, Set, 2_001, 1_977),
+        (Set, Increase, 2_001, 1_977),
+    ] {
+        let catalog = &mut tiered_for_long();
+        retain(catalog, 24, lower, at_hour(2_000));
+        assert_eq!(
+            retain(catalog, 5_000, raise, at_hour(hour)),
+            at_hour(deleted_until),
+            "{lower:?}, {raise:?}, {hour}"
+        );
+        assert_eq!(catalog.stream(&name("s")).unwrap().tiering.grace, None);
+    }
+}
+
+#[test]
+fn a_grace_period_without_an_agreed_time_starts_at_the_next_renewal() {
+    let catalog = &mut tiered_for_long();
+    retain(catalog, 24, RetentionChange::Set, UnixMillis(0));
+    change(catalog, TieringChange::Renew { epoch: 0, token: 1 }, 2_000).unwrap();
+    assert_eq!(catalog.stream(&name("s")).unwrap().tiering.grace.unwrap().until, Some(at_hour(2_010)));
+}
+
+#[test]
+fn during_a_move_the_cluster_can_only_return_to_the_previous_location() {
+    let catalog = &mut tiered_for_long();
+    let mut ask = |change| ask(catalog, CatalogOperation::ChangeTiering { change }, START);
+    let to = |url: &str| TieringChange::Move {
+        storage: StorageAddress { url: url.to_owned(), connection: None },
+        delete_after_secs: 60,
+    };
+    assert_eq!([ask(to("s3://b")), ask(to("s3://b"))], [Ok(Applied::Changed), Ok(Applied::Unchanged)]);
+    assert_eq!(ask(to("s3://c")), Err(Refusal::TieringInUse));
+    ask(to("s3://lake/a")).unwrap();
+    assert_eq!(ask(TieringChange::EndMove { generation: 1 }), Ok(Applied::Unchanged));
+    ask(TieringChange::EndMove { generation: 2 }).unwrap();
+    ask(to("s3://c")).unwrap();
 }
