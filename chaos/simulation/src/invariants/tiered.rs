@@ -73,15 +73,17 @@ impl Tiered {
 
     fn look(&mut self, world: &World, at: (u64, GroupId), replica: &Arc<Replica>) {
         let (extent, weak) = (replica.extent(), Arc::downgrade(replica));
+        // Hidden records may be recalled, so their objects must stay.
+        let kept = extent.kept_first()..extent.local_first();
         let known = self.replicas.get(&at).filter(|known| known.replica.ptr_eq(&weak));
-        if known.is_some_and(|known| known.cold == extent.cold()) {
+        if known.is_some_and(|known| known.cold == kept) {
             return;
         }
         self.opened += u64::from(known.is_none());
         let number = known.map_or(self.opened, |known| known.number);
-        self.replicas.insert(at, Watched { replica: weak, number, cold: extent.cold() });
+        self.replicas.insert(at, Watched { replica: weak, number, cold: kept.clone() });
         let spec = replica.spec();
-        let cold = ShardPart { shard: (spec.stream_id, spec.shard), indexes: extent.cold() };
+        let cold = ShardPart { shard: (spec.stream_id, spec.shard), indexes: kept };
         let mut cuts = world.tiered.cuts.lock();
         let next = cuts.entry(cold.shard).or_default();
         if extent.tiered_next() > *next {

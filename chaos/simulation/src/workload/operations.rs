@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_client::{CallError, Client, CreateStream, NodeId, StreamName};
+use thalweg_client::{CallError, Client, CreateStream, NodeId, RetentionChange, StreamName};
 use tokio::time::{sleep, timeout};
 
 use super::{REPLICATION, kafka, now_ns, open_shards_of, stream};
@@ -104,7 +104,13 @@ async fn perform(world: &World, client: &Client, name: &StreamName, operation: O
         }
         FaultKind::Retention => {
             let (call, hours) = (now_ns(), 24 + (dice % 1_000) as u32);
-            match streams.set_retention(name, hours).await {
+            let change = match world.plan.extras.tiering {
+                None => RetentionChange::Set,
+                // The checker requires that no record returns. On a tiered stream, only a change with a direction is final.
+                Some(_) if hours < streams.describe(name).await?.retention_hours => RetentionChange::Decrease,
+                Some(_) => RetentionChange::Increase,
+            };
+            match streams.change_retention(name, hours, change).await {
                 Ok(_) => world.recorder.retention(call, now_ns(), hours),
                 Err(error) => {
                     world.recorder.perhaps_retention(call, now_ns(), hours);

@@ -11,7 +11,10 @@
 //!                                                     cursors: changes, see `cursor::codec`
 //!                                                     queues:  a change, see `queue::codec`
 //!                                                     cut:     index u64 │ at, ms u64 │ from u64 │ records u64 │ bytes u64
+//!                                                              [│ generation u32, unless it is 0]
 //!                                                     expire:  bytes u64
+//!                                                     relocate: generation u32
+//!                                                     hide, recall: as a trim; index 0 recalls all hidden records
 //! ```
 //! `time` is the arrival of an append, or the moment of a seal. A trim and a cut carry the time and the
 //! record count of the last entry that they remove, because a replica that starts there needs them. For cursors, the
@@ -40,6 +43,9 @@ const KIND_QUEUES: u8 = 6;
 const KIND_TABLES: u8 = 7;
 const KIND_CUT: u8 = 8;
 const KIND_EXPIRE: u8 = 9;
+const KIND_RELOCATE: u8 = 10;
+const KIND_HIDE: u8 = 11;
+const KIND_RECALL: u8 = 12;
 const COMMON_BYTES: usize = 16;
 const NUMBERING_RISING: u16 = 1;
 const NUMBERING_RISING_RETRY: u16 = 3;
@@ -190,7 +196,16 @@ impl ShardCommand {
             ShardCommand::Tables { at: _ } => (FeatureLevel::JOBS, "lease tables"),
             ShardCommand::Seal { reshard: _, at: _ } => (FeatureLevel::FIRST, "seals"),
             ShardCommand::Trim { last: _, at: _ } => (FeatureLevel::FIRST, "trims"),
-            ShardCommand::Tier { change: _, at: _ } => (FeatureLevel::MANAGED_JOBS, "tiered streams"),
+            ShardCommand::Tier { change, at: _ } => match change {
+                TierChange::Cut { from: _, last: _, records: _, bytes: _, generation: 0 }
+                | TierChange::Expire { bytes: _ } => (FeatureLevel::MANAGED_JOBS, "tiered streams"),
+                TierChange::Cut { .. } | TierChange::Relocate { generation: _ } => {
+                    (FeatureLevel::OWNERSHIP, "moves of tiered objects")
+                }
+                TierChange::Hide { last: _ } | TierChange::Recall { last: _ } => {
+                    (FeatureLevel::OWNERSHIP, "hidden records")
+                }
+            },
             ShardCommand::Place { placement: _, at: _ } => (FeatureLevel::FIRST, "placements"),
             ShardCommand::Cursors { changes, at: _ } => changes.iter().map(cursor_needs).max().unwrap_or(CURSORS),
             ShardCommand::Queues { change: QueueChange::Reopen(_), at: _ } => {
@@ -222,6 +237,13 @@ impl ShardCommand {
                 (KIND_CUT, last.record_count, last.arrived)
             }
             ShardCommand::Tier { change: TierChange::Expire { .. }, at } => (KIND_EXPIRE, 0, *at),
+            ShardCommand::Tier { change: TierChange::Relocate { .. }, at } => (KIND_RELOCATE, 0, *at),
+            ShardCommand::Tier { change: TierChange::Hide { last }, .. } => {
+                (KIND_HIDE, last.record_count, last.arrived)
+            }
+            ShardCommand::Tier { change: TierChange::Recall { last }, .. } => {
+                last.map_or((KIND_RECALL, 0, UnixMillis(0)), |last| (KIND_RECALL, last.record_count, last.arrived))
+            }
             ShardCommand::Place { at, .. } => (KIND_PLACE, 0, *at),
             ShardCommand::Cursors { changes, at } => (KIND_CURSORS, changes.len() as u32, *at),
             ShardCommand::Queues { at, .. } => (KIND_QUEUES, 0, *at),
@@ -243,12 +265,20 @@ impl ShardCommand {
             }
             ShardCommand::Seal { reshard, .. } => to.put_u64_le(*reshard),
             ShardCommand::Place { placement, .. } => to.put_u64_le(*placement),
-            ShardCommand::Trim { last, at } => {
+            ShardCommand::Trim { last, at } | ShardCommand::Tier { change: TierChange::Hide { last }, at } => {
                 to.put_u64_le(last.index);
                 to.put_u64_le(at.0);
             }
-            ShardCommand::Tier { change: TierChange::Cut { from, last, records, bytes }, at } => {
+            ShardCommand::Tier { change: TierChange::Cut { from, last, records, bytes, generation }, at } => {
                 [last.index, at.0, *from, *records, *bytes].into_iter().for_each(|number| to.put_u64_le(number));
+                if *generation > 0 {
+                    to.put_u32_le(*generation);
+                }
+            }
+            ShardCommand::Tier { change: TierChange::Relocate { generation }, .. } => to.put_u32_le(*generation),
+            ShardCommand::Tier { change: TierChange::Recall { last }, at } => {
+                to.put_u64_le(last.map_or(0, |last| last.index));
+                to.put_u64_le(at.0);
             }
             ShardCommand::Tier { change: TierChange::Expire { bytes }, .. } => to.put_u64_le(*bytes),
             ShardCommand::Cursors { changes, .. } => changes.iter().for_each(|change| codec::put(&mut to, change)),
@@ -282,10 +312,25 @@ impl ShardCommand {
                 let last = EntryFacts { index: head.get_u64_le(), arrived: time, record_count };
                 Ok(ShardCommand::Trim { last, at: UnixMillis(head.get_u64_le()) })
             }
-            (KIND_CUT, 40) => {
+            (KIND_CUT, 40 | 44) => {
                 let [index, at, from, records, bytes] = std::array::from_fn(|_| head.get_u64_le());
                 let last = EntryFacts { index, arrived: time, record_count };
-                Ok(ShardCommand::Tier { change: TierChange::Cut { from, last, records, bytes }, at: UnixMillis(at) })
+                let generation = head.try_get_u32_le().unwrap_or(0);
+                Ok(ShardCommand::Tier {
+                    change: TierChange::Cut { from, last, records, bytes, generation },
+                    at: UnixMillis(at),
+                })
+            }
+            (KIND_RELOCATE, 4) => {
+                Ok(ShardCommand::Tier { change: TierChange::Relocate { generation: head.get_u32_le() }, at: time })
+            }
+            (KIND_HIDE | KIND_RECALL, 16) => {
+                let last = EntryFacts { index: head.get_u64_le(), arrived: time, record_count };
+                let change = match kind {
+                    KIND_HIDE => TierChange::Hide { last },
+                    _ => TierChange::Recall { last: (last.index > 0).then_some(last) },
+                };
+                Ok(ShardCommand::Tier { change, at: UnixMillis(head.get_u64_le()) })
             }
             (KIND_EXPIRE, 8) => {
                 Ok(ShardCommand::Tier { change: TierChange::Expire { bytes: head.get_u64_le() }, at: time })
@@ -349,6 +394,20 @@ mod tests {
     use super::*;
     use crate::cursor::cursor_test::any_change;
 
+    fn any_tier_change() -> impl Strategy<Value = TierChange> {
+        let facts = |(index, arrived, record_count)| EntryFacts { index, arrived: UnixMillis(arrived), record_count };
+        let batch = || (1..u64::MAX, any::<u64>(), any::<u32>()).prop_map(facts);
+        prop_oneof![
+            (any::<[u64; 3]>(), batch(), 0..3_u32).prop_map(|([from, records, bytes], last, generation)| {
+                TierChange::Cut { from, last, records, bytes, generation }
+            }),
+            any::<u64>().prop_map(|bytes| TierChange::Expire { bytes }),
+            any::<u32>().prop_map(|generation| TierChange::Relocate { generation }),
+            batch().prop_map(|last| TierChange::Hide { last }),
+            proptest::option::of(batch()).prop_map(|last| TierChange::Recall { last }),
+        ]
+    }
+
     fn any_command() -> impl Strategy<Value = ShardCommand> {
         let numbering = prop_oneof![
             Just(Numbering::Consecutive),
@@ -377,13 +436,7 @@ mod tests {
             (any::<u64>(), time(), any::<u32>(), time()).prop_map(|(index, arrived, record_count, at)| {
                 ShardCommand::Trim { last: EntryFacts { index, arrived, record_count }, at }
             }),
-            (any::<[u64; 4]>(), time(), any::<u32>(), time()).prop_map(|(numbers, arrived, record_count, at)| {
-                let [index, from, records, bytes] = numbers;
-                let last = EntryFacts { index, arrived, record_count };
-                ShardCommand::Tier { change: TierChange::Cut { from, last, records, bytes }, at }
-            }),
-            (any::<u64>(), time())
-                .prop_map(|(bytes, at)| ShardCommand::Tier { change: TierChange::Expire { bytes }, at }),
+            (any_tier_change(), time()).prop_map(|(change, at)| ShardCommand::Tier { change, at }),
         ]
     }
 
@@ -416,6 +469,8 @@ mod tests {
             (ShardCommand::Trim { last: EntryFacts { index: 2, arrived: at, record_count: 1 }, at }, 1),
             (ShardCommand::Place { placement: 1, at }, 1),
             (ShardCommand::Tier { change: TierChange::Expire { bytes: 1 }, at }, 4),
+            (ShardCommand::Tier { change: TierChange::Relocate { generation: 1 }, at }, 5),
+            (ShardCommand::Tier { change: TierChange::Recall { last: None }, at }, 5),
             (append(tag(Numbering::Rising { is_retry: false })), 2),
             (cursors(vec![]), 2),
             (cursors(vec![set(Note::default())]), 2),

@@ -4,7 +4,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use thalweg_catalog::{ByteSpan, ReplicaSpec};
 use thalweg_raft::ProposeError;
 
@@ -76,6 +75,11 @@ impl LedLog {
         self.state().with(|state| state.extent())
     }
 
+    /// Whether it is being loaded and has had no batch yet. Nothing of it can be tiered, and it may not accept a change.
+    pub fn awaits_first_batch(&self) -> bool {
+        matches!(self.0, Kind::Loading(_)) && self.extent().last.is_none_or(|last| last.record_count == 0)
+    }
+
     /// When its local bytes arrived.
     pub fn byte_spans(&self) -> Vec<ByteSpan> {
         self.state().ledger().byte_spans()
@@ -100,12 +104,7 @@ impl LedLog {
     /// Applies a change on all replicas, unless another one came first.
     pub async fn change(&self, change: TierChange) -> Result<(), ChangeError> {
         match &self.0 {
-            Kind::Replica(replica) => {
-                let command = ShardCommand::Tier { change, at: replica.node().clock.now() };
-                let payload = command.to_payload(Bytes::new(), replica.node().feature_level());
-                replica.group().propose(payload.map_err(ProposeError::from)?).await?.outcome().await?;
-                Ok(())
-            }
+            Kind::Replica(replica) => Ok(replica.change_tiered(change).await?),
             Kind::Loading(log) => Ok(log.shorten(|at| ShardCommand::Tier { change, at }).await?),
         }
     }

@@ -35,7 +35,7 @@ use crate::read::subscriptions::{Rules, Subscriptions};
 use crate::read::{
     self, ColdMemo, CompressedPart, EndSignal, Page, ReadError, ReadPosition, StartPosition, Subscription, Tail,
 };
-use crate::state::ApplyOutcome;
+use crate::state::{ApplyOutcome, TierChange};
 use crate::topic::seek::Probes;
 use allowance::{Allowance, Charge, Charged, Rates};
 use heavy_keys::HeavyKey;
@@ -56,7 +56,8 @@ pub struct Replica {
     /// Makes the supervisor check its duties again; see [`Self::has_open_duties`].
     pub(crate) retry_duties: Notify,
     has_open_duties: AtomicBool,
-    oldest: Mutex<Option<EntryFacts>>,
+    /// The oldest batch, and the horizon at which it was read.
+    oldest: Mutex<Option<(u64, EntryFacts)>>,
     subscriptions: Mutex<Subscriptions<EndSignal>>,
     placed: Mutex<Option<Placed>>,
     meter: Mutex<Meter>,
@@ -200,23 +201,41 @@ impl Replica {
     pub(crate) async fn oldest(&self) -> Result<Option<EntryFacts>, ReadError> {
         let horizon = self.state.with(|state| state.horizon());
         let remembered = *self.oldest.lock();
-        if let Some(oldest) = remembered.filter(|oldest| oldest.index >= horizon) {
+        if let Some((_, oldest)) = remembered.filter(|(from, oldest)| (*from..=oldest.index).contains(&horizon)) {
             return Ok(Some(oldest));
         }
         let oldest = read::first_from(self, horizon).await?;
-        *self.oldest.lock() = oldest;
+        *self.oldest.lock() = oldest.map(|oldest| (horizon, oldest));
         Ok(oldest)
     }
 
     /// Trims everything up to and including `last`.
     pub(crate) async fn trim(&self, last: EntryFacts) -> Result<(), thalweg_raft::ProposeError> {
+        self.move_horizon(last, ShardCommand::Trim { last, at: self.node.clock.now() }).await
+    }
+
+    /// Hides the tiered records up to and including `last`.
+    pub(crate) async fn hide(&self, last: EntryFacts) -> Result<(), thalweg_raft::ProposeError> {
+        self.move_horizon(last, ShardCommand::Tier { change: TierChange::Hide { last }, at: self.node.clock.now() })
+            .await
+    }
+
+    /// Proposes a command that moves the horizon behind `last`, and counts the records that readers lose.
+    async fn move_horizon(&self, last: EntryFacts, command: ShardCommand) -> Result<(), thalweg_raft::ProposeError> {
         let _only_trim = self.trims.lock().await;
-        let unhandled = self.unhandled_until(last).await;
-        let trim = ShardCommand::Trim { last, at: self.node.clock.now() };
-        let proposal = self.group.propose(trim.to_payload(Bytes::new(), self.node.feature_level())?).await?;
+        let is_readable = last.index >= self.extent().horizon();
+        let unhandled = if is_readable { self.unhandled_until(last).await } else { Vec::new() };
+        let proposal = self.group.propose(command.to_payload(Bytes::new(), self.node.feature_level())?).await?;
         proposal.outcome().await?;
         self.count_expired(unhandled).await;
         Ok(())
+    }
+
+    /// Applies a change of the tiered records on all replicas, unless another one came first.
+    pub(crate) async fn change_tiered(&self, change: TierChange) -> Result<(), thalweg_raft::ProposeError> {
+        let command = ShardCommand::Tier { change, at: self.node.clock.now() };
+        let proposal = self.group.propose(command.to_payload(Bytes::new(), self.node.feature_level())?).await?;
+        proposal.outcome().await.map(drop)
     }
 
     /// An index such that everything acknowledged before this call is at or below it, and applied here.

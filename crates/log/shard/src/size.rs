@@ -10,6 +10,7 @@ mod unhandled;
 use thalweg_catalog::ByteSpan;
 use thalweg_types::UnixMillis;
 
+use crate::queue::Place;
 use crate::read::{ColdError, ReadError, data_from, last_before};
 use crate::replica::Replica;
 use crate::state::Extent;
@@ -25,6 +26,15 @@ pub struct ShardBytes {
     pub bytes: u64,
     /// Whether older batches have yet to be counted.
     pub is_partial: bool,
+}
+
+/// A part of the records of a shard.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Amount {
+    /// Their number.
+    pub records: u64,
+    /// Their stored size.
+    pub bytes: u64,
 }
 
 impl Replica {
@@ -52,11 +62,29 @@ impl Replica {
         if !extent.cold().is_empty() && extent.before_local().is_some_and(|last_cold| last_cold.arrived < time) {
             return Ok(true);
         }
+        if self.spec().gap_at(extent.horizon()).is_some_and(|gap| gap.until < time) {
+            return Ok(last_before(self, time).await?.is_some());
+        }
         match self.oldest().await {
             // A damaged object must not keep the later ones from expiring.
             Err(ReadError::Cold(ColdError::Damaged { .. })) => Ok(last_before(self, time).await?.is_some()),
             oldest => Ok(oldest?.is_some_and(|oldest| oldest.arrived < time)),
         }
+    }
+
+    /// About how much of the shard, local or tiered, arrived before `time`. The records are exact if they are few.
+    pub async fn amount_before(&self, time: UnixMillis) -> Result<Amount, ReadError> {
+        let Some(last) = last_before(self, time).await? else { return Ok(Amount::default()) };
+        let extent = self.extent();
+        let cold = extent.cold();
+        let cold_part = (last.index + 1).min(cold.end).saturating_sub(cold.start);
+        let cold_bytes =
+            u128::from(extent.tiered_bytes()) * u128::from(cold_part) / u128::from((cold.end - cold.start).max(1));
+        let spans = self.byte_spans().into_iter().filter(|span| last.index >= cold.end && span.since <= last.arrived);
+        Ok(Amount {
+            records: self.records_between(Place::new(cold.start, 0), last).await,
+            bytes: cold_bytes as u64 + spans.map(|span| span.bytes).sum::<u64>(),
+        })
     }
 
     /// Reads some of the batches whose sizes the ledger lacks. Returns whether more are left.

@@ -37,6 +37,7 @@ use crate::topic::ends::PartitionEnds;
 pub use codec::StateCodecError;
 pub use outcome::ApplyOutcome;
 pub use producers::{PRODUCERS_MAX, ProducerWindows, SequenceCheck, WINDOW_BATCHES};
+use tiered::Hiding;
 pub use tiered::{Extent, TierChange, Tiered};
 
 /// The end of a shard.
@@ -62,6 +63,8 @@ pub struct ReplicatedState {
     cursors: CursorTable,
     queues: QueueTable,
     tiered: Option<Tiered>,
+    hiding: Option<Hiding>,
+    generation: u32,
     /// The index up to which `producers` includes the appends, while that is ahead of `last`.
     producers_until: Option<u64>,
     partitions: PartitionEnds,
@@ -92,7 +95,9 @@ impl ReplicatedState {
                 ApplyOutcome::Done
             }
             ShardCommand::Trim { last, .. } => self.trim_to(index, *last),
-            ShardCommand::Tier { change, .. } => self.tier(*change),
+            ShardCommand::Tier { change, .. } => {
+                self.tier(index, *change).map_or(ApplyOutcome::Superseded, |()| ApplyOutcome::Done)
+            }
             ShardCommand::Place { placement, .. } => self.place(*placement),
             ShardCommand::Cursors { changes, .. } => {
                 changes.iter().for_each(|change| self.cursors.apply(change));
@@ -139,22 +144,24 @@ impl ReplicatedState {
     }
 
     fn trim_to(&mut self, index: u64, last: EntryFacts) -> ApplyOutcome {
-        let forward = self.trim.is_none_or(|trim| trim.index < last.index);
         let within = self.last.is_some_and(|newest| last.index <= newest.index);
-        if forward && within {
+        if within && !self.is_before_hiding(index) {
+            self.move_horizon(index, last);
+            if let Some(hiding) = &mut self.hiding {
+                hiding.deleted = hiding.deleted.filter(|deleted| deleted.index >= last.index).or(Some(last));
+            }
+        }
+        ApplyOutcome::Done
+    }
+
+    /// Moves the horizon behind the batch `last`, unless it is there already.
+    fn move_horizon(&mut self, index: u64, last: EntryFacts) {
+        if self.trim.is_none_or(|trim| trim.index < last.index) {
             self.trim = Some(last);
             self.rejected_entries = self.rejected_entries.split_off(&(last.index + 1));
             self.producers.forget_through(last.index);
             self.queues.trim(index, last, self.last);
         }
-        ApplyOutcome::Done
-    }
-
-    fn tier(&mut self, change: TierChange) -> ApplyOutcome {
-        let Some(tiered) = self.extent().tiered_after(change) else { return ApplyOutcome::Superseded };
-        self.rejected_entries = self.rejected_entries.split_off(&(tiered.last.index + 1));
-        self.tiered = Some(tiered);
-        ApplyOutcome::Done
     }
 
     fn place(&mut self, placement: u64) -> ApplyOutcome {
@@ -198,7 +205,14 @@ impl ReplicatedState {
 
     /// Where the records are.
     pub fn extent(&self) -> Extent {
-        Extent { trim: self.trim, tiered: self.tiered, last: self.last, is_sealed: self.sealed.is_some() }
+        Extent {
+            trim: self.trim,
+            deleted: self.hiding.map_or(self.trim, |hiding| hiding.deleted),
+            generation: self.generation,
+            tiered: self.tiered,
+            last: self.last,
+            is_sealed: self.sealed.is_some(),
+        }
     }
 
     /// Whether nothing is left to read.
@@ -251,6 +265,8 @@ impl ReplicatedState {
         ReplicatedState {
             trim: self.trim,
             tiered: self.tiered,
+            hiding: self.hiding,
+            generation: self.generation,
             last: extent.before_local(),
             sealed: None,
             producers,

@@ -81,7 +81,7 @@ impl Replica {
     }
 
     /// The records from `next` to the end of the batch `last`.
-    async fn records_between(&self, next: Place, last: EntryFacts) -> u64 {
+    pub(crate) async fn records_between(&self, next: Place, last: EntryFacts) -> u64 {
         let after_next =
             |batch: EntryFacts| Place::after_batch(batch).0.saturating_sub(next.max(Place::new(batch.index, 0)).0);
         if next.index() >= last.index {

@@ -67,7 +67,7 @@ impl LoadingLog {
         let Some(Loading { groups, .. }) = loading else { return Ok(()) };
         let hold_ms = groups.values().filter_map(|group| Some(group.job.as_ref()?.hold_ms)).max().unwrap_or(0);
         let search = Search { extent: self.state.with(|state| state.extent()), spec, node: &self.host.node };
-        let cutoff = spec.expired_until(now).minus_ms(hold_ms);
+        let cutoff = spec.deletable_until(now).minus_ms(hold_ms);
         if let Some(last) = search.last_before(cutoff, |index| self.first_from(index)).await? {
             self.shorten(|at| ShardCommand::Trim { last, at }).await?;
         }

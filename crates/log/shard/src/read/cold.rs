@@ -3,10 +3,12 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use thalweg_catalog::ReplicaSpec;
 use thalweg_types::{ShardId, StreamId, UnixMillis};
 
 use super::DataPage;
 use crate::command::EntryFacts;
+use crate::state::Extent;
 
 /// The tiered records of one shard that have not expired.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,6 +19,14 @@ pub struct ColdRange {
     pub shard: ShardId,
     /// Not empty. The last one is that of a batch.
     pub indexes: Range<u64>,
+    /// The newest generation of the location that the shard knows. The node's catalog may lag behind it.
+    pub generation: u32,
+}
+
+impl ColdRange {
+    pub(crate) fn of(spec: &ReplicaSpec, extent: &Extent, indexes: Range<u64>) -> ColdRange {
+        ColdRange { stream: spec.stream_id, shard: spec.shard, indexes, generation: extent.generation }
+    }
 }
 
 /// Why tiered records were not read.
@@ -27,39 +37,21 @@ pub enum ColdError {
     Unavailable(&'static str),
     /// An object is missing or damaged.
     #[error(
-        "the object {object} with tiered records {what}; copy it back, or delete all records up to its end with \
-         `thalweg stream trim{}`", before_flag(*.last_arrived)
+        "the object {object} with tiered records {what}; copy it back, or give up its records with \
+         `thalweg tiering abandon '{object}'`"
     )]
     Damaged {
         /// Its address.
         object: String,
         /// Such as "is missing".
         what: String,
-        /// When its last batch arrived, if that is known.
-        last_arrived: Option<UnixMillis>,
     },
-}
-
-fn before_flag(last_arrived: Option<UnixMillis>) -> String {
-    last_arrived.map(|arrived| format!(" STREAM --before {}", arrived.0 + 1)).unwrap_or_default()
-}
-
-impl ColdError {
-    /// Says when the last batch of a damaged object arrived, unless the error knows that.
-    #[must_use]
-    pub fn ending_at(mut self, arrived: Option<UnixMillis>) -> ColdError {
-        if let ColdError::Damaged { last_arrived, .. } = &mut self {
-            *last_arrived = last_arrived.or(arrived);
-        }
-        self
-    }
 }
 
 /// Reads tiered records. Each call ends within seconds.
 #[tonic::async_trait]
 pub trait ColdRecords: Send + Sync {
-    /// The first batches of the range, without a gap: about `max_bytes` as they are stored, and at least one. If a
-    /// missing object ends with the range, the error does not know when.
+    /// The first batches of the range, without a gap: about `max_bytes` as they are stored, and at least one.
     async fn read(&self, range: ColdRange, max_bytes: usize) -> Result<DataPage, ColdError>;
 
     /// The newest batch of the range that arrived before `time`. The last one did not.

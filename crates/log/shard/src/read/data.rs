@@ -1,6 +1,7 @@
 //! Reads the batches of a shard from its log, without the other entries, or from the objects that it is tiered to.
 //!
-//! Holds: the source is chosen for each page, and again if the log is cut during the read. Only what has expired is skipped.
+//! Holds: the source is chosen for each page, and again if the log is cut during the read. Only what has expired, and objects
+//! that an operator has abandoned, are skipped.
 
 use bytes::Bytes;
 use thalweg_raft::{Payload, ReadError as LogError};
@@ -42,14 +43,18 @@ pub(crate) async fn data_from(replica: &Replica, from: u64, max_bytes: usize) ->
         let log_bytes = replica.compressed_part().log_bytes(max_bytes);
         if next_index < extent.local_first() {
             let spec = replica.spec();
-            let indexes = next_index..extent.local_first();
-            let range = ColdRange { stream: spec.stream_id, shard: spec.shard, indexes };
+            if let Some(gap) = spec.gap_at(next_index) {
+                next_index = gap.next_index.min(extent.local_first());
+                continue;
+            }
+            let gaps = spec.gaps.iter().map(|gap| gap.first_index).filter(|first| *first > next_index);
+            let range = ColdRange::of(&spec, &extent, next_index..gaps.fold(extent.local_first(), u64::min));
             let read = replica.node().cold()?.read(range, log_bytes).await;
             // Records that have expired during the read are not returned, and their object may be gone.
             if replica.state().with(|state| state.horizon()) > next_index {
                 continue;
             }
-            let mut page = read.map_err(|error| error.ending_at(extent.before_local().map(|last| last.arrived)))?;
+            let mut page = read?;
             replica.compressed_part().fit(&mut page, max_bytes);
             return Ok(page);
         }

@@ -39,6 +39,10 @@ impl<K: PartialEq, V: Clone, const MAX: usize> Memo<K, V, MAX> {
         self.0.lock().iter().find(|(asked, _)| asked == question).map(|(_, answer)| answer.clone())
     }
 
+    pub(crate) fn clear(&self) {
+        self.0.lock().clear();
+    }
+
     pub(crate) fn set(&self, question: K, answer: V) {
         let mut answers = self.0.lock();
         answers.retain(|(asked, _)| *asked != question);

@@ -45,6 +45,26 @@ impl Search<'_> {
         !self.extent.cold().is_empty() && self.extent.before_local().is_some_and(|last| last.arrived >= time)
     }
 
+    /// See [`last_before`], for a time at which a tiered batch had not arrived yet.
+    pub(crate) async fn last_cold_before(&self, time: UnixMillis) -> Result<Option<EntryFacts>, ReadError> {
+        let cold = self.extent.cold();
+        let range = |indexes| ColdRange::of(self.spec, &self.extent, indexes);
+        let mut gaps = self.spec.gaps.iter().filter(|gap| gap.next_index > cold.start && time <= gap.until);
+        let Some(gap) = gaps.next().filter(|gap| gap.after < time || gap.first_index <= cold.start) else {
+            return Ok(self.node.cold()?.last_before(range(cold), time).await?);
+        };
+        // The time is in a gap, so the answer is the last readable batch before that gap.
+        let mut end = gap.first_index;
+        while let Some(earlier) = self.spec.gap_at(end.saturating_sub(1)).filter(|_| end > cold.start) {
+            end = earlier.first_index;
+        }
+        if end <= cold.start {
+            return Ok(None);
+        }
+        let page = self.node.cold()?.read(range(end - 1..end), 1).await?;
+        Ok(page.entries.first().map(|entry| entry.facts))
+    }
+
     /// See [`last_before`]. It asks object storage only if the answer is not the last tiered batch or a later one.
     pub(crate) async fn last_before<F>(
         &self,
@@ -60,8 +80,7 @@ impl Search<'_> {
             return Ok(Some(last));
         }
         if self.is_cold(time) {
-            let range = ColdRange { stream: self.spec.stream_id, shard: self.spec.shard, indexes: extent.cold() };
-            return Ok(self.node.cold()?.last_before(range, time).await?);
+            return self.last_cold_before(time).await;
         }
         let mut before = extent.before_local().filter(|_| !extent.cold().is_empty());
         let (mut low, mut high) = (extent.local_first(), last.index);
@@ -84,7 +103,7 @@ impl Search<'_> {
 /// copy, the batches around it must still be found, and must still expire.
 pub(crate) async fn first_from(replica: &Replica, mut index: u64) -> Result<Option<EntryFacts>, ReadError> {
     let cold = replica.extent().cold();
-    index = index.max(cold.start);
+    index = replica.spec().after_gaps(index.max(cold.start));
     if let Some(known) = replica.cold_memo.first_from.get(&index) {
         return Ok(Some(known));
     }

@@ -4,6 +4,10 @@
 //! The age of a record is measured from its arrival time, with a clock that notices when it jumps: see
 //! [`SteadyClock`](thalweg_raft::SteadyClock).
 //!
+//! For a grace period after the retention of a tiered stream was lowered, the leader only hides the records that the
+//! previous retention would keep, once they are tiered. It recalls them if the retention rises, and otherwise trims them
+//! when the period ends.
+//!
 //! Holds: no record is trimmed too early because the wall clock of one node jumped, or was wrong when the
 //! node started. If there are other nodes, nothing is trimmed until a majority of the cluster agrees on
 //! the time.
@@ -11,8 +15,10 @@
 use thalweg_catalog::{ReplicaSpec, RetentionHold};
 use thalweg_types::UnixMillis;
 
-use crate::read::{ReadError, last_before};
+use crate::command::EntryFacts;
+use crate::read::{ColdError, ReadError, Search, last_before};
 use crate::replica::Replica;
+use crate::state::{Extent, TierChange};
 
 /// Why a sweep of one shard did not finish.
 #[derive(Debug, thiserror::Error)]
@@ -28,22 +34,60 @@ pub(crate) enum SweepError {
 /// Trims what is past the retention of `spec`, if this replica leads. Returns whether anything was
 /// trimmed.
 pub(crate) async fn sweep(replica: &Replica, spec: &ReplicaSpec, now: UnixMillis) -> Result<bool, SweepError> {
-    if !replica.status().leading || replica.state().with(|state| state.is_empty()) {
+    if !replica.status().leading {
         return Ok(false);
     }
-    let cutoff = spec.expired_until(now);
+    settle_hidden(replica, spec, now).await?;
+    let deletable = last_expired(replica, spec, spec.deletable_until(now)).await?;
+    if let Some(last) = deletable {
+        replica.trim(last).await?;
+    }
+    let extent = replica.extent();
+    if spec.running_grace(now).is_some()
+        && let Some(tiered) = extent.before_local().filter(|_| !extent.cold().is_empty())
+        && let Some(last) = last_expired(replica, spec, spec.expired_until(now)).await?
+    {
+        replica.hide(if last.index < tiered.index { last } else { tiered }).await?;
+    }
+    Ok(deletable.is_some())
+}
+
+/// The newest readable batch that arrived before `cutoff`, and that no job holds.
+async fn last_expired(
+    replica: &Replica,
+    spec: &ReplicaSpec,
+    cutoff: UnixMillis,
+) -> Result<Option<EntryFacts>, ReadError> {
     if !replica.has_records_before(cutoff).await? {
-        return Ok(false);
+        return Ok(None);
     }
-    let Some(mut last) = last_before(replica, cutoff).await? else { return Ok(false) };
-    if let Some(hold_ms) = held_for(replica, spec, last.index) {
-        match last_before(replica, cutoff.minus_ms(hold_ms)).await? {
-            Some(older) => last = older,
-            None => return Ok(false),
-        }
+    let Some(last) = last_before(replica, cutoff).await? else { return Ok(None) };
+    match held_for(replica, spec, last.index) {
+        Some(hold_ms) => last_before(replica, cutoff.minus_ms(hold_ms)).await,
+        None => Ok(Some(last)),
     }
-    replica.trim(last).await?;
-    Ok(true)
+}
+
+/// Recalls the hidden records that are within retention again, and deletes the others once the grace period has ended.
+async fn settle_hidden(replica: &Replica, spec: &ReplicaSpec, now: UnixMillis) -> Result<(), SweepError> {
+    let extent = replica.extent();
+    let dropped_until = spec.dropped_until.unwrap_or_default();
+    let readable_since = spec.expired_until(now).max(dropped_until);
+    if extent.last_hidden().is_some_and(|hidden| hidden.arrived >= readable_since) {
+        let search = Search { extent: Extent { trim: extent.deleted, ..extent }, spec, node: replica.node() };
+        let last = match search.last_cold_before(readable_since).await {
+            // A damaged object must not keep the later ones hidden. Retention then expires the earlier ones again.
+            Err(ReadError::Cold(ColdError::Damaged { .. })) if dropped_until <= spec.trimmed_until => None,
+            last => last?,
+        };
+        replica.change_tiered(TierChange::Recall { last }).await?;
+        replica.probes.clear();
+    }
+    let hidden = replica.extent().last_hidden().filter(|hidden| hidden.arrived < readable_since);
+    if let Some(last) = hidden.filter(|_| spec.running_grace(now).is_none()) {
+        replica.trim(last).await?;
+    }
+    Ok(())
 }
 
 /// Trims what a user or the size limit has dropped. That is committed in the catalog and never taken back, so it needs
@@ -73,7 +117,7 @@ fn held_for(replica: &Replica, spec: &ReplicaSpec, index: u64) -> Option<u64> {
 /// Whether the shard is closed and every record it ever had is past retention. If a reader has just lost records in it,
 /// the shard stays for a while, because it has the count that operators have to see.
 pub(crate) fn is_expired(replica: &Replica, now: UnixMillis) -> bool {
-    let cutoff = replica.spec().expired_until(now);
+    let cutoff = replica.spec().deletable_until(now);
     replica.state().with(|state| {
         let shows_loss = || state.cursors().all_counts().any(|(_, counts)| counts.expired.is_recent(now));
         state.is_empty() && state.sealed().is_some_and(|sealed| sealed.at < cutoff) && !shows_loss()

@@ -12,7 +12,8 @@
 //! sealed = index u64 │ reshard u64 │ at u64
 //! ```
 //! In a shard of a topic, the byte 6 and the [ends of its partitions](crate::topic::ends) precede all this. In a shard that
-//! has had an extended batch, the byte 7 and the index of the first one come first.
+//! has had an extended batch, the byte 7 and the index of the first one come first. Before even that, a shard that has hidden
+//! records or whose objects have moved has `8 │ generation u32 │ [index u64 │ deleted facts?]?`, see `tiered`.
 
 use std::collections::VecDeque;
 
@@ -20,12 +21,13 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use thalweg_types::{ProducerId, UnixMillis};
 
 use super::producers::{ProducerWindows, Window};
-use super::{ReplicatedState, ShardSeal, Tiered};
+use super::{Hiding, ReplicatedState, ShardSeal, Tiered};
 use crate::command::EntryFacts;
 use crate::cursor::{CursorTable, codec};
 use crate::queue::{self, QueueTable};
 use crate::topic::ends::PartitionEnds;
 
+const WITH_HIDING: u8 = 8;
 const WITH_EXTENDED: u8 = 7;
 const WITH_PARTITIONS: u8 = 6;
 const VERSION: u8 = 5;
@@ -44,6 +46,14 @@ impl ReplicatedState {
     /// The state as bytes.
     pub fn encode(&self) -> Bytes {
         let mut to = BytesMut::with_capacity(64);
+        if self.generation > 0 || self.hiding.is_some() {
+            to.put_u8(WITH_HIDING);
+            to.put_u32_le(self.generation);
+            put_option(&mut to, self.hiding, |to, hiding| {
+                to.put_u64_le(hiding.index);
+                put_option(to, hiding.deleted, put_facts);
+            });
+        }
         if let Some(index) = self.first_extended {
             to.put_u8(WITH_EXTENDED);
             to.put_u64_le(index);
@@ -99,6 +109,15 @@ impl ReplicatedState {
 
     /// The state from the bytes that `encode` returned.
     pub fn decode(mut from: &[u8]) -> Result<ReplicatedState, StateCodecError> {
+        let mut generation = 0;
+        let mut hiding = None;
+        if let Some(rest) = from.strip_prefix(&[WITH_HIDING]) {
+            from = rest;
+            generation = from.try_get_u32_le().map_err(|_| StateCodecError("generation"))?;
+            hiding = get_option(&mut from, |from| {
+                Ok(Hiding { index: get_index(from)?, deleted: get_option(from, get_facts)? })
+            })?;
+        }
         let mut first_extended = None;
         if let Some(rest) = from.strip_prefix(&[WITH_EXTENDED]) {
             from = rest;
@@ -151,6 +170,8 @@ impl ReplicatedState {
             cursors,
             queues,
             tiered,
+            hiding,
+            generation,
             producers_until,
             partitions,
             first_extended,

@@ -84,7 +84,10 @@ fn log_of(steps: &[Step]) -> Vec<(u64, ShardCommand)> {
                 if !leader.is_data(last.index) {
                     continue;
                 }
-                ShardCommand::Tier { change: TierChange::Cut { from, last, records: 3, bytes: 500 }, at: arrived }
+                ShardCommand::Tier {
+                    change: TierChange::Cut { from, last, records: 3, bytes: 500, generation: 0 },
+                    at: arrived,
+                }
             }
             Step::Seal => ShardCommand::Seal { reshard: 1, at: arrived },
             Step::Place { placement } => ShardCommand::Place { placement: *placement, at: arrived },
@@ -285,8 +288,10 @@ fn a_retry_of_a_tiered_batch_is_recognised_by_a_replica_that_never_had_it() {
     let mut state = ReplicatedState::default();
     state.apply(4, &append(1, 1, 10));
     let last = state.last().unwrap();
-    let cut =
-        |from| ShardCommand::Tier { change: TierChange::Cut { from, last, records: 2, bytes: 90 }, at: last.arrived };
+    let cut = |from| ShardCommand::Tier {
+        change: TierChange::Cut { from, last, records: 2, bytes: 90, generation: 0 },
+        at: last.arrived,
+    };
     assert_eq!(state.apply(5, &cut(2)), ApplyOutcome::Superseded, "no object would have index 1");
     assert_eq!(state.apply(6, &cut(1)), ApplyOutcome::Done);
     assert_eq!((state.extent().cold(), state.extent().tiered_bytes()), (1..5, 90));

@@ -1,6 +1,7 @@
 //! Reads many partitions of a shard by offset. One pass over the log serves all whose next records it meets.
 //!
-//! Holds: a partition gets its runs in order and leaves none out, and learns it if its next record has expired.
+//! Holds: a partition gets its runs in order and leaves none out, and learns it if its next record has expired. The offsets
+//! of an abandoned object are skipped like those of a compacted topic.
 
 use thalweg_types::compression::uncompressed_len;
 use thalweg_types::{BatchOffsets, Run};
@@ -94,9 +95,13 @@ impl Read<'_> {
         let Some(from) = self.progress[place].index else { return Ok(()) };
         let before = self.progress.to_vec();
         let until = self.pass(from, is_searched).await?;
+        let may_end_in_gap = until == self.view.end_index() && !self.view.replica.spec().gaps.is_empty();
         for place in Vec::from_iter(self.wanting()) {
             let progress = &mut self.progress[place];
-            if progress.index.is_some_and(|index| (from..until).contains(&index)) {
+            if may_end_in_gap && progress.index >= Some(from) {
+                // The pass has offered every later batch, so the remaining offsets were in an abandoned object.
+                (progress.offset, progress.index) = (self.view.ends[place].offset, Some(until));
+            } else if progress.index.is_some_and(|index| (from..until).contains(&index)) {
                 // If the pass had nothing for it, a search is faster than more passes.
                 progress.index = (progress.offset > before[place].offset).then_some(until);
             }
@@ -111,6 +116,8 @@ impl Read<'_> {
         let is_past = |ends: &[End]| unknown.iter().all(|place| ends[*place].offset <= progress[*place].offset);
         let index = match self.view.search(is_past).await? {
             Some(index) => index,
+            // A client that is told that its offset has expired may jump to the end, and skip the records behind the gap.
+            None if self.view.replica.spec().gap_at(self.view.extent.horizon()).is_some() => self.view.extent.horizon(),
             None => {
                 let starts = self.view.offsets_at(0).await?;
                 for &place in &unknown {

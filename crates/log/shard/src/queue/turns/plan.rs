@@ -249,6 +249,11 @@ impl<'r> Plan<'r> {
             places.filter_map(record).collect::<BTreeMap<_, _>>()
         });
         for (place, (state, reason)) in visible.ok_or(QueueError::Gone)? {
+            // The record was in an abandoned object, so it can never be handed out again.
+            if self.replica.spec().gap_at(place.index()).is_some() {
+                self.act(place, Action::Ack);
+                continue;
+            }
             if rules::is_exhausted(&state, spec) {
                 self.set_aside(place);
                 continue;
@@ -282,7 +287,10 @@ impl<'r> Plan<'r> {
         let (next, last, room) = facts.ok_or(QueueError::Gone)?;
         let (mut place, end) = (self.next.max(next), last.map(Place::after_batch).unwrap_or_default());
         while place < end && self.fresh < room && taken.deliveries.len() < taken.take.limit {
-            let Some((batch, records)) = window.batch_from(self.replica, place.index()).await? else { break };
+            let Some((batch, records)) = window.batch_from(self.replica, place.index()).await? else {
+                self.skip_last_gap(place, end);
+                break;
+            };
             if spec.delays(batch.arrived, self.at).is_some() {
                 break;
             }
@@ -297,6 +305,17 @@ impl<'r> Plan<'r> {
             place = Place::new(batch.index + 1, 0);
         }
         Ok(())
+    }
+
+    /// Moves the queue to the end of the shard if all its fresh records were abandoned. Only a delivery moves a queue, so
+    /// the last record is delivered to no receiver, and a later turn acknowledges it.
+    fn skip_last_gap(&mut self, place: Place, end: Place) {
+        let spec = self.replica.spec();
+        let last = Place(end.0 - 1);
+        if place <= last && spec.gap_at(last.index()).is_some() {
+            self.act(last, Action::Deliver { hidden_ms: 0 });
+            self.next = end;
+        }
     }
 
     /// Returns false if the receive has no room for the record.
