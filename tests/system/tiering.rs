@@ -1,10 +1,15 @@
 //! Tiering with real processes: records leave the disks and every reader still gets them, whatever the nodes and the storage
-//! do. [`deletion`] is about who deletes objects and when, [`backups`] about backups that name them, and
-//! [`jobs`] about jobs that read them.
+//! do. [`deletion`] is about who deletes objects and when, [`backups`] about backups that name them,
+//! [`jobs`] about jobs that read them, [`lost`] about abandoning them, [`moves`] about other locations, [`restores`] about
+//! a lost cluster, and [`retention`] about undoing a lower retention.
 
 mod backups;
 mod deletion;
 mod jobs;
+mod lost;
+mod moves;
+mod restores;
+mod retention;
 pub(crate) mod storage;
 
 use std::collections::BTreeSet;
@@ -251,7 +256,8 @@ async fn a_missing_object_ends_a_tail_with_its_name_until_it_is_copied_back_or_t
     for text in ["a", "b", "c"] {
         tier(&client, &[text]).await;
     }
-    let last = records(&client, &orders()).await[&SHARD][2].arrived;
+    let written = records(&client, &orders()).await.remove(&SHARD).unwrap();
+    let last = written[2].arrived;
     let name = bucket.tiered().await.remove(1);
     let content = bucket.take(&name).await;
     let told = &name[..name.rfind('/').unwrap() + 15];
@@ -274,8 +280,7 @@ async fn a_missing_object_ends_a_tail_with_its_name_until_it_is_copied_back_or_t
 
     bucket.take(&name).await;
     has_problem(&client, told).await;
-    let Err(TailError::Damaged { what, .. }) = ended else { unreachable!() };
-    let before = UnixMillis(what.rsplit(' ').next().unwrap().trim_end_matches('`').parse().unwrap());
+    let before = UnixMillis(written[1].arrived.0 + 1);
     let had = all_tiered(&client).await.tiered_bytes;
     let trimmed = client.streams().trim(&orders(), before).await.unwrap();
     assert_eq!(trimmed.pending_shards, 0);

@@ -17,7 +17,7 @@ pub(super) async fn objects_become(bucket: &Bucket, wanted: &[String]) {
     eventually(&format!("the objects are {wanted:?}"), PATIENCE, is_so).await.unwrap();
 }
 
-async fn restart_ahead(cluster: &mut TestCluster, hours: u64) {
+pub(super) async fn restart_ahead(cluster: &mut TestCluster, hours: u64) {
     cluster.node(NodeId(1)).stop().await.unwrap();
     cluster.node(NodeId(1)).set(CLOCK_AHEAD_HOURS, &hours.to_string());
     cluster.restart_all().await.unwrap();

@@ -128,9 +128,13 @@ impl Bucket {
         names
     }
 
+    pub(crate) async fn get(&self, name: &str) -> Bytes {
+        self.objects().get(name).await.unwrap().unwrap()
+    }
+
     /// Deletes an object, and returns what it had.
     pub(crate) async fn take(&self, name: &str) -> Bytes {
-        let content = self.objects().get(name).await.unwrap().unwrap();
+        let content = self.get(name).await;
         self.objects().delete(name).await.unwrap();
         content
     }

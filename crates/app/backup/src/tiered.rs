@@ -3,15 +3,18 @@
 //!
 //! ```text
 //! tiered/<cluster>/records/<stream id>/<shard>/<next>-<first>-….records     see `name`
+//! tiered/<cluster>/definitions/<stream id>/….json                           see `definitions`
 //! tiered/<cluster>/<other folder>/…                                         small files of the cluster
 //! ```
 //! Holds: the names are the only index. They begin with `<next>`, so one listing that starts after a log index finds the
 //! object with that index, however many objects the shard has.
 
+mod definitions;
 mod format;
 mod name;
 mod named;
 mod part;
+mod restore;
 
 use std::ops::Range;
 
@@ -22,10 +25,12 @@ use thalweg_types::{ShardId, StreamId};
 
 use crate::location::{Store, StoreError};
 use crate::store::Found;
+pub use definitions::{DefinitionFile, EncodedDefinition};
 pub use format::{BLOCK_BYTES, BatchFacts, Block, TABLE_BYTES_MAX, Table, TieredWriter};
-pub use name::TieredObject;
+pub use name::{ObjectAddress, TieredObject};
 pub use named::{Named, named_by_backups};
-pub(crate) use part::{TieredPart, TieredRead};
+pub(crate) use part::{Coverage, TieredPart, TieredRead};
+pub use restore::{FoundStream, TieredRestore, find_streams, restore_stream};
 
 /// A shard of one incarnation of a stream.
 pub type ShardKey = (StreamId, ShardId);
@@ -39,9 +44,17 @@ pub struct Listed {
     pub object: TieredObject,
     /// The size that it really has.
     pub bytes: u64,
+    /// Whether a lifecycle rule has moved it to a storage class that cannot be read.
+    pub is_archived: bool,
 }
 
 impl Listed {
+    /// Why the object cannot be read, as far as the listing shows.
+    pub fn problem(&self) -> Option<String> {
+        let archived = || self.is_archived.then(|| "is in an archive storage class that cannot be read".to_owned());
+        (self.bytes != self.object.bytes).then(|| self.wrong_size()).or_else(archived)
+    }
+
     /// What is wrong with an object whose size is not that in its name.
     pub fn wrong_size(&self) -> String {
         format!("has {} bytes instead of {}", self.bytes, self.object.bytes)
@@ -79,9 +92,14 @@ impl TierStore {
         self.path(shard, object).to_string()
     }
 
+    /// The name within the location of the object whose name ends with `file`.
+    pub fn name_of_file(&self, shard: ShardKey, file: &str) -> String {
+        format!("{}/{file}", self.shard_folder(RECORDS, shard))
+    }
+
     /// The same for a missing object, of which only the end is known.
     pub fn name_ending_at(&self, shard: ShardKey, next: u64) -> String {
-        format!("{}/{}-*", self.shard_folder(RECORDS, shard), name::index(next))
+        self.name_of_file(shard, &TieredObject::name_ending_at(next))
     }
 
     /// Writes an object.
@@ -99,7 +117,8 @@ impl TierStore {
         self.store.get_range(&self.path(shard, object), bytes).await
     }
 
-    async fn get_whole(&self, shard: ShardKey, object: &TieredObject) -> Result<Option<Bytes>, StoreError> {
+    /// The content of an object; `None` if it does not exist.
+    pub async fn get_whole(&self, shard: ShardKey, object: &TieredObject) -> Result<Option<Bytes>, StoreError> {
         self.store.get(&self.path(shard, object)).await
     }
 
@@ -150,7 +169,12 @@ impl TierStore {
         let object: TieredObject = parts.next()?.parse().ok()?;
         let shard = ShardId(parts.next()?.parse().ok()?);
         let shard = (StreamId(parts.next()?.parse().ok()?), shard);
-        (self.path(shard, &object) == found.name).then_some(Listed { shard, object, bytes: found.bytes })
+        (self.path(shard, &object) == found.name).then_some(Listed {
+            shard,
+            object,
+            bytes: found.bytes,
+            is_archived: found.is_archived,
+        })
     }
 
     /// The names of the small files in a folder, in order.

@@ -23,7 +23,7 @@ use thalweg_controller::ClusterImage;
 use thalweg_node_handles::ChangeCatalog;
 use thalweg_proto::v1::{ByteSpan, MeasureShardsRequest, ShardSize, StreamSize};
 use thalweg_proto::wire;
-use thalweg_shard::{Replica, ShardBytes, ShardHost};
+use thalweg_shard::{Amount, Replica, ShardBytes, ShardHost};
 use thalweg_types::{Clock, NodeId, ShardId, StreamId, UnixMillis};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -66,7 +66,17 @@ impl Measured {
         let tiered_bytes = self.shards(stream).flatten().map(|shard| shard.tiered_bytes).sum();
         let behind = self.shards(stream).flatten().map(|shard| shard.tiering_behind_seconds).max();
         let tiering_behind_seconds = behind.unwrap_or(0);
-        StreamSize { stream_id: stream.id.0, bytes, unknown_shards, full, tiered_bytes, tiering_behind_seconds }
+        let gaps = || stream.tiering.lost.iter().filter(|lost| lost.is_abandoned);
+        StreamSize {
+            stream_id: stream.id.0,
+            bytes,
+            unknown_shards,
+            full,
+            tiered_bytes,
+            tiering_behind_seconds,
+            abandoned_objects: gaps().count() as u32,
+            abandoned_records: gaps().map(|gap| gap.records).sum(),
+        }
     }
 }
 
@@ -149,6 +159,12 @@ impl ShardMeasurement<'_> {
             has_older = self.in_time(self.replica.has_records_before(UnixMillis(before_ms))).await.unwrap_or(true);
             self.in_time(self.replica.count_bytes()).await;
         }
+        let older = match self.request.before_ms.filter(|_| has_older && self.request.with_older) {
+            Some(before_ms) => {
+                self.in_time(self.replica.amount_before(UnixMillis(before_ms))).await.unwrap_or_default()
+            }
+            None => Amount::default(),
+        };
         let mut unhandled = Vec::new();
         for group in &self.request.groups {
             let unknown = || UnhandledRecords { group: group.clone(), records: 0, has_more: true };
@@ -170,6 +186,8 @@ impl ShardMeasurement<'_> {
             spans,
             unhandled,
             has_older,
+            older_records: older.records,
+            older_bytes: older.bytes,
             tiered_bytes: self.replica.extent().tiered_bytes(),
             tiering_behind_seconds: self.node.tiering.behind(key, self.node.clock.now()).as_secs(),
         }

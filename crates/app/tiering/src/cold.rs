@@ -16,13 +16,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use thalweg_backup::tiered::{BatchFacts, Block, ShardKey, TieredObject};
+use thalweg_backup::tiered::{BatchFacts, Block, ObjectAddress, ShardKey, TieredObject};
 use thalweg_memory::Share;
 use thalweg_shard::command::EntryFacts;
 use thalweg_shard::read::{ColdError, ColdRange, ColdRecords, DataEntry, DataPage};
 use thalweg_types::UnixMillis;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::lost::settled_generation;
 use crate::report::{Report, Topic};
 use crate::storage::Storages;
 use objects::Objects;
@@ -40,17 +41,30 @@ const FORGET_INTERVAL: Duration = Duration::from_secs(5);
 const DAMAGE_SHOWN: Duration = Duration::from_secs(600);
 /// The same for storage that does not answer. Readers that wait try again sooner.
 const OUTAGE_SHOWN: Duration = Duration::from_secs(15);
+/// For this long after a move, a cached listing may lack objects that have been copied since.
+const MOVE_SETTLES: Duration = Duration::from_secs(3);
 
 /// The cold reads of one node.
 pub(crate) struct Cold {
     objects: Arc<Objects>,
     report: Arc<Report>,
-    /// Where a reader has met damage last, and when.
-    damage: Mutex<Option<(ShardKey, u64, Instant)>>,
+    storages: Storages,
+    /// Where a reader has met damage last.
+    damage: Mutex<Option<Met>>,
+    /// The generation of the location as of the last damage, whether objects were being copied, and when that changed.
+    location: Mutex<(Option<u32>, Option<Instant>)>,
     /// When a read has last failed for want of an answer.
     unanswered: Mutex<Option<Instant>>,
     /// The last indexes of the blocks that readers have just passed.
     passed: Mutex<VecDeque<(ShardKey, u64)>>,
+}
+
+/// Damage that a reader has met.
+struct Met {
+    object: ObjectAddress,
+    /// Where the reader stands.
+    index: u64,
+    at: Instant,
 }
 
 fn entry_facts(BatchFacts { index, arrived, record_count }: BatchFacts) -> EntryFacts {
@@ -64,7 +78,9 @@ fn key_of(range: &ColdRange) -> ShardKey {
 impl Cold {
     pub(crate) fn new(storages: Storages, memory: Share, report: Arc<Report>) -> Cold {
         Cold {
-            objects: Arc::new(Objects::new(storages, memory, report.clone())),
+            objects: Arc::new(Objects::new(storages.clone(), memory, report.clone())),
+            location: Mutex::new((settled_generation(&storages.catalog()).or(Some(0)), None)),
+            storages,
             report,
             damage: Mutex::default(),
             unanswered: Mutex::default(),
@@ -78,10 +94,31 @@ impl Cold {
             sleep(FORGET_INTERVAL).await;
             self.objects.forget_idle();
             self.report_outage();
-            if self.damage.lock().take_if(|(.., at)| at.elapsed() >= DAMAGE_SHOWN).is_some() {
+            if self.damage.lock().take_if(|met| met.at.elapsed() >= DAMAGE_SHOWN).is_some() {
                 self.report.set_problem(Topic::Reads, None);
             }
         }
+    }
+
+    /// The object at which a reader has stopped last.
+    pub(crate) fn damage(&self) -> Option<ObjectAddress> {
+        self.damage.lock().as_ref().map(|met| met.object.clone())
+    }
+
+    pub(crate) fn forget_damage_if(&self, is_settled: impl FnOnce(&ObjectAddress) -> bool) {
+        if self.damage.lock().take_if(|met| is_settled(&met.object)).is_some() {
+            self.report.set_problem(Topic::Reads, None);
+        }
+    }
+
+    /// Whether an object may only seem lost, because it is being copied or this node's catalog names an earlier location.
+    fn may_be_moving(&self, range: &ColdRange) -> bool {
+        let settled = settled_generation(&self.storages.catalog());
+        let mut location = self.location.lock();
+        if location.0 != settled {
+            *location = (settled, Some(Instant::now()));
+        }
+        settled < Some(range.generation) || location.1.is_some_and(|changed| changed.elapsed() < MOVE_SETTLES)
     }
 
     fn report_outage(&self) {
@@ -101,8 +138,12 @@ impl Cold {
         if let Err(ColdError::Unavailable(_)) = &result {
             *self.unanswered.lock() = Some(Instant::now());
         }
-        if let Err(error @ ColdError::Damaged { .. }) = &result {
-            *self.damage.lock() = Some((key_of(range), range.indexes.start, Instant::now()));
+        if let Err(error @ ColdError::Damaged { object, .. }) = &result {
+            if self.may_be_moving(range) {
+                return Err(ColdError::Unavailable("the objects are being moved to another location"));
+            }
+            let met = |object| Met { object, index: range.indexes.start, at: Instant::now() };
+            *self.damage.lock() = ObjectAddress::parse(object).map(met);
             self.report.set_problem(Topic::Reads, Some(error.to_string()));
         }
         result
@@ -188,8 +229,8 @@ impl Cold {
 impl ColdRecords for Cold {
     async fn read(&self, range: ColdRange, max_bytes: usize) -> Result<DataPage, ColdError> {
         let page = self.watched(&range, self.read_any(&range, max_bytes)).await?;
-        let is_healed = |(shard, index, _): &mut (ShardKey, u64, Instant)| {
-            *shard == key_of(&range) && (range.indexes.start..page.next_index).contains(index)
+        let is_healed = |met: &mut Met| {
+            met.object.shard == key_of(&range) && (range.indexes.start..page.next_index).contains(&met.index)
         };
         if self.damage.lock().take_if(is_healed).is_some() {
             self.report.set_problem(Topic::Reads, None);

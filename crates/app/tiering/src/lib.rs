@@ -9,13 +9,17 @@
 //! only if its records expired `delete_after` ago, no backup names it, and the storage has this cluster's token and no
 //! rival's. While the storage fails, nothing leaves the log and nothing is deleted.
 //!
-//! Read in this order: `due`, `upload` and `uploader`; `cold`; `claim`, `owner` and `sweep`; `service`. The names and the
+//! Read in this order: `due`, `upload` and `uploader`; `cold`; `claim`, `owner` and `sweep`; `service`. Then `lost`
+//! (missing and abandoned objects), `relocation` (another location) and `definitions` (for restores). The names and the
 //! format of the objects are in [`thalweg_backup::tiered`].
 
 mod claim;
 mod cold;
+mod definitions;
 mod due;
+mod lost;
 mod owner;
+mod relocation;
 mod report;
 mod service;
 mod storage;
@@ -32,6 +36,7 @@ use thalweg_node_handles::NodeHandles;
 use thalweg_shard::ShardHost;
 
 use cold::Cold;
+use definitions::Definitions;
 pub use report::{Counts, Report};
 use storage::Storages;
 
@@ -57,6 +62,7 @@ pub struct Tiering {
     storages: Storages,
     report: Arc<Report>,
     cold: Arc<Cold>,
+    definitions: Definitions,
 }
 
 impl Tiering {
@@ -66,7 +72,9 @@ impl Tiering {
         let memory = host.memory().share(Purpose::ColdReads).clone();
         let cold = Arc::new(Cold::new(storages.clone(), memory, report.clone()));
         host.read_cold_from(cold.clone());
-        Arc::new(Tiering { host, node, storages, report, cold })
+        let tiering = Tiering { host, node, storages, report, cold, definitions: Definitions::default() };
+        tiering.show_recorded();
+        Arc::new(tiering)
     }
 
     fn leads_controller(&self) -> bool {
@@ -84,7 +92,15 @@ impl Tiering {
             catalog.tiering().is_some()
         };
         if catalog.wait_for(has_storage).await.is_ok() {
-            tokio::join!(uploader::run(&self), owner::run(&self), sweep::run(&self), self.cold.forget_idle());
+            tokio::join!(
+                uploader::run(&self),
+                owner::run(&self),
+                sweep::run(&self),
+                self.cold.forget_idle(),
+                definitions::run(&self),
+                lost::run(&self),
+                relocation::run(&self)
+            );
         }
     }
 }

@@ -1,6 +1,7 @@
 //! What tiering on this node has done, how far it is behind, and what is wrong: for metrics, sizes and operators.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
@@ -30,7 +31,12 @@ pub(crate) enum Topic {
     Claim,
     Uploads,
     Deletions,
-    /// Damage that the listing shows.
+    Definitions,
+    /// Objects are not copied from the previous location.
+    Move,
+    /// Damage that the catalog has recorded.
+    Recorded,
+    /// Damage that the listing shows, and that the catalog does not have.
     Listing,
     /// Damage that a reader has met.
     Reads,
@@ -45,8 +51,8 @@ pub struct Report {
     pub counts: Counts,
     /// For each shard with records that are due: since when.
     due_since: Mutex<BTreeMap<ShardKey, UnixMillis>>,
-    /// For each shard with tiered records: the horizon from which on their size has to be counted again.
-    counted_until: Mutex<BTreeMap<ShardKey, u64>>,
+    /// For each shard with tiered records: the horizons for which their size need not be counted again.
+    counted: Mutex<BTreeMap<ShardKey, Range<u64>>>,
     problems: watch::Sender<BTreeMap<Topic, String>>,
 }
 
@@ -63,29 +69,29 @@ impl Report {
 
     /// Whether the tiered bytes of a shard that this node leads exclude all objects before this horizon.
     pub fn has_counted(&self, shard: ShardKey, horizon: u64) -> bool {
-        self.counted_until.lock().get(&shard).is_some_and(|until| horizon < *until)
+        self.counted.lock().get(&shard).is_some_and(|horizons| horizons.contains(&horizon))
     }
 
     pub(crate) fn retain_counted(&self, is_led: impl Fn(&ShardKey) -> bool) {
-        self.counted_until.lock().retain(|shard, _| is_led(shard));
+        self.counted.lock().retain(|shard, _| is_led(shard));
     }
 
-    pub(crate) fn set_counted(&self, shard: ShardKey, until: u64) {
-        self.counted_until.lock().insert(shard, until);
+    pub(crate) fn set_counted(&self, shard: ShardKey, horizons: Range<u64>) {
+        self.counted.lock().insert(shard, horizons);
     }
 
     /// Texts for operators, with the remedies. They name no stream.
     pub fn problems(&self) -> Vec<String> {
         let problems = self.problems.borrow();
-        // A reader may have met the damage that the listing shows, and knows more about it.
-        let cause = |topic| problems.get(&topic).and_then(|text: &String| text.split(';').next());
-        let is_told = |topic| topic == Topic::Listing && cause(topic) == cause(Topic::Reads);
-        problems.iter().filter(|(topic, _)| !is_told(**topic)).map(|(_, text)| text.clone()).collect()
+        // The catalog, the listing and a reader may report the same object.
+        let mut causes = BTreeSet::new();
+        problems.values().filter(|text| causes.insert(text.split(';').next())).cloned().collect()
     }
 
     /// Calls `show` with the problems whenever they have changed, in the form that every access key may read.
     pub async fn follow_problems(&self, show: impl Fn(Vec<String>)) {
         let mut changes = self.problems.subscribe();
+        changes.mark_changed();
         while changes.changed().await.is_ok() {
             show(self.problems().into_iter().map(without_request).collect());
         }
@@ -93,7 +99,7 @@ impl Report {
 
     /// Whether this node knows of an object that is missing or damaged.
     pub fn has_damage(&self) -> bool {
-        self.has(Topic::Listing) || self.has(Topic::Reads)
+        self.has(Topic::Recorded) || self.has(Topic::Listing) || self.has(Topic::Reads)
     }
 
     /// Whether this node should delete expired objects and cannot.
@@ -101,7 +107,7 @@ impl Report {
         self.has(Topic::Claim) || self.has(Topic::Deletions)
     }
 
-    fn has(&self, topic: Topic) -> bool {
+    pub(crate) fn has(&self, topic: Topic) -> bool {
         self.problems.borrow().contains_key(&topic)
     }
 

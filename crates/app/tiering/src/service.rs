@@ -1,11 +1,9 @@
 //! The TieringService: setting the storage, and what the nodes know of their tiered shards.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::TryStreamExt;
 use futures::future::join_all;
 use thalweg_backup::tiered::ShardKey;
 use thalweg_catalog::{CatalogOperation, FeatureLevel, OwnedLocation, Refusal, StorageAddress, TieringChange};
@@ -13,9 +11,10 @@ use thalweg_ownership::OwnershipError;
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_proto::v1::tiering_service_server::TieringService;
 use thalweg_proto::v1::{
-    ClaimTieringRequest, ClaimTieringResponse, DescribeTieringRequest, DescribeTieringResponse,
-    ListTieredShardsRequest, ListTieredShardsResponse, ProbeTieringRequest, ProbeTieringResponse, RemoveTieringRequest,
-    RemoveTieringResponse, SetTieringRequest, SetTieringResponse, TieredShard, TieringStorage,
+    AbandonTieredObjectRequest, AbandonTieredObjectResponse, ClaimTieringRequest, ClaimTieringResponse,
+    DescribeTieringRequest, DescribeTieringResponse, ListTieredShardsRequest, ListTieredShardsResponse,
+    ProbeTieringRequest, ProbeTieringResponse, RemoveTieringRequest, RemoveTieringResponse, SetTieringRequest,
+    SetTieringResponse, TieredShard, TieringStorage,
 };
 use thalweg_types::{NodeId, ShardId, StreamId, trim_invisible};
 use tokio::time::{Instant, timeout};
@@ -23,8 +22,7 @@ use tonic::{Request, Response, Status};
 
 use crate::claim::{self, Marker, OWNER, Verdict};
 use crate::storage::{Storage, TierError};
-use crate::sweep::audit::Audit;
-use crate::{Tiering, upload};
+use crate::{Tiering, lost, upload};
 
 /// A node that takes longer is left out of a survey.
 const NODE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -53,7 +51,7 @@ fn address(storage: &TieringStorage) -> StorageAddress {
     StorageAddress { url: trim_invisible(&storage.url).trim_end_matches('/').to_owned(), connection }
 }
 
-async fn in_time<T>(call: impl Future<Output = Result<T, TierError>>) -> Result<T, String> {
+pub(crate) async fn in_time<T>(call: impl Future<Output = Result<T, TierError>>) -> Result<T, String> {
     match timeout(PROBE_TIMEOUT, call).await {
         Ok(result) => result.map_err(|error| error.to_string()),
         Err(_) => Err(format!("{SILENT} within {PROBE_TIMEOUT:?}; check the connection's address")),
@@ -70,12 +68,19 @@ impl Tiering {
 
     async fn shards_here(&self) -> ListTieredShardsResponse {
         let now = self.node.clock.now();
+        // An upload that starts after this line uses that location or a later one.
+        let current = self.storages.catalog().tiering().map_or(0, |tiering| tiering.generation);
         let shards = self.host.led_logs().await.into_iter().map(|log| {
+            let is_empty = log.awaits_first_batch();
             let ((stream, shard), extent) = (upload::key_of(&log), log.extent());
             TieredShard {
                 stream_id: stream.0,
                 shard: shard.0,
-                horizon: extent.horizon(),
+                horizon: extent.kept_first(),
+                total_records: extent.tiered.map_or(0, |tiered| tiered.records),
+                total_bytes: extent.tiered.map_or(0, |tiered| tiered.bytes),
+                last_arrived_ms: extent.tiered.map_or(0, |tiered| tiered.last.arrived.0),
+                generation: if is_empty { current } else { extent.generation },
                 next_index: extent.tiered_next(),
                 tiered_bytes: extent.tiered_bytes(),
                 behind_seconds: self.report.behind((stream, shard), now).as_secs(),
@@ -93,7 +98,9 @@ impl Tiering {
             survey.problems.extend(answer.problems);
             for shard in answer.shards {
                 let known = survey.shards.entry((StreamId(shard.stream_id), ShardId(shard.shard))).or_insert(shard);
-                if (known.horizon, known.next_index) < (shard.horizon, shard.next_index) {
+                if (known.generation, known.horizon, known.next_index)
+                    < (shard.generation, shard.horizon, shard.next_index)
+                {
                     *known = shard;
                 }
             }
@@ -117,6 +124,17 @@ impl Tiering {
             |catalog: &thalweg_catalog::Catalog| storage.place().is_none_or(|name| catalog.place(name).is_some());
         let catalog = thalweg_node_handles::catalog_with(&self.node.catalog, has_place).await;
         let current = catalog.tiering();
+        let is_move = current.is_some_and(|current| current.storage != storage && catalog.uses_tiering())
+            && catalog.feature_level() >= FeatureLevel::OWNERSHIP;
+        if let Some(previous) =
+            current.and_then(|current| current.moving_from.as_ref()).filter(|it| is_move && **it != storage)
+        {
+            let text = format!(
+                "the cluster is still copying tiered objects from {previous}; wait until `thalweg tiering describe` no \
+                 longer shows that location, or change back to it"
+            );
+            return Err(WireError::new(Reason::InUse, text));
+        }
         if current.is_none_or(|current| current.storage != storage) {
             let refused = |why: String| {
                 let reason = if why.contains(SILENT) { Reason::Unavailable } else { Reason::InvalidArgument };
@@ -130,7 +148,10 @@ impl Tiering {
         }
         let kept = current.map_or(DELETE_AFTER_SECS, |current| current.delete_after_secs);
         let delete_after_secs = Some(wanted.delete_after_seconds).filter(|secs| *secs > 0).unwrap_or(kept);
-        self.change(TieringChange::Store { storage, delete_after_secs }).await
+        match is_move {
+            true => self.change(TieringChange::Move { storage, delete_after_secs }).await,
+            false => self.change(TieringChange::Store { storage, delete_after_secs }).await,
+        }
     }
 
     /// Writes, lists and deletes a file, which all nodes have to find in between. That also refuses a folder of one node.
@@ -149,33 +170,15 @@ impl Tiering {
         [here, deleted].into_iter().chain(there).collect()
     }
 
-    /// Checks that another storage has all objects, and takes the cluster's token there.
+    /// Checks that another storage has a copy of the objects, and takes the cluster's token there.
     async fn check_move(&self, storage: &Storage) -> Result<(), String> {
-        let (shards, catalog) = (self.survey().await.shards, self.storages.catalog());
-        let mut served = catalog.streams().filter(|stream| stream.serves());
-        if served.any(|stream| stream.visible_shards().any(|shard| !shards.contains_key(&(stream.id, shard.id)))) {
-            return Err("not all shards have a leader that says what they have tiered; try again".to_owned());
+        let markers = claim::markers(storage).await.map_err(|error| error.to_string())?;
+        if claim::judge(&markers, self.storages.claim()) == Verdict::Rival {
+            return Err(claim::DISPLACED.to_string());
         }
-        let checked = async {
-            let (mut audit, mut objects) = (Audit::new(&shards), pin!(storage.objects.all_objects()));
-            while let Some(listed) = objects.try_next().await? {
-                audit.add(&listed);
-            }
-            let markers = claim::markers(storage).await?;
-            let claim = self.storages.claim();
-            if claim::judge(&markers, claim) == Verdict::Rival {
-                return Err(claim::DISPLACED.into());
-            }
-            let damage = audit.finish().first(storage);
-            if damage.is_none() {
-                storage.objects.put_file(OWNER, &Marker::of(claim).name(), Bytes::new()).await?;
-            }
-            Ok(damage)
-        };
-        match checked.await.map_err(|error: TierError| error.to_string())? {
-            Some((object, what)) => Err(format!("{object} {what}; copy the folder {} there", storage.objects.root())),
-            None => Ok(()),
-        }
+        self.check_copy(storage, !markers.is_empty()).await?;
+        let marker = Marker::of(self.storages.claim()).name();
+        storage.objects.put_file(OWNER, &marker, Bytes::new()).await.map_err(|error| error.to_string())
     }
 
     async fn describe(&self, settings_only: bool) -> DescribeTieringResponse {
@@ -192,6 +195,8 @@ impl Tiering {
             tiered_bytes: survey.shards.values().map(|shard| shard.tiered_bytes).sum(),
             behind_seconds: survey.shards.values().map(|shard| shard.behind_seconds).max().unwrap_or(0),
             problems: survey.problems.into_iter().collect(),
+            gaps: if settings_only { Vec::new() } else { lost::gaps(&catalog, self.storages.current().ok().as_ref()) },
+            moving_from: tiering.moving_from.as_ref().map(|previous| previous.url.clone()).unwrap_or_default(),
         }
     }
 
@@ -235,6 +240,13 @@ impl TieringService for Tiering {
 
     async fn claim_tiering(&self, _: Request<ClaimTieringRequest>) -> Answer<ClaimTieringResponse> {
         Ok(Response::new(ClaimTieringResponse { changed: self.claim().await? }))
+    }
+
+    async fn abandon_tiered_object(
+        &self,
+        request: Request<AbandonTieredObjectRequest>,
+    ) -> Answer<AbandonTieredObjectResponse> {
+        Ok(Response::new(self.abandon(request.into_inner()).await?))
     }
 
     async fn probe_tiering(&self, request: Request<ProbeTieringRequest>) -> Answer<ProbeTieringResponse> {

@@ -45,11 +45,14 @@ pub(crate) fn key_of(log: &LedLog) -> ShardKey {
 
 /// Tiers the oldest local records that arrived before `cutoff`. Returns whether more of them may be left.
 pub(crate) async fn tier(tiering: &Tiering, log: &LedLog, cutoff: UnixMillis) -> Result<bool, TierError> {
-    let (storage, shard) = (tiering.storages.current()?, key_of(log));
+    let catalog = tiering.storages.catalog();
+    let settings = catalog.tiering().ok_or(TierError::NoStorage)?;
+    let (storage, shard) = (tiering.storages.at(&settings.storage)?, key_of(log));
     let claim = claim::check(tiering, &storage).await?;
     if claim.foreign_after.is_some() {
         return Err(TierError::TakingOver);
     }
+    tiering.definitions.save(&catalog, &storage, shard.0).await?;
     log.confirm().await?;
     let extent = log.extent();
     let from = extent.local_first();
@@ -76,7 +79,12 @@ pub(crate) async fn tier(tiering: &Tiering, log: &LedLog, cutoff: UnixMillis) ->
     }
     drop((content, reserved));
     tiering.report.counts.written_bytes.fetch_add(object.bytes, Ordering::Relaxed);
-    log.change(TierChange::Cut { from, last, records: object.records, bytes: object.bytes }).await?;
+    // From feature level 5 on, the generation also protects a node that does not know of a move yet.
+    if tiering.storages.catalog().tiering().is_none_or(|newest| newest.storage != settings.storage) {
+        return Ok(true);
+    }
+    let generation = settings.generation;
+    log.change(TierChange::Cut { from, last, records: object.records, bytes: object.bytes, generation }).await?;
     Ok(was_left || object.bytes >= object_bytes as u64)
 }
 

@@ -3,6 +3,7 @@
 //! Holds: finding them needs no storage, so the node knows how far it is behind also while the storage hangs.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -49,11 +50,14 @@ enum Work {
     Tier(UnixMillis),
     /// Notes how many of the tiered bytes have expired.
     Count,
+    /// Makes the shard reject objects at the locations before this generation.
+    Relocate(u32),
 }
 
 enum Done {
     Tiered { has_more: bool },
-    Counted { until: u64 },
+    Counted { horizons: Range<u64> },
+    Relocated,
 }
 
 struct Uploader {
@@ -78,15 +82,21 @@ pub(crate) async fn run(tiering: &Arc<Tiering>) {
     }
 }
 
-fn keep_local(catalog: &Catalog, log: &LedLog) -> Option<Duration> {
-    catalog.stream_by_id(log.spec().stream_id)?.settings.keep_local_secs.map(Duration::from_secs)
+/// A lower retention hides records only after they are tiered, so during its grace period they are tiered sooner.
+fn keep_local(catalog: &Catalog, log: &LedLog, now: UnixMillis) -> Option<Duration> {
+    let stream = catalog.stream_by_id(log.spec().stream_id)?;
+    let is_in_grace = stream.tiering.grace.is_some_and(|grace| grace.runs_at(now));
+    let retention = is_in_grace.then(|| Duration::from_millis(stream.retention_ms()));
+    stream.settings.keep_local_secs.map(Duration::from_secs).into_iter().chain(retention).min()
 }
 
 impl Uploader {
     async fn look(&mut self) {
         let catalog = self.tiering.storages.catalog();
         let mut logs = self.tiering.host.led_logs().await;
-        logs.retain(|log| keep_local(&catalog, log).is_some() || !log.extent().cold().is_empty());
+        let is_tiered =
+            |log: &LedLog| catalog.stream_by_id(log.spec().stream_id).is_some_and(|stream| stream.is_tiered());
+        logs.retain(|log| is_tiered(log) || log.extent().tiered.is_some());
         let mut earlier = std::mem::take(&mut self.watched);
         let (mut due_since, mut found) = (BTreeMap::new(), Vec::new());
         for log in logs {
@@ -145,8 +155,8 @@ impl Uploader {
         };
         (watched.failures, watched.error) = (0, None);
         match done {
-            Done::Counted { until } => self.tiering.report.set_counted(shard, until),
-            Done::Tiered { has_more: false } => {}
+            Done::Counted { horizons } => self.tiering.report.set_counted(shard, horizons),
+            Done::Tiered { has_more: false } | Done::Relocated => {}
             Done::Tiered { has_more: true } => {
                 let next = next_work(&self.tiering, &self.tiering.storages.catalog(), &log, watched).await;
                 self.waiting.extend(next.ok().flatten().map(|(work, _)| (log, work)));
@@ -171,11 +181,18 @@ async fn next_work(
     watched: &mut Watched,
 ) -> Result<Option<(Work, Option<UnixMillis>)>, ReadError> {
     let extent = log.extent();
+    let moving = catalog.tiering().filter(|settings| settings.moving_from.is_some());
+    if let Some(generation) = moving.map(|settings| settings.generation).filter(|it| *it > extent.generation)
+        && !log.awaits_first_batch()
+    {
+        return Ok(Some((Work::Relocate(generation), None)));
+    }
+    let now = tiering.node.clock.now();
     let from = extent.local_first();
     let is_uncounted = !extent.cold().is_empty() && !tiering.report.has_counted(key_of(log), extent.horizon());
     let count = is_uncounted.then_some((Work::Count, None));
     let newest = extent.last.filter(|last| last.index >= from);
-    let Some((keep_local, newest)) = keep_local(catalog, log).zip(newest) else { return Ok(count) };
+    let Some((keep_local, newest)) = keep_local(catalog, log, now).zip(newest) else { return Ok(count) };
     if watched.oldest.is_none_or(|(index, _)| index != from) {
         watched.oldest = log.read(from, 1).await?.entries.first().map(|entry| (from, entry.facts.arrived));
     }
@@ -183,7 +200,6 @@ async fn next_work(
     let spans = log.byte_spans();
     let local = Local { oldest, sealed_after: extent.is_sealed.then_some(newest.arrived), spans: &spans };
     let object_bytes = due::object_bytes(tiering.host.memory().share(Purpose::Tiering).limit_bytes());
-    let now = tiering.node.clock.now();
     let due_at = due::due_at(local, keep_local, object_bytes);
     if now <= due_at {
         return Ok(count);
@@ -197,17 +213,24 @@ async fn next_work(
 async fn perform(tiering: &Tiering, log: &LedLog, work: Work) -> Result<Done, TierError> {
     match work {
         Work::Tier(cutoff) => Ok(Done::Tiered { has_more: upload::tier(tiering, log, cutoff).await? }),
+        Work::Relocate(generation) => {
+            log.change(TierChange::Relocate { generation }).await?;
+            Ok(Done::Relocated)
+        }
         Work::Count => {
             let extent = log.extent();
             let objects = tiering.storages.current()?.objects;
             let oldest = objects.page_after(key_of(log), extent.horizon(), 1).await?.pop();
             // The sweep reports a missing object.
-            let Some(oldest) = oldest else { return Ok(Done::Counted { until: extent.local_first() }) };
+            let Some(oldest) = oldest else { return Ok(Done::Counted { horizons: extent.cold() }) };
             let bytes = oldest.object.bytes_before;
-            if extent.tiered.is_some_and(|tiered| tiered.expired_bytes < bytes) {
+            // A recall may have moved the horizon back during the listing.
+            if extent.tiered.is_some_and(|tiered| tiered.expired_bytes < bytes)
+                && log.extent().horizon() >= extent.horizon()
+            {
                 log.change(TierChange::Expire { bytes }).await?;
             }
-            Ok(Done::Counted { until: oldest.object.next })
+            Ok(Done::Counted { horizons: extent.horizon()..oldest.object.next })
         }
     }
 }

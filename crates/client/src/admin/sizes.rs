@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 pub use thalweg_catalog::{JobKind, SizeLimit, UnhandledRecords, WhenFull};
 use thalweg_proto::errors::WireError;
-pub use thalweg_proto::v1::StreamSize;
 pub use thalweg_proto::v1::preview_loss_request::Subject as LossSubject;
+pub use thalweg_proto::v1::{RetentionPreview, StreamSize};
 use thalweg_proto::{v1, wire};
 use thalweg_types::{StreamId, StreamName, UnixMillis};
 use tokio::time::Instant;
@@ -59,9 +59,19 @@ macro_rules! call {
 impl Streams {
     /// The size of a stream.
     pub async fn size(&self, name: &StreamName) -> Result<StreamSize, CallError> {
-        let request = v1::DescribeSizesRequest { stream_name: name.to_string() };
+        let request = v1::DescribeSizesRequest { stream_name: name.to_string(), retention_hours: 0 };
         let size = call!(self, Idempotent, describe_sizes, request)?.streams.pop();
         size.ok_or_else(|| CallError::BadAnswer("the size is missing".to_owned()))
+    }
+
+    /// Estimates what a change to this retention would delete. `None` if the node is of a release that cannot do so.
+    pub async fn preview_retention(
+        &self,
+        name: &StreamName,
+        hours: u32,
+    ) -> Result<Option<RetentionPreview>, CallError> {
+        let request = v1::DescribeSizesRequest { stream_name: name.to_string(), retention_hours: hours };
+        Ok(call!(self, Idempotent, describe_sizes, request)?.retention)
     }
 
     /// The sizes of all streams.

@@ -2,7 +2,10 @@
 
 use thalweg_proto::errors::WireError;
 use thalweg_proto::v1;
-pub use thalweg_proto::v1::{DescribeTieringResponse as TieringDescription, TieringStorage};
+pub use thalweg_proto::v1::{
+    AbandonTieredObjectResponse as Abandonment, DescribeTieringResponse as TieringDescription, TieredGap,
+    TieringStorage,
+};
 use tokio::time::Instant;
 
 use crate::Client;
@@ -37,6 +40,12 @@ impl Tiering {
         Ok(call!(self, describe_tiering, v1::DescribeTieringRequest { settings_only: true })?.storage)
     }
 
+    /// The previous location, while the cluster still copies objects from there.
+    pub async fn moving_from(&self) -> Result<Option<String>, CallError> {
+        let described = call!(self, describe_tiering, v1::DescribeTieringRequest { settings_only: true })?;
+        Ok(Some(described.moving_from).filter(|url| !url.is_empty()))
+    }
+
     /// The storage, how much it has, and what is wrong with it.
     pub async fn describe(&self) -> Result<TieringDescription, CallError> {
         call!(self, describe_tiering, v1::DescribeTieringRequest::default())
@@ -50,6 +59,20 @@ impl Tiering {
     /// Makes this cluster the owner of the objects, which a copy of it has used. Returns false if it was the owner.
     pub async fn claim(&self) -> Result<bool, CallError> {
         Ok(call!(self, claim_tiering, v1::ClaimTieringRequest {})?.changed)
+    }
+
+    /// Returns the records that [`Self::abandon`] would give up. `object` is an address from an error or a problem.
+    pub async fn preview_abandon(&self, object: &str) -> Result<Abandonment, CallError> {
+        let request = v1::AbandonTieredObjectRequest { object: object.to_owned(), dry_run: true, first_index_min: 0 };
+        call!(self, abandon_tiered_object, request.clone())
+    }
+
+    /// Gives up the records of a missing or damaged object. It is refused if the object has been repaired since the
+    /// preview, or if more records would be lost.
+    pub async fn abandon(&self, previewed: &TieredGap) -> Result<Abandonment, CallError> {
+        let object = previewed.object.clone();
+        let request = v1::AbandonTieredObjectRequest { object, dry_run: false, first_index_min: previewed.first_index };
+        call!(self, abandon_tiered_object, request.clone())
     }
 
     /// For nodes: lets the node at `address` read an object of the storage, once.

@@ -2,11 +2,13 @@
 //!
 //! This file has the arguments and the dispatch. [`show`] prints results, [`confirm`] asks before
 //! something is deleted, [`create`] waits for new shards, [`scale`] waits for many splits and merges,
-//! [`set`] changes settings, [`check`] looks for missing replicas, [`hot`] for heavy keys, [`trim`] deletes old records.
+//! [`set`] changes settings, [`check`] looks for missing replicas, [`hot`] for heavy keys, [`trim`] deletes old records,
+//! and [`retention`](mod@retention) warns before a lower retention does.
 
 mod check;
 mod create;
 mod hot;
+pub(crate) mod retention;
 mod scale;
 mod set;
 mod show;
@@ -231,6 +233,9 @@ pub(crate) struct RetentionArgs {
     /// How long records stay readable: 24h to 365d
     #[arg(value_name = "DURATION", value_parser = parse_hours)]
     retention: u32,
+    /// Do not ask for confirmation if a lower retention deletes records
+    #[arg(short, long)]
+    yes: bool,
     #[command(flatten)]
     common: Common,
 }
@@ -356,7 +361,8 @@ async fn merge(args: MergeArgs) -> anyhow::Result<()> {
 }
 
 async fn retention(args: RetentionArgs) -> anyhow::Result<()> {
-    let RetentionArgs { stream, retention, common } = args;
+    let RetentionArgs { stream, retention, yes, common } = args;
+    retention::confirm(&common.connect, &stream, retention, yes).await?;
     let cluster = common.connect.open_for(&stream).await?;
     let doing = format!("changing the retention of `{stream}`");
     let changing = cluster.streams();

@@ -1,5 +1,10 @@
 //! `thalweg tiering`: the storage to which streams move their older records.
 
+mod abandon;
+mod restore;
+
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
 use serde_json::json;
 use thalweg_cli::confirm;
@@ -13,6 +18,9 @@ use crate::output::{print_facts, tell};
 
 /// The command that shows the storage, for error messages.
 const LOOK: &str = "thalweg tiering describe";
+const MOVE_POLL: Duration = Duration::from_millis(250);
+/// Twice the time for which `change` waits for the cluster to copy the newest objects, unless `--timeout` is given.
+const MOVE_PATIENCE: Duration = Duration::from_secs(1_200);
 
 /// What to do with the storage for tiered records.
 #[derive(Debug, Subcommand)]
@@ -27,6 +35,10 @@ pub(crate) enum TieringCommand {
     Change(ChangeArgs),
     /// Make this cluster the owner of the objects, after a copy of it has used them or its disks were set back
     Claim(ClaimArgs),
+    /// Give up the records of a missing or damaged object, so that readers continue behind it
+    Abandon(abandon::AbandonArgs),
+    /// Restore a stream from the tiered objects of a lost cluster; without --stream, list the streams that have some
+    Restore(Box<restore::RestoreArgs>),
     /// Forget storage that no stream has used
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
@@ -66,7 +78,7 @@ pub(crate) struct CreateArgs {
 #[command(group = clap::ArgGroup::new("change").required(true).multiple(true)
     .args(["location", "connection", "delete_after"]))]
 pub(crate) struct ChangeArgs {
-    /// Another location, to which the folder `tiered` has been copied
+    /// Another location, to which you have copied the folder `tiered`. The cluster copies the objects written since then
     location: Option<String>,
     #[command(flatten)]
     settings: Settings,
@@ -121,6 +133,8 @@ pub(super) async fn run(command: TieringCommand) -> anyhow::Result<()> {
             set(&cluster, wanted, settings).await
         }
         TieringCommand::Describe(args) => describe(&args.connect.open()?, args.output.format()).await,
+        TieringCommand::Abandon(args) => abandon::run(args).await,
+        TieringCommand::Restore(args) => restore::run(*args).await,
         TieringCommand::Claim(args) => claim(args).await,
         TieringCommand::Delete(args) => {
             let cluster = args.connect.open()?;
@@ -149,12 +163,29 @@ async fn set(cluster: &Connection, base: TieringStorage, settings: Settings) -> 
         delete_after_seconds: settings.delete_after.unwrap_or(base.delete_after_seconds),
     };
     cluster.change("trying the storage", LOOK, cluster.client().tiering().set(&wanted)).await?;
+    await_move(cluster, settings.connect.patience(None, MOVE_PATIENCE)).await;
     describe(cluster, settings.output.format()).await
+}
+
+/// Waits until the cluster no longer needs its previous location. The change itself is complete, so this only warns.
+async fn await_move(cluster: &Connection, patience: Duration) {
+    let tiering = cluster.watcher().tiering();
+    let moved = async {
+        while !tiering.moving_from().await.is_ok_and(|previous| previous.is_none()) {
+            tokio::time::sleep(MOVE_POLL).await;
+        }
+    };
+    // The description that follows needs a part of `--timeout`.
+    if cluster.wait("copying the newest objects", tokio::time::timeout(patience / 2, moved)).await.is_err() {
+        tell(&format!(
+            "warning: the cluster is still copying objects; keep the previous location while `{LOOK}` shows it"
+        ));
+    }
 }
 
 async fn describe(cluster: &Connection, format: Format) -> anyhow::Result<()> {
     let described = cluster.wait("asking the nodes", cluster.client().tiering().describe()).await?;
-    let TieringDescription { storage, folder, tiered_bytes, behind_seconds, problems } = described;
+    let TieringDescription { storage, folder, tiered_bytes, behind_seconds, problems, gaps, moving_from } = described;
     let TieringStorage { url, connection, delete_after_seconds } = storage.ok_or_else(no_storage)?;
     let connection = if connection.is_empty() { "default".to_owned() } else { connection };
     let object = json!({
@@ -165,6 +196,8 @@ async fn describe(cluster: &Connection, format: Format) -> anyhow::Result<()> {
         "tiered_bytes": tiered_bytes,
         "behind_seconds": behind_seconds,
         "problems": problems,
+        "gaps": gaps.iter().map(abandon::gap_object).collect::<Vec<_>>(),
+        "moving_from": Some(&moving_from).filter(|url| !url.is_empty()),
     });
     let mut facts = vec![
         ("location", url),
@@ -174,6 +207,8 @@ async fn describe(cluster: &Connection, format: Format) -> anyhow::Result<()> {
         ("tiered", human::bytes(tiered_bytes)),
         ("behind", human::seconds(behind_seconds)),
     ];
+    facts.extend((!moving_from.is_empty()).then_some(("moving from", moving_from)));
+    facts.extend(gaps.iter().map(|gap| ("gap", format!("stream `{}`: {}", gap.stream_name, gap.summary))));
     facts.extend(problems.into_iter().map(|problem| ("problem", problem)));
     Ok(print_facts(format, &facts, &object)?)
 }

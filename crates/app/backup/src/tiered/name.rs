@@ -9,7 +9,9 @@
 use std::fmt;
 use std::str::FromStr;
 
-use thalweg_types::UnixMillis;
+use thalweg_types::{ShardId, StreamId, UnixMillis};
+
+use super::ShardKey;
 
 /// One object of a shard. They sort as their names do.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,6 +39,39 @@ pub struct TieredObject {
 /// A log index as names have it.
 pub(super) fn index(index: u64) -> String {
     format!("{index:014}")
+}
+
+impl TieredObject {
+    /// What is known of the name of a missing object: its beginning, and `*` for the rest.
+    pub fn name_ending_at(next: u64) -> String {
+        format!("{}-*", index(next))
+    }
+}
+
+/// What the address of an object says, as errors print it and operators paste it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ObjectAddress {
+    /// The cluster's folder, unless the address begins below it.
+    pub folder: Option<String>,
+    /// The shard.
+    pub shard: ShardKey,
+    /// The log index of the object's last batch.
+    pub last_index: u64,
+}
+
+impl ObjectAddress {
+    /// Accepts any address that ends with `STREAM_ID/SHARD/NEXT-…`, also in quotes.
+    pub fn parse(address: &str) -> Option<ObjectAddress> {
+        let mut parts = address.trim().trim_matches(['\'', '"', '`']).rsplit('/');
+        let next = parts.next()?.split('-').next().filter(|next| next.len() >= index(0).len())?;
+        let last_index = next.parse::<u64>().ok()?.checked_sub(1)?;
+        let shard = ShardId(parts.next()?.parse().ok()?);
+        let stream = StreamId(parts.next()?.parse().ok()?);
+        if parts.next().is_some_and(|folder| folder != super::RECORDS) {
+            return None;
+        }
+        Some(ObjectAddress { folder: parts.next().map(str::to_owned), shard: (stream, shard), last_index })
+    }
 }
 
 impl fmt::Display for TieredObject {
@@ -88,6 +123,18 @@ mod tests {
             prop_assert!(one.to_string().len() <= 255);
             prop_assert!(one.next >= other.next || one.to_string() < other.to_string());
             prop_assert!(index(one.next) < one.to_string() && one.to_string() < index(one.next + 1));
+        }
+
+        #[test]
+        fn an_address_gives_the_last_index_of_a_present_or_missing_object(object in any_object(), other in "\\PC{0,80}") {
+            let folder = Some("c1".to_owned());
+            let expected = Some(ObjectAddress { folder, shard: (StreamId(7), ShardId(3)), last_index: object.next - 1 });
+            for name in [object.to_string(), TieredObject::name_ending_at(object.next)] {
+                let address = format!("'s3://lake/a/tiered/c1/records/7/0000000003/{name}'");
+                prop_assert_eq!(&ObjectAddress::parse(&address), &expected);
+                prop_assert_eq!(ObjectAddress::parse(&address.replace("/records/", "/disowned/")), None);
+            }
+            prop_assert_eq!(ObjectAddress::parse(&other), None);
         }
 
         #[test]

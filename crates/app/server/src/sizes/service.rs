@@ -4,7 +4,7 @@ use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_catalog::{CatalogOperation, JobKind, LossCause, Stream};
+use thalweg_catalog::{CatalogOperation, FeatureLevel, JobKind, LossCause, Stream};
 use thalweg_node_handles::catalog_with;
 use thalweg_proto::convert::{optional_stream_id, stream_name};
 use thalweg_proto::errors::{Reason, WireError};
@@ -13,7 +13,7 @@ use thalweg_proto::v1::preview_loss_request::Subject;
 use thalweg_proto::v1::size_service_server::SizeService;
 use thalweg_proto::v1::{
     DescribeSizesRequest, DescribeSizesResponse, MeasureShardsRequest, MeasureShardsResponse, PreviewLossRequest,
-    PreviewLossResponse, StreamSize, TrimStreamRequest, TrimStreamResponse,
+    PreviewLossResponse, RetentionPreview, ShardSize, StreamSize, TrimStreamRequest, TrimStreamResponse,
 };
 use thalweg_proto::wire;
 use thalweg_types::{UnixMillis, visible};
@@ -91,6 +91,29 @@ impl Sizes {
     }
 }
 
+impl Sizes {
+    /// Estimates what a change of the retention to `hours` would delete.
+    async fn preview_retention(&self, stream: &Arc<Stream>, hours: u32) -> RetentionPreview {
+        let before_ms = self.clock.now().minus_ms(u64::from(hours) * 3_600_000).0;
+        if hours >= stream.retention_hours {
+            return RetentionPreview { before_ms, ..RetentionPreview::default() };
+        }
+        let request = MeasureShardsRequest { before_ms: Some(before_ms), with_older: true, ..Default::default() };
+        let measured = self.measure(slice::from_ref(stream), request).await;
+        let is_unknown =
+            |shard: &Option<&ShardSize>| shard.is_none_or(|shard| shard.has_older && shard.older_records == 0);
+        let catalog = self.catalog();
+        let has_grace = stream.is_tiered() && catalog.feature_level() >= FeatureLevel::OWNERSHIP;
+        RetentionPreview {
+            before_ms,
+            records: measured.shards(stream).flatten().map(|shard| shard.older_records).sum(),
+            bytes: measured.shards(stream).flatten().map(|shard| shard.older_bytes).sum(),
+            unknown_shards: measured.shards(stream).filter(is_unknown).count() as u32,
+            grace_seconds: catalog.tiering().filter(|_| has_grace).map_or(0, |tiering| tiering.delete_after_secs),
+        }
+    }
+}
+
 #[tonic::async_trait]
 impl SizeService for Sizes {
     async fn describe_sizes(&self, request: Request<DescribeSizesRequest>) -> Answer<DescribeSizesResponse> {
@@ -100,8 +123,17 @@ impl SizeService for Sizes {
             "" => self.catalog().streams().filter(|stream| is_shown(stream)).cloned().collect(),
             name => vec![self.stream(name).await?],
         };
+        let retention = match request.get_ref() {
+            DescribeSizesRequest { stream_name, retention_hours: hours @ 1.. } if !stream_name.is_empty() => {
+                Some(self.preview_retention(&streams[0], *hours).await)
+            }
+            _ => None,
+        };
         let measured = self.measure(&streams, MeasureShardsRequest::default()).await;
-        Ok(Response::new(DescribeSizesResponse { streams: streams.iter().map(|it| measured.size(it)).collect() }))
+        Ok(Response::new(DescribeSizesResponse {
+            streams: streams.iter().map(|it| measured.size(it)).collect(),
+            retention,
+        }))
     }
 
     async fn trim_stream(&self, request: Request<TrimStreamRequest>) -> Answer<TrimStreamResponse> {

@@ -131,7 +131,7 @@ fn facts(index: u64) -> BatchFacts {
 }
 
 fn range(indexes: std::ops::Range<u64>) -> ColdRange {
-    ColdRange { stream: SHARD.0, shard: SHARD.1, indexes }
+    ColdRange { stream: SHARD.0, shard: SHARD.1, indexes, generation: 0 }
 }
 
 impl Bench {

@@ -119,14 +119,7 @@ impl Objects {
             return Err(self.requests.damaged(shard, &cut_off.object, cut_off.wrong_size()));
         }
         let later = after.iter().map(|listed| &listed.object).filter(|object| object.first < indexes.end);
-        let Some(next) = later.min_by_key(|object| object.first) else { return Err(self.missing(shard, indexes.end)) };
-        let last_arrived = match self.table(shard, next).await {
-            Ok(table) => table.0[0].before.arrived,
-            // A reader would have to pass that one too.
-            Err(ColdError::Damaged { .. }) => next.arrived,
-            Err(error) => return Err(error),
-        };
-        Err(self.missing(shard, next.first).ending_at(Some(last_arrived)))
+        Err(self.missing(shard, later.map(|object| object.first).min().unwrap_or(indexes.end)))
     }
 
     /// The first object whose last batch arrived at `time` or later. It looks at the oldest objects first, for retention.
@@ -293,15 +286,11 @@ impl Requests {
 
     fn damaged(&self, shard: ShardKey, object: &TieredObject, what: String) -> ColdError {
         self.report.counts.read_errors.fetch_add(1, Ordering::Relaxed);
-        self.damage(|storage| storage.objects.name(shard, object), what).ending_at(Some(object.arrived))
+        self.damage(|storage| storage.objects.name(shard, object), what)
     }
 
     fn damage(&self, name: impl FnOnce(&Storage) -> String, what: String) -> ColdError {
-        let named = |storage: Storage| ColdError::Damaged {
-            object: storage.address(&name(&storage)),
-            what,
-            last_arrived: None,
-        };
+        let named = |storage: Storage| ColdError::Damaged { object: storage.address(&name(&storage)), what };
         self.storage().map_or_else(|error| error, named)
     }
 }

@@ -6,7 +6,7 @@ use clap::{Args, ValueEnum};
 use thalweg_client::sizes::{SizeLimit, WhenFull};
 use thalweg_client::{Distribution, Edit, LimitsProfile, ShardLimits, StreamMode, StreamPatch, StreamSettings};
 
-use super::{Common, describe_command, described, show_with_size};
+use super::{Common, describe_command, described, retention, show_with_size};
 use crate::exit::Failure;
 use crate::human::{Size, parse_hours, parse_seconds, parse_size_u32};
 use crate::names::StreamArg;
@@ -145,6 +145,9 @@ pub(crate) struct SetArgs {
     /// Replicas of each shard; they are added and released while the stream goes on
     #[arg(long, visible_alias = "replicas", value_name = "N", value_parser = clap::value_parser!(u32).range(1..=7))]
     replication: Option<u32>,
+    /// Do not ask for confirmation if a lower retention deletes records
+    #[arg(short, long)]
+    yes: bool,
     #[command(flatten)]
     common: Common,
 }
@@ -173,6 +176,9 @@ impl SetArgs {
 
 /// Changes the settings, then the tags. Retention comes last, so that a refused command has hidden no records.
 pub(super) async fn run(args: SetArgs) -> anyhow::Result<()> {
+    if let Some(hours) = args.retention {
+        retention::confirm(&args.common.connect, &args.stream, hours, args.yes).await?;
+    }
     let cluster = args.common.connect.open_for(&args.stream).await?;
     let (doing, look) = (format!("changing the settings of `{}`", args.stream), describe_command(&args.stream));
     let mut patch = args.patch();

@@ -64,7 +64,11 @@ pub(super) fn stream(stream: &StreamDescription, size: Option<&StreamSize>, form
         ("consumers", stream.consumer_count.to_string()),
     ];
     let after_size = facts.iter().position(|(name, _)| *name == "size").map_or(0, |place| place + 1);
-    facts.splice(after_size..after_size, tiering_facts(stream.settings.keep_local_secs, size));
+    let gaps = size.filter(|size| size.abandoned_objects > 0).map(|size| {
+        let StreamSize { abandoned_objects: objects, abandoned_records: records, .. } = size;
+        ("gaps", format!("{objects}, with up to {records} lost records; see `thalweg tiering describe`"))
+    });
+    facts.splice(after_size..after_size, tiering_facts(stream.settings.keep_local_secs, size).into_iter().chain(gaps));
     facts.extend(stream.settings.partitions.map(|partitions| ("partitions", partitions.0.to_string())));
     facts.extend(rare_facts(&stream.settings));
     Ok(print_facts(format, &facts, &stream_object(stream, size))?)
@@ -154,6 +158,8 @@ fn stream_object(stream: &StreamDescription, size: Option<&StreamSize>) -> Value
         "retention_hours": stream.retention_hours,
         "bytes": size.map(|size| size.bytes),
         "tiered_bytes": size.map(|size| size.tiered_bytes),
+        "abandoned_objects": size.map(|size| size.abandoned_objects),
+        "abandoned_records": size.map(|size| size.abandoned_records),
         "tiering_behind_seconds": size.map(|size| size.tiering_behind_seconds),
         "keep_local_seconds": settings.keep_local_secs,
         "partitions": settings.partitions,

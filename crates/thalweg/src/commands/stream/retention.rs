@@ -1,0 +1,80 @@
+//! What a lower retention deletes, and the question or warning before it is set.
+
+use std::fmt;
+use std::io::IsTerminal;
+use std::time::Duration;
+
+use thalweg_cli::confirm;
+use thalweg_client::sizes::RetentionPreview;
+use thalweg_client::{Client, StreamName, UnixMillis};
+use thalweg_types::{Clock, SystemClock};
+
+use crate::cli::ConnectArgs;
+use crate::human;
+use crate::output::tell;
+
+/// How long the estimate may take. Without it, the warning gives only the time.
+const MEASURE_TIMEOUT: Duration = Duration::from_secs(8);
+const HOUR_MS: u64 = 3_600_000;
+
+/// A change of the retention that deletes records, or may do so.
+pub(crate) struct Lowering {
+    stream: StreamName,
+    from_hours: u32,
+    to_hours: u32,
+    preview: RetentionPreview,
+}
+
+impl Lowering {
+    /// What a change to `hours` would delete. `None` if it deletes nothing, or if the stream cannot be described.
+    pub(crate) async fn measure(client: Client, stream: &StreamName, hours: u32) -> Option<Lowering> {
+        let streams = client.with_request_timeout(MEASURE_TIMEOUT.min(client.request_timeout() / 4)).streams();
+        let described = streams.describe(stream).await.ok().filter(|described| hours < described.retention_hours)?;
+        let unmeasured = || {
+            let before = SystemClock.now().minus_ms(u64::from(hours) * HOUR_MS);
+            let unknown_shards = u32::from(described.created < before);
+            RetentionPreview { before_ms: before.0, unknown_shards, ..RetentionPreview::default() }
+        };
+        let preview = streams.preview_retention(stream, hours).await.ok().flatten().unwrap_or_else(unmeasured);
+        let lowering =
+            Lowering { stream: stream.clone(), from_hours: described.retention_hours, to_hours: hours, preview };
+        (preview.records > 0 || preview.unknown_shards > 0).then_some(lowering)
+    }
+}
+
+impl fmt::Display for Lowering {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let RetentionPreview { before_ms, records, bytes, unknown_shards, grace_seconds } = self.preview;
+        let (from, to) = (human::hours(self.from_hours), human::hours(self.to_hours));
+        write!(f, "lowering the retention of `{}` from {from} to {to} deletes ", self.stream)?;
+        let before = human::instant(UnixMillis(before_ms));
+        let bound = if unknown_shards > 0 { "at least" } else { "about" };
+        let plural = if records == 1 { "" } else { "s" };
+        match records {
+            0 => write!(f, "all records that arrived before {before} (they could not be counted)")?,
+            _ => write!(f, "{bound} {records} record{plural} ({}) that arrived before {before}", human::bytes(bytes))?,
+        }
+        match grace_seconds {
+            0 => f.write_str("; this cannot be undone"),
+            secs => write!(
+                f,
+                "; to bring them back, run `thalweg stream retention {} {from}` within {}",
+                self.stream,
+                human::seconds(secs)
+            ),
+        }
+    }
+}
+
+/// Asks on a terminal before a lower retention deletes records. A script, or a caller with `--yes`, only gets a warning.
+pub(super) async fn confirm(connect: &ConnectArgs, stream: &StreamName, hours: u32, yes: bool) -> anyhow::Result<()> {
+    let Some(lowering) = Lowering::measure(connect.client()?, stream, hours).await else { return Ok(()) };
+    tell(&format!("warning: {lowering}"));
+    let is_script = !std::io::stdin().is_terminal() || !std::io::stderr().is_terminal();
+    confirm::by_word(
+        "lower the retention",
+        "Type the name of the stream to confirm: ",
+        stream.as_str(),
+        yes || is_script,
+    )
+}

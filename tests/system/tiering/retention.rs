@@ -1,0 +1,91 @@
+//! A lower retention of a tiered stream can be undone for as long as `delete_after`.
+
+use std::time::Duration;
+
+use thalweg_client::{Client, Edit, Record, RetentionChange, UnixMillis};
+use thalweg_test_cluster::{TestCluster, eventually};
+
+use super::deletion::{objects_become, restart_ahead};
+use super::storage::Bucket;
+use super::{DAY, PATIENCE, SHARD, has_no_problem, keep_local, one_node, orders, texts, tier};
+use crate::backup::records;
+
+const YEAR: u32 = 365 * 24;
+
+async fn texts_become(client: &Client, wanted: &[&str]) {
+    let is_so = async || (texts(client).await == wanted).then_some(());
+    eventually(&format!("the records are {wanted:?}"), PATIENCE, is_so).await.unwrap();
+}
+
+async fn retain(client: &Client, hours: u32) {
+    client.streams().set_retention(&orders(), hours).await.unwrap();
+}
+
+/// A stream with a retention of a year, in which "a" and "b" are 100 hours old and "c" is new.
+async fn with_old_records(bucket: &Bucket, delete_after: Duration) -> (TestCluster, Client) {
+    let (mut cluster, client) = one_node(bucket, delete_after).await;
+    retain(&client, YEAR).await;
+    tier(&client, &["a"]).await;
+    tier(&client, &["b"]).await;
+    restart_ahead(&mut cluster, 100).await;
+    tier(&client, &["c"]).await;
+    (cluster, client)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn raising_the_retention_again_brings_back_closed_shards_and_records_that_were_still_local() {
+    let bucket = Bucket::in_memory().await;
+    let (mut cluster, client) = one_node(&bucket, DAY).await;
+    retain(&client, YEAR).await;
+    tier(&client, &["a"]).await;
+    client.streams().split(&orders(), SHARD, None).await.unwrap();
+    keep_local(&client, Edit::Clear).await;
+    client.append(&orders(), vec![Record::new("key", "b")]).await.unwrap();
+    restart_ahead(&mut cluster, 100).await;
+    client.append(&orders(), vec![Record::new("key", "c")]).await.unwrap();
+    let written = records(&client, &orders()).await;
+
+    let preview =
+        async || client.streams().preview_retention(&orders(), 24).await.ok()?.filter(|it| it.unknown_shards == 0);
+    let preview = eventually("all shards are counted", PATIENCE, preview).await.unwrap();
+    assert_eq!((preview.records, preview.grace_seconds), (2, DAY.as_secs()));
+    retain(&client, 24).await;
+    texts_become(&client, &["c"]).await;
+    restart_ahead(&mut cluster, 110).await;
+    retain(&client, 48).await;
+    retain(&client, YEAR).await;
+    texts_become(&client, &["a", "b", "c"]).await;
+    assert_eq!(records(&client, &orders()).await, written);
+    has_no_problem(&client).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn trimmed_records_and_those_of_a_decrease_by_the_kinesis_api_stay_deleted() {
+    let bucket = Bucket::in_memory().await;
+    let (_cluster, client) = with_old_records(&bucket, DAY).await;
+    let first = records(&client, &orders()).await[&SHARD][0].arrived;
+    retain(&client, 24).await;
+    texts_become(&client, &["c"]).await;
+    client.streams().trim(&orders(), UnixMillis(first.0 + 1)).await.unwrap();
+    retain(&client, YEAR).await;
+    texts_become(&client, &["b", "c"]).await;
+
+    client.streams().change_retention(&orders(), 24, RetentionChange::Decrease).await.unwrap();
+    texts_become(&client, &["c"]).await;
+    retain(&client, YEAR).await;
+    tier(&client, &["d"]).await;
+    assert_eq!(texts(&client).await, ["c", "d"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_objects_are_deleted_after_the_grace_period() {
+    let bucket = Bucket::in_memory().await;
+    let (_cluster, client) = with_old_records(&bucket, Duration::from_secs(3)).await;
+    let names = bucket.tiered().await;
+    retain(&client, 24).await;
+    objects_become(&bucket, &names[2..]).await;
+    retain(&client, YEAR).await;
+    tier(&client, &["d"]).await;
+    assert_eq!(texts(&client).await, ["c", "d"]);
+    has_no_problem(&client).await;
+}
