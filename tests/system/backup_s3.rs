@@ -43,12 +43,53 @@ pub(crate) struct Bucket {
     /// For the next uploads of records, one each; `None` for an upload that succeeds.
     faults: Mutex<VecDeque<Option<Fault>>>,
     hangs: Notify,
+    /// The objects that a lifecycle rule has moved to the storage class GLACIER.
+    archived: Mutex<BTreeSet<String>>,
+    /// What follows the objects in each listing, in place of a correct continuation.
+    listing_end: Option<&'static str>,
+    /// The requests with the access key [`COUNTED_KEY`].
+    requests: Mutex<Requests>,
+}
+
+/// A second access key, whose requests are counted.
+pub(crate) const COUNTED_KEY: &str = "counted";
+
+/// Requests by kind.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Requests {
+    pub(crate) lists: usize,
+    /// GET and HEAD.
+    pub(crate) reads: usize,
+    pub(crate) writes: usize,
+    pub(crate) deletes: usize,
 }
 
 impl Bucket {
     /// With listings as large as those of real storage.
     pub(crate) fn with_full_pages() -> Arc<Bucket> {
         Arc::new(Bucket { page_max: Some(1_000), ..Bucket::default() })
+    }
+
+    /// The counted requests since the last call.
+    pub(crate) fn take_requests(&self) -> Requests {
+        std::mem::take(&mut self.requests.lock().unwrap())
+    }
+
+    /// The names and sizes of the objects whose names begin like this.
+    pub(crate) fn sizes(&self, prefix: &str) -> BTreeMap<String, usize> {
+        let objects = self.objects.lock().unwrap();
+        objects
+            .iter()
+            .filter(|(name, _)| name.starts_with(prefix))
+            .map(|(name, content)| (name.clone(), content.len()))
+            .collect()
+    }
+
+    /// Replaces or deletes an object behind the back of its owner.
+    pub(crate) fn tamper(&self, name: &str, content: Option<Bytes>) {
+        let mut objects = self.objects.lock().unwrap();
+        objects.remove(name).unwrap();
+        objects.extend(content.map(|content| (name.to_owned(), content)));
     }
 }
 
@@ -70,7 +111,7 @@ fn access(endpoint: &str, key: &str) -> S3Access {
     }
 }
 
-fn store(endpoint: &str, place: &str, key: &str) -> Store {
+pub(crate) fn store(endpoint: &str, place: &str, key: &str) -> Store {
     place.parse::<Location>().unwrap().create(&access(endpoint, key)).unwrap()
 }
 
@@ -87,13 +128,26 @@ fn decoded(text: &str) -> String {
 
 async fn answer(State(bucket): State<Arc<Bucket>>, request: Request) -> Response {
     let authorization = request.headers().get("authorization").and_then(|value| value.to_str().ok());
-    if !authorization.is_some_and(|shown| shown.starts_with("AWS4-HMAC-SHA256 Credential=key/")) {
+    let has_key = |key: &str| {
+        authorization.is_some_and(|shown| shown.starts_with(&format!("AWS4-HMAC-SHA256 Credential={key}/")))
+    };
+    let is_counted = has_key(COUNTED_KEY);
+    if !is_counted && !has_key("key") {
         return refusal(StatusCode::FORBIDDEN, "InvalidAccessKeyId");
     }
     let (method, uri) = (request.method().clone(), request.uri().clone());
     let Some(key) = uri.path().strip_prefix("/logs").map(|key| decoded(key.trim_start_matches('/'))) else {
         return refusal(StatusCode::NOT_FOUND, "NoSuchBucket");
     };
+    if is_counted {
+        let mut requests = bucket.requests.lock().unwrap();
+        match method {
+            Method::PUT => requests.writes += 1,
+            Method::DELETE => requests.deletes += 1,
+            _ if key.is_empty() => requests.lists += 1,
+            _ => requests.reads += 1,
+        }
+    }
     if let Some(from) = request.headers().get("x-amz-copy-source") {
         let from = decoded(from.to_str().unwrap());
         return copy(&bucket, from.trim_start_matches('/').trim_start_matches("logs/"), key);
@@ -108,6 +162,9 @@ async fn answer(State(bucket): State<Arc<Bucket>>, request: Request) -> Response
         }
         Method::PUT => upload(&bucket, key, request.into_body()).await,
         Method::GET if key.is_empty() => list(&bucket, uri.query().unwrap_or_default()),
+        Method::GET if bucket.archived.lock().unwrap().contains(&key) => {
+            refusal(StatusCode::FORBIDDEN, "InvalidObjectState")
+        }
         Method::GET | Method::HEAD => match bucket.objects.lock().unwrap().get(&key) {
             Some(content) => download(content, request.headers().get("range").and_then(|range| range.to_str().ok())),
             None => refusal(StatusCode::NOT_FOUND, "NoSuchKey"),
@@ -151,6 +208,7 @@ async fn upload(bucket: &Bucket, key: String, body: Body) -> Response {
     }
     match axum::body::to_bytes(body, usize::MAX).await {
         Ok(content) => {
+            bucket.archived.lock().unwrap().remove(&key);
             bucket.objects.lock().unwrap().insert(key, content);
             [("etag", "\"1\"")].into_response()
         }
@@ -178,12 +236,16 @@ fn list(bucket: &Bucket, query: &str) -> Response {
     let page = &found[..found.len().min(wanted).min(bucket.page_max.unwrap_or(1))];
     let entry = |(key, content): &(&String, &Bytes)| {
         let size = content.len();
+        let class = if bucket.archived.lock().unwrap().contains(*key) { "GLACIER" } else { "STANDARD" };
         format!(
             "<Contents><Key>{key}</Key><LastModified>2026-01-01T00:00:00.000Z</LastModified><ETag>1</ETag>\
-             <Size>{size}</Size></Contents>"
+             <Size>{size}</Size><StorageClass>{class}</StorageClass></Contents>"
         )
     };
     let entries: String = page.iter().map(entry).collect();
+    if let Some(end) = bucket.listing_end {
+        return format!("<ListBucketResult>{entries}{end}</ListBucketResult>").into_response();
+    }
     let more = page.len() < found.len();
     let token =
         page.last().filter(|_| more).map(|(key, _)| format!("<NextContinuationToken>{key}</NextContinuationToken>"));
@@ -364,4 +426,40 @@ async fn deleted_backups_free_space_in_a_bucket() {
     let last = &backups[2];
     let verified = thalweg_backup::verify(&store, last, &Progress::default()).await.unwrap();
     assert_eq!((verified.records, verified.damage), (30, Vec::new()));
+}
+
+#[tokio::test]
+async fn a_listing_ends_at_an_empty_token_and_fails_at_a_repeated_one() {
+    let empty = "<IsTruncated>false</IsTruncated><NextContinuationToken></NextContinuationToken>";
+    let repeated = "<IsTruncated>true</IsTruncated><NextContinuationToken>x</NextContinuationToken>";
+    for (end, is_complete) in [(empty, true), (repeated, false)] {
+        let bucket = Arc::new(Bucket { listing_end: Some(end), ..Bucket::default() });
+        let store = store(&serve(&bucket).await, "s3://logs/x", "key");
+        write_empty(&store, 0).await.unwrap();
+        match tokio::time::timeout(Duration::from_secs(60), manifest::list(&store)).await.expect("the listing ends") {
+            Ok(listed) => assert!(is_complete && listed.backups.len() == 1, "{listed:?}"),
+            Err(error) => {
+                assert!(!is_complete && error.to_string().contains("repeats a continuation token"), "{error}")
+            }
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_backup_writes_archived_objects_again() {
+    let bucket = Bucket::with_full_pages();
+    let store = store(&serve(&bucket).await, "s3://logs/x", "key");
+    let cluster = TestCluster::start(ClusterOptions::new(env!("CARGO_BIN_EXE_test-node")).nodes(1)).await.unwrap();
+    let (client, name): (_, StreamName) = (cluster.client(), "orders".parse().unwrap());
+    cluster.create_stream(&name, 1).await.unwrap();
+    for _ in 0..2 {
+        write(&client, &name, 5).await;
+        back_up(&client, &store).await.unwrap();
+    }
+    let oldest = bucket.sizes("x/records/").into_keys().next().unwrap();
+    bucket.archived.lock().unwrap().insert(oldest);
+
+    let backup = back_up(&client, &store).await.unwrap().backup;
+    let verified = thalweg_backup::verify(&store, &backup, &Progress::default()).await.unwrap();
+    assert_eq!((verified.records, verified.damage), (10, Vec::new()));
 }
