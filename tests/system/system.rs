@@ -42,6 +42,7 @@ mod recovery;
 mod reshard;
 mod retention;
 mod rollback;
+mod schedules;
 mod sealing;
 mod secured;
 mod settings;

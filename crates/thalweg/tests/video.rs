@@ -63,6 +63,16 @@ fn objects(dev: &Dev, arguments: &[&str]) -> Vec<Value> {
 }
 
 #[test]
+fn a_recording_continues_in_the_shard_that_follows_a_rollback() {
+    let dev = &Dev::start(1, &[]);
+    run(dev, "video put door", &recording(&[0, 1]), 0, "created `door`");
+    dev.ok(&["admin", "rolled-back", "--yes"]);
+    run(dev, "video put door", &recording(&[2, 3]), 0, "");
+    assert_eq!(objects(dev, &["stream", "shards", "door"]).len(), 2);
+    assert_eq!(pictures(&run(dev, "video clip door --from -1h --clock server", b"", 0, "wrote")), [0, 1, 2, 3]);
+}
+
+#[test]
 fn a_recording_is_listed_with_its_gaps_and_a_clip_says_what_it_covers() {
     let dev = &Dev::start(1, &[]);
     run(dev, "video put door --max-size 1MiB --retention 2d", &recording(&[0, 1, 2, 100, 101]), 0, "created `door`");

@@ -88,3 +88,26 @@ async fn offsets_continue_after_a_gap_or_jump_when_a_rollback_is_confirmed() {
         assert!(matches!(new[..], [(offset, 200)] if offset > 1 << 50), "{new:?}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_opens_with_a_gap_and_with_shard_ids_from_the_clock() {
+    let bucket = Bucket::in_memory().await;
+    let sites = tokio::join!(site(1, &bucket), site(1, &bucket));
+    let [mut source, standby] = [sites.0, sites.1].map(|(cluster, client)| Site { cluster, client });
+    source.create_topic(2).await;
+    source.write_unevenly().await;
+    source.client.standby().set_schedule(location(&bucket), Some(Duration::from_secs(1)), None).await.unwrap();
+    standby.client.standby().follow(location(&bucket), None).await.unwrap();
+    caught_up(&standby.client).await;
+    let refused = standby.client.cluster().confirm_rollback(None).await.unwrap_err();
+    assert!(refused.to_string().contains("a standby that is not open"), "{refused}");
+    let refused = standby.client.triggers().pause("mail", false).await.unwrap_err();
+    assert!(refused.to_string().contains("thalweg standby open"), "{refused}");
+
+    source.cluster.kill_all().unwrap();
+    standby.client.standby().begin_open_with_offset_gap(false, Some(GAP)).await.unwrap();
+    open(&standby.client, false).await;
+    standby.continues_after_the_gap().await;
+    let first_own = standby.client.standby().source_streams().await.unwrap()[0].first_own_shard;
+    assert!(first_own > 100_000_000 && first_own == standby.shards_of(0).await[1].shard, "{first_own}");
+}
