@@ -242,6 +242,19 @@ def test_a_return_to_an_abandoned_history_stops_the_delivery(site, table):
 
 
 @only_postgres
+def test_a_return_to_an_abandoned_history_needs_no_seek_if_each_rollback_was_reported(site, table):
+    site.snapshot("older")
+    hold_back(table, range(5, 10))
+    site.snapshot("newer")
+    for snapshot, new in [("older", range(10, 15)), ("newer", range(15, 20))]:
+        site.roll_back(snapshot)
+        succeed(site, "admin", "rolled-back", "--yes")
+        resume(table)
+        deliver(table, new)
+    assert table.ids() == list(range(20))
+
+
+@only_postgres
 def test_an_older_backup_does_not_make_the_table_forget_the_shards_of_a_newer_one(site, table):
     site.back_up("older")
     succeed(site, "stream", "split", table.name, "0")
