@@ -1,17 +1,20 @@
 //! Each stream is protected independently: while `clicks` cannot be read, backups still save `payments`, and say what they
 //! lack of `clicks`.
 
+use std::collections::BTreeSet;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use thalweg_backup::location::Store;
-use thalweg_backup::{Backup, Progress, Stale, manifest, verify};
+use thalweg_backup::scheduled::Schedule;
+use thalweg_backup::{Backup, Location, Memory, Progress, S3Access, Stale, create_scheduled, manifest, verify};
 use thalweg_client::standby::BackupLocation;
 use thalweg_client::{Client, CreateStream, Edit, ListShards, NodeId, Record, StreamName, StreamPatch};
 use thalweg_sandbox::thalweg_binary;
 use thalweg_test_cluster::{ClusterOptions, TestCluster, eventually};
 use thalweg_types::{Clock, SystemClock};
 
+use crate::backup::restore;
 use crate::delivery_storage::{KEY, SECRET};
 use crate::tiering::storage::{Bucket, Gate};
 
@@ -48,13 +51,17 @@ async fn with_cold_clicks(cold: &Bucket) -> (TestCluster, Client) {
     client.streams().update(&clicks(), &patch).await.unwrap();
     for _ in 0..3 {
         write(&client, &clicks(), 10).await;
-        let is_tiered = async || {
-            let size = client.streams().size(&clicks()).await.ok()?;
-            (size.unknown_shards == 0 && size.bytes == 0 && size.tiered_bytes > 0).then_some(())
-        };
-        eventually("all records are tiered", PATIENCE, is_tiered).await.unwrap();
+        all_tiered(&client).await;
     }
     (cluster, client)
+}
+
+async fn all_tiered(client: &Client) {
+    let is_tiered = async || {
+        let size = client.streams().size(&clicks()).await.ok()?;
+        (size.unknown_shards == 0 && size.bytes == 0 && size.tiered_bytes > 0).then_some(())
+    };
+    eventually("all records are tiered", PATIENCE, is_tiered).await.unwrap();
 }
 
 async fn schedule(client: &Client, bucket: &Bucket) -> Store {
@@ -168,6 +175,81 @@ async fn a_shard_without_a_leader_holds_up_neither_other_streams_nor_the_other_s
 
     cluster.node(down).restart().await.unwrap();
     next_backup(&store, "the backups are complete again", |backup| !backup.is_partial()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn small_objects_of_tiered_records_are_merged_without_the_tiering_bucket() {
+    let (cold, backups) = tokio::join!(Bucket::in_memory(), Bucket::in_memory());
+    let (_cluster, client) = with_cold_clicks(&cold).await;
+    let (store, all, memory) = (backups.store(), [clicks()], Memory::of_command());
+    let schedule = Schedule::new(client.backups().source(&clicks()).await.unwrap().cluster_id, 30);
+    let keep_local = async |keep_local_secs| {
+        client.streams().update(&clicks(), &StreamPatch { keep_local_secs, ..StreamPatch::default() }).await.unwrap();
+    };
+    keep_local(Edit::Clear).await;
+    for round in 1..=18 {
+        if round == 15 {
+            keep_local(Edit::Set(1)).await;
+            all_tiered(&client).await;
+            cold.set(Gate::Closed);
+        }
+        write(&client, &clicks(), 1).await;
+        let created = create_scheduled(&client, &store, &schedule, &all, &memory, SystemClock.now()).await.unwrap();
+        assert_eq!((created.outage, records(&created.backup, &clicks())), (None, 30 + round));
+    }
+    let names = backups.names("/records/").await;
+    let beginnings = BTreeSet::from_iter(names.iter().map(|name| name.rsplit('/').next().unwrap().split('-').next()));
+    assert!(beginnings.len() < names.len(), "a merged object begins where a small one did: {names:?}");
+    check_intact(&store, &manifest::find(&store, None).await.unwrap()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backups_and_restores_continue_past_an_abandoned_object_and_report_the_gap() {
+    for lost in 0..3 {
+        let (cold, elsewhere) = tokio::join!(Bucket::in_memory(), Bucket::in_memory());
+        let (mut cluster, client) = with_cold_clicks(&cold).await;
+        let (folder, progress) = (tempfile::tempdir().unwrap(), Progress::default());
+        let earlier = Location::Folder(folder.path().to_owned()).create(&S3Access::default()).unwrap();
+        thalweg_backup::create(&client, &earlier, &[], SystemClock.now(), &progress).await.unwrap();
+        // The node must not serve the lost records from its cache.
+        cluster.node(NodeId(1)).kill().unwrap();
+        let name = cold.tiered().await.remove(lost);
+        cold.take(&name).await;
+        cluster.node(NodeId(1)).restart().await.unwrap();
+        all_tiered(&client).await;
+        let mut abandon = Command::new(thalweg_binary());
+        abandon.args([
+            "tiering",
+            "abandon",
+            &format!("s3://logs/{name}"),
+            "--yes",
+            "--endpoint",
+            &cluster.endpoints()[0],
+        ]);
+        let abandoned =
+            tokio::task::spawn_blocking(move || abandon.stdin(Stdio::null()).output().unwrap()).await.unwrap();
+        assert!(abandoned.status.success(), "{abandoned:?}");
+
+        let backup = thalweg_backup::create(&client, &earlier, &[], SystemClock.now(), &progress).await.unwrap().backup;
+        assert_eq!((records(&backup, &clicks()), backup.set_back_ms), (30, None), "a gap is not taken for a rollback");
+
+        for (store, copy) in [(cold.store(), "named"), (elsewhere.store(), "copied")] {
+            let backup = thalweg_backup::create(&client, &store, &[clicks()], SystemClock.now(), &progress)
+                .await
+                .unwrap()
+                .backup;
+            let stream = &backup.streams[0];
+            assert_eq!(
+                (backup.is_partial(), stream.records, stream.abandoned_records),
+                (false, 20, 10),
+                "object {lost}, {copy}"
+            );
+            check_intact(&store, &backup).await;
+            let copy = copy.parse().unwrap();
+            restore(&client, &store, &backup, &copy).await;
+            assert_eq!(crate::backup::records(&client, &copy).await.into_values().flatten().count(), 20);
+        }
+    }
 }
 
 /// Runs `thalweg backup …` for a bucket. Returns its exit code, its last line of JSON, and its messages.

@@ -182,6 +182,7 @@ impl<'a> ShardCopy<'a> {
         for object in doubted.take_while(|object| self.source.is_confirmed() && object.next > horizon) {
             let path = self.path(&object);
             if known.is_some_and(|known| known.contains(&folder, &object))
+                || self.ends_in_lost_records(&object).await?
                 || !set_back::is_foreign(self.store, self.how.memory, &path, &object, &self.source).await?
             {
                 known.inspect(|known| known.set(&folder, &object));
@@ -192,6 +193,16 @@ impl<'a> ShardCopy<'a> {
             found.retain(|found| found.name != path);
         }
         Ok(WrittenObjects::of(found, self.how.schedule.is_some()))
+    }
+
+    /// Whether the last batch of an object was in a tiered object that the cluster has lost. The shard then lacks that batch
+    /// although the log is the same, so a comparison proves nothing.
+    async fn ends_in_lost_records(&self, object: &RecordObject) -> Result<bool, BackupError> {
+        let lost = self.source.stream.definition().lost_objects.iter();
+        let overlapping = lost.filter(|lost| lost.overlaps(self.source.shard, &(object.first..object.next)));
+        let Some(after_loss) = overlapping.map(|lost| lost.next_index).max() else { return Ok(false) };
+        Ok(self.source.end().await?.index >= object.next
+            && self.source.first_in(after_loss..object.next).await?.is_none())
     }
 
     /// Writes what earlier backups have not written. Returns `false` if records have expired that were copied before.
