@@ -240,8 +240,9 @@ impl Saved {
     /// Tables that were never copied count from the creation of the oldest stream, because their leases refer to streams.
     fn tables_stale(&self, previous: Option<&Previous>, now: UnixMillis) -> Option<Stale> {
         let complete_until_ms = match previous.map(|previous| &previous.backup) {
-            Some(backup) => backup.tables_stale.as_ref().map_or(backup.created_ms, |stale| stale.complete_until_ms),
-            None => self.streams.values().map(|copied| copied.content.definition.created_at).fold(now, Ord::min).0,
+            Some(Backup { tables_stale: Some(stale), .. }) => stale.complete_until_ms,
+            Some(backup) if backup.schedule_secs.is_some() => backup.created_ms,
+            _ => self.streams.values().map(|copied| copied.content.definition.created_at).fold(now, Ord::min).0,
         };
         Some(Stale { complete_until_ms, why: self.tables_failure.clone()? })
     }

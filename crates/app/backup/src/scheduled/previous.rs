@@ -22,7 +22,7 @@ use super::Schedule;
 use crate::location::{Store, StoreError};
 use crate::manifest::patch::Base;
 use crate::manifest::{self, Backup, StreamContent};
-use crate::{BackupError, layout};
+use crate::{BackupError, Stale, layout};
 
 /// The storage is listed again after this many backups, and after [`RECHECK_MAX`] at the latest.
 const RECHECK_BACKUPS: u32 = 120;
@@ -107,18 +107,57 @@ impl Previous {
     }
 }
 
-/// The newest scheduled backup of a cluster that lists everything.
+/// The newest backup of a cluster that lists everything. If it is a manual one, it gets the lease tables of the newest
+/// scheduled one: the schedule deletes the table objects that its backups name, so it must not name those of a manual backup.
 async fn newest(store: &Store, cluster: &str) -> Result<Option<Backup>, BackupError> {
+    let mut manual: Option<Backup> = None;
     for id in manifest::ids(store).await?.iter().rev() {
-        match manifest::read_backup(store, id).await {
-            Ok(backup) if backup.cluster == cluster && backup.schedule_secs.is_some() && backup.lists_everything() => {
-                return Ok(Some(backup));
-            }
+        let backup = match manifest::read_backup(store, id).await {
             // The deletion of old backups reports those that cannot be read.
-            Ok(_) | Err(BackupError::Manifest(_)) => {}
-            Err(BackupError::Store(error)) if error.is_archived() => {}
-            Err(error) => return Err(error),
+            Err(BackupError::Manifest(_)) => continue,
+            Err(BackupError::Store(error)) if error.is_archived() => continue,
+            read => read?,
+        };
+        if backup.cluster != cluster || backup.without_majority || !backup.lists_everything() {
+            continue;
         }
+        if backup.schedule_secs.is_none() {
+            manual.get_or_insert(backup);
+            continue;
+        }
+        let Some(manual) = manual else { return Ok(Some(backup)) };
+        let since_scheduled = Stale { complete_until_ms: backup.created_ms, why: String::new() };
+        return Ok(Some(Backup {
+            tables: backup.tables,
+            tables_stale: backup.tables_stale.or(Some(since_scheduled)),
+            ..manual
+        }));
     }
-    Ok(None)
+    Ok(manual.map(|manual| Backup { tables: Vec::new(), ..manual }))
+}
+
+#[cfg(test)]
+mod tests {
+    use thalweg_types::UnixMillis;
+
+    use super::*;
+    use crate::TableInBackup;
+    use crate::manifest::Made;
+
+    #[tokio::test]
+    async fn a_schedule_builds_on_a_newer_manual_backup_but_not_on_its_tables() {
+        let store = Store::in_memory();
+        let mut seen = Vec::new();
+        for (second, cluster, schedule_secs) in [(1, "a", None), (2, "a", Some(30)), (3, "a", None), (4, "b", Some(30))]
+        {
+            let made = Made { all_streams: true, schedule_secs, ..Made::default() };
+            let tables = vec![TableInBackup { name: "leases".to_owned(), sha256: String::new(), items: second }];
+            manifest::write_backup(&store, UnixMillis(second * 1000), cluster.to_owned(), made, Vec::new(), tables)
+                .await
+                .unwrap();
+            let found = newest(&store, "a").await.unwrap().unwrap();
+            seen.push((found.created_ms / 1000, found.tables.first().map(|table| table.items)));
+        }
+        assert_eq!(seen, [(1, None), (2, Some(2)), (3, Some(2)), (3, Some(2))]);
+    }
 }
