@@ -78,8 +78,9 @@ async fn a_copy_whose_move_is_confirmed_leaves_the_backups_to_the_running_origin
     caught_up(&b).await;
     site_a.kill_all().unwrap();
     let mut copies = site_a.copies().unwrap();
-    site_a.restart_all().await.unwrap();
+    // A copy that reaches its original at the start exits.
     copies[0].restart().await.unwrap();
+    site_a.restart_all().await.unwrap();
     let copy = client_of(&copies);
     let copied = copy.standby().schedule().await.unwrap().unwrap().last_backup;
     copy.streams().delete(&orders()).await.unwrap();

@@ -1,13 +1,14 @@
 //! The empty files with which clusters show each other who writes to a backup location.
 //!
 //! ```text
-//! owners/token.<lineage>.<cluster>.<epoch>-<token>    the newest token of a cluster, which it renews while it runs
-//! owners/objection.<lineage>                          rewritten by a cluster that has lost the token, while it runs
-//! owners/taken-over.<cluster>.<standby>               left by a standby that has taken over from the cluster
+//! owners/token.<lineage>.<cluster>.<epoch>-<token>.<time>    the newest token of a cluster, renewed while it runs
+//! owners/objection.<lineage>.<time>                          renewed by a cluster that has lost the token, while it runs
+//! owners/taken-over.<cluster>.<standby>                      left by a standby that has taken over from the cluster
 //! ```
 //! The *lineage* is the first id of a cluster. It survives a recovery, and all copies of the cluster share it.
+//! Times are those of the writer, so that nothing depends on the clock of the storage.
 //!
-//! Holds: one listing returns all of these files. Each cluster keeps at most two tokens.
+//! Holds: one listing returns all of these files. A cluster deletes its older files when it renews one.
 
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ const FOLDER: &str = "owners";
 
 /// The longest time between two renewals of a token.
 pub const RENEWAL_INTERVAL_MAX: Duration = Duration::from_secs(60);
-/// Allows for slow requests, and for storage that reports times in whole seconds.
+/// Allows for slow requests, and for clocks that differ slightly.
 const SLACK: Duration = Duration::from_secs(5);
 
 /// The time after which a cluster that writes at this interval counts as stopped.
@@ -66,33 +67,37 @@ impl Token {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the module's documentation explains the fields")]
 pub enum Sign {
-    Token { lineage: String, cluster: String, token: Token },
-    Objection { lineage: String },
+    Token { lineage: String, cluster: String, token: Token, at: UnixMillis },
+    Objection { lineage: String, at: UnixMillis },
     TakenOver { cluster: String, by: String },
 }
 
 impl Sign {
     fn name(&self) -> String {
         match self {
-            Sign::Token { lineage, cluster, token } => format!("token.{lineage}.{cluster}.{}", token.name()),
-            Sign::Objection { lineage } => format!("objection.{lineage}"),
+            Sign::Token { lineage, cluster, token, at } => {
+                format!("token.{lineage}.{cluster}.{}.{}", token.name(), at.0)
+            }
+            Sign::Objection { lineage, at } => format!("objection.{lineage}.{}", at.0),
             Sign::TakenOver { cluster, by } => format!("taken-over.{cluster}.{by}"),
         }
     }
 
     /// `None` for the files of people and their tools.
     fn parse(name: &str) -> Option<Sign> {
+        let time = |ms: &str| ms.parse().ok().map(UnixMillis);
         match Vec::from_iter(name.split('.'))[..] {
-            ["token", lineage, cluster, token] => {
-                Some(Sign::Token { lineage: lineage.into(), cluster: cluster.into(), token: Token::parse(token)? })
+            ["token", lineage, cluster, token, at] => {
+                let (lineage, cluster) = (lineage.into(), cluster.into());
+                Some(Sign::Token { lineage, cluster, token: Token::parse(token)?, at: time(at)? })
             }
-            ["objection", lineage] => Some(Sign::Objection { lineage: lineage.into() }),
+            ["objection", lineage, at] => Some(Sign::Objection { lineage: lineage.into(), at: time(at)? }),
             ["taken-over", cluster, by] => Some(Sign::TakenOver { cluster: cluster.into(), by: by.into() }),
             _ => None,
         }
     }
 
-    /// Writes the file, or renews its time.
+    /// Writes the file.
     pub async fn put(&self, store: &Store) -> Result<(), StoreError> {
         store.put(&Path::from(FOLDER).join(self.name()), Vec::new()).await
     }
@@ -103,30 +108,28 @@ impl Sign {
     }
 }
 
-/// The files of a location, each with the time at which it was written, by the clock of the storage.
+/// The files of a location.
 #[derive(Clone, Debug, Default)]
-pub struct Signs(pub Vec<(Sign, UnixMillis)>);
+pub struct Signs(pub Vec<Sign>);
 
 impl Signs {
     /// Lists them.
     pub async fn list(store: &Store) -> Result<Signs, StoreError> {
         let found = store.list(&Path::from(FOLDER)).await?;
-        Ok(Signs(
-            found.iter().filter_map(|found| Some((Sign::parse(found.name.filename()?)?, found.written))).collect(),
-        ))
+        Ok(Signs(found.iter().filter_map(|found| Sign::parse(found.name.filename()?)).collect()))
     }
 
     /// The ids of the clusters that have a token, with the time of each token.
     pub fn renewals(&self) -> impl Iterator<Item = (&str, UnixMillis)> {
-        self.0.iter().filter_map(|(sign, written)| match sign {
-            Sign::Token { cluster, .. } => Some((cluster.as_str(), *written)),
+        self.0.iter().filter_map(|sign| match sign {
+            Sign::Token { cluster, at, .. } => Some((cluster.as_str(), *at)),
             _ => None,
         })
     }
 
     /// The standby that has taken over from a cluster.
     pub fn successor_of(&self, source: &str) -> Option<&str> {
-        self.0.iter().find_map(|(sign, _)| match sign {
+        self.0.iter().find_map(|sign| match sign {
             Sign::TakenOver { cluster, by } if cluster == source => Some(by.as_str()),
             _ => None,
         })
@@ -142,13 +145,14 @@ mod tests {
     proptest! {
         #[test]
         fn names_read_back_and_other_files_are_ignored(
-            (epoch, value) in any::<(u64, u64)>(),
+            (epoch, value, ms) in any::<(u64, u64, u64)>(),
             (first, second) in ("[0-9a-f]{32}", "[0-9a-f]{32}"),
             other in "\\PC{0,40}",
         ) {
+            let (token, at) = (Token { epoch, value }, UnixMillis(ms));
             let signs = [
-                Sign::Token { lineage: first.clone(), cluster: second.clone(), token: Token { epoch, value } },
-                Sign::Objection { lineage: first.clone() },
+                Sign::Token { lineage: first.clone(), cluster: second.clone(), token, at },
+                Sign::Objection { lineage: first.clone(), at },
                 Sign::TakenOver { cluster: first, by: second },
             ];
             for sign in signs {

@@ -24,7 +24,7 @@ const RENEWALS_TO_OWN: u32 = 2;
 
 /// The result of an inspection.
 pub(crate) struct Inspected {
-    pub(crate) tokens: Vec<Token>,
+    pub(crate) look: Look,
     pub(crate) claim: Claim,
     pub(crate) verdict: Verdict,
 }
@@ -34,14 +34,12 @@ impl Owner {
     ///
     /// `report` receives whether the cluster may write there, and `None` while this node does not know.
     pub async fn keep(&self, location: OwnedLocation, report: impl Fn(Option<Result<(), OwnershipError>>) + Sync) {
-        // The disks were copied, if at all, before this process started.
-        let started = Instant::now();
         let due = |catalog: &Catalog| {
             let address = catalog.owned_address(location)?.clone();
             let is_held = self.node.job_terms.borrow().is_move_unconfirmed;
             Some((address, place::renewal_interval(catalog, location), is_held, is_recorded(catalog)))
         };
-        let work = |(_, interval, _, _)| self.renew_regularly(location, interval, started, &report);
+        let work = |(_, interval, _, _)| self.renew_regularly(location, interval, &report);
         self.node.while_leading(due, work, || report(None)).await;
     }
 
@@ -49,10 +47,11 @@ impl Owner {
         &self,
         location: OwnedLocation,
         interval: Duration,
-        started: Instant,
         report: &(impl Fn(Option<Result<(), OwnershipError>>) + Sync),
     ) {
         report(None);
+        // The confirmation of a move starts this work again, so the wait for the original counts from there.
+        let started = Instant::now();
         let (mut renewals, mut failures) = (0_u32, 0_u32);
         loop {
             let pause = match self.round(location, started).await {
@@ -81,11 +80,11 @@ impl Owner {
     async fn round(&self, location: OwnedLocation, started: Instant) -> Result<(), OwnershipError> {
         let Some(place) = Place::open(&self.catalog(), location, &self.stores)? else { return Ok(()) };
         let has_waited = started.elapsed() >= owners::silence(place.renewal_interval);
-        let Inspected { claim, verdict, .. } = self.inspect(&place).await?;
+        let Inspected { look, claim, verdict } = self.inspect(&place).await?;
         let (catalog, terms) = (self.catalog(), self.terms());
         match (verdict, permission(&catalog, &terms, location)) {
             (Verdict::Rival, Permission::Granted) => {
-                place.object(self.node.clock.now()).await?;
+                place.object(&look, self.node.clock.now()).await?;
                 return Err(OwnershipError::Displaced(location));
             }
             (Verdict::Rival, _) => return Err(OwnershipError::Displaced(location)),
@@ -122,19 +121,19 @@ impl Owner {
             let holds_jobs = holds_jobs(dispute.as_ref(), standing.moves < self.terms().moves);
             self.change(OwnershipChange::Note { location, takeovers, dispute, holds_jobs }).await?;
         }
-        Ok(Inspected { tokens: look.tokens, claim, verdict })
+        Ok(Inspected { look, claim, verdict })
     }
 
     async fn renew(&self, place: &Place, claim: Claim) -> Result<(), OwnershipError> {
         let own = Token::of(claim);
-        let mut tokens = place.publish(own, self.node.clock.now()).await?;
+        let mut look = place.publish(own, self.node.clock.now()).await?;
         if let Some(epoch) = claim.foreign_after {
             place.disown_objects_after(epoch).await?;
             // That may have taken long.
-            tokens = place.look(self.node.clock.now()).await?.tokens;
+            look = place.look(self.node.clock.now()).await?;
         }
         // The next round finds out whether a newer token is a rival's, or that of this leader's successor.
-        if !tokens.contains(&own) || judge(&tokens, claim) == Verdict::Rival {
+        if !look.tokens.contains(&own) || judge(&look.tokens, claim) == Verdict::Rival {
             return Err(OwnershipError::NotStored(place.url.clone()));
         }
         let (epoch, token) = (claim.epoch, self.draw_token());
@@ -145,10 +144,7 @@ impl Owner {
             OwnedLocation::Tiering => CatalogOperation::ChangeTiering { change: TieringChange::Renew { epoch, token } },
         };
         (self.node.change)(renewal).await?;
-        for old in tokens.into_iter().filter(|old| old.epoch < epoch) {
-            place.withdraw(old, &self.catalog()).await?;
-        }
-        Ok(())
+        Ok(place.withdraw_before(epoch, &look).await?)
     }
 }
 

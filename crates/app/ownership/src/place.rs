@@ -50,6 +50,8 @@ pub(crate) struct Look {
     pub(crate) is_contested: bool,
     /// The standby that has taken over from this cluster.
     pub(crate) successor: Option<String>,
+    /// At a backup location, the files that these findings come from.
+    signs: Vec<Sign>,
 }
 
 /// The time between two renewals. A record waits for two renewals at most before it is tiered, which is half of the
@@ -76,6 +78,15 @@ pub async fn tiering_tokens(objects: &TierStore) -> Result<Vec<Token>, StoreErro
 pub async fn has_recent_objection(objects: &TierStore, now: UnixMillis) -> Result<bool, StoreError> {
     let is_recent = |name: &String| name.parse().is_ok_and(|at: u64| at > now.minus_ms(RIVAL_RESPECTED_MS).0);
     Ok(objects.files(RIVALS).await?.iter().any(is_recent))
+}
+
+/// Returns whether there were any.
+async fn delete_signs(store: &Store, look: &Look, is_meant: impl Fn(&Sign) -> bool) -> Result<bool, StoreError> {
+    let meant = Vec::from_iter(look.signs.iter().filter(|sign| is_meant(sign)));
+    for sign in &meant {
+        sign.delete(store).await?;
+    }
+    Ok(!meant.is_empty())
 }
 
 impl Place {
@@ -105,60 +116,65 @@ impl Place {
     }
 
     pub(crate) async fn look(&self, now: UnixMillis) -> Result<Look, StoreError> {
-        let (store, own, cluster) = match &self.files {
+        let (store, own, id) = match &self.files {
             Files::Backups { store, lineage, cluster } => (store, lineage, cluster),
             Files::Tiering(objects) => {
                 let is_contested = has_recent_objection(objects, now).await?;
-                return Ok(Look { tokens: tiering_tokens(objects).await?, is_contested, successor: None });
+                return Ok(Look { tokens: tiering_tokens(objects).await?, is_contested, ..Look::default() });
             }
         };
-        let signs = Signs::list(store).await?;
-        let mut look = Look { successor: signs.successor_of(cluster).map(str::to_owned), ..Look::default() };
-        for (sign, written) in signs.0 {
-            match sign {
-                Sign::Token { lineage, token, .. } if lineage == *own => look.tokens.push(token),
-                Sign::Objection { lineage } if lineage == *own => {
-                    look.is_contested = owners::is_recent(written, self.renewal_interval, now);
+        let mut look = Look::default();
+        for sign in Signs::list(store).await?.0 {
+            match &sign {
+                Sign::Token { lineage, token, .. } if lineage == own => look.tokens.push(*token),
+                Sign::Objection { lineage, at } if lineage == own => {
+                    look.is_contested |= owners::is_recent(*at, self.renewal_interval, now);
                 }
-                _ => {}
+                Sign::TakenOver { cluster, by } if cluster == id => look.successor = Some(by.clone()),
+                _ => continue,
             }
+            look.signs.push(sign);
         }
         Ok(look)
     }
 
-    /// Writes the cluster's token, and returns the tokens that the location lists afterwards.
-    pub(crate) async fn publish(&self, token: Token, now: UnixMillis) -> Result<Vec<Token>, StoreError> {
+    /// Writes the cluster's token, and returns a look with the tokens that the location lists afterwards.
+    pub(crate) async fn publish(&self, token: Token, at: UnixMillis) -> Result<Look, StoreError> {
         match &self.files {
             Files::Backups { store, lineage, cluster } => {
-                Sign::Token { lineage: lineage.clone(), cluster: cluster.clone(), token }.put(store).await?;
-                Ok(self.look(now).await?.tokens)
+                Sign::Token { lineage: lineage.clone(), cluster: cluster.clone(), token, at }.put(store).await?;
+                self.look(at).await
             }
             Files::Tiering(objects) => {
                 objects.put_file(OWNER, &token.name(), Bytes::new()).await?;
-                tiering_tokens(objects).await
+                Ok(Look { tokens: tiering_tokens(objects).await?, ..Look::default() })
             }
         }
     }
 
-    /// Deletes an outdated token, which the cluster may have written under any of its ids.
-    pub(crate) async fn withdraw(&self, token: Token, catalog: &Catalog) -> Result<(), StoreError> {
+    /// Deletes the tokens of earlier epochs.
+    pub(crate) async fn withdraw_before(&self, epoch: u64, look: &Look) -> Result<(), StoreError> {
         match &self.files {
-            Files::Backups { store, lineage, cluster } => {
-                let former = catalog.cluster().into_iter().flat_map(|it| &it.former).map(|former| &former.id);
-                for cluster in Vec::from_iter(former.chain([cluster]).cloned()) {
-                    Sign::Token { lineage: lineage.clone(), cluster, token }.delete(store).await?;
-                }
-                Ok(())
+            Files::Backups { store, .. } => {
+                let is_old = |sign: &Sign| matches!(sign, Sign::Token { token, .. } if token.epoch < epoch);
+                delete_signs(store, look, is_old).await?;
             }
-            Files::Tiering(objects) => objects.delete_file(OWNER, &token.name()).await,
+            Files::Tiering(objects) => {
+                for old in look.tokens.iter().filter(|old| old.epoch < epoch) {
+                    objects.delete_file(OWNER, &old.name()).await?;
+                }
+            }
         }
+        Ok(())
     }
 
     /// Asks the owner to delete nothing. The owner may be a test copy that was started while this cluster was down.
-    pub(crate) async fn object(&self, now: UnixMillis) -> Result<(), StoreError> {
+    pub(crate) async fn object(&self, look: &Look, now: UnixMillis) -> Result<(), StoreError> {
         let objects = match &self.files {
             Files::Backups { store, lineage, .. } => {
-                return Sign::Objection { lineage: lineage.clone() }.put(store).await;
+                Sign::Objection { lineage: lineage.clone(), at: now }.put(store).await?;
+                let is_old = |sign: &Sign| matches!(sign, Sign::Objection { at, .. } if *at != now);
+                return delete_signs(store, look, is_old).await.map(drop);
             }
             Files::Tiering(objects) => objects,
         };
@@ -174,20 +190,9 @@ impl Place {
     }
 
     /// Deletes the objections and the mark of a takeover. Returns whether there were any.
-    pub(crate) async fn overrule(&self) -> Result<bool, StoreError> {
+    pub(crate) async fn overrule(&self, look: &Look) -> Result<bool, StoreError> {
         match &self.files {
-            Files::Backups { store, lineage: own, cluster: id } => {
-                let mut signs = Signs::list(store).await?.0;
-                signs.retain(|(sign, _)| match sign {
-                    Sign::Objection { lineage } => lineage == own,
-                    Sign::TakenOver { cluster, .. } => cluster == id,
-                    Sign::Token { .. } => false,
-                });
-                for (sign, _) in &signs {
-                    sign.delete(store).await?;
-                }
-                Ok(!signs.is_empty())
-            }
+            Files::Backups { store, .. } => delete_signs(store, look, |sign| !matches!(sign, Sign::Token { .. })).await,
             Files::Tiering(objects) => {
                 let rivals = objects.files(RIVALS).await?;
                 for rival in &rivals {

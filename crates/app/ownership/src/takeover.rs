@@ -38,15 +38,15 @@ impl Owner {
             return Err(OwnershipError::Held);
         }
         let Some(place) = Place::open(&catalog, location, &self.stores)? else { return Ok(false) };
-        let Inspected { tokens, verdict, .. } = in_time(STEP_TIMEOUT, self.inspect(&place)).await?;
+        let Inspected { look, verdict, .. } = in_time(STEP_TIMEOUT, self.inspect(&place)).await?;
         // Before the catalog changes, so that no later look finds them and opens the dispute again.
-        let had_objections = in_time(STEP_TIMEOUT, place.overrule()).await?;
+        let had_objections = in_time(STEP_TIMEOUT, place.overrule(&look)).await?;
         let is_in_doubt = match verdict {
             Verdict::Rival => true,
             Verdict::Lost if location == OwnedLocation::Tiering => true,
             Verdict::Ours | Verdict::Lost => permission == Permission::Verifying,
         };
-        let rival_epoch = is_in_doubt.then(|| tokens.iter().map(|token| token.epoch).max().unwrap_or(0));
+        let rival_epoch = is_in_doubt.then(|| look.tokens.iter().map(|token| token.epoch).max().unwrap_or(0));
         let token = self.draw_token();
         let Standing { dispute, holds_jobs, .. } = self.catalog().ownership().at(location).clone();
         match rival_epoch {

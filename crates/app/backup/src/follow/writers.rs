@@ -65,9 +65,9 @@ mod tests {
         Backup { cluster, created_ms, schedule_secs, all_streams: true, has_all_jobs: true, ..Backup::default() }
     }
 
-    fn token(cluster: &str, age_secs: u64) -> (Sign, UnixMillis) {
+    fn token(cluster: &str, age_secs: u64) -> Sign {
         let token = Token { epoch: 1, value: 1 };
-        (Sign::Token { lineage: cluster.into(), cluster: cluster.into(), token }, NOW.minus_ms(age_secs * 1000))
+        Sign::Token { lineage: cluster.into(), cluster: cluster.into(), token, at: NOW.minus_ms(age_secs * 1000) }
     }
 
     #[test]
@@ -80,7 +80,7 @@ mod tests {
             backup("manual", 1, None),
             backup("replaced", 1, Some(30)),
         ];
-        let taken_over = (Sign::TakenOver { cluster: "replaced".into(), by: "other".into() }, NOW);
+        let taken_over = Sign::TakenOver { cluster: "replaced".into(), by: "other".into() };
         let tokens = [("daily", 100), ("daily-stopped", 200), ("first-backup", 1), ("gone", 900), ("replaced", 1)];
         let signs = Signs(tokens.into_iter().map(|(id, age)| token(id, age)).chain([taken_over]).collect());
         let found = writers_of(&backups, &signs, NOW);
