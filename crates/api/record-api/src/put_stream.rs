@@ -74,7 +74,13 @@ async fn run(
             Err(error) => {
                 let refused = Some(failure(&error, error.perhaps_applied()));
                 let _ = responses
-                    .send(Ok(PutResponse { number, refused, keeps_headers: true, ..PutResponse::default() }))
+                    .send(Ok(PutResponse {
+                        number,
+                        refused,
+                        keeps_headers: true,
+                        keeps_kafka_fields: true,
+                        ..PutResponse::default()
+                    }))
                     .await;
             }
         }

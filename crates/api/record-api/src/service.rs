@@ -70,7 +70,14 @@ impl Shared {
         }
         let bytes = put.records.iter().map(|one| one.whole().counted_bytes()).sum::<usize>();
         let advised = self.advice(&stream);
-        let response = move |results| PutResponse { number, results, refused: None, advised, keeps_headers: true };
+        let response = move |results| PutResponse {
+            number,
+            results,
+            refused: None,
+            advised,
+            keeps_headers: true,
+            keeps_kafka_fields: true,
+        };
         if let Some(tag) = put.tag.take() {
             must_be_upgraded(&self.node).await?;
             let began = Instant::now();

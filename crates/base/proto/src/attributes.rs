@@ -8,16 +8,21 @@ use crate::v1;
 
 /// The attributes of a record that is written, without its `traceparent`.
 pub fn of_put(record: &v1::PutRecord) -> Result<Attributes, WireError> {
-    checked(Marks { producer_time_ms: record.producer_time_ms, ..Marks::default() }, &record.headers)
+    if record.is_tombstone && !record.data.is_empty() {
+        let bytes = record.data.len();
+        let text = format!("a tombstone cannot have data, but this one has {bytes} bytes: unset `is_tombstone`");
+        return Err(WireError::new(Reason::InvalidArgument, text));
+    }
+    let key = original_key(record.binary_key.as_deref(), record.has_null_key);
+    checked(
+        Marks { producer_time_ms: record.producer_time_ms, key, is_tombstone: record.is_tombstone },
+        &record.headers,
+    )
 }
 
 /// The attributes of a record that is read.
 pub fn of_work(record: &v1::WorkRecord) -> Result<Attributes, WireError> {
-    let key = match &record.binary_key {
-        Some(key) => OriginalKey::Binary(key),
-        None if record.has_null_key => OriginalKey::Null,
-        None => OriginalKey::PartitionKey,
-    };
+    let key = original_key(record.binary_key.as_deref(), record.has_null_key);
     checked(
         Marks { producer_time_ms: record.producer_time_ms, key, is_tombstone: record.is_tombstone },
         &record.headers,
@@ -42,6 +47,14 @@ pub fn to_work(attributes: AttributeView<'_>) -> v1::WorkRecord {
     }
 }
 
+fn original_key(binary_key: Option<&[u8]>, has_null_key: bool) -> OriginalKey<'_> {
+    match binary_key {
+        Some(key) => OriginalKey::Binary(key),
+        None if has_null_key => OriginalKey::Null,
+        None => OriginalKey::PartitionKey,
+    }
+}
+
 fn checked(marks: Marks<'_>, headers: &[v1::Header]) -> Result<Attributes, WireError> {
     if headers.is_empty() && marks == Marks::default() {
         return Ok(Attributes::NONE);
@@ -53,6 +66,17 @@ fn checked(marks: Marks<'_>, headers: &[v1::Header]) -> Result<Attributes, WireE
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_written_record_keeps_its_kafka_key_and_tombstone() {
+        let binary_key = Some(Bytes::from_static(b"\xff"));
+        let tombstone = v1::PutRecord { binary_key, is_tombstone: true, ..v1::PutRecord::default() };
+        let marks = Marks { producer_time_ms: None, key: OriginalKey::Binary(b"\xff"), is_tombstone: true };
+        assert_eq!(of_put(&tombstone).unwrap().view().marks(), marks);
+        let without_key = v1::PutRecord { has_null_key: true, ..v1::PutRecord::default() };
+        assert_eq!(of_put(&without_key).unwrap().view().marks().key, OriginalKey::Null);
+        assert!(of_put(&v1::PutRecord { data: "x".into(), ..tombstone }).is_err());
+    }
 
     #[test]
     fn attributes_come_back_from_their_message() {
