@@ -10,6 +10,7 @@ use thalweg_test_cluster::eventually;
 use thalweg_types::{Clock, SystemClock};
 
 use super::deletion::{DELETE_AFTER, SWEEPS, objects_become};
+use super::lost::abandon;
 use super::storage::{Bucket, Gate};
 use super::{DAY, PATIENCE, keep_local, one_node, orders, size_is, start, texts, tier};
 use crate::backup::{records, restore};
@@ -119,4 +120,33 @@ async fn a_cluster_says_that_a_restored_stream_asks_for_storage_which_it_lacks()
     bucket.give_to(&b, DAY).await;
     tier(&b, &[]).await;
     eventually("the problem has ended", PATIENCE, async || is_told(false).await).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_continues_behind_an_object_that_is_abandoned_while_it_waits_there() {
+    let bucket = Bucket::in_memory().await;
+    let ((_a, a), (_b, b)) = tokio::join!(one_node(&bucket, DAY), start(1));
+    for text in ["a", "b", "c"] {
+        tier(&a, &[text]).await;
+    }
+    let location = || BackupLocation { url: bucket.url(), connection: String::new() };
+    a.standby().set_schedule(location(), Some(Duration::from_secs(1)), None).await.unwrap();
+    eventually("a backup names the objects", PATIENCE, async || bucket.names("/backups/").await.pop()).await.unwrap();
+    let name = bucket.tiered().await.remove(1);
+    bucket.take(&name).await;
+    bucket.connect(&b).await;
+    b.standby().follow(location(), None).await.unwrap();
+    let standby = async || b.standby().describe().await.ok().flatten();
+    let waits = async || standby().await.filter(|standby| format!("{standby:?}").contains("missing"));
+    eventually("the standby reports the object", PATIENCE, waits).await.unwrap();
+
+    abandon(&a, &name).await;
+    tier(&a, &["d"]).await;
+    let now = SystemClock.now();
+    let has_all = async || standby().await.filter(|standby| standby.complete && standby.loaded_backup_ms > now.0);
+    eventually("the standby has caught up", PATIENCE, has_all).await.unwrap();
+    b.standby().begin_open(false).await.unwrap();
+    let is_open = async || standby().await.filter(|standby| standby.state() == StandbyState::Open);
+    eventually("the standby is open", PATIENCE, is_open).await.unwrap();
+    assert_eq!(texts(&b).await, ["a", "c", "d"]);
 }

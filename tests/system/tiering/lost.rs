@@ -33,7 +33,7 @@ pub(super) async fn abandon_reported(client: &Client) -> TieredGap {
 }
 
 /// Abandons the object with this name in the bucket.
-async fn abandon(client: &Client, name: &str) -> TieredGap {
+pub(super) async fn abandon(client: &Client, name: &str) -> TieredGap {
     let preview = client.tiering().preview_abandon(name).await.unwrap();
     client.tiering().abandon(&preview.gap.unwrap()).await.unwrap().gap.unwrap()
 }

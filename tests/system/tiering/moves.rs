@@ -30,16 +30,16 @@ async fn an_upload_to_the_old_location_that_ends_after_the_change_does_not_cut_t
     let (_cluster, client) = one_node(&old, DAY).await;
     tier(&client, &["a"]).await;
     let storage = copy(&client, &old, &new).await;
-    old.set(Gate::Hangs);
+    old.set(Gate::HoldsUploads);
     client.append(&orders(), vec![Record::new("key", "b")]).await.unwrap();
-    size_is(&client, "the upload has begun", |size| size.tiering_behind_seconds >= 1).await;
+    old.holds_upload().await;
 
     client.tiering().set(&storage).await.unwrap();
     old.set(Gate::Open);
     all_tiered(&client).await;
     move_has_ended(&client).await;
     old.set(Gate::Closed);
-    assert_eq!(new.tiered().await.len(), 2);
+    assert_eq!([old.tiered().await.len(), new.tiered().await.len()], [2, 2]);
     assert_eq!(texts(&client).await, ["a", "b"]);
 }
 

@@ -12,8 +12,9 @@ use thalweg_client::deliveries::Place;
 use thalweg_client::tiering::TieringStorage;
 use thalweg_delivery::{Existing, Object, Storage, open_bucket};
 use thalweg_egress::{Outgoing, StorageApi};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::backup_s3;
 use crate::delivery_storage::{KEY, SECRET, SeaweedFs};
@@ -24,6 +25,8 @@ pub(crate) enum Gate {
     Open,
     /// No byte passes until it is open again.
     Hangs,
+    /// Only the uploads of records wait.
+    HoldsUploads,
     /// Each connection is cut.
     Closed,
 }
@@ -34,6 +37,8 @@ pub(crate) struct Bucket {
     direct: String,
     gated: String,
     gate: watch::Sender<Gate>,
+    /// Notified when an upload is held.
+    held: Arc<Notify>,
     server: Option<SeaweedFs>,
 }
 
@@ -55,12 +60,14 @@ impl Bucket {
         let gated = format!("http://{}", listener.local_addr().unwrap());
         let (gate, states) = watch::channel(Gate::Open);
         let target = direct.trim_start_matches("http://").to_owned();
+        let held = Arc::new(Notify::new());
+        let holds = held.clone();
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
-                tokio::spawn(pass(socket, target.clone(), states.clone()));
+                tokio::spawn(pass(socket, target.clone(), states.clone(), holds.clone()));
             }
         });
-        Bucket { name, direct, gated, gate, server }
+        Bucket { name, direct, gated, gate, held, server }
     }
 
     pub(crate) fn is_real(&self) -> bool {
@@ -69,6 +76,11 @@ impl Bucket {
 
     pub(crate) fn set(&self, gate: Gate) {
         self.gate.send_replace(gate);
+    }
+
+    /// Waits until [`Gate::HoldsUploads`] has stopped an upload.
+    pub(crate) async fn holds_upload(&self) {
+        tokio::time::timeout(super::PATIENCE, self.held.notified()).await.expect("a node uploads records");
     }
 
     pub(crate) fn url(&self) -> String {
@@ -144,17 +156,38 @@ impl Bucket {
     }
 }
 
-async fn pass(mut socket: TcpStream, target: String, mut gate: watch::Receiver<Gate>) -> Option<()> {
+async fn pass(mut socket: TcpStream, target: String, mut gate: watch::Receiver<Gate>, held: Arc<Notify>) -> Option<()> {
     let mut server = TcpStream::connect(target).await.ok()?;
     [&socket, &server].into_iter().try_for_each(|socket| socket.set_nodelay(true)).ok()?;
-    let mut copy = std::pin::pin!(tokio::io::copy_bidirectional(&mut socket, &mut server));
+    let (mut from_node, mut to_node) = socket.split();
+    let (mut from_server, mut to_server) = server.split();
+    let mut states = gate.clone();
+    let requests = async {
+        let mut buffer = vec![0; 64 * 1024];
+        while let length @ 1.. = from_node.read(&mut buffer).await.ok()? {
+            let bytes = &buffer[..length];
+            let is_upload = bytes.starts_with(b"PUT ") && bytes.windows(9).any(|part| part == b".records ");
+            if is_upload && *states.borrow() == Gate::HoldsUploads {
+                held.notify_one();
+                states.wait_for(|state| *state != Gate::HoldsUploads).await.ok()?;
+            }
+            to_server.write_all(bytes).await.ok()?;
+        }
+        Some(())
+    };
+    let mut copy = std::pin::pin!(async {
+        tokio::select! {
+            _ = requests => {}
+            _ = tokio::io::copy(&mut from_server, &mut to_node) => {}
+        }
+    });
     loop {
         let state = *gate.borrow_and_update();
         tokio::select! {
             biased;
             () = async {}, if state == Gate::Closed => return None,
             changed = gate.changed() => changed.ok()?,
-            _ = &mut copy, if state == Gate::Open => return None,
+            () = &mut copy, if state != Gate::Hangs => return None,
         }
     }
 }

@@ -105,7 +105,9 @@ impl StreamNote {
     pub fn why(&self) -> String {
         match self {
             StreamNote::Full { limit_bytes } => at_limit(*limit_bytes),
-            StreamNote::Abandoned { object } => format!("their tiered object {}, and was abandoned", object.problem),
+            StreamNote::Abandoned { object } => {
+                format!("an operator abandoned a tiered object that {}", object.problem)
+            }
             StreamNote::Lost { cause: LossCause::StreamDeleted, .. } => "the stream was deleted".to_owned(),
             StreamNote::Lost { cause: LossCause::StreamTrimmed, .. } => "the stream was trimmed".to_owned(),
             StreamNote::Lost { cause: LossCause::JobDeleted, .. } => "the job was deleted".to_owned(),

@@ -45,7 +45,8 @@ impl Lowering {
 impl fmt::Display for Lowering {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let RetentionPreview { before_ms, records, bytes, unknown_shards, grace_seconds } = self.preview;
-        let (from, to) = (human::hours(self.from_hours), human::hours(self.to_hours));
+        // The message contains a command, so each duration must be one word.
+        let [from, to] = [self.from_hours, self.to_hours].map(|hours| human::hours(hours).replace(' ', ""));
         write!(f, "lowering the retention of `{}` from {from} to {to} deletes ", self.stream)?;
         let before = human::instant(UnixMillis(before_ms));
         let bound = if unknown_shards > 0 { "at least" } else { "about" };
@@ -77,4 +78,21 @@ pub(super) async fn confirm(connect: &ConnectArgs, stream: &StreamName, hours: u
         stream.as_str(),
         yes || is_script,
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_warning_gives_the_amount_and_a_command_that_undoes_the_change() {
+        let preview =
+            RetentionPreview { before_ms: 0, records: 7, bytes: 540, unknown_shards: 0, grace_seconds: 86_400 };
+        let lowering = Lowering { stream: "orders".parse().unwrap(), from_hours: 365 * 24, to_hours: 365, preview };
+        let text = lowering.to_string();
+        assert!(text.contains("from 365d to 365h deletes about 7 records (540 B)"), "{text}");
+        assert!(text.ends_with("run `thalweg stream retention orders 365d` within 1d"), "{text}");
+        let unmeasured = Lowering { preview: RetentionPreview { unknown_shards: 1, ..Default::default() }, ..lowering };
+        assert!(unmeasured.to_string().ends_with("(they could not be counted); this cannot be undone"));
+    }
 }

@@ -66,7 +66,7 @@ pub(super) fn stream(stream: &StreamDescription, size: Option<&StreamSize>, form
     let after_size = facts.iter().position(|(name, _)| *name == "size").map_or(0, |place| place + 1);
     let gaps = size.filter(|size| size.abandoned_objects > 0).map(|size| {
         let StreamSize { abandoned_objects: objects, abandoned_records: records, .. } = size;
-        ("gaps", format!("{objects}, with up to {records} lost records; see `thalweg tiering describe`"))
+        ("gaps", format!("{objects} (lost records: at most {records}); see `thalweg tiering describe`"))
     });
     facts.splice(after_size..after_size, tiering_facts(stream.settings.keep_local_secs, size).into_iter().chain(gaps));
     facts.extend(stream.settings.partitions.map(|partitions| ("partitions", partitions.0.to_string())));

@@ -40,7 +40,7 @@ pub(super) async fn run(args: AbandonArgs) -> anyhow::Result<()> {
     } else {
         if !args.yes {
             tell(&format!(
-                "the object {}: stream `{}` would permanently lose {}",
+                "the object {}; stream `{}` would permanently lose {}",
                 gap.problem, gap.stream_name, gap.summary
             ));
         }
