@@ -14,8 +14,8 @@ use crate::commands::{
 const ABOUT: &str = "A durable, replicated stream service: the Kinesis you run yourself";
 /// Exit codes and environment, below the help of every command line.
 const AFTER_HELP: &str = "\
-Commands read `thalweg NOUN VERB NAME --stream STREAM`, with the verbs ls, create, describe, change
-and delete. Where the stream is the first argument, --stream may stand in its place.
+Commands have the form `thalweg NOUN VERB NAME --stream STREAM`, with the verbs ls, create, describe,
+change and delete. If the first argument is a stream, you can also give it with --stream.
 
 Exit codes:
   0  done
@@ -47,17 +47,20 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
-/// The commands.
+/// The commands, in the order of `--help`: clusters, streams, consumers, jobs, definitions, data protection, operations.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Run a whole cluster in this process, for development
     Dev(dev::DevArgs),
-    /// Run one node of a real cluster
+    /// Run one node of a production cluster
     Server(server::ServerArgs),
-    /// Show the cluster and all that needs attention
+    /// Show the health of the cluster and everything that needs attention
     Status(status::StatusArgs),
     /// Open the web console of a cluster in a browser
     Console(console::ConsoleArgs),
+    /// Name clusters, and choose the one that commands use
+    #[command(subcommand)]
+    Context(context::ContextCommand),
     /// Create, describe, change, split, merge, scale and delete streams
     #[command(subcommand, visible_alias = "topic")]
     Stream(stream::StreamCommand),
@@ -67,67 +70,64 @@ pub(crate) enum Command {
     /// Read the records of a stream
     #[command(visible_alias = "consume")]
     Tail(tail::TailArgs),
+    /// Query streams with SQL: once, on a schedule, or through the PostgreSQL protocol
+    Sql(Box<sql::SqlArgs>),
     /// Record cameras into video streams, and cut clips from them
     #[command(subcommand)]
     Video(video::VideoCommand),
-    /// Query streams with SQL: once, on a schedule, or for the clients of Postgres
-    Sql(Box<sql::SqlArgs>),
-    /// Create, describe, move and delete consumer groups, whose workers share a stream
+    /// Manage consumer groups, whose workers share the shards of a stream
     #[command(subcommand)]
     Group(group::GroupCommand),
-    /// Let the cluster write the records of streams to buckets and folders
-    #[command(subcommand, visible_alias = "delivery")]
-    Deliver(deliver::DeliverCommand),
-    /// Let the cluster call webhooks and Lambda functions with the records of streams
-    #[command(subcommand)]
-    Trigger(trigger::TriggerCommand),
-    /// Name, run and call the Lambda functions of triggers and deliveries
-    #[command(subcommand)]
-    Function(function::FunctionCommand),
-    /// Create, describe and delete queues, in which any worker gets any record, and restore their dead letters
+    /// Manage queues, in which any worker can receive any record
     #[command(subcommand)]
     Queue(queue::QueueCommand),
     /// Run a program as a worker of a consumer group or a queue
     Work(work::WorkArgs),
-    /// List, count and put back the records that handlers could not take
+    /// List, count and redrive the records that handlers failed to process
     #[command(subcommand)]
     DeadLetters(dead_letters::DeadLettersCommand),
     /// List, describe, save, load and delete the lease tables of KCL applications
     #[command(subcommand)]
     Table(table::TableCommand),
-    /// Manage the addresses and credentials of storage and services, for deliveries
+    /// Deliver the records of streams to buckets, folders and tables
+    #[command(subcommand, visible_alias = "delivery")]
+    Deliver(deliver::DeliverCommand),
+    /// Call webhooks and Lambda functions with the records of streams
+    #[command(subcommand)]
+    Trigger(trigger::TriggerCommand),
+    /// Register, run and invoke the Lambda functions of triggers and deliveries
+    #[command(subcommand)]
+    Function(function::FunctionCommand),
+    /// Manage the addresses and credentials of external storage and services
     #[command(subcommand)]
     Connection(connection::ConnectionCommand),
     /// Manage the columns of tables, for Parquet and SQL
     #[command(subcommand)]
     Schema(schema::SchemaCommand),
-    /// Manage the storage to which streams with --keep-local move their older records
-    #[command(subcommand)]
-    Tiering(tiering::TieringCommand),
     /// Make the cluster match a file of definitions
     Apply(apply::Args),
     /// Print the definitions of the cluster as a file for `apply`, without secrets
     Export(export::Args),
-    /// Name clusters, and choose the one that commands use
-    #[command(subcommand)]
-    Context(context::ContextCommand),
     /// Back up streams to a folder or to S3-compatible storage, and restore them
     #[command(subcommand)]
     Backup(backup::BackupCommand),
     /// Follow the backups of another site, and take over when it is lost
     #[command(subcommand)]
     Standby(standby::StandbyCommand),
-    /// Measure a cluster, and the limits of this host for comparison
+    /// Manage the storage to which streams with --keep-local move their older records
     #[command(subcommand)]
-    Bench(bench::BenchCommand),
+    Tiering(tiering::TieringCommand),
     /// Manage nodes, leaders and access keys
     #[command(subcommand)]
     Admin(admin::AdminCommand),
-    /// Make certificates for TLS
+    /// Create certificates for TLS
     #[command(subcommand)]
     Certs(certs::CertsCommand),
-    /// Check whether this machine is fit to run a node
+    /// Check whether this machine is suitable for a node
     Doctor(doctor::DoctorArgs),
+    /// Measure a cluster, and the limits of this host for comparison
+    #[command(subcommand)]
+    Bench(bench::BenchCommand),
     /// Print a completion script for a shell
     Completions(completions::CompletionsArgs),
 }

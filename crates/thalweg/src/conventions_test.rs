@@ -142,6 +142,14 @@ fn a_wrong_guess_is_told_what_to_write() {
         ("sql --stats worker", "unexpected argument '--stats'"),
         ("topic create z --shard-count 3", "use '--shards'"),
         ("stream get z", "use 'describe'"),
+        ("version", "'--version'"),
+        ("stream ls --json", "'-o json'"),
+        ("read orders", "'thalweg tail STREAM'"),
+        ("get orders", "'thalweg tail STREAM'"),
+        ("group lag", "'describe' show the lag"),
+        ("group reset", "use 'seek'"),
+        ("deliver stop archive", "use 'pause'"),
+        ("video delete camera", "'thalweg stream'"),
         ("stream change z --shards 3", "'thalweg stream scale'"),
         ("tail z --since 1h", "'--from -1h'"),
         ("queue describe q --stream z", "the name is enough"),
@@ -149,6 +157,22 @@ fn a_wrong_guess_is_told_what_to_write() {
     ] {
         let error = meaning(&format!("thalweg {guess}")).unwrap_err();
         assert!(error.contains(hint), "{guess}: {error}");
+    }
+}
+
+#[test]
+fn a_wrong_guess_is_never_told_a_destructive_command() {
+    for (guess, destructive) in [
+        ("group reset", "dev reset"),
+        ("reset", "dev reset"),
+        ("dev rest", "'reset'"),
+        ("stream purge orders", "queue purge"),
+        ("stream select orders", "'delete'"),
+        ("stream stop orders", "standby stop"),
+        ("stream remov orders", "remove'"),
+    ] {
+        let error = meaning(&format!("thalweg {guess}")).unwrap_err();
+        assert!(!error.contains(destructive), "{guess}: {error}");
     }
 }
 

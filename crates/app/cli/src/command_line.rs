@@ -1,7 +1,8 @@
 //! Parses a command line, with the rules that hold for all commands: options may stand before a subcommand, `--stream` may
 //! replace the argument for the stream, and a command that is typed at the wrong level gets a tip.
 //!
-//! Holds: the words after the last subcommand keep their order.
+//! Holds: the words after the last subcommand keep their order. A command that destroys something is never suggested because
+//! its name resembles what was typed.
 
 use std::ffi::{OsStr, OsString};
 
@@ -12,6 +13,22 @@ use crate::args::{ConnectArgs, OutputArgs};
 
 /// Most commands that a tip names.
 const TIPS_MAX: usize = 4;
+/// The verbs of commands that delete data or stop something permanently. A user may paste a suggestion without reading it.
+const DESTRUCTIVE: &[&str] = &[
+    "abandon",
+    "delete",
+    "purge",
+    "recover",
+    "remove",
+    "replace-secret",
+    "reset",
+    "rm",
+    "rolled-back",
+    "stop",
+    "take-over",
+    "takeover",
+    "trim",
+];
 
 /// Parses the words of a command line. The first is the program.
 pub fn parse<Cli: Parser>(words: impl IntoIterator<Item = impl Into<OsString>>) -> Result<Cli, clap::Error> {
@@ -94,8 +111,16 @@ fn with_tip(mut error: clap::Error, root: &Command, words: &[OsString]) -> clap:
         paths.truncate(TIPS_MAX);
     }
     // A verb that many nouns have says nothing about a noun that lacks it.
-    if error.kind() == ErrorKind::InvalidSubcommand && (1..=TIPS_MAX).contains(&paths.len()) {
-        error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(paths));
+    let is_elsewhere = error.kind() == ErrorKind::InvalidSubcommand && (1..=TIPS_MAX).contains(&paths.len());
+    let mut suggested = match error.remove(ContextKind::SuggestedSubcommand) {
+        _ if is_elsewhere => paths,
+        Some(ContextValue::Strings(similar)) => similar,
+        Some(ContextValue::String(similar)) => vec![similar],
+        _ => Vec::new(),
+    };
+    suggested.retain(|path| !path.split(' ').any(|word| DESTRUCTIVE.contains(&word)));
+    if !suggested.is_empty() {
+        error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(suggested));
     }
     error
 }
@@ -122,6 +147,19 @@ fn tip_for_guess(error: &clap::Error, root: &Command, words: &[OsString]) -> Opt
         ("--stream" | "--topic", ["queue" | "deliver" | "trigger", verb]) if !["create", "ls"].contains(verb) => {
             "leave out the stream: the name is enough, because it is unique in the cluster"
         }
+        ("--json", _) if has("output") => "use '-o json'",
+        ("version", []) => "use '--version'",
+        ("read" | "get" | "cat", []) | ("read" | "cat", ["stream"]) => "to read records, use 'thalweg tail STREAM'",
+        ("write" | "send", [] | ["stream"]) => "to write records, use 'thalweg put STREAM'",
+        ("delete" | "rm", []) => "name the kind of thing first; 'thalweg --help' lists them",
+        ("delete" | "rm" | "describe", ["video"]) => {
+            "a video stream is also a stream, so the commands under 'thalweg stream' apply to it"
+        }
+        ("lag", ["group" | "queue" | "deliver" | "trigger"]) => "'ls' and 'describe' show the lag",
+        ("reset" | "reset-offsets" | "rewind", _) if command.find_subcommand("seek").is_some() => {
+            "to change the position, use 'seek'"
+        }
+        ("stop", _) if command.find_subcommand("pause").is_some() => "use 'pause'",
         ("get" | "info" | "inspect", _) if command.find_subcommand("describe").is_some() => "use 'describe'",
         _ => return None,
     })
