@@ -61,12 +61,12 @@ func readAccessKey(path string) (*AccessKey, error) {
 	}
 	key, ok := accessKeyIn(decodeText(content))
 	if !ok {
-		return nil, invalid("%s: the file has no access key: it needs the lines `aws_access_key_id = ID` and "+
+		return nil, invalid("%s: the file contains no access key: expected the lines `aws_access_key_id = ID` and "+
 			"`aws_secret_access_key = SECRET`, or the JSON that `thalweg admin access-key create` prints", path)
 	}
 	if strings.HasPrefix(key.Secret, "sealed:") {
-		return nil, invalid("%s: the secret is sealed, and only the `thalweg` command opens it: "+
-			"create a key for this program with `thalweg admin access-key create`", path)
+		return nil, invalid("%s: the secret is sealed and can be read only by the `thalweg` command: create a key for this "+
+			"program with `thalweg admin access-key create`", path)
 	}
 	return &key, nil
 }

@@ -67,7 +67,7 @@ func checkBatch(batch []byte) error {
 	}
 	bytes, count := recordBytesOf(batch), recordCountOf(batch)
 	if bytes < 0 || bytes > messageBytesMax || count < 1 || count > bytes/recordHeaderBytes {
-		return fmt.Errorf("it cannot have %d records in %d bytes", count, bytes)
+		return fmt.Errorf("%d records cannot fit in %d bytes", count, bytes)
 	}
 	return nil
 }
@@ -96,7 +96,7 @@ func openBatch(message *thalwegv1.UnopenedBatch, into []Record) error {
 		into[i].Arrived = arrived
 	}
 	if len(rest) > 0 {
-		return errors.New("bytes follow its last record")
+		return errors.New("it has extra bytes after its last record")
 	}
 	return number(into, message.GetFirstSequenceNumber())
 }
@@ -113,7 +113,7 @@ func decompressed(batch []byte) ([]byte, error) {
 	return decoder.DecodeAll(batch[batchHeaderBytes:], make([]byte, 0, recordBytesOf(batch)+decompressorSlack))
 }
 
-var errRecordTooLong = errors.New("a record ends past it")
+var errRecordTooLong = errors.New("a record extends past the end of the batch")
 
 // readRecord returns what follows the record.
 func readRecord(from []byte, into *Record) ([]byte, error) {

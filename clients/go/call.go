@@ -90,7 +90,7 @@ func (c *connection) invoke(ctx context.Context, method string, request, respons
 // unavailable returns the error after all attempts: it names the nodes, the last cause, and what to check.
 func (n *nodes) unavailable(last *Error, waited time.Duration, perhapsApplied bool, cause error) *Error {
 	made := newError(last.Reason, perhapsApplied, fmt.Sprintf(
-		"no node could serve the call within %.1f s (%s): %s; check that the cluster is running, and the addresses in "+
+		"no node could serve the request within %.1f s (%s): %s; check that the cluster is running, and verify the addresses in "+
 			"`Endpoints` or THALWEG_ENDPOINT", waited.Seconds(), strings.Join(n.addresses, ", "), last.Message))
 	made.RequestID, made.cause = last.RequestID, cause
 	return made

@@ -70,7 +70,7 @@ func (c *Cluster) open() (*nodes, error) {
 	case err != nil:
 		return nil, err
 	case len(endpoints) == 0 && len(c.Endpoints) > 0:
-		return nil, invalid("`Endpoints` names no node: give host:port")
+		return nil, invalid("`Endpoints` is empty: specify at least one host:port")
 	case len(endpoints) == 0:
 		endpoints = []endpoint{{address: defaultEndpoint}}
 	}
@@ -89,7 +89,7 @@ func (c *Cluster) open() (*nodes, error) {
 	}
 	authority := orVariable(c.TLSAuthority, "THALWEG_TLS_AUTHORITY")
 	if hasHTTP && hasHTTPS {
-		return nil, invalid("`Endpoints` has both http:// and https://: use one of them for all nodes")
+		return nil, invalid("`Endpoints` mixes http:// and https://: use the same scheme for all nodes")
 	}
 	if hasHTTPS || authority != "" && !hasHTTP {
 		certificate := orVariable(c.TLSCertificate, "THALWEG_TLS_CERTIFICATE")
@@ -124,11 +124,11 @@ func (f *tlsFiles) read() (credentials.TransportCredentials, error) {
 		}
 		config.RootCAs = x509.NewCertPool()
 		if !config.RootCAs.AppendCertsFromPEM(content) {
-			return nil, invalid("%s has no certificate in PEM form: it needs a line `-----BEGIN CERTIFICATE-----`", f.authority)
+			return nil, invalid("%s contains no PEM certificate: expected a line `-----BEGIN CERTIFICATE-----`", f.authority)
 		}
 	}
 	if (f.certificate == "") != (f.key == "") {
-		return nil, invalid("`TLSCertificate` and `TLSKey` belong together: give both files, or none")
+		return nil, invalid("`TLSCertificate` and `TLSKey` must be set together: specify both files or neither")
 	}
 	if f.certificate != "" {
 		pair, err := tls.LoadX509KeyPair(f.certificate, f.key)

@@ -119,7 +119,7 @@ var reasonsOfCodes = map[codes.Code]Reason{
 // that it has refused at once, the trailer.
 func (c *connection) failure(err error, header metadata.MD) *Error {
 	if errors.Is(err, io.EOF) {
-		return newError(ErrUnavailable, true, "the node at "+c.address+" has ended the call")
+		return newError(ErrUnavailable, true, "the node at "+c.address+" ended the call")
 	}
 	said := status.Convert(err)
 	if info, ok := errorInfoIn(said.Proto().GetDetails()); ok {
@@ -145,7 +145,7 @@ func (c *connection) failure(err error, header metadata.MD) *Error {
 	message := said.Message()
 	switch {
 	case said.Code() == codes.Unimplemented:
-		message = fmt.Sprintf("the node at %s runs a version without this call (%s): upgrade it", c.address, message)
+		message = fmt.Sprintf("the node at %s runs a version that does not support this call (%s): upgrade it", c.address, message)
 	case !c.isReached.Load():
 		reason, message = ErrUnavailable, fmt.Sprintf("cannot connect to %s: %s", c.address, causeIn(message))
 	case reason == ErrTimeout || reason == ErrOutcomeUnknown:

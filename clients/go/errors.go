@@ -120,12 +120,12 @@ func invalid(format string, arguments ...any) *Error {
 // ignoredSetting returns the error for an answer that lacks a setting of what was created.
 func ignoredSetting(kind, name, setting string) *Error {
 	return newError(ErrInvalidArgument, true, fmt.Sprintf(
-		"%s `%s` exists without `%s`, which the node does not know: delete it, and upgrade all nodes", kind, name, setting))
+		"%s `%s` exists without `%s`, which the node does not support: delete it and upgrade all nodes", kind, name, setting))
 }
 
 // contextEnded returns the error for a context that was done before an outcome was known.
 func contextEnded(ctx context.Context, perhapsApplied bool) *Error {
-	made := newError(ErrTimeout, perhapsApplied, "the program has ended the wait: "+ctx.Err().Error())
+	made := newError(ErrTimeout, perhapsApplied, "the context ended while waiting: "+ctx.Err().Error())
 	made.cause = ctx.Err()
 	return made
 }

@@ -288,7 +288,7 @@ func TestACertificateThatDoesNotFitFailsWhatIsNewAndARunningWorkerWaitsForAnothe
 		t.Fatal(err)
 	}
 
-	const remedy = "is signed by an authority that is not trusted here: give the PEM file"
+	const remedy = "is signed by an untrusted certificate authority: specify the PEM file"
 	var texts []string
 	worker := thalweg.Worker{Stream: stream, Group: "readers", Cluster: &client}
 	for one, err := range worker.Records(limited(t)) {
@@ -315,7 +315,7 @@ func TestACertificateThatDoesNotFitFailsWhatIsNewAndARunningWorkerWaitsForAnothe
 		relay.cut()
 		sent := running.Send(limited(t), record("key", "c"))
 		lines := bufio.NewScanner(said)
-		for lines.Scan() && !(strings.Contains(lines.Text(), "the worker connects again") && strings.Contains(lines.Text(), remedy)) {
+		for lines.Scan() && !(strings.Contains(lines.Text(), "the worker is reconnecting") && strings.Contains(lines.Text(), remedy)) {
 		}
 		go func() { _, _ = io.Copy(io.Discard, said) }()
 		write(t, client.TLSAuthority, string(authority))
@@ -509,7 +509,7 @@ func TestAFileWithoutAnAccessKeyIsRefused(t *testing.T) {
 		}
 	}
 	for path, words := range map[string]string{
-		file:       "key: the file has no access key",
+		file:       "key: the file contains no access key",
 		file + "2": "cannot read the access key",
 		file + "3": "thalweg admin access-key create",
 	} {

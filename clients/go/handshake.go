@@ -45,16 +45,17 @@ func remedyOfHandshake(address string, err error) string {
 	case err == nil:
 		return ""
 	case errors.As(err, &authority):
-		return "the certificate of " + address + " is signed by an authority that is not trusted here: give the PEM file of " +
-			"the authority that signed it as `TLSAuthority`, or in THALWEG_TLS_AUTHORITY"
+		return "the certificate of " + address + " is signed by an untrusted certificate authority: specify the PEM file of " +
+			"that authority as `TLSAuthority`, or in THALWEG_TLS_AUTHORITY"
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return "the certificate of " + address + " has expired, or is not valid yet: renew it, or correct the clock of this machine"
 	case errors.As(err, &invalid):
-		return "the certificate of " + address + " is not valid (" + invalid.Error() + "): make another one"
+		return "the certificate of " + address + " is not valid (" + invalid.Error() + "): issue a new certificate"
 	case errors.As(err, &name):
-		return "the certificate of " + address + " is for another name: connect to a name that it contains, or renew it with this one"
+		return "the certificate of " + address + " does not match the host name: connect to a name that the certificate lists, " +
+			"or reissue it with this name"
 	case errors.As(err, &record):
-		return address + " does not speak TLS: use http://" + address + ", or give that node a certificate"
+		return address + " does not use TLS: use http://" + address + ", or configure a certificate on that node"
 	}
 	return remedyOfAlert(address, err.Error())
 }
@@ -68,6 +69,6 @@ func remedyOfAlert(address, message string) string {
 	if found == nil {
 		return ""
 	}
-	return address + " refuses the certificate of this program (" + found[1] + "): give one that the cluster's authority " +
-		"signed as `TLSCertificate` and `TLSKey`, or in THALWEG_TLS_CERTIFICATE and THALWEG_TLS_KEY"
+	return address + " rejected the client certificate (" + found[1] + "): specify one signed by the cluster's " +
+		"certificate authority in `TLSCertificate` and `TLSKey`, or in THALWEG_TLS_CERTIFICATE and THALWEG_TLS_KEY"
 }

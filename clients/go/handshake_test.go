@@ -29,9 +29,9 @@ func TestTheRemedyForAFailedHandshakeIsNamed(t *testing.T) {
 		certificate x509.Certificate
 		demand      tls.ClientAuthType
 	}{
-		"has expired":                {certificate: x509.Certificate{IPAddresses: here, NotAfter: now.Add(-time.Hour)}},
-		"is for another name":        {certificate: x509.Certificate{DNSNames: []string{"node-1"}, NotAfter: now.Add(time.Hour)}},
-		"refuses the certificate of": {certificate: x509.Certificate{IPAddresses: here, NotAfter: now.Add(time.Hour)}, demand: tls.RequireAnyClientCert},
+		"has expired":                     {certificate: x509.Certificate{IPAddresses: here, NotAfter: now.Add(-time.Hour)}},
+		"does not match the host name":    {certificate: x509.Certificate{DNSNames: []string{"node-1"}, NotAfter: now.Add(time.Hour)}},
+		"rejected the client certificate": {certificate: x509.Certificate{IPAddresses: here, NotAfter: now.Add(time.Hour)}, demand: tls.RequireAnyClientCert},
 	}
 	for words, node := range cases {
 		node.certificate.SerialNumber, node.certificate.NotBefore = big.NewInt(1), now.Add(-2*time.Hour)
@@ -58,7 +58,7 @@ func TestTheRemedyForAFailedHandshakeIsNamed(t *testing.T) {
 		checkHandshake(t, &thalweg.Cluster{Endpoints: []string{listener.Addr().String()}, TLSAuthority: authority}, words)
 	}
 	plain := open(t).Endpoints[0]
-	checkHandshake(t, &thalweg.Cluster{Endpoints: []string{"https://" + plain}}, "does not speak TLS: use http://"+plain)
+	checkHandshake(t, &thalweg.Cluster{Endpoints: []string{"https://" + plain}}, "does not use TLS: use http://"+plain)
 }
 
 func checkHandshake(t *testing.T, cluster *thalweg.Cluster, words string) {

@@ -122,14 +122,14 @@ func (a *attributes) putInto(message *thalwegv1.PutRecord) *Error {
 		return nil
 	}
 	if len(a.headers) > headersMax {
-		return invalid("the record has %d headers: give it at most %d, and put the rest into its data", len(a.headers), headersMax)
+		return invalid("the record has %d headers, but the maximum is %d: move the rest into the record's data", len(a.headers), headersMax)
 	}
 	for _, one := range a.headers {
 		if len(one.Name) > headerNameBytesMax {
-			return invalid("the name of a header has %d bytes: give it at most %d", len(one.Name), headerNameBytesMax)
+			return invalid("a header name has %d bytes, but the maximum is %d", len(one.Name), headerNameBytesMax)
 		}
 		if !utf8.ValidString(one.Name) {
-			return invalid("the header name %q is no UTF-8: encode its bytes, for example in hexadecimal", one.Name)
+			return invalid("the header name %q is not valid UTF-8: encode it, for example as hexadecimal", one.Name)
 		}
 		message.Headers = append(message.Headers, &thalwegv1.Header{Name: one.Name, Value: one.Value})
 	}
@@ -138,7 +138,7 @@ func (a *attributes) putInto(message *thalwegv1.PutRecord) *Error {
 		message.ProducerTimeMs = &millis
 	}
 	if bytes := attributeBytes(message); bytes > attributeBytesMax {
-		return invalid("the headers of the record take %d bytes, and may take %d: put large values into its data",
+		return invalid("the headers take %d bytes, but the maximum is %d: move large values into the record's data",
 			bytes, attributeBytesMax)
 	}
 	return nil

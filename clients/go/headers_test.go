@@ -140,8 +140,8 @@ func TestTheLimitsOfHeadersAreThoseOfTheCluster(t *testing.T) {
 	full := large(100)
 	full.Data = make([]byte, 10<<20-100)
 	for words, refused := range map[string]*thalweg.Record{
-		"has 129 headers": many(129), "has 258 bytes": named(strings.Repeat("é", 129)), "is no UTF-8": named("\xff"),
-		"take 65537 bytes": large(65521), "no stream takes more": full,
+		"has 129 headers": many(129), "has 258 bytes": named(strings.Repeat("é", 129)), "is not valid UTF-8": named("\xff"),
+		"take 65537 bytes": large(65521), "exceeds the maximum": full,
 	} {
 		_, err := producer.Put(limited(t), refused)
 		checkError(t, err, thalweg.ErrInvalidArgument, false, words)

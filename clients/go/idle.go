@@ -32,7 +32,7 @@ func (m *membership) noteIdleness(ctx context.Context, session *session) {
 func (m *membership) explainIdleness(ctx context.Context, session *session) {
 	stream, group := m.join.GetStreamName(), m.join.GetGroup()
 	// The access key of a worker need not allow it to describe the group.
-	reasons := fmt.Sprintf("`thalweg group describe %s --stream %s` shows who has them", group, stream)
+	reasons := fmt.Sprintf("`thalweg group describe %s --stream %s` shows which workers own the shards", group, stream)
 	if found, err := (Groups{Cluster: m.cluster}).Describe(ctx, stream, group); err == nil {
 		reasons = reasonsOfIdleness(found)
 	}
@@ -78,12 +78,12 @@ func reasonOfIdleness(shard ShardProgress, isConnected bool) string {
 	case shard.State == "reading" && isConnected:
 		return fmt.Sprintf("read by `%s`", shard.Member)
 	case shard.State == "reading":
-		return fmt.Sprintf("kept for up to 10 s for `%s`, whose connection has ended", shard.Member)
+		return fmt.Sprintf("reserved for up to 10 s for `%s`, which has disconnected", shard.Member)
 	case shard.State == "waits-for-parents":
-		return "waits until the records of its parents are done"
+		return "waiting until its parent shards have been processed"
 	case shard.State == "unknown":
-		return "its leader does not answer"
+		return "its leader is not responding"
 	default:
-		return "free, and about to be given to a worker"
+		return "unassigned, and about to be assigned to a worker"
 	}
 }

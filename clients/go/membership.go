@@ -86,7 +86,7 @@ func (m *membership) makeCalls(ctx context.Context) *Error {
 		if err.isTransient && !hasReached && time.Since(began) >= m.connectTimeout {
 			return m.nodes.unavailable(err, time.Since(began), false, nil)
 		}
-		m.nodes.log.Log(ctx, levelOf(err), "thalweg: the worker connects again", "stream", m.join.GetStreamName(),
+		m.nodes.log.Log(ctx, levelOf(err), "thalweg: the worker is reconnecting", "stream", m.join.GetStreamName(),
 			"group", m.join.GetGroup(), "cause", err.Message)
 		if hasReached {
 			attempts.next(m.leaving)
@@ -123,7 +123,7 @@ func (m *membership) makeCall(ctx context.Context, address string) (wasAccepted 
 			return len(header.Get("x-request-id")) > 0, conn.failure(failed, orMetadata(header, call.Trailer()))
 		}
 		if damage := session.receive(&message); damage != nil {
-			return true, newError(ErrUnavailable, false, "the node at "+address+" has sent a damaged batch: "+damage.Error())
+			return true, newError(ErrUnavailable, false, "the node at "+address+" sent a corrupt batch: "+damage.Error())
 		}
 	}
 }

@@ -62,14 +62,14 @@ func TestGoexitAndTheTimeLimitFailOnlyTheirJobs(t *testing.T) {
 		}
 		return nil
 	})
-	node.expect(t, err, "a: retry (the handler has ended its goroutine with runtime.Goexit)", "b: "+overdue, "c: "+overdue, "d: ack")
+	node.expect(t, err, "a: retry (the handler called runtime.Goexit)", "b: "+overdue, "c: "+overdue, "d: ack")
 }
 
 func TestAWorkerEndsIfTooManyHandlersIgnoreTheirTimeLimit(t *testing.T) {
 	worker, ctx, _ := (&fakeQueue{visible: slices.Repeat([]string{"a"}, 200)}).worker(t)
 	worker.TimeLimit, worker.Concurrency = time.Millisecond, 20
 	err := worker.Run(ctx, func(context.Context, *thalweg.Record) error { <-t.Context().Done(); return nil })
-	if err == nil || !strings.Contains(err.Error(), "handlers run on") {
+	if err == nil || !strings.Contains(err.Error(), "handlers are still running") {
 		t.Fatal(err)
 	}
 }

@@ -15,7 +15,7 @@ func (o *optionals) millis(name string, value time.Duration) *uint64 {
 		return nil
 	}
 	if value < time.Millisecond {
-		o.err = invalid("`%s` is %v, and must be at least 1ms", name, value)
+		o.err = invalid("`%s` is %v, but must be at least 1ms", name, value)
 	}
 	return proto.Uint64(uint64(value.Milliseconds()))
 }
@@ -25,7 +25,7 @@ func (o *optionals) count(name string, value int) *uint32 {
 		return nil
 	}
 	if value < 0 || int64(value) > math.MaxUint32 {
-		o.err = invalid("`%s` is %d, and must be from 1 to 2^32 - 1", name, value)
+		o.err = invalid("`%s` is %d, but must be from 1 to 2^32 - 1", name, value)
 	}
 	return proto.Uint32(uint32(value))
 }

@@ -116,7 +116,7 @@ func (o *outbox) add(record *thalwegv1.PutRecord, err *Error, onlyIfRoom bool) (
 	case o.isClosed:
 		err = invalid("the producer is closed")
 	case onlyIfRoom && o.bytes > 0 && o.bytes+made.bytes > o.bytesMax:
-		err = newError(ErrThrottled, false, "the producer's buffer is full: send the record later, or with Send, which waits")
+		err = newError(ErrThrottled, false, "the producer's buffer is full: retry later, or use Send, which waits for space")
 	}
 	if err != nil {
 		o.settle(made, Position{}, err)

@@ -54,7 +54,7 @@ func (o *outbox) receive(call *putCall, response *thalwegv1.PutResponse, request
 	for i := request.expired; i < len(request.results); i++ {
 		switch {
 		case i >= len(results):
-			o.settle(request.results[i], Position{}, newError(ErrOutcomeUnknown, true, "the node has not told the outcome"))
+			o.settle(request.results[i], Position{}, newError(ErrOutcomeUnknown, true, "the node did not report the outcome"))
 		case results[i].GetFailure() != nil:
 			o.settle(request.results[i], Position{}, failureOf(results[i].GetFailure(), requestID))
 		case !response.GetKeepsHeaders() && hasAttributes(request.message.GetRecords()[i]):
@@ -160,8 +160,8 @@ func (o *outbox) expire(now time.Time) time.Duration {
 
 // errHeadersLost is for a record that a node of a release without headers has written.
 func errHeadersLost(written *thalwegv1.PutResult, requestID string) *Error {
-	made := newError(ErrInvalidArgument, true, fmt.Sprintf("the record is written as %s of shard %d, but without its headers "+
-		"and its producer's time, which the node does not know: upgrade all nodes", written.GetSequenceNumber(), written.GetShard()))
+	made := newError(ErrInvalidArgument, true, fmt.Sprintf("the record was written as %s of shard %d, but without its headers "+
+		"and producer time, which the node does not support: upgrade all nodes", written.GetSequenceNumber(), written.GetShard()))
 	made.RequestID = requestID
 	return made
 }
@@ -180,15 +180,15 @@ func (o *outbox) tooLate(perhapsApplied bool) *Error {
 	what := fmt.Sprintf("the record was not written within %s", o.timeout)
 	switch {
 	case o.cause != nil:
-		made := newError(o.cause.Reason, perhapsApplied, fmt.Sprintf("%s: %s; check that the cluster is running, and the "+
+		made := newError(o.cause.Reason, perhapsApplied, fmt.Sprintf("%s: %s; check that the cluster is running, and verify the "+
 			"addresses in `Endpoints` or THALWEG_ENDPOINT", what, o.cause.Message))
 		made.RequestID = o.cause.RequestID
 		return made
 	case perhapsApplied:
-		return newError(ErrTimeout, true, what+": no answer came")
+		return newError(ErrTimeout, true, what+": the node did not respond")
 	default:
-		return newError(ErrTimeout, false, what+": it waited for earlier records; send fewer at a time, or check the load "+
-			"of the cluster")
+		return newError(ErrTimeout, false, what+": it was queued behind earlier records; send fewer at a time, or check the "+
+			"cluster's load")
 	}
 }
 

@@ -169,7 +169,7 @@ func (p *Producer) makeCalls() {
 		if isFinal {
 			attempts.worked()
 		} else if p.outbox.hasWork() {
-			p.nodes.log.Log(p.ctx, levelOf(err), "thalweg: the producer connects again", "stream", p.Stream, "cause", err.Message)
+			p.nodes.log.Log(p.ctx, levelOf(err), "thalweg: the producer is reconnecting", "stream", p.Stream, "cause", err.Message)
 		}
 		attempts.next(p.ctx)
 	}
@@ -249,22 +249,22 @@ func (p *Producer) watchDeadlines() {
 func messageOf(record *Record) (*thalwegv1.PutRecord, *Error) {
 	made := &thalwegv1.PutRecord{PartitionKey: record.PartitionKey, Data: record.Data, ExplicitHashKey: record.ExplicitHashKey}
 	if !utf8.ValidString(record.PartitionKey) {
-		return nil, invalid("the partition key %q is no UTF-8: encode its bytes, for example in hexadecimal", record.PartitionKey)
+		return nil, invalid("the partition key %q is not valid UTF-8: encode it, for example as hexadecimal", record.PartitionKey)
 	}
 	if count := utf8.RuneCountInString(record.PartitionKey); count < 1 || count > keyCharactersMax {
-		return nil, invalid("the partition key has %d characters: give it 1 to %d", count, keyCharactersMax)
+		return nil, invalid("the partition key has %d characters, but must have 1 to %d", count, keyCharactersMax)
 	}
 	if err := record.attributes.putInto(made); err != nil {
 		return nil, err
 	}
 	if size := len(record.PartitionKey) + len(record.Data) + attributeBytes(made); size > recordBytesMax {
-		return nil, invalid("the record has %d bytes, and no stream takes more than %d: split it, or write where its data is",
-			size, recordBytesMax)
+		return nil, invalid("record size %d exceeds the maximum of %d bytes: split the record, or store the data elsewhere and "+
+			"send a reference", size, recordBytesMax)
 	}
 	if record.ExplicitHashKey != "" {
 		number, ok := new(big.Int).SetString(record.ExplicitHashKey, 10)
 		if !ok || number.Sign() < 0 || number.BitLen() > 128 {
-			return nil, invalid("%q is no hash key: give a whole number from 0 to 2^128 - 1", record.ExplicitHashKey)
+			return nil, invalid("%q is not a valid hash key: expected an integer from 0 to 2^128 - 1", record.ExplicitHashKey)
 		}
 		made.ExplicitHashKey = number.String()
 	}

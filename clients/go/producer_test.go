@@ -265,10 +265,10 @@ func TestARecordThatNoStreamTakesFailsAtOnce(t *testing.T) {
 		record *thalweg.Record
 		words  string
 	}{
-		{record("", "a"), "give it 1 to 256"},
+		{record("", "a"), "must have 1 to 256"},
 		{record(strings.Repeat("ä", 257), "a"), "257 characters"},
-		{record("\xff", "a"), "no UTF-8"},
-		{record("key", strings.Repeat("a", 10<<20)), "no stream takes more than 10485760"},
+		{record("\xff", "a"), "not valid UTF-8"},
+		{record("key", strings.Repeat("a", 10<<20)), "exceeds the maximum of 10485760"},
 		{&thalweg.Record{PartitionKey: "key", ExplicitHashKey: "-1"}, "2^128 - 1"},
 		{&thalweg.Record{PartitionKey: "key", ExplicitHashKey: "340282366920938463463374607431768211456"}, "2^128 - 1"},
 	} {

@@ -42,7 +42,7 @@ type verdict struct {
 
 func (v *verdict) Error() string {
 	if v.cause == nil {
-		return "the handler has rejected the record"
+		return "the handler rejected the record"
 	}
 	return v.cause.Error()
 }
@@ -55,7 +55,7 @@ func (v *verdict) Unwrap() error { return v.cause }
 // It returns an error only if the record is not from a queue.
 func (r *Record) Reject(cause error) error {
 	if r.queued == nil {
-		return invalid("`Reject` needs a worker with `Queue`: a consumer group keeps its records in order")
+		return invalid("`Reject` needs a worker with `Queue`, because a consumer group processes records in order")
 	}
 	r.queued.work.finish(r.queued, rejectionOf(cause))
 	return nil
@@ -78,10 +78,10 @@ func rejectionOf(cause error) rejection {
 
 // checkQueue refuses settings that do not fit the kind of the worker.
 func (w Worker) checkQueue() error {
-	const noMeaning = "`%s` has no meaning with `Queue`, where any worker gets any record: remove it"
+	const noMeaning = "`%s` cannot be used with `Queue`, because a queue delivers any record to any worker: remove it"
 	switch {
 	case !w.Queue && (w.Visibility != 0 || w.MaxReceives != 0 || w.TimeLimit != 0):
-		return invalid("`Visibility`, `MaxReceives` and `TimeLimit` are settings of a queue: add `Queue: true`")
+		return invalid("`Visibility`, `MaxReceives` and `TimeLimit` apply only to queues: add `Queue: true`")
 	case !w.Queue:
 		return nil
 	case w.Member != "":
@@ -91,11 +91,11 @@ func (w Worker) checkQueue() error {
 	case w.MaxShards != 0:
 		return invalid(noMeaning, "MaxShards")
 	case w.Visibility != 0 && (w.Visibility < visibilityMin || w.Visibility > hiddenMax):
-		return invalid("`Visibility` is %v, and must be from %v to %v", w.Visibility, visibilityMin, hiddenMax)
+		return invalid("`Visibility` is %v, but must be from %v to %v", w.Visibility, visibilityMin, hiddenMax)
 	case w.MaxReceives < -1 || w.MaxReceives > receivesMax:
-		return invalid("`MaxReceives` is %d, and must be from 1 to %d, or -1 for no limit", w.MaxReceives, receivesMax)
+		return invalid("`MaxReceives` is %d, but must be from 1 to %d, or -1 for no limit", w.MaxReceives, receivesMax)
 	case w.TimeLimit != 0 && (w.TimeLimit < time.Millisecond || w.TimeLimit > hiddenMax):
-		return invalid("`TimeLimit` is %v, and must be from 1ms to %v", w.TimeLimit, hiddenMax)
+		return invalid("`TimeLimit` is %v, but must be from 1ms to %v", w.TimeLimit, hiddenMax)
 	case w.MaxUnackedBytes < 0:
 		return invalid("`MaxUnackedBytes` must not be negative")
 	}

@@ -12,7 +12,7 @@ import (
 // Most handlers that run on after their time limit, beyond the number that the worker runs at a time.
 const overdueMax = 100
 
-var errGoexit = errors.New("the handler has ended its goroutine with runtime.Goexit")
+var errGoexit = errors.New("the handler called runtime.Goexit")
 
 // jobs calls the handler of a queue, so that a panic, runtime.Goexit or the time limit fails only one job.
 //
@@ -70,7 +70,8 @@ func (j *jobs) call(ctx context.Context, records []*Record, ended chan<- error) 
 
 func (j *jobs) leaveBehind(ended <-chan error) {
 	if count := j.overdue.Add(1); count > int64(max(j.work.settings.Concurrency, 1)+overdueMax) {
-		j.work.fail(invalid("%d handlers run on after their time limit: let them heed their context, and restart", count))
+		j.work.fail(invalid("%d handlers are still running after their time limit: make them honour their context, and restart "+
+			"the worker", count))
 	}
 	go func() {
 		<-ended

@@ -153,7 +153,7 @@ func (q *queueWork) extend(line *line, taken []*receipt, visibility time.Duratio
 	q.changed.Broadcast()
 	q.mu.Unlock()
 	if lost != nil {
-		q.log.WarnContext(q.living, "thalweg: records do not stay hidden, and may be handled twice", "records", len(lost),
+		q.log.WarnContext(q.living, "thalweg: cannot extend the visibility timeout, so records may be processed twice", "records", len(lost),
 			"cause", lost[0])
 	}
 	return areKnown
@@ -179,10 +179,10 @@ func (q *queueWork) tell(line *line, timeout time.Duration, method string, reque
 	failure, about := outcomeUnknown, []any{"call", path.Base(method), "cause", err.Message}
 	if line.attempts.isFinal(err) {
 		failure = thalwegv1.ReceiptFailure_RECEIPT_FAILURE_INVALID
-		q.log.WarnContext(q.living, "thalweg: the cluster refuses a call of the worker, so records come again", about...)
+		q.log.WarnContext(q.living, "thalweg: the cluster rejected a call from the worker, so records will be redelivered", about...)
 		q.fail(err)
 	} else if q.living.Err() == nil {
-		q.log.Log(q.living, levelOf(err), "thalweg: the worker repeats a call at another node", about...)
+		q.log.Log(q.living, levelOf(err), "thalweg: the worker is retrying a call on another node", about...)
 	}
 	failures := make([]*thalwegv1.FailedReceipt, len(request.GetReceipts()))
 	for i := range failures {

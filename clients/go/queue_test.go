@@ -153,7 +153,7 @@ func TestAFailureRejectsItsRecordOfAQueueAndTheWorkerGoesOn(t *testing.T) {
 		return nil
 	})
 	node.expect(t, err, "a: retry (receive 2 ?)", "b: retry after 60000 (busy)", "c: give up (mail: not JSON)",
-		"d: retry (panic: no address)", "e: postpone by 1000 (the handler has rejected the record)", "f: ack")
+		"d: retry (panic: no address)", "e: postpone by 1000 (the handler rejected the record)", "f: ack")
 }
 
 func TestSlowHandlersKeepTheirRecordsOfAQueueHiddenAndGetNoMore(t *testing.T) {

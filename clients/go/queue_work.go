@@ -120,7 +120,7 @@ func (q *queueWork) finish(record *queued, outcome rejection) {
 func (q *queueWork) rejectAll(records []*Record, cause error) {
 	outcome := rejectionOf(cause)
 	if !outcome.unhandled {
-		q.log.WarnContext(q.living, "thalweg: the handler has failed", "record", records[0].String(), "receive",
+		q.log.WarnContext(q.living, "thalweg: the handler failed", "record", records[0].String(), "receive",
 			records[0].ReceiveCount, "records", len(records), "cause", cause)
 	}
 	for _, record := range records {
@@ -144,7 +144,7 @@ func (q *queueWork) leave() {
 	q.stop()
 	q.mu.Lock()
 	if begun := q.held.giveBackAll(time.Now()); begun > 0 {
-		q.log.WarnContext(q.living, "thalweg: the worker stops before jobs are done, so they come again", "records", begun)
+		q.log.WarnContext(q.living, "thalweg: the worker is stopping with unfinished jobs, which will be redelivered", "records", begun)
 	}
 	q.changed.Broadcast()
 	q.await(q.receivingSince.Add(receiveGrace), func() bool { return q.receivingSince.IsZero() })
@@ -156,7 +156,7 @@ func (q *queueWork) leave() {
 	q.mu.Unlock()
 	q.calls.Wait()
 	if unsaved > 0 {
-		q.log.WarnContext(q.living, "thalweg: the cluster has not saved the outcomes of records, so they may come again",
+		q.log.WarnContext(q.living, "thalweg: the cluster has not saved the outcomes of records, so they may be redelivered",
 			"records", unsaved)
 	}
 }
@@ -203,7 +203,7 @@ func (q *queueWork) receiveAll(line *line) {
 			continue
 		}
 		if denial != nil && err.Reason == ErrQueueNotFound {
-			err.Message += "; the worker may not create it: " + denial.Message
+			err.Message += "; the worker is not allowed to create it: " + denial.Message
 		}
 		goesOn = q.pauseReceiving(line, err)
 	}
@@ -234,7 +234,7 @@ func (q *queueWork) create(line *line) (denial *Error, goesOn bool) {
 		case err == nil:
 			line.attempts.worked()
 			if settings.MaxReceives != nil && settings.GetMaxReceives() != actual {
-				q.log.WarnContext(q.living, "thalweg: the queue exists, and `MaxReceives` counts only for a new one",
+				q.log.WarnContext(q.living, "thalweg: the queue exists, and `MaxReceives` applies only to a new queue",
 					"max_receives", actual)
 			}
 			return nil, true
@@ -256,7 +256,7 @@ func (q *queueWork) pauseReceiving(line *line, err *Error) bool {
 	case err.isTransient && !line.attempts.hasReached && waited >= q.settings.ConnectTimeout:
 		q.fail(line.nodes.unavailable(err, waited, false, nil))
 	default:
-		q.log.Log(q.living, levelOf(err), "thalweg: the worker connects again", "cause", err.Message)
+		q.log.Log(q.living, levelOf(err), "thalweg: the worker is reconnecting", "cause", err.Message)
 		line.attempts.next(q.stopping)
 		return true
 	}
@@ -281,8 +281,8 @@ func (q *queueWork) arrive(response *thalwegv1.ReceiveResponse) {
 	now := time.Now()
 	if response.GetFull() && !now.Before(q.warnAt) {
 		q.warnAt = now.Add(fullWarningPause)
-		q.log.WarnContext(q.living, "thalweg: the queue is full, and holds new records back: too many are in flight, "+
-			"wait for a retry, or are dead letters")
+		q.log.WarnContext(q.living, "thalweg: the queue is full and is not delivering new records: too many records are in "+
+			"flight, waiting for a retry, or dead-lettered")
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -296,7 +296,7 @@ func (q *queueWork) arrive(response *thalwegv1.ReceiveResponse) {
 	}
 	for _, received := range response.GetRecords() {
 		if received.GetAlone() {
-			q.log.WarnContext(q.living, "thalweg: a job runs alone, because earlier workers gave no answer")
+			q.log.WarnContext(q.living, "thalweg: a job is running in isolation, because earlier workers did not report its outcome")
 		}
 		q.held.arrive(received, q)
 	}

@@ -80,13 +80,13 @@ func (r Reader) request() (*thalwegv1.FollowRequest, error) {
 	case r.Stream == "":
 		return nil, invalid("the reader has no `Stream`")
 	case r.Last < 0 || r.Last > lastMax:
-		return nil, invalid("`Last` is %d: give it 1 to %d, or use `Start` for more records", r.Last, lastMax)
+		return nil, invalid("`Last` is %d, but must be 1 to %d: use `Start` for more records", r.Last, lastMax)
 	case r.Last > 0 && !r.Start.IsZero():
-		return nil, invalid("`Last` and `Start` both tell where to begin: set one of them")
+		return nil, invalid("`Last` and `Start` both set the start position: use only one of them")
 	case r.Follow && !r.End.IsZero():
-		return nil, invalid("`Follow` goes on without an end: set `Follow` or `End`")
+		return nil, invalid("`Follow` reads indefinitely and cannot be combined with `End`: use only one of them")
 	case !r.End.IsZero() && r.End.Before(r.Start):
-		return nil, invalid("`End` (%s) is before `Start` (%s): exchange them", r.End.Format(time.RFC3339Nano),
+		return nil, invalid("`End` (%s) is before `Start` (%s): swap them", r.End.Format(time.RFC3339Nano),
 			r.Start.Format(time.RFC3339Nano))
 	case r.Timeout < 0:
 		return nil, invalid("`Timeout` must not be negative")

@@ -164,12 +164,12 @@ func TestAReaderRefusesSettingsThatContradictEachOther(t *testing.T) {
 	// Nothing listens there. A call would fail for another reason.
 	cluster := &thalweg.Cluster{Endpoints: []string{unusedAddress(t)}}
 	for remedy, reader := range map[string]thalweg.Reader{
-		"set one of them":             {Start: now, Last: 1},
-		"set `Follow` or `End`":       {End: now, Follow: true},
-		"`Last` is 100001: give it 1": {Last: 100_001},
-		"`Last` is -1: give it 1":     {Last: -1},
-		"exchange them":               {Start: now, End: now.Add(-time.Second)},
-		"`Timeout` must not be":       {Timeout: -1},
+		"use only one of them":            {Start: now, Last: 1},
+		"cannot be combined with `End`":   {End: now, Follow: true},
+		"`Last` is 100001, but must be 1": {Last: 100_001},
+		"`Last` is -1, but must be 1":     {Last: -1},
+		"swap them":                       {Start: now, End: now.Add(-time.Second)},
+		"`Timeout` must not be":           {Timeout: -1},
 	} {
 		reader.Stream, reader.Cluster = "orders", cluster
 		_, err := readAll(limited(t), reader)
@@ -204,7 +204,7 @@ func TestAReaderGivesUpWhenNoNodeBringsItForward(t *testing.T) {
 		cluster, _ := readCluster(t, answers...)
 		_, err := readAll(limited(t), thalweg.Reader{Stream: "orders", Cluster: cluster, Timeout: 300 * time.Millisecond})
 		var failed *thalweg.Error
-		if !errors.As(err, &failed) || failed.PerhapsApplied || !strings.Contains(err.Error(), "no node could serve the call") {
+		if !errors.As(err, &failed) || failed.PerhapsApplied || !strings.Contains(err.Error(), "no node could serve the request") {
 			t.Fatal(err)
 		}
 	}

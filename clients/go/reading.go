@@ -74,7 +74,7 @@ func (r *reading) run(ctx context.Context, yield func(*Record, error) bool) erro
 			return err
 		}
 		cause = clearest(cause, err)
-		r.nodes.log.Log(ctx, levelOf(err), "thalweg: the reader connects again", "stream", r.request.GetStreamName(),
+		r.nodes.log.Log(ctx, levelOf(err), "thalweg: the reader is reconnecting", "stream", r.request.GetStreamName(),
 			"cause", err.Message)
 		r.pause(ctx)
 		if waited := time.Since(r.waitingSince); r.isLimited() && waited >= r.timeout && ctx.Err() == nil {
@@ -162,8 +162,8 @@ func (r *reading) begin(address string, response *thalwegv1.FollowResponse) *Err
 		end.Positions = response.GetEnds()
 	}
 	if !r.follows() && len(response.GetEnds()) == 0 {
-		made := newError(ErrInvalidArgument, false, fmt.Sprintf("the node at %s runs a version that only reads without an "+
-			"end: upgrade the nodes of the cluster", address))
+		made := newError(ErrInvalidArgument, false, fmt.Sprintf("the node at %s runs a version that does not support reading up "+
+			"to an end position: upgrade the nodes of the cluster", address))
 		// While a cluster is being upgraded, another node may know it.
 		made.mayBeOutdated = true
 		return made

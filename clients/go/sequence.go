@@ -23,7 +23,7 @@ var sequenceStep = decimalOf("00000000000000000000000000000001208925819614629174
 // number sets the sequence numbers of the records of a batch.
 func number(records []Record, first string) error {
 	if len(first) != sequenceDigits || strings.Trim(first, "0123456789") != "" {
-		return fmt.Errorf("%q is no sequence number", first)
+		return fmt.Errorf("%q is not a valid sequence number", first)
 	}
 	var all strings.Builder
 	all.Grow(len(records) * sequenceDigits)

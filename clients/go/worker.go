@@ -107,10 +107,10 @@ func (w Worker) RunBatches(ctx context.Context, handle func(context.Context, []*
 }
 
 // errHandlerExited is the outcome of a handler that calls runtime.Goexit, as the Fatal of a test does.
-var errHandlerExited error = newError(ErrInternal, false, "the function that handles records has ended its goroutine: "+
-	"let it return an error instead, and call Fatal of a test after Run")
+var errHandlerExited error = newError(ErrInternal, false, "the handler exited its goroutine: return an error instead, and in a "+
+	"test call Fatal only after Run returns")
 
-func errNoHandler() error { return invalid("`handle` is nil: give a function that handles records") }
+func errNoHandler() error { return invalid("`handle` is nil: pass a function that handles records") }
 
 // Records returns the records in a loop, until the context is done. An error of the cluster is the last element.
 //
@@ -185,7 +185,7 @@ func noteSlowStop(ctx context.Context, log *slog.Logger) func() {
 		select {
 		case <-handled:
 		case <-time.After(stopNoteAfter):
-			log.WarnContext(ctx, "thalweg: the worker stops when its handlers have returned")
+			log.WarnContext(ctx, "thalweg: the worker will stop when its handlers have returned")
 		}
 	})
 	return func() {
@@ -252,7 +252,7 @@ func (w Worker) finish(records []*Record) {
 // join joins the group. The returned function leaves it.
 func (w Worker) join(ctx context.Context, byKey bool) (*inbox, func(), error) {
 	if w.MaxUnackedBytes < 0 || w.MaxShards < 0 || int64(w.MaxShards) > math.MaxUint32 {
-		return nil, nil, invalid("`MaxUnackedBytes` and `MaxShards` must not be negative, and `MaxShards` below 2^32")
+		return nil, nil, invalid("`MaxUnackedBytes` and `MaxShards` must not be negative, and `MaxShards` must be below 2^32")
 	}
 	found, err := w.Cluster.open()
 	if err != nil {

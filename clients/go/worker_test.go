@@ -165,7 +165,7 @@ func TestAHandlerThatEndsItsGoroutineEndsTheRun(t *testing.T) {
 		runtime.Goexit()
 		return nil
 	})
-	checkError(t, err, thalweg.ErrInternal, false, "has ended its goroutine")
+	checkError(t, err, thalweg.ErrInternal, false, "exited its goroutine")
 	expect(t, read(t, worker, 2), "a", "b")
 }
 

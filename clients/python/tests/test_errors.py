@@ -79,7 +79,7 @@ def test_access_keys_and_tls_come_from_arguments_and_the_environment(
     assert guarded_cluster.credentials is not None
     monkeypatch.setenv("THALWEG_CREDENTIALS", guarded_cluster.credentials)
     monkeypatch.setenv("THALWEG_ENDPOINT", f"https://{endpoint}")
-    with pytest.raises(thalweg.UnavailableError, match=r"not trusted here.*THALWEG_TLS_AUTHORITY"):
+    with pytest.raises(thalweg.UnavailableError, match=r"untrusted certificate.*THALWEG_TLS_AUTHORITY"):
         thalweg.Groups(timeout=10).list(stream)
     monkeypatch.setenv("THALWEG_TLS_AUTHORITY", str(guarded_cluster.directory / "tls" / "authority.pem"))
     assert [group.name for group in thalweg.Groups(timeout=WAIT_SECONDS).list(stream)] == ["readers"]
@@ -122,13 +122,13 @@ def test_a_certificate_that_does_not_fit_is_reported_at_once(guarded_cluster: De
     authority.write_text(OTHER_AUTHORITY)
     client = thalweg.Cluster([guarded_cluster.endpoint] * 2, tls_authority=authority)
     began = time.monotonic()
-    with pytest.raises(thalweg.UnavailableError, match="give the PEM file of the authority") as failed:
+    with pytest.raises(thalweg.UnavailableError, match="specify the PEM file of that authority") as failed:
         thalweg.Groups(client, timeout=WAIT_SECONDS).list("orders")
     assert not failed.value.perhaps_applied
-    with pytest.raises(thalweg.UnavailableError, match="give the PEM file of the authority"):
+    with pytest.raises(thalweg.UnavailableError, match="specify the PEM file of that authority"):
         next(thalweg.Worker("orders", "readers", cluster=client, connect_timeout=WAIT_SECONDS))
     error = thalweg.Producer("orders", cluster=client, timeout=WAIT_SECONDS).send("key", "a").exception(WAIT_SECONDS)
-    assert "give the PEM file of the authority" in str(error)
+    assert "specify the PEM file of that authority" in str(error)
     assert time.monotonic() - began < 10
 
 
@@ -144,7 +144,7 @@ def test_a_running_worker_waits_for_a_certificate_that_fits(
         assert next(worker).data == b"a"
         authority.write_text(OTHER_AUTHORITY)
         relay.cut()
-        eventually(lambda: caplog.text.count("give the PEM file of the authority") >= 2)
+        eventually(lambda: caplog.text.count("specify the PEM file of that authority") >= 2)
         authority.write_text(right)
         assert next(worker).data == b"a"
     relay.listener.close()
@@ -164,7 +164,7 @@ def test_a_certificate_that_expires_ends_nothing_that_has_worked() -> None:
 
 
 def test_a_node_without_tls_is_named(cluster: DevCluster) -> None:
-    with pytest.raises(thalweg.UnavailableError, match=f"does not speak TLS: use http://{cluster.endpoint}"):
+    with pytest.raises(thalweg.UnavailableError, match=f"does not use TLS: use http://{cluster.endpoint}"):
         thalweg.Streams(thalweg.Cluster(f"https://{cluster.endpoint}")).list()
 
 
@@ -267,7 +267,7 @@ def test_a_file_with_an_access_key_is_read_as_people_save_it(tmp_path: Path, con
 
 def test_a_file_without_an_access_key_is_refused(tmp_path: Path) -> None:
     (tmp_path / "key").write_text("hello")
-    with pytest.raises(ValueError, match=r"key: the file has no access key: it needs the lines"):
+    with pytest.raises(ValueError, match=r"key: the file contains no access key: expected the lines"):
         thalweg.AccessKey.from_file(tmp_path / "key")
     (tmp_path / "key").write_text("aws_access_key_id = AK1\naws_secret_access_key = sealed:AbC=\n")
     with pytest.raises(ValueError, match=r"key: the secret is sealed.*`thalweg admin access-key create"):

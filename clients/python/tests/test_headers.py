@@ -86,11 +86,11 @@ def test_the_limits_of_headers_are_those_of_the_cluster(cluster: DevCluster) -> 
             (thalweg.InvalidRequestError, "has 129 headers", {"headers": [("n", None)] * 129}),
             (thalweg.InvalidRequestError, "has 258 bytes", {"headers": {"é" * 129: ""}}),
             (thalweg.InvalidRequestError, "take 65537", {"headers": {"n": bytes(65_521)}, "producer_time": TIME}),
-            (thalweg.InvalidRequestError, "no stream", {"headers": {"n": bytes(99)}, "data": bytes(10 * 2**20 - 99)}),
+            (thalweg.InvalidRequestError, "exceeds", {"headers": {"n": bytes(99)}, "data": bytes(10 * 2**20 - 99)}),
             (TypeError, "'n' is a int", {"headers": {"n": 1}}),
             (TypeError, "name of a header is a bytes", {"headers": {b"n": ""}}),
             (TypeError, "or pairs", {"headers": ("id", "42")}),
-            (TypeError, "give a datetime", {"producer_time": 1.5}),
+            (TypeError, "must be a datetime", {"producer_time": 1.5}),
             (ValueError, "no time zone", {"producer_time": datetime(2020, 1, 1)}),
         ]:
             with pytest.raises(kind, match=words):

@@ -162,7 +162,7 @@ def test_another_protocol_is_recognized_at_once(answer: bytes) -> None:
 def test_an_answer_against_the_rules_of_http2_is_refused() -> None:
     stream, node = begun()
     stream.receive(node.http2.data_to_send())
-    with pytest.raises(ProtocolError, match="as agreed"):
+    with pytest.raises(ProtocolError, match="violated the HTTP/2"):
         stream.receive(b"HTTP/1.1 400 Bad Request" + bytes(5_000_000))
 
 

@@ -72,7 +72,7 @@ def test_a_cancelled_or_unfinished_handler_fails_only_its_job(run, caplog) -> No
     with FakeQueue(*bad, "good") as node:
         run(worker := node.worker(), handle)
     assert (node.receipts("Ack"), node.receipts("Reject")) == (["good"], bad)
-    assert caplog.text.count("the handler has failed") == len(bad)
+    assert caplog.text.count("the handler failed") == len(bad)
 
 
 def test_an_exit_in_a_coroutine_fails_its_job_and_ends_the_worker(run) -> None:
@@ -119,7 +119,7 @@ def test_a_coroutine_is_cancelled_at_the_time_limit_of_the_queue(run) -> None:
 def test_threads_that_hang_are_left_behind_up_to_a_bound(monkeypatch) -> None:
     monkeypatch.setattr(jobs, "OVERDUE_MAX", 0)
     end = threading.Event()
-    with FakeQueue("a", "good", "b") as node, pytest.raises(RuntimeError, match="2 handlers run on"):
+    with FakeQueue("a", "good", "b") as node, pytest.raises(RuntimeError, match="2 handlers are still running"):
         node.time_limit_ms = 600_000
         node.worker(time_limit=0.3).run(lambda record: record.data == b"good" or end.wait())
     end.set()

@@ -238,9 +238,9 @@ def test_a_full_buffer_makes_send_wait_or_fail() -> None:
 def test_a_record_that_no_stream_takes_is_refused_at_once() -> None:
     one = thalweg.Producer("orders", cluster=thalweg.Cluster("127.0.0.1:1"))
     for key, data, message in [
-        ("", "a", "has 0 characters: give it 1 to 256"),
+        ("", "a", "has 0 characters, but must have 1 to 256"),
         ("k" * 257, "a", "has 257 characters"),
-        ("k", bytes(10 * 1024 * 1024), "no stream takes more than 10485760"),
+        ("k", bytes(10 * 1024 * 1024), "exceeds the maximum of 10485760"),
     ]:
         with pytest.raises(thalweg.InvalidRequestError, match=message):
             one.send(key, data)
@@ -248,7 +248,7 @@ def test_a_record_that_no_stream_takes_is_refused_at_once() -> None:
         one.send("k", "a", explicit_hash_key=2**128)
     with pytest.raises(TypeError, match=r"json\.dumps"):
         one.send("k", {"total": 12})  # type: ignore[arg-type]
-    with pytest.raises(TypeError, match="give it as a string"):
+    with pytest.raises(TypeError, match="must be a string"):
         one.send(7, "a")  # type: ignore[arg-type]
     one.close()
     with pytest.raises(thalweg.InvalidRequestError, match="the producer is closed"):

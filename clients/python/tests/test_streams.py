@@ -32,7 +32,7 @@ def test_streams_are_created_described_listed_scaled_and_deleted(cluster: DevClu
 
 def test_wrong_settings_of_a_stream_are_named(cluster: DevCluster) -> None:
     streams = cluster.streams()
-    with pytest.raises(ValueError, match="`shards` is 0, and must be at least 1"):
+    with pytest.raises(ValueError, match="`shards` is 0, but must be at least 1"):
         streams.create("wrong", 0)
     with pytest.raises(thalweg.InvalidRequestError, match="retention"):
         streams.create("wrong", retention_hours=1)

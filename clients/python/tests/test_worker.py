@@ -250,7 +250,7 @@ def test_a_worker_without_a_shard_says_what_it_waits_for(cluster: DevCluster, ca
     with worker(cluster, stream, "one") as one:
         next(one)
         with worker(cluster, stream, "two"):
-            eventually(lambda: "worker `two` has no shard yet: other workers have all 1;" in caplog.text)
+            eventually(lambda: "worker `two` has no shard yet: other workers own all 1 shards;" in caplog.text)
 
 
 def test_a_worker_goes_on_where_its_group_is_moved_to(cluster: DevCluster) -> None:
@@ -380,7 +380,7 @@ def test_a_handler_that_would_handle_nothing_is_refused_before_anything_is_ackno
 
     with pytest.raises(TypeError, match="remove the `yield`"):
         worker(cluster, stream).run(generator)
-    with pytest.raises(TypeError, match="work that has not run"):
+    with pytest.raises(TypeError, match="work that was never run"):
         worker(cluster, stream).run(lambda record: map(print, [record]))
     with pytest.raises(RuntimeError, match=r"await worker\.run_async"):
         asyncio.run(blocked())

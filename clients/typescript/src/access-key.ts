@@ -22,14 +22,14 @@ export function readAccessKey(path: string): AccessKey {
   const key = keyIn(text);
   if (key === undefined) {
     throw new InvalidRequestError(
-      `${path}: the file has no access key: it needs the lines \`aws_access_key_id = ID\` and ` +
+      `${path}: the file contains no access key: expected the lines \`aws_access_key_id = ID\` and ` +
         "`aws_secret_access_key = SECRET`, or the JSON that `thalweg admin access-key create` prints",
     );
   }
   if (key.secret.startsWith("sealed:")) {
     throw new InvalidRequestError(
-      `${path}: the secret is sealed, and only the \`thalweg\` command opens it: ` +
-        "create a key for this program with `thalweg admin access-key create`",
+      `${path}: the secret is sealed and can be read only by the \`thalweg\` command: create a key for this program ` +
+        "with `thalweg admin access-key create`",
     );
   }
   return key;

@@ -85,7 +85,9 @@ export class Cluster {
     const certificate = options.tlsCertificate ?? environment.THALWEG_TLS_CERTIFICATE;
     const tlsKey = options.tlsKey ?? environment.THALWEG_TLS_KEY;
     if (Boolean(certificate) !== Boolean(tlsKey)) {
-      throw new InvalidRequestError("`tlsCertificate` and `tlsKey` belong together: give both files, or none");
+      throw new InvalidRequestError(
+        "`tlsCertificate` and `tlsKey` must be set together: specify both files or neither",
+      );
     }
     const schemes = new Set(endpoints.map((endpoint) => endpoint.scheme));
     const isSecure = schemes.has("https://") || (Boolean(authority) && !schemes.has("http://"));
@@ -144,7 +146,7 @@ function parseEndpoints(given: string | readonly string[] | undefined, fromEnvir
   const texts = [given ?? fromEnvironment].flat().flatMap((text) => text.split(","));
   const named = texts.filter((text) => text.trim() !== "");
   if (named.length === 0 && given !== undefined) {
-    throw new InvalidRequestError("`endpoints` names no node: give host:port");
+    throw new InvalidRequestError("`endpoints` is empty: specify at least one host:port");
   }
   return (named.length === 0 ? [DEFAULT_ENDPOINT] : named).map(parseEndpoint);
 }
@@ -171,7 +173,7 @@ function readPem(path: string | undefined): Buffer | null {
     throw new InvalidRequestError(`cannot read the PEM file ${path}: ${messageOf(error)}`, { cause: error });
   }
   if (!content.includes("-----BEGIN")) {
-    throw new InvalidRequestError(`${path} is no PEM file: it has no line \`-----BEGIN ...\``);
+    throw new InvalidRequestError(`${path} is not a PEM file: expected a line \`-----BEGIN ...\``);
   }
   return content;
 }

@@ -203,8 +203,8 @@ export function unavailable(
   perhapsApplied = false,
 ): UnavailableError {
   return new UnavailableError(
-    `no node could serve the call within ${ms / 1000} s (${addresses.join(", ")}): ${last.message}; check that the ` +
-      "cluster is running, and the addresses in `endpoints` or THALWEG_ENDPOINT",
+    `no node could serve the request within ${ms / 1000} s (${addresses.join(", ")}): ${last.message}; check that ` +
+      "the cluster is running, and verify the addresses in `endpoints` or THALWEG_ENDPOINT",
     { reason: last.reason, perhapsApplied, requestId: last.requestId },
   );
 }
@@ -214,7 +214,7 @@ export function unavailable(
  * @internal
  */
 export function endedByNode(address: string): UnavailableError {
-  return new UnavailableError(`the node at ${address} has ended the call`, { reason: "UNAVAILABLE" });
+  return new UnavailableError(`the node at ${address} ended the call`, { reason: "UNAVAILABLE" });
 }
 
 /**
@@ -242,7 +242,7 @@ export function ofOldNode(message: string, requestId?: string): ThalwegError {
 export function checkKept(what: string, areKept: Readonly<Record<string, boolean>>): void {
   for (const [name, isKept] of Object.entries(areKept)) {
     if (isKept) continue;
-    const message = `${what} exists without \`${name}\`, which the node does not know: delete it, and upgrade all nodes`;
+    const message = `${what} exists without \`${name}\`, which the node does not support: delete it and upgrade all nodes`;
     throw new InvalidRequestError(message, { perhapsApplied: true });
   }
 }
@@ -280,7 +280,7 @@ export function fromStatus(status: StatusObject, address: string, headersId?: st
     return new UnavailableError(`cannot connect to ${address}: ${why}`, { reason: "UNAVAILABLE" });
   }
   if (status.code === codes.UNIMPLEMENTED) {
-    return ofOldNode(`the node at ${address} runs a version without this call: upgrade it`, requestId);
+    return ofOldNode(`the node at ${address} runs a version that does not support this call: upgrade it`, requestId);
   }
   // gRPC turns some resets into the codes of refusals, although the node may have got the call (RFC 9113, 8.7).
   const reason =

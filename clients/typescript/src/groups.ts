@@ -145,7 +145,9 @@ export function toStart(start: Start): GroupStart {
   if (start instanceof Date && !Number.isNaN(start.getTime())) {
     return { at: { $case: "atTimestampMs", value: BigInt(Math.max(0, start.getTime())) } };
   }
-  throw new InvalidRequestError(`${String(start)} is no start: expected "trim-horizon", "latest" or a valid Date`);
+  throw new InvalidRequestError(
+    `${String(start)} is not a valid start position: expected "trim-horizon", "latest" or a valid Date`,
+  );
 }
 
 const MEMBER_STATES: Readonly<Partial<Record<MemberState, Member["state"]>>> = {

@@ -5,12 +5,12 @@ const REMEDIES: readonly (readonly [RegExp, (address: string, why: string) => st
   [
     /alert (?:bad certificate|certificate \w+|unknown ca|unsupported certificate|access denied)/,
     (address, why) =>
-      `${address} refuses the certificate of this program (${why}): give one that the cluster's authority signed as ` +
-      "`tlsCertificate` and `tlsKey`, or in THALWEG_TLS_CERTIFICATE and THALWEG_TLS_KEY",
+      `${address} rejected the client certificate (${why}): specify one signed by the cluster's certificate ` +
+      "authority in `tlsCertificate` and `tlsKey`, or in THALWEG_TLS_CERTIFICATE and THALWEG_TLS_KEY",
   ],
   [
     /wrong version number|packet length too long|http request/,
-    (address) => `${address} does not speak TLS: use http://${address}, or give that node a certificate`,
+    (address) => `${address} does not use TLS: use http://${address}, or configure a certificate on that node`,
   ],
   [
     /certificate has expired/,
@@ -23,13 +23,14 @@ const REMEDIES: readonly (readonly [RegExp, (address: string, why: string) => st
   [
     /does not match certificate's altnames/,
     (address) =>
-      `the certificate of ${address} is for another name: connect to a name that it contains, or renew it with this one`,
+      `the certificate of ${address} does not match the host name: connect to a name that the certificate lists, or ` +
+      "reissue it with this name",
   ],
   [
     /unable to (?:verify|get)|self-signed certificate|certificate signature failure/,
     (address) =>
-      `the certificate of ${address} is signed by an authority that is not trusted here: give the PEM file of the ` +
-      "authority that signed it as `tlsAuthority`, or in THALWEG_TLS_AUTHORITY",
+      `the certificate of ${address} is signed by an untrusted certificate authority: specify the PEM file of that ` +
+      "authority as `tlsAuthority`, or in THALWEG_TLS_AUTHORITY",
   ],
 ];
 

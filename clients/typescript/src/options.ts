@@ -30,20 +30,20 @@ const COUNT: Kind = [
   (value) => /^\d{1,10}$/.test(String(value)) && Number(value) < 2 ** 32,
 ];
 const BOOLEAN: Kind = ["`true` or `false`", (value) => typeof value === "boolean"];
-const TEXT: Kind = ["text", isText];
-const TEXTS: Kind = ["a list of texts", (value) => Array.isArray(value) && value.every(isText)];
+const TEXT: Kind = ["a string", isText];
+const TEXTS: Kind = ["an array of strings", (value) => Array.isArray(value) && value.every(isText)];
 const HEADERS: Kind = [
-  "an object with texts",
+  "an object with string values",
   (value) =>
     Object.prototype.toString.call(value) === "[object Object]" && Object.values(value as object).every(isText),
 ];
-const MILLIS: Kind = ["a whole number from 0 on", (value) => Number.isSafeInteger(value) && Number(value) >= 0];
+const MILLIS: Kind = ["a non-negative integer", (value) => Number.isSafeInteger(value) && Number(value) >= 0];
 const FUNCTION: Kind = ["a function", (value) => typeof value === "function"];
 const SIGNAL: Kind = ["an `AbortSignal`", (value) => has(value, "addEventListener", "function")];
 // The class may be another one, if a program has installed the package twice.
 const CLUSTER: Kind = ["a `Cluster`", (value) => has(value, "shuffledAddresses", "function")];
 const ENDPOINTS: Kind = [
-  "text or a list of texts",
+  "a string or an array of strings",
   (value) => isText(value) || (Array.isArray(value) && value.every(isText)),
 ];
 const CREDENTIALS: Kind = [
@@ -164,7 +164,7 @@ export function checkOptions(of: keyof typeof OPTIONS, given: unknown): void {
   }
   // A list, a date or a signal has another tag.
   if (Object.prototype.toString.call(given) !== "[object Object]") {
-    throw new InvalidRequestError(`\`${of}\` takes an object with options, and got ${show(given)}`);
+    throw new InvalidRequestError(`\`${of}\` takes an object with options, but received ${show(given)}`);
   }
   const kinds: Readonly<Record<string, Kind>> = OPTIONS[of];
   for (const [name, value] of Object.entries(given as object)) {
@@ -184,7 +184,7 @@ function refuseOrWarn(of: string, name: string): void {
   const alike = Object.values(OPTIONS)
     .flatMap(Object.keys)
     .find((known) => known.toLowerCase().startsWith(name.toLowerCase()) || name.startsWith(known));
-  const remedy = alike === undefined ? "" : `: do you mean \`${alike}\`?`;
+  const remedy = alike === undefined ? "" : `: did you mean \`${alike}\`?`;
   throw new InvalidRequestError(`\`${of}\` has no option \`${name}\`${remedy}`);
 }
 
@@ -204,7 +204,7 @@ export function checkHandler(handle: unknown): void {
 }
 
 function check(name: string, [words, isRight]: Kind, value: unknown): void {
-  if (!isRight(value)) throw new InvalidRequestError(`\`${name}\` must be ${words}, and is ${show(value)}`);
+  if (!isRight(value)) throw new InvalidRequestError(`\`${name}\` must be ${words}, but is ${show(value)}`);
 }
 
 /** Does not show what is in objects, which may have secrets. */

@@ -84,7 +84,7 @@ export class Streams {
     while (now.state === "creating") {
       if (performance.now() > deadline) {
         throw new UnavailableError(
-          `stream \`${stream.name}\` exists, and takes no records yet after ${CREATION_MAX_MS / 1000} s: ` +
+          `stream \`${stream.name}\` exists, but still does not accept records after ${CREATION_MAX_MS / 1000} s: ` +
             "check that all nodes are running; `describe` shows when it is ready",
           { reason: "TIMEOUT", perhapsApplied: true },
         );

@@ -86,7 +86,10 @@ test("groups are created, listed, moved and deleted", async () => {
   await groups.delete(stream, "archive");
   assert.deepEqual(await names(), ["readers"]);
   const wrong = groups.create(stream, "archive", { start: "newest" as "latest" });
-  await assert.rejects(wrong, says(InvalidRequestError, /newest is no start: expected "trim-horizon"/));
+  await assert.rejects(
+    wrong,
+    says(InvalidRequestError, /newest is not a valid start position: expected "trim-horizon"/),
+  );
 });
 
 test("access keys and TLS come from options and the environment", async () => {
@@ -139,7 +142,7 @@ test("a certificate that does not fit fails what is new at once, and a running w
   const log = (line: string): number => lines.push(line);
   const options = { cluster: cluster.client({ tlsAuthority, endpoints: relay.endpoints, log }) };
   const running = new Worker(stream, "readers", options);
-  const remedy = /certificate of 127.* is signed by an authority that is not trusted here: give .*`tlsAuthority`/;
+  const remedy = /certificate of 127.* is signed by an untrusted certificate authority: specify .*`tlsAuthority`/;
   const seen: string[] = [];
   cluster.put(stream, ["key:a"]);
   await running.run(async (record) => {
@@ -231,7 +234,7 @@ test("a worker connects again and gets what was not acknowledged", async () => {
     if (seen.length === 4) break;
   }
   assert.deepEqual(seen, ["a", "b", "a", "b"]);
-  assert.match(lines[0]!, /the worker connects again: no answer from 127.0.0.1/);
+  assert.match(lines[0]!, /the worker is reconnecting: no answer from 127.0.0.1/);
   relay.close();
 });
 
@@ -254,7 +257,7 @@ test("endpoints are taken as people paste them, and others refused", () => {
       says(InvalidRequestError, /is not an endpoint: expected host/),
     );
   }
-  assert.throws(() => new Cluster({ endpoints: [] }), says(InvalidRequestError, /names no node/));
+  assert.throws(() => new Cluster({ endpoints: [] }), says(InvalidRequestError, /is empty: specify/));
 });
 
 test("a file with an access key is read as people save it", () => {
@@ -275,7 +278,7 @@ test("a file with an access key is read as people save it", () => {
   writeFileSync(path, "hello");
   assert.throws(
     () => readAccessKey(path),
-    says(InvalidRequestError, /key: the file has no access key: it needs the lines/),
+    says(InvalidRequestError, /key: the file contains no access key: expected the lines/),
   );
   writeFileSync(path, "aws_access_key_id = AK1\naws_secret_access_key = sealed:AbC=\n");
   assert.throws(() => readAccessKey(path), says(InvalidRequestError, /thalweg admin access-key create/));
@@ -287,9 +290,15 @@ test("the remedy for a failed handshake is named, unless the next attempt may su
   const cases: [string, RegExp | undefined][] = [
     ["Error: certificate has expired", /expired: renew it/],
     ["Error: certificate is not yet valid", /correct the clock/],
-    ["Hostname/IP does not match certificate's altnames: IP: 127.0.0.1 is not in the cert's list:", /another name/],
-    ["error:0A00010B:SSL routines:ssl3_get_record:wrong version number", /does not speak TLS: use http:\/\/node:1/],
-    ["SSL routines:ssl3_read_bytes:tlsv13 alert certificate required", /refuses the certificate.*`tlsCertificate`/],
+    [
+      "Hostname/IP does not match certificate's altnames: IP: 127.0.0.1 is not in the cert's list:",
+      /match the host name/,
+    ],
+    ["error:0A00010B:SSL routines:ssl3_get_record:wrong version number", /does not use TLS: use http:\/\/node:1/],
+    [
+      "SSL routines:ssl3_read_bytes:tlsv13 alert certificate required",
+      /rejected the client certificate.*`tlsCertificate`/,
+    ],
     ["Error: self-signed certificate in certificate chain", /`tlsAuthority`/],
     ["Error: connect ECONNREFUSED 127.0.0.1:1", undefined],
     ["Client network socket disconnected before secure TLS connection was established", undefined],

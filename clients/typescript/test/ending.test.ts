@@ -106,7 +106,7 @@ test("a signal lets a long job finish, and the log says what the worker waits fo
     });`,
   );
   assert.deepEqual(await ended, [null, "SIGTERM"]);
-  assert.match(await output, /stops when its handlers have returned/);
+  assert.match(await output, /will stop when its handlers have returned/);
   assert.deepEqual(queue.acked, ["a"]);
 });
 
@@ -127,6 +127,6 @@ test("a program that ends at once says how many records have no result", async (
   for (const end of ["process.exit(1);", 'throw new Error("a defect");']) {
     const { output, ended } = run(node.endpoint, PRODUCER + end);
     assert.deepEqual(await ended, [1, null]);
-    assert.match(await output, /ended before 2 records of stream `orders` had a result.*`await producer.close\(\)`/);
+    assert.match(await output, /exited before 2 records of stream `orders` had a result.*`await producer.close\(\)`/);
   }
 });

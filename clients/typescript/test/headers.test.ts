@@ -116,11 +116,11 @@ test("the limits of headers are those of the cluster", async () => {
     [{ headers: { ["é".repeat(129)]: "" } }, /has 258 bytes/],
     [{ headers: { n: Buffer.alloc(65_521) } }, /take 65537 bytes/],
     [{ headers: { n: Buffer.alloc(99) }, data: Buffer.alloc((10 << 20) - 99) }, /at most 10 MiB/],
-    [{ headers: { n: 1 } }, /"n" is neither text nor bytes/],
+    [{ headers: { n: 1 } }, /"n" must be a string or bytes/],
     [{ headers: ["id", "42"] }, /list of pairs/],
     [{ headers: null }, /list of pairs/],
-    [{ producerTime: 1_500 }, /no valid `Date`/],
-    [{ producerTime: new Date(NaN) }, /no valid `Date`/],
+    [{ producerTime: 1_500 }, /not a valid `Date`/],
+    [{ producerTime: new Date(NaN) }, /not a valid `Date`/],
   ];
   for (const [more, message] of refused) {
     await assert.rejects(send(more), { name: "InvalidRequestError", message, perhapsApplied: false });

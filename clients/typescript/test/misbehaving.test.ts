@@ -64,7 +64,7 @@ test("the time limit of the queue fails a job, whether or not its handler heeds 
 
 test("a worker ends if too many handlers ignore their time limit", async (t) => {
   const node = await FakeQueue.start(t, ...Array<string>(200).fill("a"));
-  await assert.rejects(node.worker({ timeLimitMs: 1 }).run(hang), /117 handlers run on/);
+  await assert.rejects(node.worker({ timeLimitMs: 1 }).run(hang), /117 handlers are still running/);
 });
 
 test("a loop has the time limit too", async (t) => {

@@ -345,13 +345,13 @@ test("a record that cannot be valid fails at once and says why", async () => {
       return error.reason === "INVALID_ARGUMENT";
     });
   };
-  await fails({ partitionKey: "" }, /no partition key: give `partitionKey` 1 to 256 characters/);
+  await fails({ partitionKey: "" }, /no partition key: `partitionKey` must have 1 to 256 characters/);
   await fails({ partitionKey: undefined }, /no partition key/);
   await fails({ partitionKey: "ä".repeat(257) }, /257 characters: at most 256/);
   await fails({ data: Buffer.alloc(10 * 1024 * 1024) }, /at most 10 MiB/);
   await fails({ data: { order: 7 } }, /use JSON.stringify for objects/);
-  await fails({ explicitHashKey: 1n << 128n }, /no decimal number below 2\^128/);
-  await fails({ explicitHashKey: "0x12" }, /0x12 is no decimal number/);
+  await fails({ explicitHashKey: 1n << 128n }, /not a decimal number below 2\^128/);
+  await fails({ explicitHashKey: "0x12" }, /0x12 is not a decimal number/);
   assert.equal(node.requests.length, 0);
   await one.send({ partitionKey: "🦀".repeat(256), data: new Uint8Array([1]), explicitHashKey: 7n });
   assert.equal(node.requests[0]?.records[0]?.explicitHashKey, "7");

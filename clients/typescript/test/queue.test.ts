@@ -124,7 +124,7 @@ test("a handler of the wrong kind stops the worker", async (t) => {
   const node = await FakeQueue.start(t, "a", "b");
   await assert.rejects(
     node.worker().run(() => () => undefined, { concurrency: 1 }),
-    /a function, which nothing calls/,
+    /a function that is never called/,
   );
   assert.deepEqual(node.visible, ["b"]);
 });
@@ -139,6 +139,6 @@ test("options without a meaning are refused", async () => {
   assert.throws(() => new Worker("orders", "mail", { maxReceives: 3 }), /add `queue: true`/);
   await assert.rejects(
     new Worker("orders", "mail", { queue: true }).run(() => undefined, { order: "key" }),
-    /`order` has no meaning/,
+    /`order` cannot be used with/,
   );
 });

@@ -193,12 +193,12 @@ test("a node may take its time to find the first record, but not the next ones",
 test("options that make no sense are refused at once", () => {
   const [now, earlier] = [new Date(), new Date(Date.now() - 1_000)];
   const cases: [RegExp, object][] = [
-    [/give one of them/, { start: now, last: 5 }],
-    [/give `end` or `follow`/, { end: now, follow: true }],
-    [/`last` is 0, and must be 1 to 100,000: use `start`/, { last: 0 }],
+    [/use only one of them/, { start: now, last: 5 }],
+    [/cannot be combined with `end`/, { end: now, follow: true }],
+    [/`last` is 0, but must be 1 to 100,000: use `start`/, { last: 0 }],
     [/`last` is 100001/, { last: 100_001 }],
-    [/exchange them/, { start: now, end: earlier }],
-    [/`start` must be a valid `Date`, and is "latest"/, { start: "latest" }],
+    [/swap them/, { start: now, end: earlier }],
+    [/`start` must be a valid `Date`, but is "latest"/, { start: "latest" }],
     [/`end` must be a valid `Date`/, { end: new Date("yesterday") }],
     [/`timeoutMs` must be above 0/, { timeoutMs: 0 }],
     [/no option `lasts`/, { lasts: 5 }],

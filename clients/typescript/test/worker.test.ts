@@ -302,7 +302,7 @@ test("a handler whose result would never begin its work is refused, and its reco
   cluster.put(stream, ["key:a"]);
   const cases: [RegExp, (record: StreamRecord) => unknown][] = [
     [
-      /a generator, which nothing runs/,
+      /a generator that is never run/,
       function* () {
         yield;
       },
@@ -313,7 +313,7 @@ test("a handler whose result would never begin its work is refused, and its reco
         yield await Promise.resolve(1);
       },
     ],
-    [/a function, which nothing calls/, () => () => undefined],
+    [/a function that is never called/, () => () => undefined],
     [/an observable.*lastValueFrom/, () => ({ subscribe: () => undefined, pipe: () => undefined })],
   ];
   for (const [text, handle] of cases) {

@@ -13,12 +13,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 _FORM = (
-    "the file has no access key: it needs the lines `aws_access_key_id = ID` and `aws_secret_access_key = SECRET`, "
-    "or the JSON that `thalweg admin access-key create` prints"
+    "the file contains no access key: expected the lines `aws_access_key_id = ID` and "
+    "`aws_secret_access_key = SECRET`, or the JSON that `thalweg admin access-key create` prints"
 )
 _SEALED = (
-    "the secret is sealed, and only the `thalweg` command opens it: "
-    "create a key for this program with `thalweg admin access-key create`"
+    "the secret is sealed and can be read only by the `thalweg` command: create a key for this program with "
+    "`thalweg admin access-key create`"
 )
 
 

@@ -92,7 +92,7 @@ def ask(connection: Connection, request: Message, deadline: float) -> bytes:
     requests = iter([request.SerializeToString()])
     responses = list(connection.exchange(lambda: next(requests, Sending.FINISHED), Limits(lambda: deadline)))
     if not responses:
-        message = f"the node at {connection.address} has ended the call without an answer"
+        message = f"the node at {connection.address} closed the call without a response"
         raise _errors.from_reason("OUTCOME_UNKNOWN", message, perhaps_applied=True)
     return responses[0]
 
@@ -110,7 +110,7 @@ def duration_ms(seconds: float | None, name: str) -> int | None:
     if seconds is None:
         return None
     if not 0 <= seconds < math.inf:
-        raise ValueError(f"`{name}` is {seconds!r}, and must be a number of seconds from 0 on")
+        raise ValueError(f"`{name}` is {seconds!r}, but must be a non-negative number of seconds")
     return round(seconds * 1000)
 
 

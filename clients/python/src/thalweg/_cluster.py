@@ -52,7 +52,7 @@ class Cluster:
         texts = given.split(",") if isinstance(given, str) else list(given)
         texts = [text for text in texts if text.strip()]
         if not texts and endpoints is not None:
-            raise ValueError("`endpoints` names no node: give host:port")
+            raise ValueError("`endpoints` is empty: specify at least one host:port")
         parsed = [_parse(text) for text in texts or [_DEFAULT_ENDPOINT]]
         #: `host:port` of each node.
         self.addresses = tuple(address for _, address in parsed)
@@ -66,7 +66,7 @@ class Cluster:
         certificate = tls_certificate or environment.get("THALWEG_TLS_CERTIFICATE")
         key = tls_key or environment.get("THALWEG_TLS_KEY")
         if bool(certificate) != bool(key):
-            raise ValueError("`tls_certificate` and `tls_key` belong together: give both files, or none")
+            raise ValueError("`tls_certificate` and `tls_key` must be set together: specify both files or neither")
         schemes = {scheme for scheme, _ in parsed}
         is_tls = "https" in schemes or bool(authority and "http" not in schemes)
         self._read_tls = partial(_tls.context, authority, certificate, key)

@@ -170,8 +170,8 @@ def unavailable(
 ) -> UnavailableError:
     """The error after all attempts: names the nodes, the last cause, and what to check."""
     message = (
-        f"no node could serve the call within {seconds:g} s ({', '.join(addresses)}): {last}; check that the cluster "
-        "is running, and the addresses in `endpoints` or THALWEG_ENDPOINT"
+        f"no node could serve the request within {seconds:g} s ({', '.join(addresses)}): {last}; check that the "
+        "cluster is running, and verify the addresses in `endpoints` or THALWEG_ENDPOINT"
     )
     return UnavailableError(message, reason=last.reason, perhaps_applied=perhaps_applied, request_id=last.request_id)
 
@@ -191,7 +191,9 @@ def check_kept(what: str, **is_kept: bool) -> None:
     """Raises an error if the answer to the creation of `what` lacks a setting."""
     for name, kept in is_kept.items():
         if not kept:
-            message = f"{what} exists without `{name}`, which the node does not know: delete it, and upgrade all nodes"
+            message = (
+                f"{what} exists without `{name}`, which the node does not support: delete it and upgrade all nodes"
+            )
             raise from_reason("INVALID_ARGUMENT", message, perhaps_applied=True)
 
 
@@ -208,7 +210,7 @@ def from_end(end: End, address: str) -> ThalwegError:
         return from_reason("UNAVAILABLE", f"the node at {address} does not accept the call: {end.message}")
     reason = _REASONS_OF_CODES.get(end.code, "OUTCOME_UNKNOWN")
     if end.code == _http2.UNIMPLEMENTED:
-        return old_node(f"the node at {address} runs a version that does not know this call: upgrade it", request_id)
+        return old_node(f"the node at {address} runs a version that does not support this call: upgrade it", request_id)
     # A proxy may throttle a call that it has passed on: only REFUSED_STREAM promises otherwise (RFC 9113, 8.7).
     is_unknown = reason in {"TIMEOUT", "OUTCOME_UNKNOWN", "THROTTLED"}
     message = f"no answer from {address}: {end.message or f'gRPC status {end.code}'}" if is_unknown else end.message

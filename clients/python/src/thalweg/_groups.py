@@ -126,7 +126,7 @@ def start_message(start: Start) -> groups_pb2.GroupStart:
         return groups_pb2.GroupStart(latest=True)
     if start == "trim-horizon":
         return groups_pb2.GroupStart(trim_horizon=True)
-    raise ValueError(f"{start!r} is no start: expected 'trim-horizon', 'latest' or a datetime")
+    raise ValueError(f"{start!r} is not a valid start position: expected 'trim-horizon', 'latest' or a datetime")
 
 
 def _group(group: groups_pb2.Group) -> Group:

@@ -35,13 +35,13 @@ class HandlerCancelledError(RuntimeError):
 
     def __init__(self) -> None:
         """Names the remedy."""
-        super().__init__("the handler has ended with CancelledError: catch it where it awaits what was cancelled")
+        super().__init__("the handler raised CancelledError: catch it where the handler awaits the cancelled task")
 
 
 async def finish(result: object, *, is_thorough: bool) -> None:
     """Awaits what a handler has returned. If `is_thorough`, also the work that the result of that stands for."""
     if not inspect.isawaitable(result):
-        raise _WrongKindError("the handler has returned nothing to await: make it an `async def`, or use `run`")
+        raise _WrongKindError("the handler returned nothing to await: make it an `async def`, or use `run`")
     if (left := await result) is not None and is_thorough:
         await _finish_all(_unfinished(left))
 
@@ -58,7 +58,7 @@ async def failure_of(work: Callable[[], Awaitable[object]]) -> BaseException | N
 def _unfinished(result: object) -> list[object]:
     """The awaitables and futures in a result. The worker waits for those of producers without holding up a handler."""
     if inspect.isgenerator(result) or inspect.isasyncgen(result) or isinstance(result, (map, filter)):
-        raise _WrongKindError("the handler has returned work that has not run: remove the `yield`, or use `list(…)`")
+        raise _WrongKindError("the handler returned lazy work that was never run: remove the `yield`, or use `list(…)`")
     parts = result if isinstance(result, (list, tuple)) else [result]
     work = [part for part in parts if inspect.isawaitable(part) or isinstance(part, Future)]
     return [part for part in work if not isinstance(part, (Delivery, AsyncDelivery))]
@@ -102,7 +102,7 @@ class Awaiter:
         if asyncio._get_running_loop() is not None:
             if inspect.iscoroutine(result):
                 result.close()
-            raise _WrongMethodError("the worker runs in a coroutine: use `await worker.run_async(handle)`")
+            raise _WrongMethodError("the worker was started from a coroutine: use `await worker.run_async(handle)`")
         work = failure_of(lambda: finish(result, is_thorough=self._is_thorough))
         running = asyncio.run_coroutine_threadsafe(work, self._running_loop())
         if overdue is not None:

@@ -40,7 +40,8 @@ def encode(headers: Headers | None, producer_time: datetime | None) -> tuple[byt
     pairs = [] if headers is None else list(headers.items() if isinstance(headers, Mapping) else headers)
     if len(pairs) > _HEADERS_MAX:
         raise _invalid(
-            f"the record has {len(pairs)} headers: give it at most {_HEADERS_MAX}, and put the rest into its data"
+            f"the record has {len(pairs)} headers, but the maximum is {_HEADERS_MAX}: move the rest into the record's "
+            "data"
         )
     message = PutRecord()
     size = 0
@@ -54,7 +55,7 @@ def encode(headers: Headers | None, producer_time: datetime | None) -> tuple[byt
         size += _FLAGS_BYTES
     if size > _BYTES_MAX:
         raise _invalid(
-            f"the headers of the record take {size} bytes, and may take {_BYTES_MAX}: put large values into its data"
+            f"the headers take {size} bytes, but the maximum is {_BYTES_MAX}: move large values into the record's data"
         )
     return message.SerializeToString(), size
 
@@ -66,20 +67,22 @@ def time_of(millis: int) -> datetime:
 
 def _checked(pair: object) -> Header:
     if not isinstance(pair, (tuple, list)) or len(pair) != 2:
-        raise TypeError(f"a header is a {type(pair).__name__}: give `headers` a dict, or pairs of a name and a value")
+        raise TypeError(
+            f"a header is a {type(pair).__name__}: `headers` must be a dict, or pairs of a name and a value"
+        )
     name, value = pair
     if not isinstance(name, str):
-        raise TypeError(f"the name of a header is a {type(name).__name__}: give it as a string")
+        raise TypeError(f"the name of a header is a {type(name).__name__}, but must be a string")
     if (size := len(name.encode())) > _NAME_BYTES_MAX:
-        raise _invalid(f"the name of a header has {size} bytes: give it at most {_NAME_BYTES_MAX}")
+        raise _invalid(f"a header name has {size} bytes, but the maximum is {_NAME_BYTES_MAX}")
     if value is not None and not isinstance(value, (bytes, str)):
-        raise TypeError(f"the value of the header {name!r} is a {type(value).__name__}: give bytes or a string")
+        raise TypeError(f"the value of the header {name!r} is a {type(value).__name__}, but must be bytes or a string")
     return Header(name, value.encode() if isinstance(value, str) else value)
 
 
 def _millis(time: datetime) -> int:
     if not isinstance(time, datetime):
-        raise TypeError(f"`producer_time` is a {type(time).__name__}: give a datetime with a time zone")
+        raise TypeError(f"`producer_time` is a {type(time).__name__}, but must be a datetime with a time zone")
     if time.utcoffset() is None:
         raise ValueError("`producer_time` has no time zone: use datetime.now(timezone.utc) or add tzinfo")
     return (time - _EPOCH) // _MILLISECOND

@@ -194,7 +194,7 @@ class Stream:
     def receive(self, content: bytes) -> None:
         """Takes bytes of the node."""
         if not self._is_http2(content):
-            message = "it does not speak HTTP/2; if it demands TLS, use https://"
+            message = "it does not speak HTTP/2; if it requires TLS, use https://"
             self.end = End(UNAVAILABLE, message, is_unprocessed=True)
             return
         for is_data, part in self._frames.cut(content, self._bypasses_h2):
@@ -231,7 +231,7 @@ class Stream:
         try:
             received = self._http2.receive_data(content)
         except H2Error as error:
-            raise ProtocolError(f"it does not speak HTTP/2 as agreed: {error}") from error
+            raise ProtocolError(f"it violated the HTTP/2 protocol: {error}") from error
         self._is_last |= any(isinstance(event, events.ConnectionTerminated) for event in received)
         for event in received:
             if self.end is not None:
@@ -264,7 +264,7 @@ class Stream:
                 is_unprocessed = event.error_code == ErrorCodes.REFUSED_STREAM
                 self.end = End(code, message, self.headers, is_unprocessed=is_unprocessed)
             case events.ConnectionTerminated() if event.last_stream_id is not None and event.last_stream_id < self._id:
-                self.end = End(UNAVAILABLE, "the node accepts no calls: it is stopping", is_unprocessed=True)
+                self.end = End(UNAVAILABLE, "the node is shutting down and accepts no calls", is_unprocessed=True)
             # After another GOAWAY, the node still finishes the call.
 
     def _finish(self) -> None:
@@ -273,4 +273,4 @@ class Stream:
             self.end = End(int(status), unquote(self.headers.get("grpc-message", "")), self.headers)
         else:
             code = _CODES_OF_HTTP.get(int(http) if http.isdigit() else 0, UNKNOWN)
-            self.end = End(code, f"the answer is not one of gRPC (HTTP status {http or 'missing'})", self.headers)
+            self.end = End(code, f"the response is not a gRPC response (HTTP status {http or 'missing'})", self.headers)

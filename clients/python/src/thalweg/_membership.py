@@ -134,7 +134,7 @@ class Membership:
                 raise error
             if _errors.is_transient(error) and not attempts.has_reached and now - began >= self._connect_timeout:
                 raise _errors.unavailable(self._cluster.addresses, error, self._connect_timeout)
-            _log.log(_errors.log_level(error), "the worker connects again: %s", error)
+            _log.log(_errors.log_level(error), "the worker is reconnecting: %s", error)
             self._leaving.wait(attempts.next_pause())
 
     def _make_call(self, attempts: Attempts) -> tuple[bool, ThalwegError]:
@@ -160,7 +160,7 @@ class Membership:
                 connection.connect(time.monotonic() + CONNECT_SECONDS)
                 for response in connection.exchange(pace.next_message, limits):
                     session.receive(WorkResponse.FromString(response))
-                error = ThalwegError(f"the node at {address} has ended the call", reason="UNAVAILABLE")
+                error = ThalwegError(f"the node at {address} ended the call", reason="UNAVAILABLE")
             except ThalwegError as failure:
                 error = failure
             finally:
@@ -193,9 +193,15 @@ def _reason_to_wait(described: GroupDescription, member: str) -> str | None:
         return None
     gone = sorted(one.name for one in described.members if one.state == "disconnected" and one.name != member)
     if gone:
-        return f"up to 10 s, the shards wait for the worker that had them and has not left: {', '.join(gone)}"
+        return (
+            "shards are reserved for up to 10 s for workers that disconnected without leaving the group: "
+            f"{', '.join(gone)}"
+        )
     open_shards = [shard for shard in described.shards if shard.state != "finished"]
     readers = {shard.member for shard in open_shards if shard.state == "reading"}
     if open_shards and len(readers) >= len(open_shards):
-        return f"other workers have all {len(open_shards)}; it gets one when a worker leaves or the stream has more"
-    return "the cluster is dividing the shards, and other workers finish what they have begun"
+        return (
+            f"other workers own all {len(open_shards)} shards; this worker will get one when a worker leaves or a "
+            "shard is split"
+        )
+    return "the cluster will reassign the shards when other workers have finished their current records"

@@ -254,7 +254,7 @@ class Outbox:
                 ]
                 missing = len(request.deliveries) - len(results)
                 unknown = UnavailableError(
-                    "the node has not told the outcome",
+                    "the node did not report whether the record was written",
                     reason="OUTCOME_UNKNOWN",
                     perhaps_applied=True,
                     request_id=request_id,
@@ -406,7 +406,7 @@ class Outbox:
         outcome = "perhaps written" if perhaps_applied else "not written"
         message = (
             f"no node has confirmed the record within {self._timeout:g} s, so it is {outcome}{cause}; check that the "
-            "cluster is running, and the addresses in `endpoints` or THALWEG_ENDPOINT"
+            "cluster is running, and verify the addresses in `endpoints` or THALWEG_ENDPOINT"
         )
         request_id = self._cause.request_id if self._cause is not None else ""
         return UnavailableError(message, reason="TIMEOUT", perhaps_applied=perhaps_applied, request_id=request_id)
@@ -428,8 +428,8 @@ def _of_old_node(outcomes: Outcomes, request_id: str) -> Outcomes:
 
     def lost(written: Position) -> ThalwegError:
         message = (
-            f"the record is written as {written.sequence_number} of shard {written.shard}, but without its headers and "
-            "its producer's time, which the node does not know: upgrade all nodes"
+            f"the record was written as {written.sequence_number} of shard {written.shard}, but without its headers "
+            "and producer time, which the node does not support: upgrade all nodes"
         )
         return _errors.from_reason("INVALID_ARGUMENT", message, perhaps_applied=True, request_id=request_id)
 

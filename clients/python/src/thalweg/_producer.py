@@ -61,7 +61,7 @@ class Producer:
         """
         if not 0 < timeout <= _TIMEOUT_MAX_SECONDS:
             raise ValueError(
-                f"`timeout` is {timeout}, and must be above 0 and at most {_TIMEOUT_MAX_SECONDS:g} seconds"
+                f"`timeout` is {timeout}, but must be above 0 and at most {_TIMEOUT_MAX_SECONDS:g} seconds"
             )
         if max_buffered_bytes < 1:
             raise ValueError("`max_buffered_bytes` must be at least 1")
@@ -234,18 +234,20 @@ def _record(
 ) -> tuple[bytes, int]:
     """The encoded record, and the bytes that count. Refuses what no stream takes. `more` are further fields."""
     if not isinstance(partition_key, str):
-        raise TypeError(f"the partition key is a {type(partition_key).__name__}: give it as a string")
+        raise TypeError(f"the partition key is a {type(partition_key).__name__}, but must be a string")
     if not isinstance(data, (bytes, str)):
-        raise TypeError(f"the data is a {type(data).__name__}: give bytes or a string, such as that of json.dumps")
+        raise TypeError(
+            f"the data is a {type(data).__name__}, but must be bytes or a string, such as the result of json.dumps"
+        )
     if not 1 <= len(partition_key) <= _KEY_CHARACTERS_MAX:
-        message = f"the partition key has {len(partition_key)} characters: give it 1 to {_KEY_CHARACTERS_MAX}"
+        message = f"the partition key has {len(partition_key)} characters, but must have 1 to {_KEY_CHARACTERS_MAX}"
         raise InvalidRequestError(message, reason="INVALID_ARGUMENT")
     key, content = partition_key.encode(), data.encode() if isinstance(data, str) else data
     size = len(key) + len(content) + attribute_bytes
     if size > _RECORD_BYTES_MAX:
         message = (
-            f"the record has {size} bytes, and no stream takes more than {_RECORD_BYTES_MAX}: split it, or write where "
-            "its data is"
+            f"record size {size} exceeds the maximum of {_RECORD_BYTES_MAX} bytes: split the record, or store the "
+            "data elsewhere and send a reference"
         )
         raise InvalidRequestError(message, reason="INVALID_ARGUMENT")
     hash_key = b"" if explicit_hash_key is None else _hash_key(explicit_hash_key)
@@ -257,5 +259,5 @@ def _hash_key(given: int | str) -> bytes:
     if text.isascii() and text.isdigit() and int(text) < _HASH_KEYS:
         return text.encode()
     raise InvalidRequestError(
-        f"{given!r} is no hash key: give a whole number from 0 to 2^128 - 1", reason="INVALID_ARGUMENT"
+        f"{given!r} is not a valid hash key: expected an integer from 0 to 2^128 - 1", reason="INVALID_ARGUMENT"
     )

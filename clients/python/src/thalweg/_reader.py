@@ -52,11 +52,11 @@ def read(
         connects again for as long as it takes.
     """
     if not isinstance(stream, str):
-        raise TypeError(f"the stream is a {type(stream).__name__}: give its name")
+        raise TypeError(f"the stream is a {type(stream).__name__}, but must be the stream's name")
     if start is not None and last is not None:
-        raise ValueError("`start` and `last` both tell where to begin: give one of them")
+        raise ValueError("`start` and `last` both set the start position: use only one of them")
     if end is not None and follow:
-        raise ValueError("`follow` goes on without an end: give `end` or `follow`")
+        raise ValueError("`follow` reads indefinitely and cannot be combined with `end`: use only one of them")
     if timeout <= 0:
         raise ValueError("`timeout` must be above 0")
     request = FollowRequest(stream_name=stream, shard=shard, whole_records=whole_records)
@@ -71,7 +71,7 @@ def read(
     if end is not None:
         request.end.at_timestamp_ms = _millis(end, "end")
         if start is not None and end < start:
-            raise ValueError(f"`end` ({end}) is before `start` ({start}): exchange them")
+            raise ValueError(f"`end` ({end}) is before `start` ({start}): swap them")
     elif not follow:
         request.end.CopyFrom(FollowEnd(now=True))
     return Reader(Reading(cluster or Cluster(), request, timeout))
@@ -189,11 +189,11 @@ def _records(response: FollowResponse) -> list[ReadRecord]:
 def _checked_last(last: int) -> int:
     number = operator.index(last)
     if not 1 <= number <= _LAST_MAX:
-        raise ValueError(f"`last` is {number}, and must be 1 to {_LAST_MAX:,}: use `start` for more records")
+        raise ValueError(f"`last` is {number}, but must be 1 to {_LAST_MAX:,}: use `start` for more records")
     return number
 
 
 def _millis(time: datetime, name: str) -> int:
     if not isinstance(time, datetime):
-        raise TypeError(f"`{name}` is {time!r}, and must be a datetime, such as datetime.now(timezone.utc)")
+        raise TypeError(f"`{name}` is {time!r}, but must be a datetime, such as datetime.now(timezone.utc)")
     return millis_of(time, name)

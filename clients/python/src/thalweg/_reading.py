@@ -183,7 +183,7 @@ class Reading:
                     raise error
                 raise _errors.unavailable(self._cluster.addresses, cause, self._timeout)
             _log.log(
-                _errors.log_level(error), "the reader of `%s` connects again: %s", self._request.stream_name, error
+                _errors.log_level(error), "the reader of `%s` is reconnecting: %s", self._request.stream_name, error
             )
             self._closing.wait(pause)
 
@@ -216,12 +216,14 @@ class Reading:
         is_complete = not self._follows or self._request.HasField("shard")
         if is_complete and not is_first:
             return None
-        return ThalwegError(f"the node at {address} has ended the call", reason="UNAVAILABLE")
+        return ThalwegError(f"the node at {address} ended the call", reason="UNAVAILABLE")
 
     def _begin(self, response: FollowResponse, address: str) -> None:
         """Notes what the first response of a call has determined."""
         if not self._follows and not response.ends:
-            raise _errors.old_node(f"the node at {address} runs a version that cannot read up to an end: upgrade it")
+            raise _errors.old_node(
+                f"the node at {address} runs a version that does not support reading up to an end position: upgrade it"
+            )
         with self.lock:
             if not self._follows and not self._request.end.positions:
                 self._request.end.positions.extend(response.ends)

@@ -131,7 +131,7 @@ class Sender:
             for response in connection.exchange(partial(self.outbox.next_request, call)):
                 request_id = connection.headers.get("x-request-id", "")
                 settle(self.outbox.receive(call, PutResponse.FromString(response), request_id))
-            return _errors.from_reason("UNAVAILABLE", f"the node at {connection.address} has ended the call")
+            return _errors.from_reason("UNAVAILABLE", f"the node at {connection.address} ended the call")
         except ThalwegError as error:
             return error
         # Without this thread, each record would wait until its deadline, and not know why.

@@ -73,7 +73,7 @@ class Record(ReadRecord):
 
 
 def _no_queue(method: str) -> InvalidRequestError:
-    message = f"`{method}` needs a worker with `queue=True`: a consumer group keeps its records in order"
+    message = f"`{method}` needs a worker with `queue=True`, because a consumer group processes records in order"
     return InvalidRequestError(message, reason="INVALID_ARGUMENT")
 
 
@@ -255,7 +255,7 @@ class Session:
     def acknowledge(self, records: Sequence[Record]) -> None:
         """Notes that records of one lane are handled."""
         if self._is_foreign:
-            message = "the record came before the process forked: only its parent can acknowledge it"
+            message = "the record was received before the process forked: only its parent can acknowledge it"
             raise InvalidRequestError(message, reason="INVALID_ARGUMENT")
         with self._lock:
             lease = records[0]._lease

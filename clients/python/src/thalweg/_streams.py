@@ -113,7 +113,7 @@ def _at_least_one(name: str, given: int | None) -> int:
     if given is None:
         return 0
     if not 1 <= given < 2**32:
-        raise ValueError(f"`{name}` is {given}, and must be at least 1")
+        raise ValueError(f"`{name}` is {given}, but must be at least 1")
     return given
 
 

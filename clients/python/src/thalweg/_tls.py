@@ -33,12 +33,12 @@ def context(authority: _Path | None, certificate: _Path | None, key: _Path | Non
         else:
             made.load_default_certs()
     except ssl.SSLError as error:
-        raise ValueError(f"{trusted} has no certificate that can be read: {error}") from error
+        raise ValueError(f"{trusted} contains no readable certificate: {error}") from error
     if certificate and key:
         try:
             made.load_cert_chain(_pem(certificate), _pem(key), password=lambda: _refuse_encrypted(key))
         except ssl.SSLError as error:
-            raise ValueError(f"{certificate} and {key} are no certificate and its private key: {error}") from error
+            raise ValueError(f"{certificate} and {key} are not a valid certificate and private key: {error}") from error
     return made
 
 
@@ -50,12 +50,12 @@ def failure(address: str, error: ssl.SSLError) -> ThalwegError:
     if reason in {"WRONG_VERSION_NUMBER", "HTTP_REQUEST", "UNKNOWN_PROTOCOL", "PACKET_LENGTH_TOO_LONG"} or (
         reason == "RECORD_LAYER_FAILURE"
     ):
-        message = f"{address} does not speak TLS: use http://{address}, or give that node a certificate"
+        message = f"{address} does not use TLS: use http://{address}, or configure a certificate on that node"
         return _errors.CertificateError(message, reason="UNAVAILABLE")
     if "ALERT" in reason and any(word in reason for word in ("CERTIFICATE", "UNKNOWN_CA", "ACCESS_DENIED")):
         message = (
-            f"{address} refuses the certificate of this side ({reason}): give one that its authority signed "
-            "(`tls_certificate` and `tls_key`, or THALWEG_TLS_CERTIFICATE and THALWEG_TLS_KEY)"
+            f"{address} rejected the client certificate ({reason}): specify one signed by the cluster's certificate "
+            "authority (`tls_certificate` and `tls_key`, or THALWEG_TLS_CERTIFICATE and THALWEG_TLS_KEY)"
         )
         return _errors.CertificateError(message, reason="UNAVAILABLE")
     return _errors.from_reason("UNAVAILABLE", f"the TLS handshake with {address} failed: {error}")
@@ -68,12 +68,12 @@ def _about_certificate(address: str, error: ssl.SSLCertVerificationError) -> str
         return f"the certificate of {address} is not valid yet: correct the clock of this machine"
     if error.verify_code in _OTHER_NAME:
         return (
-            f"the certificate of {address} is for another name: connect to a name that it contains, or renew it with "
-            "this one"
+            f"the certificate of {address} does not match the host name: connect to a name that the certificate "
+            "lists, or reissue it with this name"
         )
     return (
-        f"the certificate of {address} is signed by an authority that is not trusted here ({error.verify_message}): "
-        "give the PEM file of the authority that signed it (`tls_authority`, or THALWEG_TLS_AUTHORITY)"
+        f"the certificate of {address} is signed by an untrusted certificate authority ({error.verify_message}): "
+        "specify the PEM file of that authority (`tls_authority`, or THALWEG_TLS_AUTHORITY)"
     )
 
 
@@ -85,9 +85,9 @@ def _authorities_of_machine() -> str | None:
 def _pem(path: _Path) -> str:
     """The path, if there is a PEM file. OpenSSL does not say which file is wrong."""
     if b"-----BEGIN" not in Path(path).read_bytes():
-        raise ValueError(f"{os.fspath(path)} is no PEM file: it has no line `-----BEGIN ...`")
+        raise ValueError(f"{os.fspath(path)} is not a PEM file: expected a line `-----BEGIN ...`")
     return os.fspath(path)
 
 
 def _refuse_encrypted(key: _Path) -> str:
-    raise ValueError(f"{os.fspath(key)} is encrypted: give a private key without a password")
+    raise ValueError(f"{os.fspath(key)} is encrypted: use a private key without a password")

@@ -77,7 +77,7 @@ class Triggers:
         settings and their defaults are those of `thalweg trigger create`, with durations in seconds.
         """
         if isinstance(filters, str):
-            raise TypeError("`filters` is a string: give a list of patterns")
+            raise TypeError("`filters` is a string, but must be a list of patterns")
         settings = proto.TriggerSettings(
             url=url,
             function=function,

@@ -112,10 +112,10 @@ class Worker:
             another thread, where it runs on without effect on the job. Default: that of the queue, if it has one.
         """
         if order not in ("shard", "key"):
-            raise ValueError(f"`order` is {order!r}, and must be 'shard' or 'key'")
+            raise ValueError(f"`order` is {order!r}, but must be 'shard' or 'key'")
         self._queue: QueueOptions | None = None
         if not isinstance(queue, bool):
-            raise TypeError(f"`queue` is {queue!r}, and must be True or False: the second argument names the queue")
+            raise TypeError(f"`queue` is {queue!r}, but must be True or False: the second argument names the queue")
         if queue:
             _check_queue(
                 visibility,
@@ -136,7 +136,7 @@ class Worker:
                 connect_timeout=connect_timeout,
             )
         elif visibility is not None or max_receives is not None or time_limit is not None:
-            raise ValueError("`visibility`, `max_receives` and `time_limit` are settings of a queue: add `queue=True`")
+            raise ValueError("`visibility`, `max_receives` and `time_limit` apply only to queues: add `queue=True`")
         self._join = Join(
             stream_name=stream,
             group=group,
@@ -391,7 +391,9 @@ class Worker:
             until = time.monotonic() + _HANDLING_SECONDS
             self._waiting.wait_for(lambda: not self._has_handlers or time.monotonic() >= until or None)
             if self._has_handlers:
-                _log.warning("`close` has waited %g s for handlers: their records come again", _HANDLING_SECONDS)
+                _log.warning(
+                    "`close` has waited %g s for handlers, so their records will be redelivered", _HANDLING_SECONDS
+                )
         self._leave()
 
     def _end_run(self) -> None:
@@ -443,7 +445,7 @@ class Worker:
         self.stop()
         time.sleep(_EXPLAIN_SECONDS)
         if not self._has_ended:
-            _log.warning("the worker stops when its handlers have returned; a second signal ends the program at once")
+            _log.warning("the worker will stop when its handlers have returned; a second signal exits immediately")
 
     def _restore_signal(self) -> None:
         is_main = threading.current_thread() is threading.main_thread()
@@ -559,7 +561,7 @@ class Worker:
                 return
             if self._queue is None and not isinstance(error, Exception):
                 # Such an exception may end the program without a word.
-                _log.warning("%s has ended the worker: %r comes again", type(error).__name__, records[0])
+                _log.warning("%s stopped the worker: %r will be redelivered", type(error).__name__, records[0])
             # Before the lane is free: its next record must not be handled before these.
             self._end()
             raise
@@ -611,17 +613,20 @@ def _check_queue(
 ) -> None:
     for name, given in is_given.items():
         if given:
-            raise ValueError(f"`{name}` has no meaning with `queue=True`, where any worker gets any record: remove it")
+            raise ValueError(
+                f"`{name}` cannot be used with `queue=True`, because a queue delivers any record to any worker: "
+                "remove it"
+            )
     if visibility is not None and not VISIBILITY_SECONDS_MIN <= visibility <= HIDDEN_SECONDS_MAX:
         raise ValueError(
-            f"`visibility` is {visibility!r}, and must be from {VISIBILITY_SECONDS_MIN} to {HIDDEN_SECONDS_MAX} seconds"
+            f"`visibility` is {visibility!r}, but must be from {VISIBILITY_SECONDS_MIN} to {HIDDEN_SECONDS_MAX} seconds"
         )
     if time_limit is not None and not 0 < time_limit <= HIDDEN_SECONDS_MAX:
         raise ValueError(
-            f"`time_limit` is {time_limit!r}, and must be above 0 and at most {HIDDEN_SECONDS_MAX} seconds"
+            f"`time_limit` is {time_limit!r}, but must be above 0 and at most {HIDDEN_SECONDS_MAX} seconds"
         )
     if max_receives is not None and not (isinstance(max_receives, int) and 0 <= max_receives <= _RECEIVES_MAX):
-        raise ValueError(f"`max_receives` is {max_receives!r}, and must be a whole number from 0 to {_RECEIVES_MAX}")
+        raise ValueError(f"`max_receives` is {max_receives!r}, but must be a whole number from 0 to {_RECEIVES_MAX}")
 
 
 def _check_limits(handlers: int, max_records: int, name: str) -> None:

@@ -27,7 +27,7 @@ export function toHeaders(given: NewHeaders | undefined): Header[] {
   const pairs: unknown[] = Symbol.iterator in given ? Array.from(given) : Object.entries(given);
   if (pairs.length > HEADERS_MAX) {
     throw new InvalidRequestError(
-      `the record has ${pairs.length} headers: give it at most ${HEADERS_MAX}, and put the rest into its data`,
+      `the record has ${pairs.length} headers, but the maximum is ${HEADERS_MAX}: move the rest into the record's data`,
     );
   }
   return pairs.map(toHeader);
@@ -39,25 +39,25 @@ function toHeader(pair: unknown): Header {
   if (typeof name !== "string") throw wrongForm();
   const nameBytes = Buffer.byteLength(name);
   if (nameBytes > NAME_BYTES_MAX) {
-    throw new InvalidRequestError(`the name of a header has ${nameBytes} bytes: give it at most ${NAME_BYTES_MAX}`);
+    throw new InvalidRequestError(`a header name has ${nameBytes} bytes, but the maximum is ${NAME_BYTES_MAX}`);
   }
   if (value === null) return { name, value: undefined };
   if (typeof value === "string") return { name, value: Buffer.from(value) };
   if (types.isUint8Array(value)) return { name, value: Buffer.from(value) };
   throw new InvalidRequestError(
-    `the value of the header ${JSON.stringify(name)} is neither text nor bytes: convert it, or leave the header out`,
+    `the value of the header ${JSON.stringify(name)} must be a string or bytes: convert it, or omit the header`,
   );
 }
 
 function wrongForm(): InvalidRequestError {
-  return new InvalidRequestError("`headers` has another form: give an object, or a list of pairs `[name, value]`");
+  return new InvalidRequestError("invalid `headers`: expected an object, or a list of pairs `[name, value]`");
 }
 
 /** The producer's time for a message. */
 export function toMillis(time: Date | undefined): bigint | undefined {
   if (time === undefined) return undefined;
   if (!types.isDate(time) || Number.isNaN(time.getTime())) {
-    throw new InvalidRequestError("`producerTime` is no valid `Date`: use `new Date(milliseconds)` for a number");
+    throw new InvalidRequestError("`producerTime` is not a valid `Date`: use `new Date(milliseconds)` for a number");
   }
   return BigInt(time.getTime());
 }
@@ -81,7 +81,7 @@ export function checkedAttributeBytes(message: PutRecord): number {
   const bytes = attributeBytes(message);
   if (bytes > BYTES_MAX) {
     throw new InvalidRequestError(
-      `the headers of the record take ${bytes} bytes, and may take ${BYTES_MAX}: put large values into its data`,
+      `the headers take ${bytes} bytes, but the maximum is ${BYTES_MAX}: move large values into the record's data`,
     );
   }
   return bytes;

@@ -129,14 +129,15 @@ export class Outbox {
     for (const [place, pending] of request.pending.entries()) {
       const result = results[place];
       if (result === undefined) {
-        const message = "the node's answer lacks the result of the record: it runs another version, or has a defect";
+        const message =
+          "the node's response has no result for the record: the node runs an incompatible version or has a bug";
         this.#reject(pending, new ThalwegError(message, { reason: "INTERNAL", perhapsApplied: true, requestId }));
       } else if (result.failure !== undefined) {
         this.#reject(pending, fromFailure(result.failure, requestId));
       } else if (!keepsHeaders && hasAttributes(pending.message)) {
         const message =
-          `the record is written as ${result.sequenceNumber} of shard ${result.shard}, but without its headers and its ` +
-          "producer's time, which the node does not know: upgrade all nodes";
+          `the record was written as ${result.sequenceNumber} of shard ${result.shard}, but without its headers and ` +
+          "producer time, which the node does not support: upgrade all nodes";
         this.#reject(pending, new InvalidRequestError(message, { perhapsApplied: true, requestId }));
       } else {
         this.#settle(pending);

@@ -59,7 +59,7 @@ export class Producer implements AsyncDisposable {
     checkOptions("new Producer", options);
     const { cluster = new Cluster(), timeoutMs = 30_000, bufferBytes = 32 * 1024 * 1024, whenFull = "wait" } = options;
     if (!(timeoutMs >= 1 && timeoutMs <= TIMEOUT_MAX_MS)) {
-      throw new InvalidRequestError(`\`timeoutMs\` must be 1 to ${TIMEOUT_MAX_MS}, and is ${timeoutMs}`);
+      throw new InvalidRequestError(`\`timeoutMs\` must be 1 to ${TIMEOUT_MAX_MS}, but is ${timeoutMs}`);
     }
     if (!(bufferBytes >= 1)) throw new InvalidRequestError("`bufferBytes` must be at least 1");
     this.#stream = stream;
@@ -84,7 +84,7 @@ export class Producer implements AsyncDisposable {
     const message = toMessage(record);
     if (this.#whenFull === "fail" && this.#outbox.bytes >= this.#bufferBytes) {
       throw new UnavailableError(
-        `${this.#outbox.bytes} bytes of records have no result yet, and \`bufferBytes\` is ${this.#bufferBytes}: send the ` +
+        `${this.#outbox.bytes} bytes of records are pending, and \`bufferBytes\` is ${this.#bufferBytes}: send the ` +
           "record later, or await `ready` first",
         { reason: "THROTTLED" },
       );
@@ -146,8 +146,8 @@ export class Producer implements AsyncDisposable {
   #reportLoss(): void {
     const count = this.#outbox.count;
     this.#log(
-      `the program has ended before ${count} ${count === 1 ? "record" : "records"} of stream \`${this.#stream}\` had a ` +
-        "result, and they may be lost: `await producer.close()` before the end",
+      `the program exited before ${count} ${count === 1 ? "record" : "records"} of stream \`${this.#stream}\` had a ` +
+        "result, so data may be lost: call `await producer.close()` before exiting",
     );
   }
 

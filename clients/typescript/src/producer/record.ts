@@ -33,7 +33,7 @@ export function toMessage(record: NewRecord): PutRecord {
   }
   const { partitionKey, data, explicitHashKey } = record;
   if (typeof partitionKey !== "string" || partitionKey === "") {
-    throw new InvalidRequestError("the record has no partition key: give `partitionKey` 1 to 256 characters");
+    throw new InvalidRequestError("the record has no partition key: `partitionKey` must have 1 to 256 characters");
   }
   // Characters outside of the basic plane have two code units, and count once.
   const characters = partitionKey.length <= KEY_CHARACTERS_MAX ? 0 : Array.from(partitionKey).length;
@@ -45,7 +45,7 @@ export function toMessage(record: NewRecord): PutRecord {
     );
   }
   if (typeof data !== "string" && !(data instanceof Uint8Array)) {
-    throw new InvalidRequestError("`data` is neither text nor bytes: use JSON.stringify for objects");
+    throw new InvalidRequestError("`data` must be a string or bytes: use JSON.stringify for objects");
   }
   const bytes = typeof data === "string" ? Buffer.from(data) : Buffer.from(data);
   const message = {
@@ -59,8 +59,8 @@ export function toMessage(record: NewRecord): PutRecord {
   const size = bytes.length + checkedAttributeBytes(message);
   if (size + Buffer.byteLength(partitionKey) > RECORD_BYTES_MAX) {
     throw new InvalidRequestError(
-      `the record has ${size} bytes: at most 10 MiB are allowed with the partition key; store the data ` +
-        "elsewhere and write its address",
+      `the record has ${size} bytes: at most 10 MiB are allowed with the partition key; store the data elsewhere and ` +
+        "send a reference",
     );
   }
   return message;
@@ -70,7 +70,7 @@ function hashKey(given: bigint | string | undefined): string {
   if (given === undefined || given === "") return "";
   const text = String(given);
   if (!/^\d{1,39}$/.test(text) || BigInt(text) >= HASH_KEY_END) {
-    throw new InvalidRequestError(`the explicit hash key ${text} is no decimal number below 2^128`);
+    throw new InvalidRequestError(`the explicit hash key ${text} is not a decimal number below 2^128`);
   }
   return text;
 }

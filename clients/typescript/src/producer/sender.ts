@@ -89,8 +89,8 @@ export class Sender {
     }
     const message = perhapsApplied
       ? `no answer from ${this.#addresses[0]} within ${ms / 1000} s`
-      : `not sent within ${ms / 1000} s, because earlier records were: the program writes faster than the cluster; await ` +
-        "`ready` before each `send`";
+      : `not sent within ${ms / 1000} s, because it was queued behind earlier records: the program writes faster ` +
+        "than the cluster; await `ready` before each `send`";
     return new errors.UnavailableError(message, { reason: "TIMEOUT", perhapsApplied });
   }
 
@@ -122,7 +122,7 @@ export class Sender {
       if (!this.#hasAnswered && !errors.isTransient(error) && !error.perhapsApplied) this.#outbox.refuseCall();
       if (errors.isTransient(error) && !isHopeless) {
         this.#lastError = errors.clearest(this.#lastError, error);
-        this.#cluster.log(`the producer connects again: ${error.message}`);
+        this.#cluster.log(`the producer is reconnecting: ${error.message}`);
       } else if (isHopeless || !this.#mayPass(error)) {
         this.#refusedSince = undefined;
         this.#backoff.reset();

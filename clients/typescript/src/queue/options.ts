@@ -13,7 +13,7 @@ export function refuseForQueue(options: Readonly<Record<string, unknown>>): void
   for (const [name, value] of Object.entries(options)) {
     if (value === undefined) continue;
     throw new InvalidRequestError(
-      `\`${name}\` has no meaning with \`queue: true\`, where any worker gets any record: remove it`,
+      `\`${name}\` cannot be used with \`queue: true\`, because a queue delivers any record to any worker: remove it`,
     );
   }
 }
@@ -21,7 +21,7 @@ export function refuseForQueue(options: Readonly<Record<string, unknown>>): void
 /** Refuses a value that is given and outside of the range. */
 export function within(least: number, most: number, name: string, value: number | undefined): number | undefined {
   if (value !== undefined && !(Number.isInteger(value) && value >= least && value <= most)) {
-    throw new InvalidRequestError(`\`${name}\` must be a whole number from ${least} to ${most}, and is ${value}`);
+    throw new InvalidRequestError(`\`${name}\` must be a whole number from ${least} to ${most}, but is ${value}`);
   }
   return value;
 }

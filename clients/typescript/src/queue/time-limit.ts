@@ -39,6 +39,9 @@ export class TimeLimit {
     this.#overdue += 1;
     void ended.then(() => (this.#overdue -= 1));
     if (this.#overdue <= this.#overdueMax) return error;
-    return misuse(`${this.#overdue} handlers run on after their time limit: pass \`record.signal\` on, and restart`);
+    return misuse(
+      `${this.#overdue} handlers are still running after their time limit: pass \`record.signal\` to their calls, ` +
+        "and restart the worker",
+    );
   }
 }

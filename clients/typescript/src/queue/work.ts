@@ -116,7 +116,7 @@ export class QueueWork {
   /** Gives back what has no outcome, and waits until the cluster has saved all outcomes. Follows `stop`. */
   async leave(): Promise<void> {
     const begun = this.#held.giveBackAll();
-    if (begun > 0) this.#log(`the worker stops before ${begun} jobs are done: they come again`);
+    if (begun > 0) this.#log(`the worker is stopping with ${begun} unfinished jobs, which will be redelivered`);
     if (this.#receivingSince !== undefined) {
       const grace = this.#receivingSince + RECEIVE_GRACE_MS - performance.now();
       await this.#changes.until(() => this.#receivingSince === undefined, grace);
@@ -124,7 +124,7 @@ export class QueueWork {
     this.#receiving.close();
     await this.#changes.until(() => this.#held.size === 0, LEAVE_MS);
     if (this.#held.size > 0) {
-      this.#log(`the cluster has not saved the outcomes of ${this.#held.size} records: they may come again`);
+      this.#log(`the cluster has not saved the outcomes of ${this.#held.size} records, so they may be redelivered`);
     }
     this.#hasLeft = true;
     this.#settling.close();
@@ -155,7 +155,7 @@ export class QueueWork {
         continue;
       }
       if (denial !== undefined && answer.error instanceof errors.QueueNotFoundError) {
-        answer.error.message += `; the worker may not create it: ${denial.message}`;
+        answer.error.message += `; the worker is not allowed to create it: ${denial.message}`;
       }
       await this.#pauseReceiving(answer.error);
     }
@@ -175,7 +175,8 @@ export class QueueWork {
         const actual = answer.response.queue?.settings?.maxReceives;
         if (maxReceives !== undefined && maxReceives !== actual) {
           this.#log(
-            `queue \`${queue}\` exists with at most ${actual} receives: \`maxReceives\` counts only for a new queue`,
+            `queue \`${queue}\` already exists with a maximum of ${actual} receives: \`maxReceives\` applies only to ` +
+              "a new queue",
           );
         }
         break;
@@ -200,7 +201,7 @@ export class QueueWork {
       if (!attempts.hasReached && now - this.#began >= connectTimeoutMs) {
         throw errors.unavailable(cluster.addresses, error, connectTimeoutMs);
       }
-      this.#log(`the worker connects again: ${error.message}`);
+      this.#log(`the worker is reconnecting: ${error.message}`);
     }
     await this.#changes.until(() => this.#isStopping, attempts.nextPause());
   }
@@ -210,13 +211,16 @@ export class QueueWork {
     if (full && now >= this.#warnAt) {
       this.#warnAt = now + FULL_WARNING_MS;
       this.#log(
-        `queue \`${this.#options.queue}\` is full, and holds new records back: too many are in flight, wait for a ` +
-          "retry, or are dead letters",
+        `queue \`${this.#options.queue}\` is full and is not delivering new records: too many records are in flight, ` +
+          "waiting for a retry, or dead-lettered",
       );
     }
     if (records.length === 0) return;
     if (records.some(({ alone }) => alone)) {
-      this.#log(`a job of queue \`${this.#options.queue}\` runs alone, because earlier workers gave no answer`);
+      this.#log(
+        `a job of queue \`${this.#options.queue}\` is running in isolation, because earlier workers did not report ` +
+          "its outcome",
+      );
     }
     this.timeLimitMs = this.#options.timeLimitMs ?? Number(timeLimitMs);
     this.#visibilityMs = Math.max(Number(visibilityMs), VISIBILITY_MIN_MS);
@@ -305,7 +309,8 @@ export class QueueWork {
     const lost = refused.filter(({ index }) => taken[index]!.open > 0);
     if (lost.length > 0) {
       this.#log(
-        `${lost.length} records of queue \`${queue}\` do not stay hidden, and may be handled twice: ${lost[0]!.message}`,
+        `cannot extend the visibility timeout of ${lost.length} records of queue \`${queue}\`, so they may be ` +
+          `processed twice: ${lost[0]!.message}`,
       );
     }
     return refused.length === failed.length;
@@ -327,10 +332,10 @@ export class QueueWork {
     let failure = ReceiptFailure.RECEIPT_FAILURE_UNKNOWN;
     if (line.attempts.isFinal(error, performance.now())) {
       failure = ReceiptFailure.RECEIPT_FAILURE_INVALID;
-      this.#log(`the cluster refuses the worker's ${name}, so records come again: ${error.message}`);
+      this.#log(`the cluster rejected the worker's ${name}, so records will be redelivered: ${error.message}`);
       this.#fail(error);
     } else if (errors.isTransient(error) && !this.#hasLeft) {
-      this.#log(`the worker repeats its ${name} at another node: ${error.message}`);
+      this.#log(`the worker is retrying its ${name} on another node: ${error.message}`);
     }
     return request.receipts.map((_, index) => ({ index, failure, message: error.message }));
   }

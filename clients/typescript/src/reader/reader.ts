@@ -55,17 +55,19 @@ export function read(stream: string, options: ReadOptions = {}): Reader {
   checkOptions("read", options);
   const { start, end, last, follow = false, shard, wholeRecords = false, timeoutMs = 10_000, signal } = options;
   if (last !== undefined && (last < 1 || last > LAST_MAX)) {
-    throw new InvalidRequestError(`\`last\` is ${last}, and must be 1 to 100,000: use \`start\` for more records`);
+    throw new InvalidRequestError(`\`last\` is ${last}, but must be 1 to 100,000: use \`start\` for more records`);
   }
   if (last !== undefined && start !== undefined) {
-    throw new InvalidRequestError("`start` and `last` both tell where to begin: give one of them");
+    throw new InvalidRequestError("`start` and `last` both set the start position: use only one of them");
   }
   if (follow && end !== undefined) {
-    throw new InvalidRequestError("`follow` goes on without an end: give `end` or `follow`");
+    throw new InvalidRequestError(
+      "`follow` reads indefinitely and cannot be combined with `end`: use only one of them",
+    );
   }
   if (start !== undefined && end !== undefined && end < start) {
     throw new InvalidRequestError(
-      `\`end\` (${end.toISOString()}) is before \`start\` (${start.toISOString()}): exchange them`,
+      `\`end\` (${end.toISOString()}) is before \`start\` (${start.toISOString()}): swap them`,
     );
   }
   if (!(timeoutMs > 0)) throw new InvalidRequestError("`timeoutMs` must be above 0");

@@ -160,7 +160,7 @@ export class Reading {
       }
       // A refusal is either outdated, or thrown soon.
       if (errors.isTransient(error))
-        log(`the reader of \`${this.#request.streamName}\` connects again: ${error.message}`);
+        log(`the reader of \`${this.#request.streamName}\` is reconnecting: ${error.message}`);
       const isClosed = await sleep(pause, false, { signal: this.#closing.signal }).catch(() => true);
       if (isClosed) return;
     }
@@ -217,7 +217,11 @@ export class Reading {
   #begin(response: FollowResponse, address: string, call: DuplexCall<FollowRequest, FollowResponse>): boolean {
     const { end } = this.#request;
     if (end !== undefined && response.ends.length === 0) {
-      call.break(errors.ofOldNode(`the node at ${address} runs a version that cannot read up to an end: upgrade it`));
+      call.break(
+        errors.ofOldNode(
+          `the node at ${address} runs a version that does not support reading up to an end position: upgrade it`,
+        ),
+      );
       return false;
     }
     if (end?.positions.length === 0) end.positions = response.ends;

@@ -22,12 +22,12 @@ function reasonOf({ state, member }: ShardProgress, connected: ReadonlySet<strin
   switch (state) {
     case "reading":
       if (connected.has(member)) return `read by \`${member}\``;
-      return `kept for up to 10 s for \`${member}\`, whose connection has ended`;
+      return `reserved for up to 10 s for \`${member}\`, which has disconnected`;
     case "waits-for-parents":
-      return "waits until the records of its parents are done";
+      return "waiting until its parent shards have been processed";
     case "unknown":
-      return "its leader does not answer";
+      return "its leader is not responding";
     default:
-      return "free, and about to be given to a worker";
+      return "unassigned, and about to be assigned to a worker";
   }
 }

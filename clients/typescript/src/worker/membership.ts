@@ -80,7 +80,7 @@ export class Membership {
         if (!attempts.hasReached && now - began >= connectTimeoutMs) {
           throw errors.unavailable(cluster.addresses, error, connectTimeoutMs);
         }
-        cluster.log(`the worker connects again: ${error.message}`);
+        cluster.log(`the worker is reconnecting: ${error.message}`);
       }
       const pause = sleep(attempts.nextPause(), false, { signal: this.#leaving.signal });
       const isLeaving = await pause.catch(() => true);
@@ -131,7 +131,7 @@ export class Membership {
       .describe(stream, group, { signal: this.#leaving.signal })
       .then(reasonsOfIdleness)
       // The access key of a worker need not allow it.
-      .catch(() => `\`thalweg group describe ${group} --stream ${stream}\` shows who has them`);
+      .catch(() => `\`thalweg group describe ${group} --stream ${stream}\` shows which workers own the shards`);
     if (isIdle()) cluster.log(`the worker \`${member}\` waits for a shard of \`${stream}\`: ${reasons}`);
   }
 

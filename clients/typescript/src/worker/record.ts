@@ -101,7 +101,7 @@ export class StreamRecord extends ReadRecord {
   #reject(method: string, rejection: Rejection): void {
     if (this.#onReject === undefined) {
       throw new InvalidRequestError(
-        `\`${method}\` needs a worker with \`queue: true\`: a consumer group keeps its records in order`,
+        `\`${method}\` needs a worker with \`queue: true\`, because a consumer group processes records in order`,
       );
     }
     this.#onReject(rejection);

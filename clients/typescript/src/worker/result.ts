@@ -17,7 +17,7 @@ export async function finishResult(result: unknown): Promise<void> {
     return;
   }
   const remedy = remedyFor(result);
-  if (remedy !== undefined) throw misuse(`the handler has returned ${remedy}`);
+  if (remedy !== undefined) throw misuse(`the handler returned ${remedy}`);
 }
 
 /** An error for which `isMisuse` holds. */
@@ -33,11 +33,11 @@ export function isMisuse(error: unknown): boolean {
 }
 
 function remedyFor(result: unknown): string | undefined {
-  if (typeof result === "function") return "a function, which nothing calls: call it, and return its promise";
+  if (typeof result === "function") return "a function that is never called: call it, and return its promise";
   if (typeof result !== "object" || result === null) return undefined;
   const methods = result as Methods;
   const has = (...names: (string | symbol)[]): boolean => names.every((name) => typeof methods[name] === "function");
-  if (has("next", "return", "throw")) return "a generator, which nothing runs: use a function without `*`";
-  if (has("subscribe", "pipe")) return "an observable, to which nothing subscribes: return `lastValueFrom(observable)`";
+  if (has("next", "return", "throw")) return "a generator that is never run: use a function without `*`";
+  if (has("subscribe", "pipe")) return "an observable that has no subscriber: return `lastValueFrom(observable)`";
   return undefined;
 }

@@ -196,7 +196,7 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
       };
     } else if (visibilityMs !== undefined || maxReceives !== undefined || timeLimitMs !== undefined) {
       throw new InvalidRequestError(
-        "`visibilityMs`, `maxReceives` and `timeLimitMs` are settings of a queue: add `queue: true`",
+        "`visibilityMs`, `maxReceives` and `timeLimitMs` apply only to queues: add `queue: true`",
       );
     }
     this.#autoAck = options.autoAck ?? true;
@@ -275,7 +275,7 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
       ]);
       if (isLate) {
         this.#options.cluster.log(
-          `\`close\` has waited ${HANDLING_MAX_MS / 1000} s for handlers: their records come again`,
+          `\`close\` has waited ${HANDLING_MAX_MS / 1000} s for handlers, so their records will be redelivered`,
         );
       }
     }
@@ -301,7 +301,7 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
   async #leaveWhenHandled(): Promise<void> {
     const left = new Promise<void>((resolve) => (this.#onLeft = resolve));
     this.stop();
-    const note = "the worker stops when its handlers have returned; a second signal ends the program at once";
+    const note = "the worker will stop when its handlers have returned; a second signal exits immediately";
     const timer = setTimeout(() => this.#options.cluster.log(note), EXPLAIN_MS);
     await left;
     clearTimeout(timer);
@@ -320,7 +320,7 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
   #start(order: Order | undefined): Supply {
     if (this.#queueOptions !== undefined) refuseForQueue({ order });
     if (this.#hasBegun) {
-      throw new InvalidRequestError("the worker has begun already: make a new one for each loop or `run`");
+      throw new InvalidRequestError("the worker has already been started: create a new one for each loop or `run`");
     }
     this.#hasBegun = true;
     const lanes = new Lanes(order ?? "shard");
@@ -370,7 +370,8 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
     const { sequenceNumber, shard, receiveCount } = batch[0]!.record;
     const others = batch.length > 1 ? ` and ${batch.length - 1} more` : "";
     this.#options.cluster.log(
-      `the handler has failed for record ${sequenceNumber} of shard ${shard} (receive ${receiveCount})${others}: ${inspect(error)}`,
+      `the handler failed for record ${sequenceNumber} of shard ${shard} (receive ${receiveCount})${others}: ` +
+        inspect(error),
     );
     for (const { record } of batch)
       record.retry(error instanceof Error || typeof error === "string" ? error : inspect(error));
@@ -457,7 +458,7 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
 
 function atLeast(least: number, name: string, value: number): number {
   if (!Number.isSafeInteger(value) || value < least) {
-    throw new InvalidRequestError(`\`${name}\` must be a whole number of at least ${least}, and is ${value}`);
+    throw new InvalidRequestError(`\`${name}\` must be a whole number of at least ${least}, but is ${value}`);
   }
   return value;
 }

@@ -128,7 +128,7 @@ def overdue_reason(seconds: float) -> str:
 
 def _delay_ms(seconds: float) -> int:
     if not 0 <= seconds <= HIDDEN_SECONDS_MAX:
-        raise ValueError(f"the delay is {seconds!r}, and must be from 0 to {HIDDEN_SECONDS_MAX} seconds")
+        raise ValueError(f"the delay is {seconds!r}, but must be from 0 to {HIDDEN_SECONDS_MAX} seconds")
     return round(seconds * 1000)
 
 

@@ -92,13 +92,16 @@ class Jobs:
         self, handler: _Ended | asyncio.Task[BaseException | None], records: Sequence[Record], seconds: float
     ) -> None:
         reason = overdue_reason(seconds)
-        _log.warning("%s: %r is rejected, and a handler that cannot be cancelled runs on", reason, records[0])
+        _log.warning("%s: %r was rejected, but a handler that cannot be cancelled keeps running", reason, records[0])
         for record in records:
             record.retry(reason)
         self._overdue.add(handler)
         handler.add_done_callback(self._overdue.discard)
         if (count := len(self._overdue)) > self._overdue_max:
-            raise _StuckError(f"{count} handlers run on after their time limit: give their calls timeouts, and restart")
+            raise _StuckError(
+                f"{count} handlers are still running after their time limit: add timeouts to their calls, and "
+                "restart the worker"
+            )
 
 
 class _Thread:
@@ -132,13 +135,13 @@ def reject(records: Sequence[Record], error: BaseException) -> bool:
     """Gives back the records of a handler that has failed. Returns whether the worker goes on."""
     # gevent and eventlet kill a thread with GreenletExit.
     if isinstance(error, (KeyboardInterrupt, asyncio.CancelledError)) or type(error).__name__ == "GreenletExit":
-        _log.warning("%s has ended the worker: %r comes again", type(error).__name__, records[0])
+        _log.warning("%s stopped the worker: %r will be redelivered", type(error).__name__, records[0])
         for record in records:
             record.postpone(0)
         return False
     others = f" and {len(records) - 1} more" if len(records) > 1 else ""
     _log.warning(
-        "the handler has failed for %r (receive %d)%s", records[0], records[0].receive_count, others, exc_info=error
+        "the handler failed for %r (receive %d)%s", records[0], records[0].receive_count, others, exc_info=error
     )
     for record in records:
         record.retry(error)

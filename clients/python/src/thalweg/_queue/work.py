@@ -129,7 +129,7 @@ class QueueWork:
                 return
             try:
                 if begun := self._held.give_back_all():
-                    _log.warning("the worker stops before %d jobs are done: they come again", begun)
+                    _log.warning("the worker is stopping with %d unfinished jobs, which will be redelivered", begun)
                 self._changed.notify_all()
                 if self._receiving_since is not None:
                     grace = self._receiving_since + _RECEIVE_GRACE_SECONDS - time.monotonic()
@@ -137,7 +137,8 @@ class QueueWork:
                 self._receiving.cancel()
                 if not self._changed.wait_for(lambda: not self._held, _LEAVE_SECONDS):
                     _log.warning(
-                        "the cluster has not saved the outcomes of %d records: they may come again", len(self._held)
+                        "the cluster has not saved the outcomes of %d records, so they may be redelivered",
+                        len(self._held),
                     )
             finally:
                 self._has_left = True
@@ -172,7 +173,7 @@ class QueueWork:
 
     def _finish(self, record: QueueRecord, rejection: Rejection | None) -> None:
         if self._is_foreign:
-            message = "the record came before the process forked: only its parent can acknowledge it"
+            message = "the record was received before the process forked: only its parent can acknowledge it"
             raise InvalidRequestError(message, reason="INVALID_ARGUMENT")
         with self._lock:
             self._held.finish(record, rejection)
@@ -209,7 +210,7 @@ class QueueWork:
             except ThalwegError as error:
                 self._arrive(proto.ReceiveResponse())
                 if denial is not None and isinstance(error, QueueNotFoundError):
-                    error.args = (f"{error}; the worker may not create it: {denial}",)
+                    error.args = (f"{error}; the worker is not allowed to create it: {denial}",)
                 self._pause_receiving(error, began)
             else:
                 self._receiving.attempts.worked()
@@ -235,7 +236,10 @@ class QueueWork:
                 continue
             self._receiving.attempts.worked()
             if options.max_receives not in (None, actual := created.queue.settings.max_receives):
-                message = "queue `%s` exists with at most %d receives: `max_receives` counts only for a new queue"
+                message = (
+                    "queue `%s` already exists with a maximum of %d receives: `max_receives` applies only to a new "
+                    "queue"
+                )
                 _log.warning(message, options.queue, actual)
             break
         return None
@@ -249,7 +253,7 @@ class QueueWork:
             raise error
         if _errors.is_transient(error) and not attempts.has_reached and now - began >= timeout:
             raise _errors.unavailable(self._addresses, error, timeout)
-        _log.log(_errors.log_level(error), "the worker connects again: %s", error)
+        _log.log(_errors.log_level(error), "the worker is reconnecting: %s", error)
         with self._lock:
             self._changed.wait_for(lambda: self._is_stopping, attempts.next_pause())
 
@@ -279,12 +283,15 @@ class QueueWork:
             self._handlers.wake_all()
             self._changed.notify_all()
         if any(received.alone for received in response.records):
-            _log.warning("a job of queue `%s` runs alone, because earlier workers gave no answer", self._options.queue)
+            _log.warning(
+                "a job of queue `%s` is running in isolation, because earlier workers did not report its outcome",
+                self._options.queue,
+            )
         if response.full and now >= self._warn_at:
             self._warn_at = now + _FULL_WARNING_SECONDS
             _log.warning(
-                "queue `%s` is full, and holds new records back: too many are in flight, wait for a retry, or are dead "
-                "letters",
+                "queue `%s` is full and is not delivering new records: too many records are in flight, waiting for a "
+                "retry, or dead-lettered",
                 self._options.queue,
             )
 
@@ -367,7 +374,9 @@ class QueueWork:
                 receipt.is_in_extension = False
             self._changed.notify_all()
         if lost:
-            message = "%d records of queue `%s` do not stay hidden, and may be handled twice: %s"
+            message = (
+                "cannot extend the visibility timeout of %d records of queue `%s`, so they may be processed twice: %s"
+            )
             _log.warning(message, len(lost), self._options.queue, lost[0].message)
         return len(refused) == len(failed)
 
@@ -385,10 +394,10 @@ class QueueWork:
             failure = proto.RECEIPT_FAILURE_UNKNOWN
             if line.attempts.is_final(error, time.monotonic()):
                 failure = proto.RECEIPT_FAILURE_INVALID
-                _log.warning("the cluster refuses the worker's %s, so records come again: %s", name, error)
+                _log.warning("the cluster rejected the worker's %s, so records will be redelivered: %s", name, error)
                 self._fail(error)
             elif not self._has_left:
-                _log.log(_errors.log_level(error), "the worker repeats its %s at another node: %s", name, error)
+                _log.log(_errors.log_level(error), "the worker is retrying its %s on another node: %s", name, error)
             places = range(len(request.receipts))
             return [proto.FailedReceipt(index=place, failure=failure, message=str(error)) for place in places]
         if all(one.failure != proto.RECEIPT_FAILURE_UNKNOWN for one in failed):

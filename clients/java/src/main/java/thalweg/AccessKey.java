@@ -21,12 +21,12 @@ import java.util.regex.Pattern;
  */
 public record AccessKey(String id, String secret) {
     private static final String FORM =
-            "the file has no access key: it needs the lines `aws_access_key_id = ID` and "
+            "the file contains no access key: expected the lines `aws_access_key_id = ID` and "
                     + "`aws_secret_access_key = SECRET`, or the JSON that `thalweg admin access-key create` prints";
 
     private static final String SEALED =
-            "the secret is sealed, and only the `thalweg` command opens it: "
-                    + "create a key for this program with `thalweg admin access-key create`";
+            "the secret is sealed and can be read only by the `thalweg` command: create a key for this program with "
+                    + "`thalweg admin access-key create`";
 
     private static final Pattern JSON_FIELD = Pattern.compile("\"(id|secret)\"\\s*:\\s*\"([^\"\\\\]*)\"");
     private static final Map<String, String> NAMES =

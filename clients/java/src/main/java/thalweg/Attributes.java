@@ -41,19 +41,19 @@ final class Attributes {
         }
         if (record.getHeadersCount() > HEADERS_MAX) {
             return Optional.of(
-                    "the record has %d headers: give it at most %d, and put the rest into its data"
+                    "the record has %d headers, but the maximum is %d: move the rest into the record's data"
                             .formatted(record.getHeadersCount(), HEADERS_MAX));
         }
         for (Header header : record.getHeadersList()) {
             if (header.getNameBytes().size() > NAME_BYTES_MAX) {
                 return Optional.of(
-                        "the name of a header has %d bytes: give it at most %d"
+                        "a header name has %d bytes, but the maximum is %d"
                                 .formatted(header.getNameBytes().size(), NAME_BYTES_MAX));
             }
         }
         if (bytes(record) > BYTES_MAX) {
             return Optional.of(
-                    "the headers of the record take %d bytes, and may take %d: put large values into its data"
+                    "the headers take %d bytes, but the maximum is %d: move large values into the record's data"
                             .formatted(bytes(record), BYTES_MAX));
         }
         return Optional.empty();

@@ -126,7 +126,7 @@ final class Buffer implements PutCall.Events {
      */
     void flush() throws InterruptedException {
         if (results.isOwnThread()) {
-            throw new IllegalStateException("what a program does with a result must not wait for other records");
+            throw new IllegalStateException("a callback on a record's result must not wait for other records");
         }
         lock.lockInterruptibly();
         try {
@@ -310,7 +310,7 @@ final class Buffer implements PutCall.Events {
         }
         if (!waits) {
             String message =
-                    "the producer has %d bytes of records without a result: send slower, or raise `maxBufferedBytes`"
+                    "the producer has %d bytes of pending records: send more slowly, or increase `maxBufferedBytes`"
                             .formatted(outbox.memory());
             return Optional.of(Errors.local("THROTTLED", message));
         }
@@ -326,7 +326,7 @@ final class Buffer implements PutCall.Events {
             return Optional.empty();
         } catch (InterruptedException interrupted) {
             Thread.currentThread().interrupt();
-            return Optional.of(Errors.local("THROTTLED", "interrupted before the producer had room for the record"));
+            return Optional.of(Errors.local("THROTTLED", "interrupted while waiting for space in the buffer"));
         } finally {
             outside.remove(record);
             settled.signalAll();
@@ -380,7 +380,7 @@ final class Buffer implements PutCall.Events {
             long last = outbox.newest();
             awaitSettled(last, EXIT_NOTICE.toNanos());
             while (outbox.oldest() <= last && !Thread.currentThread().isInterrupted()) {
-                tell("the process ends when %d records are stored or have failed".formatted(outbox.count()));
+                tell("the process will exit when %d pending records have a result".formatted(outbox.count()));
                 awaitSettled(last, EXIT_NOTICE.toNanos());
             }
         } finally {

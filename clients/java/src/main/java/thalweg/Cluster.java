@@ -196,12 +196,13 @@ public final class Cluster {
             List<Endpoint> nodes = parse(endpoints.or(() -> variable("THALWEG_ENDPOINT")).orElse(Endpoint.DEFAULT));
             if (tlsCertificate.isPresent() != tlsKey.isPresent()) {
                 throw new IllegalArgumentException(
-                        "the TLS certificate and its key belong together: give both files, or none");
+                        "the TLS certificate and its private key must be set together: specify both files or neither");
             }
             boolean isTls = nodes.stream().anyMatch(node -> node.scheme().equals("https"));
             boolean isClear = nodes.stream().anyMatch(node -> node.scheme().equals("http"));
             if (isTls && isClear) {
-                throw new IllegalArgumentException("the endpoints mix http:// and https://: use one for all nodes");
+                throw new IllegalArgumentException(
+                        "the endpoints mix http:// and https://: use the same scheme for all nodes");
             }
             Optional<Path> authority = tlsAuthority;
             Optional<Path> certificate = tlsCertificate;
@@ -217,7 +218,7 @@ public final class Cluster {
             List<Endpoint> nodes =
                     Arrays.stream(list.split(",")).filter(text -> !text.isBlank()).map(Endpoint::parse).toList();
             if (nodes.isEmpty()) {
-                throw new IllegalArgumentException("`endpoints` names no node: give host:port");
+                throw new IllegalArgumentException("`endpoints` is empty: specify at least one host:port");
             }
             return nodes;
         }

@@ -262,12 +262,13 @@ final class Deliveries {
             while (unstored > 0 || !handling.stream().allMatch(Deliveries::cannotFinish)) {
                 Duration waited = Duration.ofNanos(System.nanoTime() - began);
                 if (limit.isPresent() && waited.compareTo(limit.get()) >= 0) {
-                    warn("the worker has waited " + Errors.seconds(limit.get()) + " for handlers: records come again");
+                    warn("the worker has waited " + Errors.seconds(limit.get()) + " for handlers, so their records "
+                            + "will be redelivered");
                     return;
                 }
                 if (!isExplained && waited.compareTo(EXPLAIN_AFTER) >= 0) {
                     isExplained = true;
-                    warn("the worker stops when its handlers have returned");
+                    warn("the worker will stop when its handlers have returned");
                 }
                 if (handling.stream().anyMatch(Deliveries::cannotFinish)) {
                     // Others would wait for the next records of its lane.

@@ -21,7 +21,7 @@ final class Errors {
 
     /** What to do if no node answers. */
     static final String CHECK_CLUSTER =
-            "; check that the cluster is running, and the addresses in `endpoints` or THALWEG_ENDPOINT";
+            "; check that the cluster is running, and verify the addresses in `endpoints` or THALWEG_ENDPOINT";
 
     /** So begins what a node says to a client whose connection is not encrypted, or whose certificate is not valid. */
     private static final String TLS_DEMAND = "this port accepts only ";
@@ -96,7 +96,7 @@ final class Errors {
     /** Throws an error if the answer to the creation of something lacks a setting. */
     static void checkKept(String what, String setting, boolean isKept) {
         if (!isKept) {
-            String message = "%s exists without `%s`, which the node does not know: delete it, and upgrade all nodes";
+            String message = "%s exists without `%s`, which the node does not support: delete it and upgrade all nodes";
             throw create("INVALID_ARGUMENT", message.formatted(what, setting), true, "");
         }
     }
@@ -115,7 +115,7 @@ final class Errors {
     /** The error after all attempts: names the nodes, the last cause, and what to check. */
     static ThalwegException unavailable(Cluster cluster, ThalwegException last, Duration waited, boolean perhaps) {
         String message =
-                "no node could serve the call within %s (%s): %s"
+                "no node could serve the request within %s (%s): %s"
                                 .formatted(seconds(waited), cluster, last.getMessage())
                         + CHECK_CLUSTER;
         return new UnavailableException(new Details(message, last.reason(), perhaps, last.requestId()));
@@ -160,7 +160,8 @@ final class Errors {
         }
         return switch (status.getCode()) {
             case UNIMPLEMENTED -> {
-                String older = "the node at " + node + " has an older version, without this call: upgrade it";
+                String older = "the node at " + node + " runs an older version that does not support this call: "
+                        + "upgrade it";
                 ThalwegException unknown = create("INVALID_ARGUMENT", older, false, requestId);
                 unknown.isOfOldNode = true;
                 yield unknown;

@@ -115,7 +115,7 @@ final class Handling<E extends Exception> {
             isHandled = !Thread.currentThread().isInterrupted();
             isRejected = isOverdue.getAsBoolean();
             if (!isHandled && !isRejected) {
-                LOG.log(Level.WARNING, "an interrupt has ended the worker: {0} comes again", records.get(0));
+                LOG.log(Level.WARNING, "an interrupt stopped the worker: {0} will be redelivered", records.get(0));
             }
         } catch (Throwable thrown) {
             isRejected = isOverdue.getAsBoolean() || deliveries.reject(records, thrown);

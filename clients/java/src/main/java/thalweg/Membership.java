@@ -97,7 +97,7 @@ final class Membership {
         } catch (ThalwegException refused) {
             error = refused;
         } catch (InterruptedException ended) {
-            error = Errors.local("UNAVAILABLE", "the worker's thread was interrupted, as build tools do");
+            error = Errors.local("UNAVAILABLE", "the worker's thread was interrupted, possibly by a build tool");
         } catch (RuntimeException | Error thrown) {
             error = Errors.local("INTERNAL", "the worker has failed: " + thrown);
             error.initCause(thrown);
@@ -168,7 +168,7 @@ final class Membership {
             }
             // A refusal is either outdated, or thrown soon.
             Level level = mayPass ? Level.WARNING : Level.DEBUG;
-            LOG.log(level, "the worker connects again: {0}", ended.getMessage());
+            LOG.log(level, "the worker is reconnecting: {0}", ended.getMessage());
             Collections.rotate(nodes, -1);
             leaving.await(backoff.nextMillis(), TimeUnit.MILLISECONDS);
         }

@@ -19,8 +19,8 @@ import thalweg.proto.v1.PutRecord;
  */
 public final class NewRecord {
     private static final String NO_KEY =
-            "the partition key is null: give each record one, and random ones if the order does not matter";
-    private static final String NO_DATA = "the data is null: send an empty text or array for a record without data";
+            "the partition key is null: set one for every record, and use random keys if order does not matter";
+    private static final String NO_DATA = "the data is null: send an empty string or array for a record without data";
 
     final PutRecord.Builder message = PutRecord.newBuilder();
     Optional<BigInteger> hashKey = Optional.empty();
@@ -106,7 +106,7 @@ public final class NewRecord {
             message.setProducerTimeMs(time.toEpochMilli());
         } catch (ArithmeticException tooFar) {
             throw new IllegalArgumentException(
-                    "the producer's time is " + time + ": use one whose milliseconds since 1970 fit a `long`", tooFar);
+                    "the producer time is " + time + ", but its milliseconds since 1970 must fit in a `long`", tooFar);
         }
         return this;
     }

@@ -215,8 +215,8 @@ final class Outbox {
         }
         if (!response.getKeepsHeaders() && Attributes.areIn(record.message)) {
             String form =
-                    "the record is written as %s of shard %d, but without its headers and its producer's time, which"
-                            + " the node does not know: upgrade all nodes";
+                    "the record was written as %s of shard %d, but without its headers and producer time, which the "
+                            + "node does not support: upgrade all nodes";
             String message = form.formatted(result.getSequenceNumber(), result.getShard());
             return record.failed(Errors.create("INVALID_ARGUMENT", message, true, requestId));
         }
@@ -269,11 +269,11 @@ final class Outbox {
 
     /** The error of a record that has reached its deadline. */
     ThalwegException tooLate(Optional<ThalwegException> cause, boolean isPerhapsApplied) {
-        String otherwise = hasAnswered ? "the cluster accepts less than the program sends" : "no node has answered";
+        String otherwise = hasAnswered ? "the program sends faster than the cluster can write" : "no node has answered";
         String why = cause.map(Throwable::getMessage).orElse(otherwise) + (hasAnswered ? "" : Errors.CHECK_CLUSTER);
         String form =
                 isPerhapsApplied
-                        ? "the record got no answer within %s, and may be written: %s"
+                        ? "the record was not confirmed within %s, and may have been written: %s"
                         : "the record was not written within %s: %s";
         String requestId = cause.map(ThalwegException::requestId).orElse("");
         return Errors.create("TIMEOUT", form.formatted(Errors.seconds(timeout), why), isPerhapsApplied, requestId);

@@ -135,11 +135,11 @@ public final class Producer implements AutoCloseable {
     private static Optional<String> fault(PutRecord record, Optional<BigInteger> hashKey) {
         String key = record.getPartitionKey();
         if (key.isEmpty()) {
-            return Optional.of("the partition key is empty: give each record a key of 1 to 256 characters");
+            return Optional.of("the partition key is empty, but must have 1 to 256 characters");
         }
         if (key.length() > KEY_CHARACTERS_MAX && key.codePointCount(0, key.length()) > KEY_CHARACTERS_MAX) {
             return Optional.of(
-                    "the partition key has %d characters: use at most 256"
+                    "the partition key has %d characters, but the maximum is 256"
                             .formatted(key.codePointCount(0, key.length())));
         }
         Optional<String> ofAttributes = Attributes.fault(record);
@@ -150,7 +150,7 @@ public final class Producer implements AutoCloseable {
         if (bytes > DATA_BYTES_MAX) {
             String what = Attributes.areIn(record) ? "the data with the headers" : "the data";
             return Optional.of(
-                    "%s has %d bytes: send at most 10 MiB, or only the place where the data is stored"
+                    "%s has %d bytes, but at most 10 MiB are allowed: store the data elsewhere and send a reference"
                             .formatted(what, bytes));
         }
         return hashKey.filter(number -> number.signum() < 0 || number.bitLength() > HASH_KEY_BITS)

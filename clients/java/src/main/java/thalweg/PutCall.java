@@ -100,7 +100,7 @@ final class PutCall extends ClientCall.Listener<PutResponse> {
     public void onClose(Status status, Metadata trailers) {
         fail(
                 status.isOk()
-                        ? Errors.create("UNAVAILABLE", "the node at " + node + " has ended the call", true, requestId)
+                        ? Errors.create("UNAVAILABLE", "the node at " + node + " ended the call", true, requestId)
                         : Errors.fromStatus(status, trailers, node, requestId));
         events.onChange();
     }

@@ -111,7 +111,7 @@ final class QueueSource implements Source {
     public boolean reject(List<StreamRecord> records, Throwable cause) {
         StreamRecord first = records.get(0);
         String others = records.size() > 1 ? " and %d more".formatted(records.size() - 1) : "";
-        String message = "the handler has failed for %s (receive %d)%s".formatted(first, first.receiveCount(), others);
+        String message = "the handler failed for %s (receive %d)%s".formatted(first, first.receiveCount(), others);
         LOG.log(Level.WARNING, message, cause);
         records.forEach(record -> record.retry(cause.toString()));
         return true;
@@ -134,7 +134,8 @@ final class QueueSource implements Source {
         state.change(
                 () -> {
                     if (!state.hasLeft && state.held.size() > 0) {
-                        String message = "the cluster has not saved the outcomes of {0} records: they may come again";
+                        String message =
+                                "the cluster has not saved the outcomes of {0} records, so they may be redelivered";
                         LOG.log(Level.WARNING, message, state.held.size());
                     }
                     state.hasLeft = true;
@@ -146,7 +147,7 @@ final class QueueSource implements Source {
     private void giveBackAll() {
         int begun = state.held.giveBackAll(System.nanoTime());
         if (begun > 0) {
-            LOG.log(Level.WARNING, "the worker stops before {0} jobs are done: they come again", begun);
+            LOG.log(Level.WARNING, "the worker is stopping with {0} unfinished jobs, which will be redelivered", begun);
         }
     }
 
@@ -177,7 +178,8 @@ final class QueueSource implements Source {
                 receiving.worked();
             } catch (QueueNotFoundException missing) {
                 arrive(ReceiveResponse.getDefaultInstance());
-                String why = denial.map(one -> "; the worker may not create it: " + one.getMessage()).orElse("");
+                String why =
+                        denial.map(one -> "; the worker is not allowed to create it: " + one.getMessage()).orElse("");
                 pauseReceiving(Errors.create(missing.reason(), missing.getMessage() + why, false, missing.requestId()));
             } catch (ThalwegException error) {
                 arrive(ReceiveResponse.getDefaultInstance());
@@ -197,7 +199,9 @@ final class QueueSource implements Source {
                 int actual = queue.getSettings().getMaxReceives();
                 receiving.worked();
                 if (chosen.hasMaxReceives() && chosen.getMaxReceives() != actual) {
-                    String message = "queue `{0}` exists with at most {1} receives: `maxReceives` is for a new one";
+                    String message =
+                            "queue `{0}` already exists with a maximum of {1} receives: `maxReceives` applies only "
+                                    + "to a new queue";
                     LOG.log(Level.WARNING, message, creation.getQueue(), actual);
                 }
                 break;
@@ -217,7 +221,7 @@ final class QueueSource implements Source {
             return;
         }
         if (Thread.currentThread().isInterrupted()) {
-            throw Errors.local("UNAVAILABLE", "the worker's thread was interrupted, as build tools do");
+            throw Errors.local("UNAVAILABLE", "the worker's thread was interrupted, possibly by a build tool");
         }
         if (receiving.isFinal(error)) {
             throw error;
@@ -227,7 +231,7 @@ final class QueueSource implements Source {
             throw Errors.unavailable(cluster, error, connectTimeout, false);
         }
         // A refusal is either outdated, or thrown soon.
-        LOG.log(mayPass ? Level.WARNING : Level.DEBUG, "the worker connects again: {0}", error.getMessage());
+        LOG.log(mayPass ? Level.WARNING : Level.DEBUG, "the worker is reconnecting: {0}", error.getMessage());
         state.await(() -> state.isStopping, receiving.nextPause());
     }
 
@@ -248,8 +252,9 @@ final class QueueSource implements Source {
         long now = System.nanoTime();
         if (response.getFull() && now - warnAt >= 0) {
             warnAt = now + FULL_WARNING_PAUSE.toNanos();
-            String causes = "too many are in flight, wait for a retry, or are dead letters";
-            LOG.log(Level.WARNING, "queue `{0}` is full, and holds new records back: {1}", creation.getQueue(), causes);
+            String causes = "too many records are in flight, waiting for a retry, or dead-lettered";
+            LOG.log(Level.WARNING,
+                    "queue `{0}` is full and is not delivering new records: {1}", creation.getQueue(), causes);
         }
         state.change(() -> hold(response, now));
         state.wakeHandlers();
@@ -261,7 +266,8 @@ final class QueueSource implements Source {
             return;
         }
         if (response.getRecords(0).getAlone()) {
-            String message = "a job of queue `{0}` runs alone, because earlier workers gave no answer";
+            String message =
+                    "a job of queue `{0}` is running in isolation, because earlier workers did not report its outcome";
             LOG.log(Level.WARNING, message, creation.getQueue());
         }
         state.queueTimeLimit = Duration.ofMillis(response.getTimeLimitMs());

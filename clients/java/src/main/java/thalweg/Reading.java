@@ -178,7 +178,7 @@ final class Reading implements Iterator<StreamRecord> {
         if (failure.isEmpty() && hasBegun() && (!follows() || request.hasShard())) {
             end();
         } else if (!isClosed()) {
-            String ended = "the node at " + nodes.get(0) + " has ended the call";
+            String ended = "the node at " + nodes.get(0) + " ended the call";
             prepareNext(failure.orElseGet(() -> Errors.local("UNAVAILABLE", ended)));
         }
     }
@@ -205,12 +205,8 @@ final class Reading implements Iterator<StreamRecord> {
     private Optional<ThalwegException> note(FollowResponse response) {
         if (isFirst && !follows()) {
             if (response.getEndsCount() == 0) {
-                ThalwegException older =
-                        Errors.local(
-                                "INVALID_ARGUMENT",
-                                "the node at %s runs a version that only reads without an end: upgrade the nodes of the"
-                                        .formatted(nodes.get(0))
-                                        + " cluster");
+                String form = "the node at %s does not support reading up to an end position: upgrade all nodes";
+                ThalwegException older = Errors.local("INVALID_ARGUMENT", form.formatted(nodes.get(0)));
                 older.isOfOldNode = true;
                 return Optional.of(older);
             }
@@ -265,7 +261,7 @@ final class Reading implements Iterator<StreamRecord> {
         }
         cause = Optional.of(Errors.clearest(cause, error));
         // A refusal is either outdated, or thrown soon.
-        LOG.log(mayPass ? Level.WARNING : Level.DEBUG, "the reader connects again: {0}", error.getMessage());
+        LOG.log(mayPass ? Level.WARNING : Level.DEBUG, "the reader is reconnecting: {0}", error.getMessage());
         Collections.rotate(nodes, -1);
         long pause = backoff.nextMillis();
         closing.await(isLimited() ? Math.min(pause, left().toMillis()) : pause, TimeUnit.MILLISECONDS);

@@ -142,7 +142,9 @@ final class ReceiptCalls {
                     taken.forEach(receipt -> receipt.isInExtension = false);
                 });
         if (!lost.isEmpty()) {
-            String message = "{0} records of queue `{1}` do not stay hidden, and may be handled twice: {2}";
+            String message =
+                    "cannot extend the visibility timeout of {0} records of queue `{1}`, so they may be processed "
+                            + "twice: {2}";
             LOG.log(Level.WARNING, message, lost.size(), queue, lost.get(0).getMessage());
         }
         return refused.size() == failed.size();
@@ -163,12 +165,12 @@ final class ReceiptCalls {
             failed.setFailure(ReceiptFailure.RECEIPT_FAILURE_UNKNOWN);
             if (line.isFinal(error)) {
                 failed.setFailure(ReceiptFailure.RECEIPT_FAILURE_INVALID);
-                String message = "the cluster refuses the {0} of the worker, so records come again: {1}";
+                String message = "the cluster rejected the {0} of the worker, so records will be redelivered: {1}";
                 LOG.log(Level.WARNING, message, name, error.getMessage());
                 state.fail(error);
             } else if (!state.hasLeft) {
                 Level level = Errors.isTransient(error) ? Level.WARNING : Level.DEBUG;
-                LOG.log(level, "the worker repeats its {0} at another node: {1}", name, error.getMessage());
+                LOG.log(level, "the worker is retrying its {0} on another node: {1}", name, error.getMessage());
             }
             return IntStream.range(0, receipts).mapToObj(index -> failed.setIndex(index).build()).toList();
         }

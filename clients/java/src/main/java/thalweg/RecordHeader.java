@@ -36,7 +36,7 @@ public final class RecordHeader {
     }
 
     private static RecordHeader withValue(String name, Optional<ByteString> value) {
-        Objects.requireNonNull(name, "the name of a header is null: give each header one");
+        Objects.requireNonNull(name, "a header name is null: every header needs a name");
         Header.Builder message = Header.newBuilder().setName(name);
         value.ifPresent(message::setValue);
         return new RecordHeader(message.build());

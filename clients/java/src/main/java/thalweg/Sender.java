@@ -77,7 +77,7 @@ final class Sender implements Runnable {
                 }
             }
             Level level = mayPass ? Level.WARNING : Level.DEBUG;
-            LOG.log(level, "the producer connects again: {0}", error.getMessage());
+            LOG.log(level, "the producer is reconnecting: {0}", error.getMessage());
             buffer.pause(error, backoff.nextMillis());
             Collections.rotate(nodes, -1);
         }

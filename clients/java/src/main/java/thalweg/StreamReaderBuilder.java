@@ -65,7 +65,7 @@ public final class StreamReaderBuilder {
     public StreamReaderBuilder last(int records) {
         if (records < 1 || records > LAST_MAX) {
             throw new IllegalArgumentException(
-                    "`last` is %d: give it 1 to %d, or use `start` for more records".formatted(records, LAST_MAX));
+                    "`last` is %d, but must be 1 to %d: use `start` for more records".formatted(records, LAST_MAX));
         }
         this.last = OptionalInt.of(records);
         return this;
@@ -130,14 +130,15 @@ public final class StreamReaderBuilder {
      */
     public StreamReader build() {
         if (last.isPresent() && start.isPresent()) {
-            throw new IllegalArgumentException("`last` and `start` both tell where to begin: set one of them");
+            throw new IllegalArgumentException("`last` and `start` both set the start position: use only one of them");
         }
         if (follows && end.isPresent()) {
-            throw new IllegalArgumentException("`follow` goes on without an end: set `follow` or `end`");
+            throw new IllegalArgumentException(
+                    "`follow` reads indefinitely and cannot be combined with `end`: use only one of them");
         }
         if (start.isPresent() && end.isPresent() && end.get().isBefore(start.get())) {
             throw new IllegalArgumentException(
-                    "`end` (%s) is before `start` (%s): exchange them".formatted(end.get(), start.get()));
+                    "`end` (%s) is before `start` (%s): swap them".formatted(end.get(), start.get()));
         }
         return new StreamReader(cluster.orElseGet(Cluster::fromEnvironment), request(), timeout);
     }

@@ -277,7 +277,7 @@ public final class StreamRecord {
 
     private static RejectRequest.Builder delayed(Duration delay) {
         if (delay.isNegative() || delay.compareTo(Held.HIDDEN_MAX) > 0) {
-            throw new IllegalArgumentException("the delay is " + delay + ", and must be from 0 to 12 hours");
+            throw new IllegalArgumentException("the delay is " + delay + ", but must be from 0 to 12 hours");
         }
         return RejectRequest.newBuilder().setDelayMs(delay.toMillis());
     }
@@ -285,7 +285,8 @@ public final class StreamRecord {
     private void reject(String method, String reason, RejectRequest.Builder rejection) {
         if (receipt == null) {
             throw new IllegalStateException(
-                    "`" + method + "` needs a worker with `queue(true)`: a consumer group keeps its records in order");
+                    "`" + method + "` needs a worker with `queue(true)`, because a consumer group processes records "
+                            + "in order");
         }
         // The message of an exception may be null.
         String text = Objects.requireNonNullElse(reason, "");

@@ -88,7 +88,8 @@ final class TimedJobs {
         int count = overdue.get();
         if (count > overdueMax) {
             throw new IllegalStateException(
-                    count + " handlers run on after their time limit: give their calls timeouts, and restart");
+                    count + " handlers are still running after their time limit: add timeouts to their calls, and "
+                            + "restart the worker");
         }
     }
 

@@ -57,18 +57,19 @@ final class Tls {
         if (cause instanceof CertPathBuilderException || cause instanceof CertPathValidatorException) {
             return Optional.of(
                     certificate
-                            + " is signed by an authority that is not trusted here: give the PEM file of the authority"
-                            + " that signed it (`tlsAuthority`, THALWEG_TLS_AUTHORITY)");
+                            + " is signed by an untrusted certificate authority: specify the PEM file of that "
+                            + "authority (`tlsAuthority`, THALWEG_TLS_AUTHORITY)");
         }
         if (cause instanceof CertificateException) {
             return Optional.of(
-                    "%s does not fit: connect to a name that it contains, or renew it with this one (%s)"
+                    ("%s does not match the host name: connect to a name that the certificate lists, or reissue it "
+                            + "with this name (%s)")
                             .formatted(certificate, cause.getMessage()));
         }
         boolean isRefused = cause instanceof SSLException && String.valueOf(cause.getMessage()).contains("ALERT");
         return Optional.of(
-                        "%s refuses the certificate of this side: give one that its authority signed (`tlsCertificate`,"
-                                + " or THALWEG_TLS_CERTIFICATE and THALWEG_TLS_KEY): %s")
+                        "%s rejected the client certificate: specify one signed by the cluster's certificate "
+                                + "authority (`tlsCertificate`, or THALWEG_TLS_CERTIFICATE and THALWEG_TLS_KEY): %s")
                 .filter(form -> isRefused)
                 .map(form -> form.formatted(node, cause.getMessage()));
     }
@@ -76,7 +77,7 @@ final class Tls {
     private static InputStream pem(Path path) throws IOException {
         byte[] content = Files.readAllBytes(path);
         if (!text(content).contains("-----BEGIN")) {
-            throw new IllegalArgumentException(path + " is no PEM file: it has no line `-----BEGIN ...`");
+            throw new IllegalArgumentException(path + " is not a PEM file: expected a line `-----BEGIN ...`");
         }
         return new ByteArrayInputStream(content);
     }
@@ -86,8 +87,8 @@ final class Tls {
         InputStream pem = pem(path);
         if (!text(Files.readAllBytes(path)).contains("-----BEGIN PRIVATE KEY-----")) {
             throw new IllegalArgumentException(
-                    path + " has no unencrypted key in the form PKCS #8: convert it with `openssl pkcs8 -topk8 -nocrypt"
-                            + " -in " + path.getFileName() + " -out key.pem`");
+                    path + " contains no unencrypted PKCS #8 private key: convert it with `openssl pkcs8 -topk8 "
+                            + "-nocrypt -in " + path.getFileName() + " -out key.pem`");
         }
         return pem;
     }

@@ -53,7 +53,7 @@ final class Tracing {
         } catch (ClassNotFoundException absent) {
             return Optional.empty();
         } catch (ReflectiveOperationException | LinkageError misfit) {
-            LOG.log(Level.WARNING, "records carry no traces: use version 1 of OpenTelemetry's API", misfit);
+            LOG.log(Level.WARNING, "tracing is disabled: use version 1 of OpenTelemetry's API", misfit);
             return Optional.empty();
         }
     }
@@ -111,7 +111,7 @@ final class Tracing {
 
     private void warn(Exception failure) {
         if (!hasWarned.getAndSet(true)) {
-            LOG.log(Level.WARNING, "OpenTelemetry has failed, so some records lose their trace", failure);
+            LOG.log(Level.WARNING, "OpenTelemetry failed, so some records have no trace context", failure);
         }
     }
 

@@ -27,7 +27,7 @@ final class Waiting {
                         .collect(Collectors.joining(", "));
         if (!gone.isEmpty()) {
             return Optional.of(
-                    "shards wait up to 10 s for workers whose connections have ended, but which have not left: "
+                    "shards are reserved for up to 10 s for workers that disconnected without leaving the group: "
                             + gone);
         }
         long readers =
@@ -38,8 +38,10 @@ final class Waiting {
                         .count();
         return Optional.of(
                 readers >= open.size()
-                        ? "there are more workers than shards (%d): it gets one when another leaves or a shard is split"
+                        ? ("there are more workers than shards (%d): this worker will get a shard when another worker "
+                                + "leaves or a shard is split")
                                 .formatted(open.size())
-                        : "other workers finish what they have begun, and then the cluster divides the shards anew");
+                        : "the cluster will reassign the shards when other workers have finished their current "
+                                + "records");
     }
 }

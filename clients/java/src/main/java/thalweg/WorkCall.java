@@ -119,7 +119,7 @@ final class WorkCall extends ClientCall.Listener<WorkResponse> {
     public void onClose(Status status, Metadata trailers) {
         ended.complete(
                 status.isOk()
-                        ? Errors.local("UNAVAILABLE", "the node at " + node + " has ended the call")
+                        ? Errors.local("UNAVAILABLE", "the node at " + node + " ended the call")
                         : Errors.fromStatus(status, trailers, node, requestId));
         session.end();
         answered.countDown();

@@ -84,7 +84,7 @@ public final class Worker implements Iterable<StreamRecord>, AutoCloseable {
      */
     public static <T, E extends Exception> Handler<T, E> awaiting(AsyncHandler<T, E> handler) {
         return records -> {
-            Future<?> result = Objects.requireNonNull(handler.handle(records), "the handler has returned no future");
+            Future<?> result = Objects.requireNonNull(handler.handle(records), "the handler returned no future");
             try {
                 result.get();
             } catch (ExecutionException failed) {
@@ -179,9 +179,9 @@ public final class Worker implements Iterable<StreamRecord>, AutoCloseable {
                     throw new IllegalArgumentException(
                             "the handler does not wait for the result of "
                                     + result
-                                    + ", so records would count as handled before they are: pass it as"
-                                    + " `Worker.awaiting(record -> ...)`, or set `autoAck(false)` and call"
-                                    + " `record.ack()`");
+                                    + ", so records would be acknowledged before they are processed: pass it as "
+                                    + "`Worker.awaiting(record -> ...)`, or set `autoAck(false)` and call "
+                                    + "`record.ack()`");
                 });
     }
 

@@ -179,7 +179,7 @@ public final class WorkerBuilder {
      */
     public WorkerBuilder visibility(Duration visibility) {
         if (visibility.compareTo(QueueState.VISIBILITY_MIN) < 0 || visibility.compareTo(Held.HIDDEN_MAX) > 0) {
-            throw new IllegalArgumentException("`visibility` is " + visibility + ", and must be from 1 s to 12 hours");
+            throw new IllegalArgumentException("`visibility` is " + visibility + ", but must be from 1 s to 12 hours");
         }
         queueSettings.setVisibilityMs(visibility.toMillis());
         return this;
@@ -208,7 +208,7 @@ public final class WorkerBuilder {
      */
     public WorkerBuilder timeLimit(Duration limit) {
         if (limit.compareTo(Held.HIDDEN_MAX) > 0 || limit.toMillis() < 1) {
-            throw new IllegalArgumentException("`timeLimit` is " + limit + ", and must be from 1 ms to 12 hours");
+            throw new IllegalArgumentException("`timeLimit` is " + limit + ", but must be from 1 ms to 12 hours");
         }
         timeLimit = Optional.of(limit);
         return this;
@@ -234,7 +234,7 @@ public final class WorkerBuilder {
     private Source groupSource(Cluster target, ReentrantLock lock, Runnable wake) {
         if (queueSettings.hasVisibilityMs() || queueSettings.hasMaxReceives() || timeLimit.isPresent()) {
             throw new IllegalArgumentException(
-                    "`visibility`, `maxReceives` and `timeLimit` are settings of a queue: add `queue(true)`");
+                    "`visibility`, `maxReceives` and `timeLimit` apply only to queues: add `queue(true)`");
         }
         return new GroupSource(target, join(), connectTimeout, new Lanes(isByKey), lock, wake);
     }
@@ -257,7 +257,8 @@ public final class WorkerBuilder {
     private static void refuseForQueue(String name, boolean isGiven) {
         if (isGiven) {
             throw new IllegalArgumentException(
-                    "`" + name + "` has no meaning with `queue(true)`, where any worker gets any record: remove it");
+                    "`" + name + "` cannot be used with `queue(true)`, because a queue delivers any record to any "
+                            + "worker: remove it");
         }
     }
 

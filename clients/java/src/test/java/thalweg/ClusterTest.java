@@ -55,7 +55,7 @@ class ClusterTest {
     void aFileWithoutAnAccessKeyIsRefused() throws IOException {
         Path file = Files.writeString(folder.resolve("key"), "hello");
         String message = assertThrows(IllegalArgumentException.class, () -> AccessKey.fromFile(file)).getMessage();
-        assertTrue(message.contains("key: the file has no access key: it needs the lines"), message);
+        assertTrue(message.contains("key: the file contains no access key: expected the lines"), message);
         Files.writeString(file, "aws_access_key_id = AK1\naws_secret_access_key = sealed:AbC=\n");
         message = assertThrows(IllegalArgumentException.class, () -> AccessKey.fromFile(file)).getMessage();
         assertTrue(message.contains("thalweg admin access-key create"), message);
@@ -69,6 +69,6 @@ class ClusterTest {
         Path file = Files.writeString(folder.resolve("authority.pem"), "hello");
         Cluster.Builder builder = new Cluster.Builder(Map.of("THALWEG_TLS_AUTHORITY", file.toString()));
         String message = assertThrows(IllegalArgumentException.class, builder::build).getMessage();
-        assertTrue(message.contains("authority.pem is no PEM file"), message);
+        assertTrue(message.contains("authority.pem is not a PEM file"), message);
     }
 }

@@ -185,9 +185,9 @@ class ProducerTest {
     void recordsThatNoClusterAcceptsFailAtOnce() throws Exception {
         try (FakeNode node = new FakeNode(log, request -> Deed.ANSWER);
                 Producer producer = producer(node).build()) {
-            assertTrue(failure(producer.send("", "a")).getMessage().startsWith("the partition key is empty: give"));
+            assertTrue(failure(producer.send("", "a")).getMessage().startsWith("the partition key is empty, but must"));
             String missing = assertThrows(NullPointerException.class, () -> producer.send(null, "a")).getMessage();
-            assertTrue(missing.startsWith("the partition key is null: give"), missing);
+            assertTrue(missing.startsWith("the partition key is null: set"), missing);
             assertTrue(failure(producer.send("k".repeat(257), "a")).getMessage().contains("257 characters"));
             assertEquals("INVALID_ARGUMENT", failure(producer.send("k", new byte[(10 << 20) + 1])).reason());
             BigInteger tooHigh = BigInteger.ONE.shiftLeft(128);

@@ -191,11 +191,11 @@ class StreamReaderTest {
     @Test
     void settingsThatContradictEachOtherAreRefused() {
         Instant now = Instant.now();
-        assertRefused("set one of them", reader -> reader.start(now).last(1));
-        assertRefused("set `follow` or `end`", reader -> reader.end(now).follow(true));
-        assertRefused("exchange them", reader -> reader.start(now).end(now.minusMillis(1)));
-        assertRefused("`last` is 100001: give it 1", reader -> reader.last(100_001));
-        assertRefused("`last` is 0: give it 1", reader -> reader.last(0));
+        assertRefused("use only one of them", reader -> reader.start(now).last(1));
+        assertRefused("cannot be combined with `end`", reader -> reader.end(now).follow(true));
+        assertRefused("swap them", reader -> reader.start(now).end(now.minusMillis(1)));
+        assertRefused("`last` is 100001, but must be 1", reader -> reader.last(100_001));
+        assertRefused("`last` is 0, but must be 1", reader -> reader.last(0));
         assertRefused("`shard` must be", reader -> reader.shard(-1));
         assertRefused("the timeout must be", reader -> reader.timeout(Duration.ZERO));
     }
@@ -205,7 +205,7 @@ class StreamReaderTest {
         FollowResponse older = begun(upTo(1, 0)).toBuilder().clearEnds().build();
         try (Node node = new Node(breaks(older, page(upTo(2, 0), "a")))) {
             String message = assertThrows(InvalidRequestException.class, () -> texts(node.reader())).getMessage();
-            assertTrue(message.contains("upgrade the nodes"), message);
+            assertTrue(message.contains("upgrade all nodes"), message);
         }
     }
 
@@ -216,7 +216,7 @@ class StreamReaderTest {
             try (Node node = new Node(answers)) {
                 StreamReaderBuilder reader = node.reader().timeout(Duration.ofMillis(300));
                 UnavailableException silent = assertThrows(UnavailableException.class, () -> texts(reader));
-                assertTrue(silent.getMessage().contains("no node could serve the call"), silent.getMessage());
+                assertTrue(silent.getMessage().contains("no node could serve the request"), silent.getMessage());
                 assertFalse(silent.perhapsApplied());
             }
         }

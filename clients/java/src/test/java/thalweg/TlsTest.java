@@ -66,7 +66,7 @@ class TlsTest {
         checkAll("`tlsAuthority`", client(cluster.endpoint, otherAuthority(folder)));
         checkAll("begin the endpoint with http://", client("https://" + DevCluster.open().endpoint, authority()));
         try (Relay relay = new Relay("127.0.0.2", cluster.endpoint)) {
-            checkAll("connect to a name that it contains", client(relay.address(), authority()));
+            checkAll("connect to a name that the certificate lists", client(relay.address(), authority()));
         }
         assertTrue(Tls.fault(new CertificateExpiredException(), "node").orElseThrow().contains("renew it"));
     }

@@ -34,7 +34,7 @@ class WaitingTest {
         String few = reason(MemberState.MEMBER_STATE_WORKING, read, done).orElseThrow();
         assertTrue(few.startsWith("there are more workers than shards (1)"), few);
         String soon = reason(MemberState.MEMBER_STATE_WORKING, read, read).orElseThrow();
-        assertTrue(soon.startsWith("other workers finish"), soon);
+        assertTrue(soon.startsWith("the cluster will reassign"), soon);
         DescribeGroupResponse served = DescribeGroupResponse.newBuilder().addMembers(NEW.clone().addShards(1)).build();
         assertEquals(Optional.empty(), Waiting.reason(GroupDescription.from(served), "new"));
     }
