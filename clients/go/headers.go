@@ -14,7 +14,7 @@ const (
 	headerNameBytesMax = 256
 	attributeBytesMax  = 64 << 10
 
-	flagsBytes, producerTimeBytes, headerLengthsBytes = 1, 8, 6
+	flagsBytes, producerTimeBytes, headerLengthsBytes, keyLengthBytes = 1, 8, 6, 4
 )
 
 // Header is a name and a value that travel with a record. A record may have a name several times.
@@ -36,6 +36,8 @@ type attributes struct {
 	binaryKey    []byte
 	hasNullKey   bool
 	isTombstone  bool
+	// The partition key with which the record was read. The binary or null key applies only while that is unchanged.
+	keyAsRead string
 }
 
 // SetHeaders replaces the headers of a record that is to be written: at most 128, with 64 KiB together. The values must
@@ -94,6 +96,7 @@ func attributesOf(message *thalwegv1.WorkRecord) *attributes {
 		return nil
 	}
 	made := &attributes{binaryKey: message.GetBinaryKey(), hasNullKey: message.GetHasNullKey(), isTombstone: message.GetIsTombstone()}
+	made.keyAsRead = message.GetPartitionKey()
 	made.headers = slices.Grow(made.headers, len(message.GetHeaders()))
 	for _, one := range message.GetHeaders() {
 		made.headers = append(made.headers, Header{Name: one.GetName(), Value: one.GetValue()})
@@ -116,7 +119,7 @@ func (a *attributes) memory() int {
 	return bytes
 }
 
-// putInto gives a message the headers and the time, and checks their limits.
+// putInto adds the attributes to a message that already has its partition key and data, and checks their limits.
 func (a *attributes) putInto(message *thalwegv1.PutRecord) *Error {
 	if a == nil {
 		return nil
@@ -137,6 +140,12 @@ func (a *attributes) putInto(message *thalwegv1.PutRecord) *Error {
 		millis := a.producerTime.UnixMilli()
 		message.ProducerTimeMs = &millis
 	}
+	// A partition key or data that the program has set after reading the record takes precedence.
+	if message.GetPartitionKey() == a.keyAsRead {
+		message.BinaryKey = a.binaryKey
+		message.HasNullKey = a.hasNullKey
+	}
+	message.IsTombstone = a.isTombstone && len(message.GetData()) == 0
 	if bytes := attributeBytes(message); bytes > attributeBytesMax {
 		return invalid("the headers take %d bytes, but the maximum is %d: move large values into the record's data",
 			bytes, attributeBytesMax)
@@ -144,7 +153,7 @@ func (a *attributes) putInto(message *thalwegv1.PutRecord) *Error {
 	return nil
 }
 
-// attributeBytes returns what the headers and the time add to the size of a record, as the cluster counts it.
+// attributeBytes returns what the attributes add to the size of a record, as the cluster counts it.
 func attributeBytes(message *thalwegv1.PutRecord) int {
 	if !hasAttributes(message) {
 		return 0
@@ -153,6 +162,9 @@ func attributeBytes(message *thalwegv1.PutRecord) int {
 	if message.ProducerTimeMs != nil {
 		bytes += producerTimeBytes
 	}
+	if message.BinaryKey != nil {
+		bytes += keyLengthBytes + len(message.BinaryKey)
+	}
 	for _, one := range message.GetHeaders() {
 		bytes += headerLengthsBytes + len(one.GetName()) + len(one.GetValue())
 	}
@@ -160,5 +172,9 @@ func attributeBytes(message *thalwegv1.PutRecord) int {
 }
 
 func hasAttributes(message *thalwegv1.PutRecord) bool {
-	return message != nil && (len(message.Headers) > 0 || message.ProducerTimeMs != nil)
+	return message != nil && (len(message.Headers) > 0 || message.ProducerTimeMs != nil || hasKafkaFields(message))
+}
+
+func hasKafkaFields(message *thalwegv1.PutRecord) bool {
+	return message.GetBinaryKey() != nil || message.GetHasNullKey() || message.GetIsTombstone()
 }

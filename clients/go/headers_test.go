@@ -3,6 +3,7 @@ package thalweg_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"reflect"
 	"slices"
 	"strings"
@@ -220,5 +221,80 @@ func TestAHandlerRunsInTheTraceOfTheProducer(t *testing.T) {
 		if !seen["traced"].Equal(span.WithRemote(true)) || seen["plain"].IsValid() {
 			t.Errorf("%s: %v", worker.Group, seen)
 		}
+	}
+}
+
+// kafkaRecords returns records as a reader gets them: a tombstone with a binary key, one with an empty key, and one with a
+// null key.
+func kafkaRecords(t *testing.T) []*thalweg.Record {
+	t.Helper()
+	response := page(upTo(3, 0), "", "empty key", "null key")
+	response.Records[0].BinaryKey, response.Records[0].IsTombstone = []byte{255}, true
+	response.Records[1].BinaryKey = []byte{}
+	response.Records[2].HasNullKey = true
+	cluster, _ := readCluster(t, sends(nil, begun(upTo(0, 0)), response))
+	var records []*thalweg.Record
+	for one, err := range (thalweg.Reader{Stream: "orders", Cluster: cluster}).Records(limited(t)) {
+		succeed(t, err)
+		records = append(records, one)
+	}
+	return records
+}
+
+// forward sends records to a current node, and describes the Kafka fields that the node receives.
+func forward(t *testing.T, records []*thalweg.Record) []string {
+	t.Helper()
+	cluster, log := fakeCluster(t, func(log *fakeLog, call putCall, request *thalwegv1.PutRequest) error {
+		return call.Send(&thalwegv1.PutResponse{
+			Number: request.GetNumber(), Results: log.write(request), KeepsHeaders: true, KeepsKafkaFields: true,
+		})
+	})
+	producer := closed(t, &thalweg.Producer{Stream: "copies", Cluster: cluster})
+	for _, one := range records {
+		_, err := producer.Put(limited(t), one)
+		succeed(t, err)
+	}
+	var received []string
+	for _, request := range log.seen() {
+		for _, one := range request.GetRecords() {
+			var fields []string
+			if one.BinaryKey != nil {
+				fields = append(fields, fmt.Sprint("key ", one.BinaryKey))
+			}
+			if one.GetHasNullKey() {
+				fields = append(fields, "null key")
+			}
+			if one.GetIsTombstone() {
+				fields = append(fields, "tombstone")
+			}
+			received = append(received, strings.Join(fields, ", "))
+		}
+	}
+	return received
+}
+
+func TestAForwardedRecordKeepsItsKafkaKeyAndTombstone(t *testing.T) {
+	t.Parallel()
+	records := kafkaRecords(t)
+	records[0].SetHeaders(thalweg.TextHeader("via", "forwarder"))
+	expect(t, forward(t, records), "key [255], tombstone", "key []", "null key")
+}
+
+func TestAForwardedRecordUsesTheKeyAndDataThatTheProgramSets(t *testing.T) {
+	t.Parallel()
+	records := kafkaRecords(t)
+	records[0].Data = []byte("restored")
+	records[1].PartitionKey = "other"
+	records[2].PartitionKey = "other"
+	expect(t, forward(t, records), "key [255]", "", "")
+}
+
+func TestAForwardedRecordFailsIfAnOldNodeDropsItsKafkaFields(t *testing.T) {
+	t.Parallel()
+	cluster, _ := fakeCluster(t, keepsHeaders)
+	producer := closed(t, &thalweg.Producer{Stream: "copies", Cluster: cluster})
+	for _, one := range kafkaRecords(t) {
+		_, err := producer.Put(limited(t), one)
+		checkError(t, err, thalweg.ErrInvalidArgument, true, "without its Kafka key or tombstone")
 	}
 }

@@ -58,7 +58,9 @@ func (o *outbox) receive(call *putCall, response *thalwegv1.PutResponse, request
 		case results[i].GetFailure() != nil:
 			o.settle(request.results[i], Position{}, failureOf(results[i].GetFailure(), requestID))
 		case !response.GetKeepsHeaders() && hasAttributes(request.message.GetRecords()[i]):
-			o.settle(request.results[i], Position{}, errHeadersLost(results[i], requestID))
+			o.settle(request.results[i], Position{}, errDropped("headers and producer time", results[i], requestID))
+		case !response.GetKeepsKafkaFields() && hasKafkaFields(request.message.GetRecords()[i]):
+			o.settle(request.results[i], Position{}, errDropped("Kafka key or tombstone", results[i], requestID))
 		default:
 			position := Position{Shard: results[i].GetShard(), SequenceNumber: results[i].GetSequenceNumber()}
 			o.settle(request.results[i], position, nil)
@@ -158,10 +160,10 @@ func (o *outbox) expire(now time.Time) time.Duration {
 	return next.Sub(now)
 }
 
-// errHeadersLost is for a record that a node of a release without headers has written.
-func errHeadersLost(written *thalwegv1.PutResult, requestID string) *Error {
-	made := newError(ErrInvalidArgument, true, fmt.Sprintf("the record was written as %s of shard %d, but without its headers "+
-		"and producer time, which the node does not support: upgrade all nodes", written.GetSequenceNumber(), written.GetShard()))
+// errDropped is for a record that a node of an earlier release has written without some of its attributes.
+func errDropped(attributes string, written *thalwegv1.PutResult, requestID string) *Error {
+	made := newError(ErrInvalidArgument, true, fmt.Sprintf("the record was written as %s of shard %d, but without its %s, "+
+		"which the node does not support: upgrade all nodes", written.GetSequenceNumber(), written.GetShard(), attributes))
 	made.RequestID = requestID
 	return made
 }

@@ -58,6 +58,9 @@ func (p *Producer) Put(ctx context.Context, record *Record) (Position, error) {
 // Send takes a record, and returns at once while there is room in the buffer. Otherwise it waits, at most until the
 // context is done; the record is written all the same. Its data must not be changed before the result is there.
 //
+// A record that was read keeps its headers and producer time. It also keeps a Kafka null or binary key unless the program
+// has changed PartitionKey, and remains a tombstone unless the program has set Data.
+//
 // A program that does not ask for results learns of a failure from Flush or Close. With the context of a worker's
 // handler, such a failure is also that of the handler.
 func (p *Producer) Send(ctx context.Context, record *Record) *Result {

@@ -14,7 +14,7 @@ from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
 
 import thalweg
-from thalweg._proto.groups_pb2 import WorkRecord
+from thalweg._proto.groups_pb2 import Header, WorkRecord
 
 TIME = datetime(1969, 12, 31, 23, 59, 58, 500_000, timezone.utc)
 tracer = TracerProvider().get_tracer("test")
@@ -30,6 +30,12 @@ def handle_some(worker: thalweg.Worker, count: int, handle: Callable[[thalweg.Re
         return handle(record)
 
     worker.run(counting)
+
+
+def keeping_headers(nodes, request):
+    response = nodes.write(request)
+    response.keeps_headers = True
+    return response
 
 
 def test_headers_and_the_time_reach_every_kind_of_reader(cluster: DevCluster) -> None:
@@ -78,6 +84,48 @@ def test_a_record_of_kafka_shows_its_binary_key_its_null_and_any_time() -> None:
     assert thalweg.ReadRecord(0, [WorkRecord(has_null_key=True)], 0, 0).has_null_key
 
 
+KAFKA_MESSAGES = [
+    WorkRecord(partition_key="key", binary_key=b"\xff", is_tombstone=True, headers=[Header(name="null")]),
+    WorkRecord(partition_key="key", binary_key=b"", data=b"empty key", producer_time_ms=2**63 - 1),
+    WorkRecord(partition_key="key", has_null_key=True, data=b"null key", explicit_hash_key="7"),
+    WorkRecord(partition_key="key", is_tombstone=True),
+]
+KAFKA_RECORDS = [thalweg.ReadRecord(0, [message], 0, 0) for message in KAFKA_MESSAGES]
+
+
+def test_a_forwarded_record_keeps_every_field(cluster: DevCluster) -> None:
+    stream = cluster.stream()
+
+    async def forward_all() -> None:
+        for record in KAFKA_RECORDS:
+            await (await producer.forward_async(record))
+
+    with thalweg.Producer(stream, cluster=cluster.client()) as producer:
+        for record in KAFKA_RECORDS:
+            producer.forward(record)
+        asyncio.run(forward_all())
+        with pytest.raises(TypeError, match="not a str: use `send`"):
+            producer.forward("key")
+    copies = [one._messages[one._place] for one in thalweg.read(stream, cluster=cluster.client(), timeout=WAIT_SECONDS)]
+    for copy in copies:
+        copy.ClearField("sequence_number")
+        copy.ClearField("arrived_ms")
+    assert copies == KAFKA_MESSAGES * 2
+
+
+def test_a_forwarded_record_fails_only_if_an_old_node_drops_its_kafka_fields() -> None:
+    nodes = FakeCluster()
+    with (
+        FakeNode(nodes, keeping_headers) as node,
+        thalweg.Producer("s", cluster=thalweg.Cluster(node.address)) as producer,
+    ):
+        for record in KAFKA_RECORDS:
+            with pytest.raises(thalweg.InvalidRequestError, match="without its Kafka key or tombstone") as raised:
+                producer.forward(record).result()
+            assert raised.value.perhaps_applied
+        producer.forward(thalweg.ReadRecord(0, [WorkRecord(partition_key="key", producer_time_ms=1)], 0, 0)).result()
+
+
 def test_the_limits_of_headers_are_those_of_the_cluster(cluster: DevCluster) -> None:
     with thalweg.Producer(cluster.stream(), cluster=cluster.client()) as producer:
         for largest in ([("n", None)] * 128, {"é" * 128: ""}, {"n": bytes(65_520)}):
@@ -99,13 +147,10 @@ def test_the_limits_of_headers_are_those_of_the_cluster(cluster: DevCluster) -> 
 
 def test_headers_count_towards_the_size_of_a_request() -> None:
     nodes = FakeCluster()
-
-    def keeping(nodes, request):
-        response = nodes.write(request)
-        response.keeps_headers = True
-        return response
-
-    with FakeNode(nodes, keeping) as node, thalweg.Producer("s", cluster=thalweg.Cluster(node.address)) as producer:
+    with (
+        FakeNode(nodes, keeping_headers) as node,
+        thalweg.Producer("s", cluster=thalweg.Cluster(node.address)) as producer,
+    ):
         for _ in range(300):
             producer.send("key", "", headers={"n": bytes(60_000)})
     assert max(request.ByteSize() for request in nodes.requests) <= 4 * 2**20

@@ -43,6 +43,12 @@ export class ReadRecord {
   readonly hasNullKey: boolean;
   /** Whether a producer of Kafka wrote the record with the value null. `data` is empty then. */
   readonly isTombstone: boolean;
+  /**
+   * Set only if a producer needs it to forward the record unchanged. It is plain data in an ordinary property, so that
+   * copies such as `{ ...record }` and those of `structuredClone` keep it.
+   * @internal
+   */
+  declare readonly asRead?: { readonly partitionKey: string; readonly producerTimeMs: string | undefined };
 
   /** @internal */
   constructor(message: WorkRecord, millisBehindLatest: number, shard: number) {
@@ -60,6 +66,9 @@ export class ReadRecord {
     this.binaryKey = message.binaryKey;
     this.hasNullKey = message.hasNullKey;
     this.isTombstone = message.isTombstone;
+    if (hasKafkaFields(message) || Math.abs(this.producerTime?.getTime() ?? 0) === DATE_MAX_MS) {
+      this.asRead = { partitionKey: message.partitionKey, producerTimeMs: message.producerTimeMs?.toString() };
+    }
   }
 
   /** The value of the last header with this name. `undefined` if there is none, or if its value is null. */
@@ -72,7 +81,16 @@ export class ReadRecord {
   }
 }
 
-function dateOf(millis: bigint): Date {
+/** The fields that only a Kafka producer sets. */
+export type KafkaFields = Pick<WorkRecord, "binaryKey" | "hasNullKey" | "isTombstone">;
+
+/** Whether the record is a tombstone, or has a null or binary key. */
+export function hasKafkaFields({ binaryKey, hasNullKey, isTombstone }: KafkaFields): boolean {
+  return binaryKey !== undefined || hasNullKey || isTombstone;
+}
+
+/** A producer time, clamped to the range of `Date`. */
+export function dateOf(millis: bigint): Date {
   return new Date(Math.min(Math.max(Number(millis), -DATE_MAX_MS), DATE_MAX_MS));
 }
 

@@ -20,6 +20,7 @@ import {
 import { Outbox } from "../src/producer/outbox.js";
 import { toMessage } from "../src/producer/record.js";
 import { WorkRecord } from "../src/proto/thalweg/v1/groups.js";
+import type { PutRecord } from "../src/proto/thalweg/v1/plain.js";
 import { ReadRecord } from "../src/record.js";
 import { DevCluster, WAIT_MS } from "./support/dev-cluster.js";
 import { FakeLog, FakeNode } from "./support/fake-node.js";
@@ -171,5 +172,60 @@ test("a handler runs in the trace of the producer", async () => {
       seen[record.data.toString()] = active && [active.traceId, active.spanId];
     });
     assert.deepEqual(seen, { traced: [sent.traceId, sent.spanId], plain: undefined, malformed: undefined });
+  }
+});
+
+/** A tombstone with a binary key, a record with an empty key, and one with a null key. */
+function kafkaRecords(): [ReadRecord, ReadRecord, ReadRecord] {
+  const one = (fields: Partial<WorkRecord>): ReadRecord =>
+    new ReadRecord(WorkRecord.create({ partitionKey: "key", ...fields }), 0, 0);
+  return [
+    one({ binaryKey: Buffer.from([255]), isTombstone: true }),
+    one({ binaryKey: Buffer.alloc(0) }),
+    one({ hasNullKey: true }),
+  ];
+}
+
+function kafkaFields({ binaryKey, hasNullKey, isTombstone }: PutRecord): unknown[] {
+  return [binaryKey?.toString("hex"), hasNullKey, isTombstone];
+}
+
+test("a forwarded record keeps its Kafka key and tombstone, also as a copy", async (t) => {
+  const node = await new FakeNode(new FakeLog()).start();
+  t.after(() => node.stop());
+  node.answer = (_, next) => ({ ...next(), keepsHeaders: true, keepsKafkaFields: true });
+  const producer = new Producer("copies", { cluster: new Cluster({ endpoints: node.endpoint }) });
+  await producer.sendAll([...kafkaRecords(), ...structuredClone(kafkaRecords())]);
+  await producer.close();
+  const wanted = [
+    ["ff", false, true],
+    ["", false, false],
+    [undefined, true, false],
+  ];
+  assert.deepEqual(node.requests.flatMap(({ records }) => records).map(kafkaFields), [...wanted, ...wanted]);
+});
+
+test("a forwarded record uses the key and data that the program sets", () => {
+  const [tombstone, , withoutKey]: [NewRecord, NewRecord, NewRecord] = kafkaRecords();
+  assert.deepEqual(kafkaFields(toMessage({ ...tombstone, data: "restored" })), ["ff", false, false]);
+  assert.deepEqual(kafkaFields(toMessage({ ...tombstone, partitionKey: "other" })), [undefined, false, true]);
+  assert.deepEqual(kafkaFields(toMessage({ ...withoutKey, partitionKey: "other" })), [undefined, false, false]);
+});
+
+test("a forwarded record keeps a producer time that no Date can hold", () => {
+  const producerTimeMs = (1n << 62n) + 1n;
+  const record: NewRecord = new ReadRecord(WorkRecord.create({ partitionKey: "key", producerTimeMs }), 0, 0);
+  assert.equal(toMessage(record).producerTimeMs, producerTimeMs);
+  assert.equal(toMessage({ ...record, producerTime: TIME }).producerTimeMs, -1_500n);
+});
+
+test("a forwarded record fails if an old node drops its Kafka fields", async (t) => {
+  const node = await new FakeNode(new FakeLog()).start();
+  t.after(() => node.stop());
+  node.answer = (_, next) => ({ ...next(), keepsHeaders: true });
+  const producer = new Producer("copies", { cluster: new Cluster({ endpoints: node.endpoint }) });
+  t.after(() => producer.close());
+  for (const record of kafkaRecords()) {
+    await assert.rejects(producer.send(record), { message: /without its Kafka key or tomb/, perhapsApplied: true });
   }
 });

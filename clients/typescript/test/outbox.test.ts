@@ -19,7 +19,10 @@ function add(records: number, bytes: number): void {
 function answer(request: Request | undefined, advised?: PutSize): void {
   assert.ok(request);
   const results = request.pending.map(() => ({ shard: 0, sequenceNumber: "1", failure: undefined }));
-  outbox.answer({ number: request.number, results, refused: undefined, advised, keepsHeaders: true }, undefined);
+  outbox.answer(
+    { number: request.number, results, refused: undefined, advised, keepsHeaders: true, keepsKafkaFields: true },
+    undefined,
+  );
 }
 
 test("requests have the size that the latest response advises", () => {

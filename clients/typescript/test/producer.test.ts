@@ -217,7 +217,14 @@ test("a node that is cut off and gives up on all records is left", async () => {
       if (one !== cutOff) return next();
       const failure = { reason: Error_Reason.UNAVAILABLE, message: "the shard has no leader", perhapsApplied: false };
       const results = request.records.map(() => ({ shard: 0, sequenceNumber: "", failure }));
-      return { number: request.number, results, refused: undefined, advised: undefined, keepsHeaders: true };
+      return {
+        number: request.number,
+        results,
+        refused: undefined,
+        advised: undefined,
+        keepsHeaders: true,
+        keepsKafkaFields: true,
+      };
     };
   }
   const one = producer({ timeoutMs: 6_000 }, [node.endpoint, other.endpoint]);

@@ -40,7 +40,14 @@ type PutRecord struct {
 	ProducerTimeMs *int64 `protobuf:"varint,5,opt,name=producer_time_ms,json=producerTimeMs,proto3,oneof" json:"producer_time_ms,omitempty"`
 	// The context of the trace in which the record was written. It becomes the header `traceparent`, unless the record has that
 	// header or no room for it, or the cluster does not know headers yet. So it never makes a record fail.
-	Traceparent   string `protobuf:"bytes,6,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
+	Traceparent string `protobuf:"bytes,6,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
+	// The next three fields are those of WorkRecord, for forwarding a record that a Kafka producer wrote. A node that does not
+	// support them ignores them: see `keeps_kafka_fields`.
+	BinaryKey []byte `protobuf:"bytes,7,opt,name=binary_key,json=binaryKey,proto3,oneof" json:"binary_key,omitempty"`
+	// `data` must be empty.
+	IsTombstone bool `protobuf:"varint,8,opt,name=is_tombstone,json=isTombstone,proto3" json:"is_tombstone,omitempty"`
+	// Ignored if `binary_key` is set.
+	HasNullKey    bool `protobuf:"varint,9,opt,name=has_null_key,json=hasNullKey,proto3" json:"has_null_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -115,6 +122,27 @@ func (x *PutRecord) GetTraceparent() string {
 		return x.Traceparent
 	}
 	return ""
+}
+
+func (x *PutRecord) GetBinaryKey() []byte {
+	if x != nil {
+		return x.BinaryKey
+	}
+	return nil
+}
+
+func (x *PutRecord) GetIsTombstone() bool {
+	if x != nil {
+		return x.IsTombstone
+	}
+	return false
+}
+
+func (x *PutRecord) GetHasNullKey() bool {
+	if x != nil {
+		return x.HasNullKey
+	}
+	return false
 }
 
 // A client that gets no response, or one with records that are perhaps applied, may send the same request again, to any
@@ -225,9 +253,11 @@ type PutResponse struct {
 	// PutStream, the call is fast. From then on, all nodes accept requests of this size.
 	Advised *PutSize `protobuf:"bytes,4,opt,name=advised,proto3" json:"advised,omitempty"`
 	// False only from a node of a release without headers. It has written the records without theirs.
-	KeepsHeaders  bool `protobuf:"varint,5,opt,name=keeps_headers,json=keepsHeaders,proto3" json:"keeps_headers,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	KeepsHeaders bool `protobuf:"varint,5,opt,name=keeps_headers,json=keepsHeaders,proto3" json:"keeps_headers,omitempty"`
+	// False only from a node of an earlier release, which ignores `binary_key`, `is_tombstone` and `has_null_key`.
+	KeepsKafkaFields bool `protobuf:"varint,6,opt,name=keeps_kafka_fields,json=keepsKafkaFields,proto3" json:"keeps_kafka_fields,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *PutResponse) Reset() {
@@ -291,6 +321,13 @@ func (x *PutResponse) GetAdvised() *PutSize {
 func (x *PutResponse) GetKeepsHeaders() bool {
 	if x != nil {
 		return x.KeepsHeaders
+	}
+	return false
+}
+
+func (x *PutResponse) GetKeepsKafkaFields() bool {
+	if x != nil {
+		return x.KeepsKafkaFields
 	}
 	return false
 }
@@ -846,15 +883,21 @@ var File_thalweg_v1_plain_proto protoreflect.FileDescriptor
 const file_thalweg_v1_plain_proto_rawDesc = "" +
 	"\n" +
 	"\x16thalweg/v1/plain.proto\x12\n" +
-	"thalweg.v1\x1a\x16thalweg/v1/error.proto\x1a\x17thalweg/v1/groups.proto\"\x84\x02\n" +
+	"thalweg.v1\x1a\x16thalweg/v1/error.proto\x1a\x17thalweg/v1/groups.proto\"\xfc\x02\n" +
 	"\tPutRecord\x12#\n" +
 	"\rpartition_key\x18\x01 \x01(\tR\fpartitionKey\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12*\n" +
 	"\x11explicit_hash_key\x18\x03 \x01(\tR\x0fexplicitHashKey\x12,\n" +
 	"\aheaders\x18\x04 \x03(\v2\x12.thalweg.v1.HeaderR\aheaders\x12-\n" +
 	"\x10producer_time_ms\x18\x05 \x01(\x03H\x00R\x0eproducerTimeMs\x88\x01\x01\x12 \n" +
-	"\vtraceparent\x18\x06 \x01(\tR\vtraceparentB\x13\n" +
-	"\x11_producer_time_ms\"\xd1\x01\n" +
+	"\vtraceparent\x18\x06 \x01(\tR\vtraceparent\x12\"\n" +
+	"\n" +
+	"binary_key\x18\a \x01(\fH\x01R\tbinaryKey\x88\x01\x01\x12!\n" +
+	"\fis_tombstone\x18\b \x01(\bR\visTombstone\x12 \n" +
+	"\fhas_null_key\x18\t \x01(\bR\n" +
+	"hasNullKeyB\x13\n" +
+	"\x11_producer_time_msB\r\n" +
+	"\v_binary_key\"\xd1\x01\n" +
 	"\n" +
 	"PutRequest\x12\x1f\n" +
 	"\vstream_name\x18\x01 \x01(\tR\n" +
@@ -865,13 +908,14 @@ const file_thalweg_v1_plain_proto_rawDesc = "" +
 	"\x06number\x18\x04 \x01(\x04R\x06number\x12\x19\n" +
 	"\bis_retry\x18\x05 \x01(\bR\aisRetry\x12\x1d\n" +
 	"\n" +
-	"timeout_ms\x18\x06 \x01(\rR\ttimeoutMs\"\xdc\x01\n" +
+	"timeout_ms\x18\x06 \x01(\rR\ttimeoutMs\"\x8a\x02\n" +
 	"\vPutResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12/\n" +
 	"\aresults\x18\x02 \x03(\v2\x15.thalweg.v1.PutResultR\aresults\x120\n" +
 	"\arefused\x18\x03 \x01(\v2\x16.thalweg.v1.PutFailureR\arefused\x12-\n" +
 	"\aadvised\x18\x04 \x01(\v2\x13.thalweg.v1.PutSizeR\aadvised\x12#\n" +
-	"\rkeeps_headers\x18\x05 \x01(\bR\fkeepsHeaders\"9\n" +
+	"\rkeeps_headers\x18\x05 \x01(\bR\fkeepsHeaders\x12,\n" +
+	"\x12keeps_kafka_fields\x18\x06 \x01(\bR\x10keepsKafkaFields\"9\n" +
 	"\aPutSize\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\rR\arecords\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\rR\x05bytes\"|\n" +

@@ -42,8 +42,10 @@ class Delivery(Future[Position]):
     _outcome: Position | ThalwegError | None = None
     #: Whether the program has asked for the outcome.
     _is_seen = False
-    #: Whether the program has given the record headers or a time.
+    #: Whether the record has headers, a producer time or Kafka fields.
     _has_attributes = False
+    #: Whether it is a Kafka tombstone, or has a null or binary key.
+    _has_kafka_fields = False
 
     def __init__(self, content: bytes, counted_bytes: int, deadline: float) -> None:
         """Waits for its request."""

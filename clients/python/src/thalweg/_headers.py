@@ -7,6 +7,7 @@ from datetime import datetime, timedelta, timezone
 from typing import NamedTuple
 
 from thalweg._errors import InvalidRequestError
+from thalweg._proto.groups_pb2 import WorkRecord
 from thalweg._proto.plain_pb2 import PutRecord
 
 _HEADERS_MAX = 128
@@ -16,6 +17,7 @@ _BYTES_MAX = 64 * 1024
 _FLAGS_BYTES = 1
 _TIME_BYTES = 8
 _LENGTHS_BYTES = 6
+_KEY_LENGTH_BYTES = 4
 
 _EPOCH = datetime.fromtimestamp(0, timezone.utc)
 _MILLISECOND = timedelta(milliseconds=1)
@@ -35,8 +37,24 @@ class Header(NamedTuple):
 Headers = Mapping[str, bytes | str | None] | Iterable[tuple[str, bytes | str | None]]
 
 
-def encode(headers: Headers | None, producer_time: datetime | None) -> tuple[bytes, int]:
-    """These fields of a `PutRecord`, and what they add to the record's size. Refuses what no stream takes."""
+class Attributes(NamedTuple):
+    """The headers, producer time and Kafka fields of a record that is to be written."""
+
+    #: The serialized fields of a `PutRecord`.
+    fields: bytes = b""
+    #: What they add to the record's size, as the cluster counts it.
+    size: int = 0
+    #: Whether they include a tombstone, a null key or a binary key.
+    has_kafka_fields: bool = False
+
+
+NO_ATTRIBUTES = Attributes()
+
+
+def encode(headers: Headers | None, producer_time: datetime | None) -> Attributes:
+    """The attributes of a new record. Refuses what no stream takes."""
+    if headers is None and producer_time is None:
+        return NO_ATTRIBUTES
     pairs = [] if headers is None else list(headers.items() if isinstance(headers, Mapping) else headers)
     if len(pairs) > _HEADERS_MAX:
         raise _invalid(
@@ -44,20 +62,39 @@ def encode(headers: Headers | None, producer_time: datetime | None) -> tuple[byt
             "data"
         )
     message = PutRecord()
-    size = 0
     for name, value in map(_checked, pairs):
         message.headers.add(name=name, value=value)
-        size += _LENGTHS_BYTES + len(name.encode()) + len(value or b"")
     if producer_time is not None:
         message.producer_time_ms = _millis(producer_time)
+    return _serialized(message)
+
+
+def copy(original: WorkRecord) -> Attributes:
+    """The attributes of a record that was read, unchanged."""
+    message = PutRecord(
+        headers=original.headers, has_null_key=original.has_null_key, is_tombstone=original.is_tombstone
+    )
+    if original.HasField("producer_time_ms"):
+        message.producer_time_ms = original.producer_time_ms
+    if original.HasField("binary_key"):
+        message.binary_key = original.binary_key
+    return _serialized(message)
+
+
+def _serialized(message: PutRecord) -> Attributes:
+    has_kafka_fields = message.HasField("binary_key") or message.has_null_key or message.is_tombstone
+    size = sum(_LENGTHS_BYTES + len(one.name.encode()) + len(one.value) for one in message.headers)
+    if message.HasField("producer_time_ms"):
         size += _TIME_BYTES
-    if size:
+    if message.HasField("binary_key"):
+        size += _KEY_LENGTH_BYTES + len(message.binary_key)
+    if size or has_kafka_fields:
         size += _FLAGS_BYTES
     if size > _BYTES_MAX:
         raise _invalid(
             f"the headers take {size} bytes, but the maximum is {_BYTES_MAX}: move large values into the record's data"
         )
-    return message.SerializeToString(), size
+    return Attributes(message.SerializeToString(), size, has_kafka_fields)
 
 
 def time_of(millis: int) -> datetime:

@@ -23,6 +23,7 @@ from operator import attrgetter
 from thalweg import _errors, _fork
 from thalweg._delivery import Delivery, Outcomes, Position, keep
 from thalweg._errors import CertificateError, ThalwegError, UnavailableError
+from thalweg._headers import NO_ATTRIBUTES, Attributes
 from thalweg._http2 import Sending
 from thalweg._proto.error_pb2 import Error
 from thalweg._proto.plain_pb2 import PutFailure, PutRequest, PutResponse, PutSize
@@ -117,14 +118,17 @@ class Outbox:
         self._on_room: list[Callable[[], None]] = []
         _fork.watch(self, lock)
 
-    def add(self, content: bytes, counted_bytes: int, *, only_if_room: bool, has_attributes: bool = False) -> Delivery:
+    def add(
+        self, content: bytes, counted_bytes: int, *, only_if_room: bool, attributes: Attributes = NO_ATTRIBUTES
+    ) -> Delivery:
         """Takes an encoded record. If there is too much in the buffer then, the caller has to wait."""
         with self._lock:
             if self._is_closed:
                 raise _errors.InvalidRequestError("the producer is closed", reason="INVALID_ARGUMENT")
             delivery = Delivery(content, counted_bytes, time.monotonic() + self._timeout)
-            if has_attributes:
+            if attributes.size:
                 delivery._has_attributes = True
+                delivery._has_kafka_fields = attributes.has_kafka_fields
             buffered = self._buffered_bytes + delivery._bytes
             if only_if_room and self._buffered_bytes and buffered > self._max_buffered_bytes:
                 message = (
@@ -260,8 +264,8 @@ class Outbox:
                     request_id=request_id,
                 )
                 outcomes = list(zip(request.deliveries, results + [unknown] * missing, strict=False))[request.expired :]
-                if not response.keeps_headers:
-                    outcomes = _of_old_node(outcomes, request_id)
+                if not (response.keeps_headers and response.keeps_kafka_fields):
+                    outcomes = _of_old_node(outcomes, response, request_id)
             self._forget(request)
             # A node that is cut off from the others answers too: it gives up on each record at its deadline.
             if not all(isinstance(outcome, ThalwegError) and _errors.is_transient(outcome) for _, outcome in outcomes):
@@ -423,18 +427,24 @@ def _repeated(request: _Request) -> bytes:
     return request.message + PutRequest(is_retry=True, timeout_ms=_timeout_ms(request.deliveries)).SerializeToString()
 
 
-def _of_old_node(outcomes: Outcomes, request_id: str) -> Outcomes:
-    """Fails the records that a node of a release without headers has written without theirs."""
+def _of_old_node(outcomes: Outcomes, response: PutResponse, request_id: str) -> Outcomes:
+    """Fails the records that a node of an earlier release has written without some of their attributes."""
 
-    def lost(written: Position) -> ThalwegError:
+    def checked(delivery: Delivery, written: Position) -> Position | ThalwegError:
+        if delivery._has_attributes and not response.keeps_headers:
+            dropped = "headers and producer time"
+        elif delivery._has_kafka_fields and not response.keeps_kafka_fields:
+            dropped = "Kafka key or tombstone"
+        else:
+            return written
         message = (
-            f"the record was written as {written.sequence_number} of shard {written.shard}, but without its headers "
-            "and producer time, which the node does not support: upgrade all nodes"
+            f"the record was written as {written.sequence_number} of shard {written.shard}, but without its "
+            f"{dropped}, which the node does not support: upgrade all nodes"
         )
         return _errors.from_reason("INVALID_ARGUMENT", message, perhaps_applied=True, request_id=request_id)
 
     return [
-        (delivery, lost(outcome) if delivery._has_attributes and isinstance(outcome, Position) else outcome)
+        (delivery, checked(delivery, outcome) if isinstance(outcome, Position) else outcome)
         for delivery, outcome in outcomes
     ]
 

@@ -21,7 +21,8 @@ from thalweg import _forwarded, _headers, _put_record, _tracing
 from thalweg._cluster import Cluster
 from thalweg._delivery import Delivery, Position
 from thalweg._errors import InvalidRequestError, ThalwegError
-from thalweg._headers import Headers
+from thalweg._headers import Attributes, Headers
+from thalweg._record import ReadRecord
 from thalweg._sender import Sender
 
 _KEY_CHARACTERS_MAX = 256
@@ -115,11 +116,24 @@ class Producer:
         producer_time: the time of the event, with a time zone. The cluster keeps whole milliseconds.
         wait: whether to wait while the buffer is full. Otherwise `BufferFullError` is raised.
         """
-        sender, delivery = self._add(
-            partition_key, data, explicit_hash_key, headers, producer_time, only_if_room=not wait
-        )
+        attributes = _headers.encode(headers, producer_time)
+        sender, delivery = self._add(partition_key, data, explicit_hash_key, attributes, only_if_room=not wait)
         sender.wait_for_room(delivery)
         return delivery
+
+    def forward(self, record: ReadRecord, *, wait: bool = True) -> Future[Position]:
+        """As `send`, for a copy of a record that was read.
+
+        The copy has the same partition key, explicit hash key, data, headers and producer time, and keeps a Kafka
+        tombstone, null key or binary key.
+        """
+        sender, delivery = self._add_copy(record, only_if_room=not wait)
+        sender.wait_for_room(delivery)
+        return delivery
+
+    async def forward_async(self, record: ReadRecord) -> asyncio.Future[Position]:
+        """As `forward`, for coroutines. Like `send_async`, it returns before the record is written."""
+        return await self._await_room(*self._add_copy(record, only_if_room=False))
 
     async def put(
         self,
@@ -149,8 +163,14 @@ class Producer:
         producer_time: datetime | None = None,
     ) -> asyncio.Future[Position]:
         """As `send`, for coroutines. Nothing is written when it returns: `await` its result too, or use `put`."""
+        attributes = _headers.encode(headers, producer_time)
+        sender, delivery = self._add(partition_key, data, explicit_hash_key, attributes, only_if_room=False)
+        return await self._await_room(sender, delivery)
+
+    @staticmethod
+    async def _await_room(sender: Sender, delivery: Delivery) -> asyncio.Future[Position]:
+        """Waits while the buffer is full, and returns the future of the record."""
         loop = asyncio.get_running_loop()
-        sender, delivery = self._add(partition_key, data, explicit_hash_key, headers, producer_time, only_if_room=False)
         is_forwarded = _forwarded.current.get() is not None
         outcome = _forwarded.AsyncDelivery(delivery) if is_forwarded else asyncio.wrap_future(delivery, loop=loop)
         if not sender.outbox.has_room():
@@ -199,22 +219,27 @@ class Producer:
             # The exception that ends the `with` says more.
             _log.warning("a record has failed: %s", error)
 
+    def _add_copy(self, record: ReadRecord, *, only_if_room: bool) -> tuple[Sender, Delivery]:
+        if not isinstance(record, ReadRecord):
+            raise TypeError(f"`forward` needs a record that was read, not a {type(record).__name__}: use `send`")
+        attributes = _headers.copy(record._messages[record._place])
+        return self._add(
+            record.partition_key, record.data, record.explicit_hash_key, attributes, only_if_room=only_if_room
+        )
+
     def _add(
         self,
         partition_key: str,
         data: bytes | str,
         explicit_hash_key: int | str | None,
-        headers: Headers | None,
-        producer_time: datetime | None,
+        attributes: Attributes,
         *,
         only_if_room: bool,
     ) -> tuple[Sender, Delivery]:
-        more, attribute_bytes = b"", 0
-        if headers is not None or producer_time is not None:
-            more, attribute_bytes = _headers.encode(headers, producer_time)
+        more = attributes.fields
         if traceparent := _tracing.traceparent():
             more += _put_record.traceparent(traceparent)
-        record, size = _record(partition_key, data, explicit_hash_key, more, attribute_bytes)
+        record, size = _record(partition_key, data, explicit_hash_key, more, attributes.size)
         if self._is_closed:
             raise InvalidRequestError("the producer is closed", reason="INVALID_ARGUMENT")
         sender = self._senders.get(os.getpid())
@@ -222,9 +247,7 @@ class Producer:
             # Several threads may come here. The first one wins, without a lock.
             sender = self._senders.setdefault(os.getpid(), self._new_sender())
         sender.start()
-        delivery = sender.outbox.add(
-            record, size + len(traceparent), only_if_room=only_if_room, has_attributes=attribute_bytes > 0
-        )
+        delivery = sender.outbox.add(record, size + len(traceparent), only_if_room=only_if_room, attributes=attributes)
         _forwarded.note(delivery)
         return sender, delivery
 

@@ -1,16 +1,17 @@
-/** The headers of a new record and its producer's time: their forms, their size and their limits. */
+/** The headers, producer time and Kafka fields of a new record: their forms, their size and their limits. */
 
 import { types } from "node:util";
 
 import { InvalidRequestError } from "../errors.js";
 import type { Header } from "../proto/thalweg/v1/groups.js";
-import type { PutRecord } from "../proto/thalweg/v1/plain.js";
+import type { PutRecord, PutResponse } from "../proto/thalweg/v1/plain.js";
+import { dateOf, hasKafkaFields, type ReadRecord } from "../record.js";
 
 const HEADERS_MAX = 128;
 const NAME_BYTES_MAX = 256;
 const BYTES_MAX = 64 * 1024;
 /** What the batch format of record.proto needs besides names and values. */
-const FORMAT_BYTES = { flags: 1, time: 8, lengths: 6 };
+const FORMAT_BYTES = { flags: 1, time: 8, lengths: 6, keyLength: 4 };
 /** Shared by all messages without headers. */
 const NO_HEADERS: Header[] = [];
 
@@ -62,17 +63,43 @@ export function toMillis(time: Date | undefined): bigint | undefined {
   return BigInt(time.getTime());
 }
 
-/** Whether the program has given the record headers or a time. */
-export function hasAttributes(message: PutRecord): boolean {
-  return message.headers.length > 0 || message.producerTimeMs !== undefined;
+/**
+ * If the record was read from a stream, adds to its message what `NewRecord` cannot express. A partition key, data or
+ * producer time that the program has set since then takes precedence.
+ */
+export function keepAsRead(record: object, message: PutRecord): void {
+  const { asRead, binaryKey, hasNullKey, isTombstone } = record as Partial<ReadRecord>;
+  if (asRead === undefined) return;
+  if (message.partitionKey === asRead.partitionKey) {
+    message.binaryKey = binaryKey === undefined ? undefined : Buffer.from(binaryKey);
+    message.hasNullKey = hasNullKey === true;
+  }
+  message.isTombstone = isTombstone === true && message.data.length === 0;
+  if (asRead.producerTimeMs !== undefined) {
+    const exact = BigInt(asRead.producerTimeMs);
+    if (message.producerTimeMs === toMillis(dateOf(exact))) message.producerTimeMs = exact;
+  }
 }
 
-/** What the headers and the time add to the size of a record, as the cluster counts it. */
+function hasAttributes(message: PutRecord): boolean {
+  return message.headers.length > 0 || message.producerTimeMs !== undefined || hasKafkaFields(message);
+}
+
+/** Names the part of a written record that a node of an earlier release has ignored, if any. */
+export function droppedAttributes(message: PutRecord, response: PutResponse): string | undefined {
+  if (!response.keepsHeaders && hasAttributes(message)) return "headers and producer time";
+  if (!response.keepsKafkaFields && hasKafkaFields(message)) return "Kafka key or tombstone";
+  return undefined;
+}
+
+/** What the headers, the time and the Kafka fields add to the size of a record, as the cluster counts it. */
 export function attributeBytes(message: PutRecord): number {
   if (!hasAttributes(message)) return 0;
+  const timeBytes = message.producerTimeMs === undefined ? 0 : FORMAT_BYTES.time;
+  const keyBytes = message.binaryKey === undefined ? 0 : FORMAT_BYTES.keyLength + message.binaryKey.length;
   return message.headers.reduce(
     (sum, { name, value }) => sum + FORMAT_BYTES.lengths + Buffer.byteLength(name) + (value?.length ?? 0),
-    FORMAT_BYTES.flags + (message.producerTimeMs === undefined ? 0 : FORMAT_BYTES.time),
+    FORMAT_BYTES.flags + timeBytes + keyBytes,
   );
 }
 

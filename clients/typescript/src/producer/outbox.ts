@@ -14,7 +14,7 @@ import Denque from "denque";
 
 import { fromFailure, InvalidRequestError, ThalwegError } from "../errors.js";
 import type { PutFailure, PutRecord, PutResponse, PutSize } from "../proto/thalweg/v1/plain.js";
-import { attributeBytes, hasAttributes } from "./attributes.js";
+import { attributeBytes, droppedAttributes } from "./attributes.js";
 
 /** That of a full request unless the node advises another. A larger record has a request of its own. */
 const USUAL_SIZE: PutSize = { records: 2_000, bytes: 4 * 1024 * 1024 };
@@ -121,23 +121,25 @@ export class Outbox {
   }
 
   /** Notes the results of a request. `requestId` names the call in the errors of its records. */
-  answer({ number, results, advised, keepsHeaders }: PutResponse, requestId: string | undefined): void {
+  answer(response: PutResponse, requestId: string | undefined): void {
+    const { number, results, advised } = response;
     this.#full = advised ?? USUAL_SIZE;
     const request = this.#unanswered.get(number);
     if (request === undefined) return;
     this.#unanswered.delete(number);
     for (const [place, pending] of request.pending.entries()) {
       const result = results[place];
+      const dropped = droppedAttributes(pending.message, response);
       if (result === undefined) {
         const message =
           "the node's response has no result for the record: the node runs an incompatible version or has a bug";
         this.#reject(pending, new ThalwegError(message, { reason: "INTERNAL", perhapsApplied: true, requestId }));
       } else if (result.failure !== undefined) {
         this.#reject(pending, fromFailure(result.failure, requestId));
-      } else if (!keepsHeaders && hasAttributes(pending.message)) {
+      } else if (dropped !== undefined) {
         const message =
-          `the record was written as ${result.sequenceNumber} of shard ${result.shard}, but without its headers and ` +
-          "producer time, which the node does not support: upgrade all nodes";
+          `the record was written as ${result.sequenceNumber} of shard ${result.shard}, but without its ${dropped}, ` +
+          "which the node does not support: upgrade all nodes";
         this.#reject(pending, new InvalidRequestError(message, { perhapsApplied: true, requestId }));
       } else {
         this.#settle(pending);

@@ -3,14 +3,14 @@
 import { InvalidRequestError } from "../errors.js";
 import type { PutRecord } from "../proto/thalweg/v1/plain.js";
 import { activeTraceparent } from "../tracing.js";
-import { checkedAttributeBytes, type NewHeaders, toHeaders, toMillis } from "./attributes.js";
+import { checkedAttributeBytes, keepAsRead, type NewHeaders, toHeaders, toMillis } from "./attributes.js";
 
 const KEY_CHARACTERS_MAX = 256;
 /** Most bytes of data, partition key and headers together that any stream takes. */
 export const RECORD_BYTES_MAX = 10 * 1024 * 1024;
 const HASH_KEY_END = 1n << 128n;
 
-/** A record to write. */
+/** A record to write. A record that was read is one too, and keeps its Kafka tombstone, null key or binary key. */
 export interface NewRecord {
   /** 1 to 256 characters. Records of one partition key are in one shard, and stay in order. */
   partitionKey: string;
@@ -48,14 +48,18 @@ export function toMessage(record: NewRecord): PutRecord {
     throw new InvalidRequestError("`data` must be a string or bytes: use JSON.stringify for objects");
   }
   const bytes = typeof data === "string" ? Buffer.from(data) : Buffer.from(data);
-  const message = {
+  const message: PutRecord = {
     partitionKey,
     data: bytes,
     explicitHashKey: hashKey(explicitHashKey),
     headers: toHeaders(record.headers),
     producerTimeMs: toMillis(record.producerTime),
     traceparent: activeTraceparent(),
+    binaryKey: undefined,
+    hasNullKey: false,
+    isTombstone: false,
   };
+  keepAsRead(record, message);
   const size = bytes.length + checkedAttributeBytes(message);
   if (size + Buffer.byteLength(partitionKey) > RECORD_BYTES_MAX) {
     throw new InvalidRequestError(

@@ -112,6 +112,7 @@ export class FakeNode {
         refused: undefined,
         advised: undefined,
         keepsHeaders: false,
+        keepsKafkaFields: false,
       });
       answered = answered.then(async () => {
         if (!this.#calls.has(call)) return;
@@ -321,5 +322,12 @@ export function listen(server: Server, port: number): Promise<string> {
 /** The response that refuses a request. */
 export function refusal(request: PutRequest, reason: keyof typeof Error_Reason, message: string): PutResponse {
   const refused = { reason: Error_Reason[reason], message, perhapsApplied: false };
-  return { number: request.number, results: [], refused, advised: undefined, keepsHeaders: false };
+  return {
+    number: request.number,
+    results: [],
+    refused,
+    advised: undefined,
+    keepsHeaders: false,
+    keepsKafkaFields: false,
+  };
 }

@@ -8,20 +8,26 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class PutRecord(_message.Message):
-    __slots__ = ("partition_key", "data", "explicit_hash_key", "headers", "producer_time_ms", "traceparent")
+    __slots__ = ("partition_key", "data", "explicit_hash_key", "headers", "producer_time_ms", "traceparent", "binary_key", "is_tombstone", "has_null_key")
     PARTITION_KEY_FIELD_NUMBER: _ClassVar[int]
     DATA_FIELD_NUMBER: _ClassVar[int]
     EXPLICIT_HASH_KEY_FIELD_NUMBER: _ClassVar[int]
     HEADERS_FIELD_NUMBER: _ClassVar[int]
     PRODUCER_TIME_MS_FIELD_NUMBER: _ClassVar[int]
     TRACEPARENT_FIELD_NUMBER: _ClassVar[int]
+    BINARY_KEY_FIELD_NUMBER: _ClassVar[int]
+    IS_TOMBSTONE_FIELD_NUMBER: _ClassVar[int]
+    HAS_NULL_KEY_FIELD_NUMBER: _ClassVar[int]
     partition_key: str
     data: bytes
     explicit_hash_key: str
     headers: _containers.RepeatedCompositeFieldContainer[_groups_pb2.Header]
     producer_time_ms: int
     traceparent: str
-    def __init__(self, partition_key: _Optional[str] = ..., data: _Optional[bytes] = ..., explicit_hash_key: _Optional[str] = ..., headers: _Optional[_Iterable[_Union[_groups_pb2.Header, _Mapping]]] = ..., producer_time_ms: _Optional[int] = ..., traceparent: _Optional[str] = ...) -> None: ...
+    binary_key: bytes
+    is_tombstone: bool
+    has_null_key: bool
+    def __init__(self, partition_key: _Optional[str] = ..., data: _Optional[bytes] = ..., explicit_hash_key: _Optional[str] = ..., headers: _Optional[_Iterable[_Union[_groups_pb2.Header, _Mapping]]] = ..., producer_time_ms: _Optional[int] = ..., traceparent: _Optional[str] = ..., binary_key: _Optional[bytes] = ..., is_tombstone: bool = ..., has_null_key: bool = ...) -> None: ...
 
 class PutRequest(_message.Message):
     __slots__ = ("stream_name", "records", "producer_id", "number", "is_retry", "timeout_ms")
@@ -40,18 +46,20 @@ class PutRequest(_message.Message):
     def __init__(self, stream_name: _Optional[str] = ..., records: _Optional[_Iterable[_Union[PutRecord, _Mapping]]] = ..., producer_id: _Optional[bytes] = ..., number: _Optional[int] = ..., is_retry: bool = ..., timeout_ms: _Optional[int] = ...) -> None: ...
 
 class PutResponse(_message.Message):
-    __slots__ = ("number", "results", "refused", "advised", "keeps_headers")
+    __slots__ = ("number", "results", "refused", "advised", "keeps_headers", "keeps_kafka_fields")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     RESULTS_FIELD_NUMBER: _ClassVar[int]
     REFUSED_FIELD_NUMBER: _ClassVar[int]
     ADVISED_FIELD_NUMBER: _ClassVar[int]
     KEEPS_HEADERS_FIELD_NUMBER: _ClassVar[int]
+    KEEPS_KAFKA_FIELDS_FIELD_NUMBER: _ClassVar[int]
     number: int
     results: _containers.RepeatedCompositeFieldContainer[PutResult]
     refused: PutFailure
     advised: PutSize
     keeps_headers: bool
-    def __init__(self, number: _Optional[int] = ..., results: _Optional[_Iterable[_Union[PutResult, _Mapping]]] = ..., refused: _Optional[_Union[PutFailure, _Mapping]] = ..., advised: _Optional[_Union[PutSize, _Mapping]] = ..., keeps_headers: bool = ...) -> None: ...
+    keeps_kafka_fields: bool
+    def __init__(self, number: _Optional[int] = ..., results: _Optional[_Iterable[_Union[PutResult, _Mapping]]] = ..., refused: _Optional[_Union[PutFailure, _Mapping]] = ..., advised: _Optional[_Union[PutSize, _Mapping]] = ..., keeps_headers: bool = ..., keeps_kafka_fields: bool = ...) -> None: ...
 
 class PutSize(_message.Message):
     __slots__ = ("records", "bytes")

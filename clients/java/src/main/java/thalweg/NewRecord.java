@@ -6,6 +6,7 @@ import java.time.Instant;
 import java.util.Objects;
 import java.util.Optional;
 import thalweg.proto.v1.PutRecord;
+import thalweg.proto.v1.WorkRecord;
 
 /**
  * A record to write that has more than a key and data.
@@ -45,6 +46,28 @@ public final class NewRecord {
     public NewRecord(String partitionKey, String text) {
         message.setPartitionKey(Objects.requireNonNull(partitionKey, NO_KEY));
         message.setData(ByteString.copyFromUtf8(Objects.requireNonNull(text, NO_DATA)));
+    }
+
+    /**
+     * A copy of a record that was read, for forwarding it. The copy has the same partition key, explicit hash key,
+     * data, headers and producer time, and keeps a Kafka tombstone, null key or binary key.
+     *
+     * @param record a record from a reader or a worker
+     */
+    public NewRecord(StreamRecord record) {
+        WorkRecord original = record.message();
+        message.setPartitionKey(original.getPartitionKey())
+                .setExplicitHashKey(original.getExplicitHashKey())
+                .setData(original.getData())
+                .addAllHeaders(original.getHeadersList())
+                .setHasNullKey(original.getHasNullKey())
+                .setIsTombstone(original.getIsTombstone());
+        if (original.hasProducerTimeMs()) {
+            message.setProducerTimeMs(original.getProducerTimeMs());
+        }
+        if (original.hasBinaryKey()) {
+            message.setBinaryKey(original.getBinaryKey());
+        }
     }
 
     /**

@@ -213,11 +213,12 @@ final class Outbox {
         if (result.hasFailure()) {
             return record.failed(failure(result.getFailure(), batch.isPerhapsApplied, requestId));
         }
-        if (!response.getKeepsHeaders() && Attributes.areIn(record.message)) {
+        Optional<String> dropped = Attributes.dropped(record.message, response);
+        if (dropped.isPresent()) {
             String form =
-                    "the record was written as %s of shard %d, but without its headers and producer time, which the "
-                            + "node does not support: upgrade all nodes";
-            String message = form.formatted(result.getSequenceNumber(), result.getShard());
+                    "the record was written as %s of shard %d, but without its %s, which the node does not support: "
+                            + "upgrade all nodes";
+            String message = form.formatted(result.getSequenceNumber(), result.getShard(), dropped.get());
             return record.failed(Errors.create("INVALID_ARGUMENT", message, true, requestId));
         }
         return record.written(new Position(result.getShard(), result.getSequenceNumber()));

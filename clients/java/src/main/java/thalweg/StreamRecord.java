@@ -301,6 +301,10 @@ public final class StreamRecord {
                 .formatted(sequenceNumber(), shard(), partitionKey(), message.getData().size());
     }
 
+    WorkRecord message() {
+        return message;
+    }
+
     Lease lease() {
         return lease;
     }

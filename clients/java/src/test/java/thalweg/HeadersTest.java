@@ -26,6 +26,8 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Consumer;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
+import thalweg.proto.v1.PutRecord;
+import thalweg.proto.v1.PutResponse;
 import thalweg.proto.v1.WorkRecord;
 
 /** Headers, the producer's time, and the traces of OpenTelemetry. */
@@ -113,6 +115,41 @@ class HeadersTest {
         assertFalse(record.hasNullKey());
         WorkRecord withoutKey = WorkRecord.newBuilder().setHasNullKey(true).build();
         assertTrue(new StreamRecord(new Lease(null, 0, 0, 0), withoutKey, 0).hasNullKey());
+    }
+
+    private static NewRecord forwarded(WorkRecord.Builder message) {
+        return new NewRecord(new StreamRecord(new Lease(null, 0, 0, 0), message.setPartitionKey("key").build(), 0));
+    }
+
+    @Test
+    void aForwardedRecordKeepsEveryField() {
+        ByteString key = ByteString.copyFrom(new byte[] {-1});
+        WorkRecord.Builder tombstone = WorkRecord.newBuilder().setBinaryKey(key).setIsTombstone(true);
+        tombstone.setExplicitHashKey("7").setProducerTimeMs(Long.MAX_VALUE).addHeaders(HEADERS.get(3).message);
+        PutRecord.Builder wanted = PutRecord.newBuilder().setPartitionKey("key").setBinaryKey(key).setIsTombstone(true);
+        wanted.setExplicitHashKey("7").setProducerTimeMs(Long.MAX_VALUE).addHeaders(HEADERS.get(3).message);
+        assertEquals(wanted.build(), forwarded(tombstone).message.build());
+
+        ByteString data = ByteString.copyFromUtf8("data");
+        assertEquals(
+                PutRecord.newBuilder().setPartitionKey("key").setData(data).setHasNullKey(true).build(),
+                forwarded(WorkRecord.newBuilder().setData(data).setHasNullKey(true)).message.build());
+    }
+
+    @Test
+    void aForwardedRecordFailsOnlyIfAnOldNodeDropsItsKafkaFields() {
+        List<NewRecord> records =
+                List.of(
+                        forwarded(WorkRecord.newBuilder().setBinaryKey(ByteString.EMPTY)),
+                        forwarded(WorkRecord.newBuilder().setHasNullKey(true)),
+                        forwarded(WorkRecord.newBuilder().setIsTombstone(true)));
+        PutResponse old = PutResponse.newBuilder().setKeepsHeaders(true).build();
+        PutResponse current = old.toBuilder().setKeepsKafkaFields(true).build();
+        for (NewRecord record : records) {
+            assertEquals(Optional.of("Kafka key or tombstone"), Attributes.dropped(record.message.build(), old));
+            assertEquals(Optional.empty(), Attributes.dropped(record.message.build(), current));
+        }
+        assertEquals(Optional.empty(), Attributes.dropped(record().headers(HEADERS).message.build(), old));
     }
 
     @Test

@@ -33,6 +33,9 @@ export interface PutRecord {
   headers: Header[];
   producerTimeMs?: bigint | undefined;
   traceparent: string;
+  binaryKey?: Buffer | undefined;
+  isTombstone: boolean;
+  hasNullKey: boolean;
 }
 
 export interface PutRequest {
@@ -50,6 +53,7 @@ export interface PutResponse {
   refused: PutFailure | undefined;
   advised: PutSize | undefined;
   keepsHeaders: boolean;
+  keepsKafkaFields: boolean;
 }
 
 export interface PutSize {
@@ -109,6 +113,9 @@ function createBasePutRecord(): PutRecord {
     headers: [],
     producerTimeMs: undefined,
     traceparent: "",
+    binaryKey: undefined,
+    isTombstone: false,
+    hasNullKey: false,
   };
 }
 
@@ -134,6 +141,15 @@ export const PutRecord: MessageFns<PutRecord> = {
     }
     if (message.traceparent !== "") {
       writer.uint32(50).string(message.traceparent);
+    }
+    if (message.binaryKey !== undefined) {
+      writer.uint32(58).bytes(message.binaryKey);
+    }
+    if (message.isTombstone !== false) {
+      writer.uint32(64).bool(message.isTombstone);
+    }
+    if (message.hasNullKey !== false) {
+      writer.uint32(72).bool(message.hasNullKey);
     }
     return writer;
   },
@@ -199,6 +215,30 @@ export const PutRecord: MessageFns<PutRecord> = {
             message.traceparent = reader.string();
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.binaryKey = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.isTombstone = reader.bool();
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.hasNullKey = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -224,6 +264,9 @@ export const PutRecord: MessageFns<PutRecord> = {
       ? BigInt(object.producerTimeMs)
       : undefined;
     message.traceparent = object.traceparent ?? "";
+    message.binaryKey = object.binaryKey ?? undefined;
+    message.isTombstone = object.isTombstone ?? false;
+    message.hasNullKey = object.hasNullKey ?? false;
     return message;
   },
 };
@@ -347,7 +390,14 @@ export const PutRequest: MessageFns<PutRequest> = {
 };
 
 function createBasePutResponse(): PutResponse {
-  return { number: 0n, results: [], refused: undefined, advised: undefined, keepsHeaders: false };
+  return {
+    number: 0n,
+    results: [],
+    refused: undefined,
+    advised: undefined,
+    keepsHeaders: false,
+    keepsKafkaFields: false,
+  };
 }
 
 export const PutResponse: MessageFns<PutResponse> = {
@@ -369,6 +419,9 @@ export const PutResponse: MessageFns<PutResponse> = {
     }
     if (message.keepsHeaders !== false) {
       writer.uint32(40).bool(message.keepsHeaders);
+    }
+    if (message.keepsKafkaFields !== false) {
+      writer.uint32(48).bool(message.keepsKafkaFields);
     }
     return writer;
   },
@@ -426,6 +479,14 @@ export const PutResponse: MessageFns<PutResponse> = {
             message.keepsHeaders = reader.bool();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.keepsKafkaFields = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -452,6 +513,7 @@ export const PutResponse: MessageFns<PutResponse> = {
       ? PutSize.fromPartial(object.advised)
       : undefined;
     message.keepsHeaders = object.keepsHeaders ?? false;
+    message.keepsKafkaFields = object.keepsKafkaFields ?? false;
     return message;
   },
 };
