@@ -59,7 +59,7 @@ impl fmt::Display for Lowering {
             0 => f.write_str("; this cannot be undone"),
             secs => write!(
                 f,
-                "; to bring them back, run `thalweg stream retention {} {from}` within {}",
+                "; to bring them back, run `thalweg stream change {} --retention {from}` within {}",
                 self.stream,
                 human::seconds(secs)
             ),
@@ -91,7 +91,7 @@ mod tests {
         let lowering = Lowering { stream: "orders".parse().unwrap(), from_hours: 365 * 24, to_hours: 365, preview };
         let text = lowering.to_string();
         assert!(text.contains("from 365d to 365h deletes about 7 records (540 B)"), "{text}");
-        assert!(text.ends_with("run `thalweg stream retention orders 365d` within 1d"), "{text}");
+        assert!(text.ends_with("run `thalweg stream change orders --retention 365d` within 1d"), "{text}");
         let unmeasured = Lowering { preview: RetentionPreview { unknown_shards: 1, ..Default::default() }, ..lowering };
         assert!(unmeasured.to_string().ends_with("(they could not be counted); this cannot be undone"));
     }
