@@ -229,6 +229,17 @@ impl LogState {
         }
     }
 
+    /// Filters a checkpoint that the mover took when the trim point was `trimmed`. If a later trim has brought a checkpoint
+    /// of the same index, that one is newer: the state of a group that is being loaded changes without an entry.
+    pub(crate) fn unless_superseded(
+        &self,
+        checkpoint: Option<(u64, Bytes)>,
+        trimmed: Option<(u64, u64)>,
+    ) -> Option<(u64, Bytes)> {
+        let present = self.checkpoint.as_ref().map(|(applied, _)| *applied);
+        checkpoint.filter(|(applied, _)| trimmed == self.log.trimmed() || Some(*applied) != present)
+    }
+
     /// Whether the checkpoint includes an entry at or above `moved_end` that the writer has not written yet.
     /// Were the checkpoint saved and the entry lost, the next start would find a log that ends before the
     /// applied state.

@@ -61,7 +61,8 @@ impl StagedGroup {
             let moved = meta.moved_end.saturating_sub(state.log.moved_end());
             state.log.set_moved_end(meta.moved_end);
             // Not earlier: a trim must not rely on a checkpoint that is not durable.
-            state.raise_checkpoint(meta.checkpoint);
+            let checkpoint = state.unless_superseded(meta.checkpoint, meta.trimmed);
+            state.raise_checkpoint(checkpoint);
             state.stored_entries += moved;
             let Some(first) = drop_below else { return 0 };
             let live = meta.moved_end.saturating_sub(first);
@@ -78,13 +79,13 @@ pub(super) fn stage(
     group: &Arc<GroupMemory>,
     bytes: &mut RoundBytes,
 ) -> Result<Option<StagedGroup>, StoreError> {
-    let anything_applied = {
+    let (anything_applied, trimmed) = {
         let state = group.lock();
         let unchanged = !state.dirty && state.log.applied_end() == state.log.moved_end();
         if unchanged || state.pending_destroys > 0 || state.store_has_destroyed {
             return Ok(None);
         }
-        state.log.applied_end() > 0
+        (state.log.applied_end() > 0, state.log.trimmed())
     };
     let checkpoint = if anything_applied { group.ask_checkpoint() } else { None };
     let (incarnation, from, upto) = group.update(|state| {
@@ -113,6 +114,7 @@ pub(super) fn stage(
         state.repairs.extend(repaired);
         return Ok(None);
     }
+    let checkpoint = state.unless_superseded(checkpoint, trimmed);
     Ok(Some(stage_meta(&mut state, group, reached, checkpoint, repaired)))
 }
 

@@ -455,3 +455,33 @@ fn copies_of_entries_that_a_trim_has_shown_to_be_applied_add_nothing_at_the_next
     assert_eq!((node.report.damaged.clone(), state.last, state.applied_hint), (None, Some((2, 1)), Some(2)));
     assert_eq!(read_all(&node.log.group(A), 1, 100_000), entries(1..3, 500));
 }
+
+/// Lets a trim of group A change its state without a new entry, as in a shard that a standby loads. The trim happens
+/// while the mover asks `asked` for a checkpoint, and after it has taken the one of group A.
+fn trim_during_a_round(asked: GroupId) -> Node {
+    let node = Node::start();
+    node.put(A, entries(0..10, 100));
+    node.put(B, entries(0..1, 10));
+    node.log.group(A).set_applied(9);
+    node.log.group(B).set_applied(0);
+    let a = node.log.group(A);
+    a.set_checkpoint_source(Arc::new(|| Some((9, Bytes::from("before the trim")))));
+    node.log.group(asked).set_checkpoint_source(Arc::new(move || {
+        a.set_checkpoint_source(Arc::new(|| Some((9, Bytes::from("after the trim")))));
+        a.trim(4, 1, ignored());
+        (asked == A).then(|| (9, Bytes::from("before the trim")))
+    }));
+    node.log.flush().unwrap();
+    node.write();
+    node
+}
+
+#[test]
+fn the_checkpoint_of_a_trim_is_not_replaced_by_an_earlier_one_of_the_same_index() {
+    for asked in [A, B] {
+        let node = trim_during_a_round(asked);
+        let expected = Some((9, Bytes::from("after the trim")));
+        assert_eq!(node.log.group(A).state().checkpoint, expected, "asked group {asked}");
+        assert_eq!(node.crash().log.group(A).state().checkpoint, expected, "asked group {asked}, after a crash");
+    }
+}
