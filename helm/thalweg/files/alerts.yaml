@@ -199,9 +199,17 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The {{ $labels.kind }} {{ $labels.reader }} waits until a move of the cluster is confirmed"
-          description: "If the cluster has moved and is no copy, run `thalweg admin confirm-move`."
+          summary: "The {{ $labels.kind }} {{ $labels.reader }} is held, because the cluster may be a copy"
+          description: "`thalweg status` gives the reason. If this cluster is to run the jobs, run `thalweg admin confirm-move`."
           runbook_url: docs/operations.md#thalwegjobsheld
+      - alert: ThalwegOwnershipDisputed
+        expr: max(thalweg_ownership_disputed) == 1
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "Another cluster owns, or also claims, this cluster's jobs, backups or tiered records"
+          description: "`thalweg status` gives the reason and the remedy."
+          runbook_url: docs/operations.md#thalwegownershipdisputed
       - alert: ThalwegDeliveryRefusesRecords
         expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{state="refusing"}[2m])) == 1
         for: 1m

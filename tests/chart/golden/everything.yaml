@@ -319,15 +319,27 @@ spec:
             severity: warning
         - alert: ThalwegJobsHeld
           annotations:
-            description: If the cluster has moved and is no copy, run `thalweg admin confirm-move`.
+            description: '`thalweg status` gives the reason. If this cluster is to run the
+              jobs, run `thalweg admin confirm-move`.'
             runbook_url: https://handbook.example/thalweg#thalwegjobsheld
-            summary: The {{ $labels.kind }} {{ $labels.reader }} waits until a move of the
-              cluster is confirmed
+            summary: The {{ $labels.kind }} {{ $labels.reader }} is held, because the cluster
+              may be a copy
           expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{namespace="default",job="streams-thalweg-nodes",state="held"}[2m]))
             == 1
           for: 5m
           labels:
             severity: warning
+        - alert: ThalwegOwnershipDisputed
+          annotations:
+            description: '`thalweg status` gives the reason and the remedy.'
+            runbook_url: https://handbook.example/thalweg#thalwegownershipdisputed
+            summary: Another cluster owns, or also claims, this cluster's jobs, backups or
+              tiered records
+          expr: max(thalweg_ownership_disputed{namespace="default",job="streams-thalweg-nodes"})
+            == 1
+          for: 3m
+          labels:
+            severity: critical
         - alert: ThalwegDeliveryRefusesRecords
           annotations:
             description: '`thalweg deliver describe {{ $labels.reader }}` says why.'

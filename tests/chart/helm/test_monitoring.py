@@ -24,6 +24,7 @@ OPERATIONS = ROOT / "docs" / "operations.md"
 TABLE = "| metric | type | labels | meaning |\n|---|---|---|---|\n"
 # A day of retention left for the consumer, and counters that stand still.
 HEALTHY = {
+    "thalweg_ownership_disputed": "0x90",
     "thalweg_ready": "1x90",
     "thalweg_peers_expected": "2x90",
     "thalweg_shards_without_leader": "0x90",
@@ -106,6 +107,7 @@ TROUBLE = {
     "ThalwegJobFails": ('thalweg_reader_state kind="trigger",state="failing"', "1x90", 10),
     "ThalwegJobBehind": ('thalweg_reader_state kind="trigger",state="late"', "1x90", 15),
     "ThalwegJobPaused": ('thalweg_reader_state kind="queue",state="paused"', "1x90", 60),
+    "ThalwegOwnershipDisputed": ("thalweg_ownership_disputed", "1x90", 3),
     "ThalwegJobsHeld": ('thalweg_reader_state kind="delivery",state="held"', "1x90", 5),
     "ThalwegDeliveryRefusesRecords": ('thalweg_reader_state kind="delivery",state="refusing"', "1x90", 1),
     "ThalwegTriggerHasDeadLetters": ('thalweg_reader_state kind="trigger",state="dead-letters"', "1x90", 5),
