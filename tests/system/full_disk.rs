@@ -33,7 +33,7 @@ pub(crate) async fn kinesis(address: &str, operation: &str, body: &str) -> Strin
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_is_named_to_clients_of_both_apis() {
+async fn a_full_disk_is_named_to_clients_of_both_apis_and_among_the_problems() {
     let mut cluster = TestCluster::start(ClusterOptions::new(env!("CARGO_BIN_EXE_test-node")).nodes(1)).await.unwrap();
     let stream: StreamName = "orders".parse().unwrap();
     cluster.create_stream(&stream, 1).await.unwrap();
@@ -63,6 +63,11 @@ async fn a_full_disk_is_named_to_clients_of_both_apis() {
     let failure = answer.results[0].failure.clone().expect("there is no room");
     assert_eq!((failure.reason, failure.perhaps_applied), (error::Reason::DiskFull as i32, false), "{failure:?}");
     assert!(failure.message.contains("disk"), "{failure:?}");
+
+    let client = cluster.client();
+    let problems = async || client.cluster().describe().await.ok().map(|described| described.problems().join("\n"));
+    let reported = async || problems().await.filter(|problems| problems.contains("node 1: the disk is full"));
+    eventually("the cluster reports the full disk", Duration::from_secs(60), reported).await.unwrap();
 
     let trimmed = cluster.client().streams().trim(&flood, SystemClock.now()).await.unwrap();
     assert!(trimmed.bytes > 0 && (trimmed.size.bytes, trimmed.pending_shards) == (0, 0), "{trimmed:?}");

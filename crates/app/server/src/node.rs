@@ -31,7 +31,7 @@ use crate::data::sealing::{self, KeyWatch, check_sealing};
 use crate::data::{self, Rebuild, identity, private_files};
 use crate::dev::DevLink;
 use crate::fronts::{self, HttpParts};
-use crate::health::reachability;
+use crate::health::{outages, reachability};
 use crate::machine_clock::MachineClock;
 use crate::memory::{self, available_memory_bytes};
 use crate::tls::Connectors;
@@ -132,6 +132,8 @@ impl Node {
         let sealed = sealing::begin_when_understood(config.clone(), drawn.data_key, sealing.clone(), catalog.clone());
         core.add_task(tokio::spawn(sealed));
         let unfound = watch_reachability(&mut core, &config, advertised);
+        let outages = outages::watch(core.log().clone(), core.checks().clone(), core.controller().problems());
+        core.add_task(tokio::spawn(outages));
         let demands =
             client_demands::follow(config.clone(), tls.clone(), catalog.clone(), core.controller().problems());
         core.add_task(tokio::spawn(demands));

@@ -14,7 +14,6 @@ use thalweg_types::{GroupId, NodeId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::data::REBUILD_HINT;
 use crate::health::readiness::{CUT_OFF_AFTER, Contact, Facts, NotReady, Reach, Refill, Restoring, judge};
 use crate::wiring::rest_after;
 
@@ -106,16 +105,11 @@ impl Checks {
 
     /// Problems that do not stop the node, one line each.
     pub(crate) fn problems(&self) -> String {
-        let log = &self.0.sources.log;
-        let refuses = log.store_refusal().borrow().clone();
-        let refuses = refuses.map(|why| format!("the record store takes no writes, and the log fills up: {why}\n"));
-        let damage =
-            log.store_damage().map(|damage| format!("the record store is damaged: {damage}. {REBUILD_HINT}\n"));
         let others = self.0.sources.problems.list().into_iter().map(|problem| format!("{problem}\n"));
         let leaderless = self.0.sources.leaderless.borrow().clone();
         let leaderless =
             leaderless.map(|found| format!("no leader: {}\n", found.diagnosis.texts.join("\nno leader: ")));
-        leaderless.into_iter().chain(refuses).chain(damage).chain(others).collect()
+        leaderless.into_iter().chain(others).collect()
     }
 
     /// Collects the facts regularly while the node runs, because the rule depends on how long a state lasts.

@@ -1,9 +1,10 @@
 //! Whether this node is well.
 //!
 //! [`checks`] collects the facts, and [`readiness`] judges by them whether the node can serve clients. [`reachability`]
-//! and [`disk_forecast`] notice problems before clients do.
+//! and [`disk_forecast`] notice problems before clients do, and [`outages`] reports why records are refused.
 
 pub(crate) mod checks;
 pub(crate) mod disk_forecast;
+pub(crate) mod outages;
 pub(crate) mod reachability;
 pub(crate) mod readiness;

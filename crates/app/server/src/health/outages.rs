@@ -1,0 +1,171 @@
+//! Reports the conditions in which a running node accepts no records, so that `thalweg status` names them: a full or
+//! stalled disk, a failing record store, and shards without a leader.
+//!
+//! Holds: the text of a problem contains no value that changes all the time, because each change is logged and sent
+//! to the controller.
+
+use std::time::Duration;
+
+use thalweg_controller::Problems;
+use thalweg_input::size;
+use thalweg_storage::{Health, NodeLog};
+use tokio::time::{Instant, sleep};
+
+use super::checks::Checks;
+use crate::data::REBUILD_HINT;
+use crate::wiring::rest_after;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a write may wait for the disk, or a shard for its leader, before that is a problem. Elections and busy
+/// disks take seconds.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// The state of a node at one moment.
+#[derive(Clone, Debug)]
+struct Sample {
+    health: Health,
+    store_refusal: Option<String>,
+    store_damage: Option<String>,
+    has_queued_writes: bool,
+    /// Blocks that the log has written since the start.
+    blocks: u64,
+    /// Counted only by the controller's leader, so that the cluster reports them once.
+    shards_without_leader: usize,
+}
+
+/// Remembers since when the conditions hold that are problems only if they last.
+#[derive(Debug, Default)]
+struct Outages {
+    /// Since when writes have been queued, and the number of blocks, which has not changed since.
+    stalled: Option<(Instant, u64)>,
+    leaderless_since: Option<Instant>,
+}
+
+/// Keeps the problems up to date while the node runs.
+pub(crate) async fn watch(log: NodeLog, checks: Checks, problems: Problems) {
+    let mut outages = Outages::default();
+    loop {
+        let began = Instant::now();
+        let stats = log.stats();
+        let health = log.health().borrow().clone();
+        let store_refusal = log.store_refusal().borrow().clone();
+        let sample = Sample {
+            health,
+            store_refusal,
+            store_damage: log.store_damage(),
+            has_queued_writes: stats.queued_bytes > 0,
+            blocks: stats.blocks,
+            shards_without_leader: if checks.leads_controller() { checks.shards_without_leader() } else { 0 },
+        };
+        problems.set("writes", outages.problems(&sample, began));
+        sleep(CHECK_INTERVAL.max(rest_after(began.elapsed()))).await;
+    }
+}
+
+impl Outages {
+    /// Adds a sample, and returns the problems at that time.
+    fn problems(&mut self, sample: &Sample, now: Instant) -> Vec<String> {
+        let unchanged = self.stalled.filter(|(_, blocks)| *blocks == sample.blocks);
+        self.stalled = sample.has_queued_writes.then(|| unchanged.unwrap_or((now, sample.blocks)));
+        self.leaderless_since = (sample.shards_without_leader > 0).then(|| self.leaderless_since.unwrap_or(now));
+        let has_lasted = |since: Instant| now.duration_since(since) >= PATIENCE;
+        let problems = [
+            refusal(&sample.health),
+            sample
+                .store_refusal
+                .as_ref()
+                .map(|why| format!("the record store takes no writes, and the log fills up: {why}")),
+            sample.store_damage.as_ref().map(|damage| format!("the record store is damaged: {damage}. {REBUILD_HINT}")),
+            self.stalled.is_some_and(|(since, _)| has_lasted(since)).then(stalled),
+            self.leaderless_since.is_some_and(has_lasted).then(|| leaderless(sample.shards_without_leader)),
+        ];
+        problems.into_iter().flatten().collect()
+    }
+}
+
+fn refusal(health: &Health) -> Option<String> {
+    match health {
+        Health::Ok => None,
+        Health::DiskFull { need_bytes, .. } => Some(format!(
+            "the disk is full, so this node accepts no records: less than its reserve of {} is free. Enlarge the disk, \
+             or delete records with `thalweg stream trim`",
+            size::format(*need_bytes)
+        )),
+        Health::LogFull { reason } => Some(format!(
+            "the log is full, so this node accepts no records until the record store accepts writes again ({reason}). \
+             Check the disk and its free space"
+        )),
+        Health::Failed(why) => Some(format!("the log has failed: {why}. Check the disk, and restart the node")),
+    }
+}
+
+fn stalled() -> String {
+    format!(
+        "the disk is stalled: the log has completed no write for {} s, so this node acknowledges no records. Check the \
+         disk, or stop the node so that others replace it",
+        PATIENCE.as_secs()
+    )
+}
+
+/// The text names no stream, because every access key may read the problems of the cluster.
+fn leaderless(shards: usize) -> String {
+    let what = match shards {
+        1 => "1 shard has no leader and accepts no records".to_owned(),
+        _ => format!("{shards} shards have no leader and accept no records"),
+    };
+    format!("{what}. `thalweg stream check` shows the streams, and the nodes that they need")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const WELL: Sample = Sample {
+        health: Health::Ok,
+        store_refusal: None,
+        store_damage: None,
+        has_queued_writes: false,
+        blocks: 7,
+        shards_without_leader: 0,
+    };
+
+    /// The problems after these samples, which are taken at intervals of half the patience.
+    fn after(samples: &[Sample]) -> String {
+        let mut outages = Outages::default();
+        let start = Instant::now();
+        let problems = (0..).zip(samples).map(|(step, sample)| outages.problems(sample, start + step * PATIENCE / 2));
+        problems.collect::<Vec<_>>().pop().unwrap().join("\n")
+    }
+
+    #[test]
+    fn a_full_disk_is_a_problem_at_once_whose_text_does_not_follow_the_free_space() {
+        let full = |free_bytes| Sample { health: Health::DiskFull { free_bytes, need_bytes: 256 << 20 }, ..WELL };
+        assert!(after(&[full(5)]).starts_with("the disk is full") && after(&[full(5)]).contains("256.00 MiB"));
+        assert_eq!(after(&[full(5)]), after(&[full(6)]));
+        assert_eq!(after(&[full(5), WELL]), "");
+    }
+
+    #[test]
+    fn a_failing_record_store_is_a_problem_before_and_after_the_log_is_full() {
+        let refusing = Sample { store_refusal: Some("no space".to_owned()), ..WELL };
+        let full = Sample { health: Health::LogFull { reason: "no space".to_owned() }, ..refusing.clone() };
+        assert!(after(&[refusing]).starts_with("the record store takes no writes"));
+        assert!(after(&[full]).starts_with("the log is full"));
+        assert!(after(&[Sample { store_damage: Some("a table".to_owned()), ..WELL }]).contains("is damaged: a table"));
+    }
+
+    #[test]
+    fn a_disk_is_stalled_only_if_writes_wait_and_none_completes() {
+        let waiting = |blocks| Sample { has_queued_writes: true, blocks, ..WELL };
+        assert!(after(&[waiting(7), waiting(7), waiting(7)]).starts_with("the disk is stalled"));
+        assert_eq!(after(&[waiting(7), waiting(8), waiting(8)]), "", "a busy disk");
+        assert_eq!(after(&[WELL, WELL, waiting(7)]), "", "an idle disk");
+    }
+
+    #[test]
+    fn an_election_is_not_a_problem_and_a_shard_that_stays_without_a_leader_is() {
+        let without = |shards_without_leader| Sample { shards_without_leader, ..WELL };
+        assert_eq!(after(&[without(1), WELL, without(1), without(1)]), "");
+        assert!(after(&[without(1), without(3), without(2)]).starts_with("2 shards have no leader"));
+    }
+}
