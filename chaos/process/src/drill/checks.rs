@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use parking_lot::Mutex;
+use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use super::honesty::{self, Verdict};
@@ -131,17 +132,23 @@ impl Checks {
         self.wait(production, async || Ok(is_refused().then_some(()).ok_or("no write is refused".to_owned()))).await
     }
 
-    /// Waits for a scheduled backup that begins after this call.
+    /// Waits for a scheduled backup of all streams that begins after this call.
     pub(super) async fn await_backup(&self, production: &Site) -> anyhow::Result<RecoveryPoint> {
+        self.await_backup_of(production, &Stream::ALL).await
+    }
+
+    /// Waits for a scheduled backup that begins after this call, and declares none of these streams stale.
+    pub(super) async fn await_backup_of(&self, production: &Site, streams: &[Stream]) -> anyhow::Result<RecoveryPoint> {
         let at = self.journal.now();
         let uploads = self.outside.uploads();
         let folder = format!("{}/backups/", production.region.backups());
-        // The first backup that ends may have begun earlier.
-        let second = async || {
+        let is_current = |key: &String| self.outside.get(key).is_some_and(|backup| is_current(&backup, streams));
+        let made = async || {
             let written = self.outside.written(&folder, &production.addresses(), uploads);
-            Ok(written.into_iter().nth(1).ok_or("no scheduled backup is made".to_owned()))
+            // The first backup that ends may have begun earlier.
+            Ok(written.into_iter().skip(1).find(is_current).ok_or(format!("no scheduled backup copies {streams:?}")))
         };
-        let key = self.wait(production, second).await?;
+        let key = self.wait(production, made).await?;
         let backup = key[folder.len()..].strip_suffix(".json").with_context(|| format!("{key} is not a backup"))?;
         Ok(RecoveryPoint { at, backup: backup.to_owned() })
     }
@@ -159,10 +166,10 @@ impl Checks {
             let missing: Vec<String> = missing.map(|violation| violation.to_string()).collect();
             Ok(if missing.is_empty() { Ok(()) } else { Err(missing.join("; ")) })
         };
-        self.wait(production, arrived).await?;
+        let waited = self.wait(production, arrived).await;
         let excess: Vec<_> = Destination::READERS.into_iter().flat_map(|it| self.ledger.lock().excess(it)).collect();
         excess.into_iter().for_each(|violation| self.journal.finding(violation));
-        Ok(())
+        waited
     }
 
     fn observe(&self, destination: Destination, content: &[ledger::RecordId]) {
@@ -219,4 +226,12 @@ impl Checks {
         }
         Ok(point)
     }
+}
+
+/// Whether the object of a backup lists all these streams, and none of them as stale. Its first line is the content.
+fn is_current(backup: &[u8], streams: &[Stream]) -> bool {
+    let content = backup.split(|byte| *byte == b'\n').next().unwrap_or_default();
+    let backup: Value = serde_json::from_slice(content).unwrap_or_default();
+    let entries = || backup["streams"].as_array().into_iter().flatten();
+    streams.iter().all(|stream| entries().any(|entry| entry["name"] == stream.name() && entry["stale"].is_null()))
 }

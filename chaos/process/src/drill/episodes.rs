@@ -81,7 +81,7 @@ impl Drill {
     /// Checks that new records of these streams reach the standby. It has to be opened for that.
     async fn expect_protected(&self, streams: &[Stream]) -> anyhow::Result<()> {
         self.checks.await_writes(&self.production).await?;
-        let point = self.checks.await_backup(&self.production).await?;
+        let point = self.checks.await_backup_of(&self.production, streams).await?;
         self.checks.open_and_read(&self.standby, &point, streams).await
     }
 
@@ -226,10 +226,13 @@ impl Drill {
 
     async fn lost_object(&mut self) -> anyhow::Result<()> {
         let key = self.tier_without_backups().await?;
+        // A backup that is retrying its uploads may have the records in memory.
+        self.production.kill().await?;
         let lost = ledger::ids_in(&self.outside.lose(&key).context("the object was just listed")?);
         self.checks.ledger().lock().give_up(&lost);
         self.journal.note(format_args!("lost {key} with the records {lost:?}"));
         self.outside.set_outage(Outage::None);
+        self.production.start().await?;
         let tail = format!("tail {} --from oldest --no-follow", Stream::Clicks.name());
         self.checks.expect_failure(&self.production, &tail, "an object is lost").await?;
         self.checks.expect_alarm(&self.production, "a tiered object is lost", &["missing", "damaged"]).await?;

@@ -86,12 +86,13 @@ impl Plan {
     }
 }
 
-/// Consecutive seeds are dealt from one shuffled deck, so that a few of them contain every episode.
+/// Consecutive odd seeds are dealt from one shuffled deck and even seeds from another, so that a few seeds play every
+/// episode with both layouts.
 pub(super) fn draw(seed: u64, count: usize) -> Vec<Episode> {
     let mut deck = Episode::value_variants().to_vec();
     let hands = deck.len().div_ceil(count) as u64;
-    let number = seed.wrapping_sub(1);
-    deck.shuffle(&mut StdRng::seed_from_u64(number / hands));
+    let number = seed.wrapping_sub(1) / 2;
+    deck.shuffle(&mut StdRng::seed_from_u64(number / hands * 2 + seed % 2));
     let first = (number % hands) as usize * count;
     deck.into_iter().cycle().skip(first).take(count).collect()
 }
@@ -112,8 +113,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn thirty_seeds_play_every_episode_with_both_layouts() {
-        let plans = (1..=30).map(|seed| Plan::new(seed, draw(seed, 3)));
+    fn ten_seeds_play_every_episode_with_both_layouts() {
+        let plans = (1..=10).map(|seed| Plan::new(seed, draw(seed, 3)));
         let played: BTreeSet<(Episode, bool)> = plans
             .flat_map(|plan| plan.episodes.iter().map(|it| (*it, plan.shares_location())).collect::<Vec<_>>())
             .collect();
