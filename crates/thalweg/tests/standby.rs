@@ -79,6 +79,8 @@ async fn a_site_is_followed_opened_and_completed_and_each_mistake_is_named() {
 
     refused(&b, &format!("standby remainder --source-endpoint {}", b.endpoint()), 4, "has followed cluster");
     assert_eq!(typed(&b, &remainder)[0]["records"], 1);
+    let listed = b.run(&remainder.split(' ').collect::<Vec<_>>());
+    assert!(text(&listed.stderr).contains("the queue `crm` may have handled some of these records"), "{listed:?}");
     assert_eq!(typed(&b, &format!("{remainder} --put"))[0]["put"], true);
     assert_eq!(typed(&b, &format!("{remainder} --put")), Vec::<Value>::new());
     assert_eq!(b.ok(&["tail", "orders", "--from", "oldest", "--no-follow", "-o", "raw"]), "early\nlate\n");

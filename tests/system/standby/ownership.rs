@@ -189,6 +189,7 @@ async fn a_copy_with_the_same_addresses_finds_a_newer_token_before_it_runs_a_job
     site_a.restart_all().await.unwrap();
     let a = site_a.client().with_request_timeout(PATIENCE);
     state_is(&a, OwnershipState::Displaced).await;
+    has_problem(&a, "thalweg admin rolled-back").await;
     webhook.is_not_called().await;
     assert!(a.cluster().confirm_move().await.unwrap());
     webhook.is_called().await;
@@ -215,6 +216,8 @@ async fn an_open_standby_reports_a_running_source_and_only_a_takeover_affects_th
     webhook.forget_calls().await;
     site_a.restart_all().await.unwrap();
     has_problem(&a, "has taken over from this cluster").await;
+    let problems = a.cluster().describe().await.unwrap().problems();
+    assert!(!problems.concat().contains("confirm-move"), "that would start the jobs at both sites: {problems:?}");
     state_is(&b, OwnershipState::Contested).await;
     webhook.is_not_called().await;
 

@@ -2,7 +2,7 @@
 //!
 //! Holds: a reason names no stream and no object, because every access key may read the problems of a cluster.
 
-use thalweg_catalog::{Catalog, Dispute, JOBS_HELD, JobTerms, OwnedLocation};
+use thalweg_catalog::{Catalog, Dispute, JobTerms, OwnedLocation};
 use thalweg_proto::v1::{OwnershipDescription, OwnershipState};
 
 use crate::is_recorded;
@@ -10,8 +10,11 @@ use crate::is_recorded;
 const MOVED: &str = "this cluster has started at other addresses and may be a copy, so it runs no jobs and writes no \
     backups or tiered objects. If it has moved and the original is gone, run `thalweg admin confirm-move`";
 const SOURCE_RUNS: &str = "this standby is open, and its source is running too, so both sites can accept writes. Keep \
-    clients away from the source, copy its remaining records with `thalweg standby remainder`, and shut it down. \
-    `thalweg admin take-over` here makes the source hold its jobs. If this is a drill, no action is needed";
+    clients away from the source, copy its remaining records with `thalweg standby remainder`, and shut it down. Unless you \
+    have taken over already, run `thalweg admin take-over` here, so that the source holds its jobs. If this is a drill, no \
+    action is needed";
+const STILL_HELD: &str = "jobs are held, because another cluster had taken the place of this one. If this cluster is to \
+    run them, run `thalweg admin take-over`";
 
 /// Whether the moves of the cluster allow it to write to a location. The tokens there have the last word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +47,8 @@ pub(crate) fn displaced(location: OwnedLocation) -> String {
     };
     format!(
         "another cluster owns the {name} location, so this cluster {effect}: it is a copy, or its disks were rolled back. \
-         If this is the cluster to keep, stop the other one and run `thalweg admin take-over`{other_command}"
+         If this is the cluster to keep, stop any other one, run `thalweg admin rolled-back` unless these disks have the \
+         newest records, and then run `thalweg admin take-over`{other_command}"
     )
 }
 
@@ -98,8 +102,9 @@ fn findings(catalog: &Catalog, terms: &JobTerms) -> Vec<Finding> {
     {
         let reason = format!(
             "scheduled backups are suspended, because cluster {owner} was writing to the same location when the \
-             definitions were applied. Choose another location with `thalweg backup schedule change`, or run \
-             `thalweg admin take-over` if this cluster replaces that one"
+             definitions were applied. The deliveries and triggers of those definitions are running, and may have the same \
+             destinations as that cluster's. In a test cluster, change or delete them and the backup schedule. Only if this \
+             cluster replaces that one, run `thalweg admin take-over`"
         );
         found.push(finding(OwnershipState::Displaced, &reason, Some(OwnedLocation::Backups)));
     }
@@ -109,7 +114,7 @@ fn findings(catalog: &Catalog, terms: &JobTerms) -> Vec<Finding> {
     if terms.is_move_unconfirmed {
         found.push(finding(OwnershipState::Held, MOVED, Some(OwnedLocation::Backups)));
     } else if terms.is_held && found.iter().all(|found| found.state != OwnershipState::Displaced) {
-        found.push(finding(OwnershipState::Held, JOBS_HELD, None));
+        found.push(finding(OwnershipState::Held, STILL_HELD, None));
     }
     found
 }
@@ -124,9 +129,13 @@ pub fn describe(catalog: &Catalog, terms: &JobTerms) -> OwnershipDescription {
     }
 }
 
-/// The reasons that need an operator. Each node reports a hold on its jobs by itself, and verifying ends without help.
+/// The reasons that need an operator. Each node reports an unconfirmed move by itself, and verifying ends without help.
 pub(crate) fn problems(catalog: &Catalog, terms: &JobTerms) -> Vec<String> {
-    let needs_operator = |found: &Finding| matches!(found.state, OwnershipState::Contested | OwnershipState::Displaced);
+    let needs_operator = |found: &Finding| match found.state {
+        OwnershipState::Contested | OwnershipState::Displaced => true,
+        OwnershipState::Held => !terms.is_move_unconfirmed,
+        _ => false,
+    };
     findings(catalog, terms).into_iter().filter(needs_operator).map(|found| found.reason).collect()
 }
 
@@ -161,11 +170,13 @@ mod tests {
         let at_home = JobTerms::default();
         let confirmed = JobTerms { moves: 1, ..JobTerms::default() };
         let moved = JobTerms { is_held: true, is_move_unconfirmed: true, ..confirmed.clone() };
+        let still_held = JobTerms { is_held: true, ..JobTerms::default() };
         let taken_over = Some(Dispute::TakenOver { by: "b".to_owned() });
         // The dispute and the terms; the state, whether backups are made, and the number of problems.
         let cases = [
             (None, &at_home, (Owner, true, 0)),
             (None, &moved, (Held, false, 0)),
+            (None, &still_held, (Held, true, 1)),
             (None, &confirmed, (Verifying, false, 0)),
             (Some(Dispute::Displaced), &moved, (Displaced, false, 1)),
             (Some(Dispute::Displaced), &confirmed, (Displaced, false, 1)),

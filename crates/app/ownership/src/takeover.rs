@@ -7,7 +7,7 @@ use std::time::Duration;
 use thalweg_backup::StoreError;
 use thalweg_backup::owners::Sign;
 use thalweg_catalog::{
-    CatalogOperation, FeatureLevel, OwnedLocation, OwnershipChange, ScheduleChange, StandbyPhase, Standing,
+    CatalogOperation, Dispute, FeatureLevel, OwnedLocation, OwnershipChange, ScheduleChange, StandbyPhase, Standing,
     TieringChange,
 };
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
@@ -20,6 +20,10 @@ use crate::{Owner, OwnershipError, is_recorded};
 
 /// How long the storage may take for one step. A caller usually waits for ten seconds.
 const STEP_TIMEOUT: Duration = Duration::from_secs(4);
+/// The tokens cannot tell a rollback from a test copy that ran while this cluster was down.
+const OLDER_DISKS: &str = "warning: the storage was newer than the disks of this cluster. If they are from a snapshot, run \
+    `thalweg admin rolled-back` before clients return, unless you have done so: otherwise new records get the sequence \
+    numbers and offsets of lost ones";
 
 pub(crate) async fn in_time<T, E: Into<OwnershipError>>(
     patience: Duration,
@@ -70,6 +74,7 @@ impl Owner {
         }
         let catalog = self.node.confirmed_catalog().await?;
         let were_held = self.node.holds_jobs();
+        let was_displaced = OwnedLocation::ALL.iter().any(|it| catalog.dispute(*it) == Some(&Dispute::Displaced));
         let mut changes = Vec::new();
         if self.terms().is_move_unconfirmed {
             self.release_jobs().await?;
@@ -99,6 +104,7 @@ impl Owner {
             }
         }
         if failures.is_empty() {
+            changes.extend(was_displaced.then(|| OLDER_DISKS.to_owned()));
             return Ok(changes);
         }
         let text =

@@ -169,8 +169,8 @@ impl Follower<'_> {
         }
         if backup.set_back_ms.is_some_and(|set_back_ms| (1..set_back_ms).contains(&standby.begun.0)) {
             let text = "the source was rolled back, or a copy of it has made a backup there, so the standby has records that \
-                 the source does not have. `thalweg standby open` keeps them, but `standby remainder` then misses what the \
-                 source has accepted since. `standby stop` and `standby follow` discard them";
+                 the source does not have. `thalweg standby open` keeps them, and `standby remainder` then finds what the source \
+                 has accepted since `thalweg admin rolled-back` ran there. `standby stop` and `standby follow` discard them";
             return Err(Failure::new(TroubleCause::OtherCluster, text));
         }
         if backup.created_ms < standby.begun.0 {

@@ -23,6 +23,8 @@ pub(crate) struct Observation {
     /// Why it cannot be resumed as it is.
     pub(crate) obstacle: Option<String>,
     pub(crate) is_held: bool,
+    /// Whether the hold is for a dispute about the ownership, and not for a move.
+    pub(crate) is_disputed: bool,
     /// How long its settings make a record wait.
     pub(crate) gathers_ms: u64,
     /// Why the rest may be incomplete.
@@ -130,7 +132,8 @@ fn expiring(seen: &Observation, _: UnixMillis) -> Option<String> {
 }
 
 fn held(seen: &Observation, _: UnixMillis) -> Option<String> {
-    seen.is_held.then(|| JOBS_HELD.to_owned())
+    let disputed = "jobs are held, because another cluster has taken the place of this one";
+    seen.is_held.then(|| if seen.is_disputed { disputed } else { JOBS_HELD }.to_owned())
 }
 
 fn paused(seen: &Observation, _: UnixMillis) -> Option<String> {

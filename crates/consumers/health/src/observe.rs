@@ -72,6 +72,7 @@ impl Health {
             let paused = group.job.as_deref().filter(|job| job.is_paused);
             seen.obstacle = paused.and_then(|job| catalog.obstacle_to_resuming(group.job_name()?, job));
             seen.is_held = self.node.holds_jobs() && matches!(seen.kind, ReaderKind::Delivery | ReaderKind::Trigger);
+            seen.is_disputed = catalog.ownership().holds_jobs();
             let needs_counts = seen.kind == ReaderKind::Delivery || settings.dead_letters.is_some();
             seen.unknown = unknown.clone().or_else(|| (needs_counts && !has_counts).then(|| NOT_COUNTED.to_owned()));
             if let Some(letters) = settings.dead_letters

@@ -83,7 +83,8 @@ impl Terms {
             (terms.is_held, terms.moves, terms.is_move_unconfirmed) = (is_held, moves.count(), moves.holds_jobs());
             before != (terms.is_held, terms.moves, terms.is_move_unconfirmed)
         });
-        self.problems.set("move", is_held.then(|| JOBS_HELD.to_owned()));
+        // The leader reports a dispute once, with its own remedy.
+        self.problems.set("move", moves.holds_jobs().then(|| JOBS_HELD.to_owned()));
     }
 
     /// Takes the hold that a dispute has put on the jobs. The node must not use the catalog before this call.

@@ -6,6 +6,7 @@ use clap::Args;
 use serde_json::json;
 use thalweg_backup::remainder::{Remainder, ShardRemainder};
 use thalweg_backup::{BackupError, Progress};
+use thalweg_client::readers::ReaderKind;
 use thalweg_client::standby::{SourceStream, StandbyDescription, StandbyState};
 use thalweg_client::{Client, StreamName, UnixMillis};
 use thalweg_types::{Clock, SystemClock, visible};
@@ -72,10 +73,12 @@ pub(super) async fn run(args: RemainderArgs) -> anyhow::Result<()> {
     };
     let mut listing = Listing::new(&["STREAM", "SHARD", "RECORDS", "SIZE", "FIRST", "LAST"]);
     let (mut records, mut failed) = (0, None);
+    let mut affected = Vec::new();
     for name in &names {
         match sites.remainder(name, args.put).await {
             Ok(shards) => {
                 records += shards.iter().map(|shard| shard.records).sum::<u64>();
+                affected.extend((!shards.is_empty()).then_some(name.as_str()));
                 shards.iter().for_each(|shard| push(&mut listing, name, shard, args.put));
             }
             // The other streams go on.
@@ -86,8 +89,9 @@ pub(super) async fn run(args: RemainderArgs) -> anyhow::Result<()> {
         }
     }
     listing.print(args.output.format())?;
+    sites.warn_of_repeats(&affected).await;
     if let Some(error) = failed {
-        return Err(error.context("not all streams are done; the same command goes on with them"));
+        return Err(error.context("not all streams are done; run the same command again to continue with them"));
     }
     tell(&match (records, args.put) {
         (0, _) => "this cluster lacks no record that the other site has".to_owned(),
@@ -127,6 +131,30 @@ impl Sites {
         let standby = args.connect.client()?.with_request_timeout(timeout);
         let known = standby.standby().source_streams().await?;
         Ok(Sites { source: connection.watcher().with_request_timeout(timeout), standby, described, known })
+    }
+
+    /// The records get new sequence numbers here, so no reader can tell that the other site has handled them.
+    async fn warn_of_repeats(&self, streams: &[&str]) {
+        if streams.is_empty() {
+            return;
+        }
+        let mut readers = match self.source.readers().health().await {
+            Ok(report) => report.readers,
+            Err(error) => {
+                return tell(&format!("warning: readers may handle these records twice, and cannot be listed: {error}"));
+            }
+        };
+        readers.retain(|reader| streams.contains(&reader.stream_name.as_str()));
+        for reader in readers {
+            let (kind, name, stream) = (reader.kind().name(), visible(&reader.name), visible(&reader.stream_name));
+            let effect = match reader.kind() {
+                ReaderKind::Delivery => "its objects, or a table without --key, then have them twice",
+                _ => "it handles them again here once they are put",
+            };
+            tell(&format!(
+                "warning: the {kind} `{name}` may have handled some of these records of {stream} at the other site; {effect}"
+            ));
+        }
     }
 
     async fn remainder(&self, name: &StreamName, put: bool) -> anyhow::Result<Vec<ShardRemainder>> {
