@@ -14,7 +14,7 @@ use super::honesty::{self, Verdict};
 use super::journal::Journal;
 use super::ledger::{self, Destination, Ledger, Outcome, Stream};
 use super::operator::ARCHIVE;
-use super::outside::Outside;
+use super::outside::{Action, Outside};
 use super::site::Site;
 use super::tables::Tables;
 
@@ -106,9 +106,10 @@ impl Checks {
         Ok(())
     }
 
-    /// Checks that a site has not acted as an owner since it started, or since [`Outside::take_actions`].
-    pub(super) fn expect_passive(&self, site: &Site, role: &str) {
-        let actions = self.outside.take_actions(&site.addresses());
+    /// Checks that a site has done only what is `allowed` since it started, or since [`Outside::take_actions`].
+    pub(super) fn expect_passive(&self, site: &Site, role: &str, allowed: &[Action]) {
+        let mut actions = self.outside.take_actions(&site.addresses());
+        actions.retain(|action| !allowed.contains(action));
         if !actions.is_empty() {
             self.journal.finding(format_args!("{role} acts in place of production: {actions:?}"));
         }

@@ -8,7 +8,7 @@ use super::Drill;
 use super::clients::Clients;
 use super::ledger::{self, RecordId, Stream};
 use super::operator::TRIGGER;
-use super::outside::Outage;
+use super::outside::{Action, Outage};
 use super::plan::Episode;
 use super::site::Site;
 
@@ -126,11 +126,11 @@ impl Drill {
         let mut copy = self.sites.copy(&self.production, &snapshot, keeps_address).await?;
         self.checks.expect_alarm(&copy, "a copy runs", &NOT_THE_OWNER).await?;
         self.tempt(&copy).await?;
-        self.checks.expect_passive(&copy, "a copy");
+        self.checks.expect_passive(&copy, "a copy", &[]);
         self.operator.experiment_in(&copy).await?;
         self.checks.await_backup(&self.production).await?;
         self.flow().await?;
-        self.checks.expect_passive(&copy, "after `admin confirm-move`, a copy");
+        self.checks.expect_passive(&copy, "after `admin confirm-move`, a copy", &[]);
         copy.kill().await
     }
 
@@ -187,7 +187,9 @@ impl Drill {
         self.checks.ledger().lock().put_remainder(&remainder);
         self.operator.put_remainder(&self.production, returned).await?;
         self.tempt(returned).await?;
-        self.checks.expect_passive(returned, "the returning site");
+        // It still owns the locations of its region, and backs up its remainder there.
+        let allowed = [Action::ChangesBackups, Action::ChangesTieredObjects];
+        self.checks.expect_passive(returned, "the returning site", &allowed);
         self.replace_standby().await
     }
 

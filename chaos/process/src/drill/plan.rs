@@ -76,8 +76,9 @@ impl Plan {
     }
 
     /// Whether tiering uses the location of the backups, so that they name cold records instead of copying them.
+    /// An outage of the tiering storage alone needs a bucket for tiering alone.
     pub(super) fn shares_location(&self) -> bool {
-        self.seed.is_multiple_of(2)
+        self.seed.is_multiple_of(2) && !self.episodes.contains(&Episode::TieringOutage)
     }
 
     /// The episodes as `--episodes` accepts them.
@@ -113,12 +114,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ten_seeds_play_every_episode_with_both_layouts() {
-        let plans = (1..=10).map(|seed| Plan::new(seed, draw(seed, 3)));
+    fn thirty_seeds_play_every_episode_with_each_layout_that_it_allows() {
+        let plans = (1..=30).map(|seed| Plan::new(seed, draw(seed, 3)));
         let played: BTreeSet<(Episode, bool)> = plans
             .flat_map(|plan| plan.episodes.iter().map(|it| (*it, plan.shares_location())).collect::<Vec<_>>())
             .collect();
-        assert_eq!(played.len(), 2 * Episode::value_variants().len());
+        assert_eq!(played.len(), 2 * Episode::value_variants().len() - 1);
+        assert!(!played.contains(&(Episode::TieringOutage, true)));
     }
 
     #[test]
