@@ -76,10 +76,14 @@ async fn start_catalog(dir: &Path) -> anyhow::Result<Child> {
     command.args(["0", "file:///nowhere"]).stdin(Stdio::null()).stdout(Stdio::piped()).kill_on_drop(true);
     let log = dir.join("catalog.log");
     let mut server = command.stderr(std::fs::File::create(&log)?).spawn().context(CATALOG)?;
-    let mut line = String::new();
-    BufReader::new(server.stdout.as_mut().expect("it is piped")).read_line(&mut line).await?;
     let why = || format!("the Iceberg catalog did not start: {}", std::fs::read_to_string(&log).unwrap_or_default());
-    let port: u16 = line.trim().parse().with_context(why)?;
+    let mut lines = BufReader::new(server.stdout.as_mut().expect("it is piped")).lines();
+    // The JVM may print warnings before the port, for example if a JVM in another sandbox has the same process id.
+    let port: u16 = loop {
+        if let Ok(port) = lines.next_line().await?.with_context(why)?.trim().parse() {
+            break port;
+        }
+    };
     let listener = UnixListener::bind(dir.join(CATALOG_SOCKET))?;
     tokio::spawn(async move {
         while let Ok((mut client, _)) = listener.accept().await {
