@@ -26,17 +26,48 @@ pub(crate) async fn until(dev: &Dev, line: &str, is_wanted: impl Fn(&Value) -> b
     }
 }
 
+/// Two clusters that both reach `file:///shared`.
+fn two_sites(dir: &std::path::Path) -> (Dev, Dev) {
+    let start = |name: &str| Dev::start(1, &["--data-dir", dir.join(name).to_str().unwrap()]);
+    let (a, b) = (start("a"), start("b"));
+    for folder in ["shared", "a/delivered", "b/delivered"] {
+        std::fs::create_dir_all(dir.join(folder)).unwrap();
+    }
+    for site in ["a", "b"] {
+        std::os::unix::fs::symlink(dir.join("shared"), dir.join(site).join("delivered/shared")).unwrap();
+    }
+    (a, b)
+}
+
+#[tokio::test]
+async fn a_replaced_site_is_not_advised_to_release_its_jobs_and_is_warned_if_it_does() {
+    let dir = tempfile::tempdir().unwrap();
+    let (a, b) = two_sites(dir.path());
+    typed(&a, "stream create orders");
+    for name in ["archive", "lake"] {
+        typed(&a, &format!("deliver create {name} --stream orders --to file:///{name}/"));
+    }
+    typed(&a, "backup schedule create file:///shared --every 1s");
+    typed(&b, "standby follow file:///shared");
+    until(&b, "standby status", |standby| standby["complete"] == true).await;
+    refused(&b, "admin take-over", 2, "--yes");
+    typed(&b, "standby promote --take-over");
+    until(&a, "deliver describe lake", |delivery| delivery["health"]["state"] == "held").await;
+
+    let status = a.run(&["status"]);
+    let shown: Value = serde_json::from_slice(&status.stdout).unwrap();
+    assert_eq!((status.status.code(), &shown["ownership"]["state"]), (Some(1), &"displaced".into()), "{shown}");
+    assert!(!shown.to_string().contains("confirm-move"), "{shown}");
+    refused(&a, "deliver delete archive --yes", 4, "--now");
+    typed(&a, "deliver delete archive --yes --now");
+    let released = a.run(&["admin", "confirm-move"]);
+    assert!(released.status.success() && text(&released.stderr).contains("delivery `lake`"), "{released:?}");
+}
+
 #[tokio::test]
 async fn a_site_is_followed_opened_and_completed_and_each_mistake_is_named() {
     let dir = tempfile::tempdir().unwrap();
-    let start = |name: &str| Dev::start(1, &["--data-dir", dir.path().join(name).to_str().unwrap()]);
-    let (a, b) = (start("a"), start("b"));
-    for folder in ["shared", "a/delivered", "b/delivered"] {
-        std::fs::create_dir_all(dir.path().join(folder)).unwrap();
-    }
-    for site in ["a", "b"] {
-        std::os::unix::fs::symlink(dir.path().join("shared"), dir.path().join(site).join("delivered/shared")).unwrap();
-    }
+    let (a, b) = two_sites(dir.path());
     typed(&a, "stream create orders");
     typed(&a, "put orders early");
     typed(&a, "queue create crm --stream orders");

@@ -94,7 +94,8 @@ fn explained(cause: TroubleCause) -> (&'static str, &'static str) {
         ),
         TroubleCause::Damaged => (
             "an object of a backup is damaged or missing",
-            "run `thalweg backup verify`, after which the next backup writes records again, and delete a backup that cannot be read",
+            "run `thalweg backup verify`, after which the next backup writes records again, and delete a backup that cannot be \
+             read. If it is a tiered object, copy it back or run `thalweg tiering abandon` on the cluster that wrote it",
         ),
         TroubleCause::Cluster => (
             "nodes or shards refuse or do not answer",

@@ -93,6 +93,9 @@ they write to the same buckets and call the same webhooks as before. In a copy, 
 Backups and tiering resume within about two minutes, unless another cluster is using their location: this command
 never takes a location from a running owner. `thalweg admin take-over` does.")]
 pub(crate) struct ConfirmMoveArgs {
+    /// Do not ask for confirmation if another cluster has taken the place of this one
+    #[arg(short, long)]
+    yes: bool,
     #[command(flatten)]
     connect: ConnectArgs,
 }
@@ -239,10 +242,12 @@ async fn remove(args: RemoveArgs) -> anyhow::Result<()> {
 }
 
 async fn confirm_move(args: ConfirmMoveArgs) -> anyhow::Result<()> {
+    take_over::confirm_release(&args.connect.open()?, args.yes).await?;
     let connection = args.connect.open()?;
     tell(match connection.change("confirming the move", NODES_COMMAND, connection.cluster().confirm_move()).await? {
         true => {
-            "the move is confirmed, and deliveries and triggers resume; `thalweg status` shows whether this cluster also owns its backup and tiering locations"
+            "the move is confirmed, and deliveries and triggers resume; `thalweg status` shows whether this cluster also \
+             owns its backup and tiering locations"
         }
         false => "no jobs are held, so there is nothing to confirm",
     });

@@ -341,7 +341,16 @@ pub(crate) async fn run(command: DeliverCommand) -> anyhow::Result<()> {
         }
         DeliverCommand::Delete(DeleteArgs { now: false, confirmed }) => {
             let NameArgs { name, connect, .. } = &confirmed.job;
-            job::delete::<Delivery>(&confirmed, async |cluster| flush(cluster, name, connect.timeout).await).await
+            let deliver_rest = async |cluster: &Connection| {
+                // The refusal of the flush would advise releasing the jobs, and a copy would then write to production.
+                if super::admin::take_over::describe(cluster).await.is_some_and(|ownership| ownership.jobs_held) {
+                    let text = "jobs are held, so the remaining records cannot be delivered first: add --now to delete the \
+                        delivery without them";
+                    return Err(Failure::new(Exit::Conflict, text).into());
+                }
+                flush(cluster, name, connect.timeout).await
+            };
+            job::delete::<Delivery>(&confirmed, deliver_rest).await
         }
     }
 }

@@ -268,7 +268,8 @@ fn note_place(node: &Node) {
 fn copied(node: &Node, why: &str) -> Refused {
     Refused(format!(
         "{why}. This data directory is a copy of the one of node {}: stop the other process if this one is to replace \
-         it, or start this one with an empty data directory",
+         it, or start this one with an empty data directory. A test copy needs a network in which it cannot reach the \
+         original",
         node.id()
     ))
 }

@@ -1,14 +1,21 @@
-//! `thalweg admin take-over`: makes this cluster the owner of its jobs and of its backup and tiering locations.
+//! `thalweg admin take-over` and `confirm-move`: the two decisions of an operator about the ownership of a cluster.
+
+use std::io::IsTerminal;
+use std::time::Duration;
 
 use clap::Args;
 use serde_json::{Value, json};
 use thalweg_cli::confirm;
 use thalweg_cli::connection::Connection;
 use thalweg_client::ownership::{OwnershipDescription, OwnershipState};
+use thalweg_client::readers::ReaderState;
 use thalweg_types::visible;
 
 use crate::cli::ConnectArgs;
 use crate::output::tell;
+
+/// How long a question may take that only improves a message.
+const QUESTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Arguments of `thalweg admin take-over`.
 #[derive(Args, Debug)]
@@ -41,6 +48,30 @@ pub(crate) async fn take_over(connection: &Connection) -> anyhow::Result<()> {
     let remaining = taken.ownership.unwrap_or_default().reasons;
     taken.changes.iter().chain(&remaining).for_each(|line| tell(&visible(line).to_string()));
     Ok(())
+}
+
+/// The ownership, if the nodes know it and the access key may ask.
+pub(crate) async fn describe(connection: &Connection) -> Option<OwnershipDescription> {
+    tokio::time::timeout(QUESTION_TIMEOUT, connection.client().ownership().describe()).await.ok()?.ok()?
+}
+
+/// Warns before jobs are released although another cluster has taken this one's place, and asks on a terminal. A script
+/// only gets the warning, because the released command never asked.
+pub(super) async fn confirm_release(connection: &Connection, yes: bool) -> anyhow::Result<()> {
+    if !describe(connection).await.is_some_and(|it| it.jobs_held && it.state() == OwnershipState::Displaced) {
+        return Ok(());
+    }
+    let report = tokio::time::timeout(QUESTION_TIMEOUT, connection.client().readers().health()).await;
+    let mut held = report.ok().and_then(Result::ok).unwrap_or_default().readers;
+    held.retain(|reader| reader.state() == ReaderState::Held);
+    let names = Vec::from_iter(held.iter().map(|job| format!("{} `{}`", job.kind().name(), visible(&job.name))));
+    let jobs = if names.is_empty() { "its deliveries and triggers".to_owned() } else { names.join(", ") };
+    tell(&format!(
+        "warning: another cluster has taken the place of this one, and may be running the same jobs. This cluster will also \
+         write to the destinations of {jobs}, unless you have changed them"
+    ));
+    let is_script = !std::io::stdin().is_terminal() || !std::io::stderr().is_terminal();
+    confirm::by_word("release the jobs", "Type `release` to confirm: ", "release", yes || is_script)
 }
 
 fn state(ownership: &OwnershipDescription) -> &'static str {
