@@ -9,6 +9,7 @@ use thalweg_backup::location::Store;
 use thalweg_backup::scheduled::Schedule;
 use thalweg_backup::{Backup, Location, Memory, Progress, S3Access, Stale, create_scheduled, manifest, verify};
 use thalweg_client::standby::BackupLocation;
+use thalweg_client::tiering::TieringStorage;
 use thalweg_client::{Client, CreateStream, Edit, ListShards, NodeId, Record, StreamName, StreamPatch};
 use thalweg_sandbox::thalweg_binary;
 use thalweg_test_cluster::{ClusterOptions, TestCluster, eventually};
@@ -250,6 +251,63 @@ async fn backups_and_restores_continue_past_an_abandoned_object_and_report_the_g
             assert_eq!(crate::backup::records(&client, &copy).await.into_values().flatten().count(), 20);
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_tiering_has_moved_scheduled_backups_of_an_idle_stream_do_not_need_the_old_objects() {
+    let (old, new) = tokio::join!(Bucket::in_memory(), Bucket::in_memory());
+    let (mut cluster, client) = with_cold_clicks(&old).await;
+    let store = schedule(&client, &old).await;
+    let is_complete = |backup: &Backup| !backup.is_partial();
+    next_backup(&store, "a backup is complete", is_complete).await;
+    assert_eq!(old.names("site/records/").await, Vec::<String>::new(), "it refers to the tiered objects");
+
+    for name in old.tiered().await {
+        new.put(&name, old.get(&name).await).await;
+    }
+    new.connect_as(&client, "new").await;
+    let storage = TieringStorage { url: new.url(), connection: "new".to_owned(), ..TieringStorage::default() };
+    client.tiering().set(&storage).await.unwrap();
+    let after_move = next_backup(&store, "a backup is complete after the move", is_complete).await;
+    cluster.node(NodeId(1)).kill().unwrap();
+    cluster.node(NodeId(1)).restart().await.unwrap();
+    let after_restart = next_backup(&store, "a backup is complete after the restart", is_complete).await;
+
+    for name in old.tiered().await {
+        old.take(&name).await;
+    }
+    for backup in [after_move, after_restart] {
+        assert_eq!(records(&backup, &clicks()), 30);
+        check_intact(&store, &backup).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_schedule_keeps_its_copy_of_the_records_of_a_lost_object_across_a_restart() {
+    let cold = Bucket::in_memory().await;
+    let (mut cluster, client) = with_cold_clicks(&cold).await;
+    let (store, all, memory) = (cold.store(), [clicks()], Memory::of_command());
+    let cluster_id = client.backups().source(&clicks()).await.unwrap().cluster_id;
+    let back_up = async |schedule: &Schedule| {
+        create_scheduled(&client, &store, schedule, &all, &memory, SystemClock.now()).await.unwrap()
+    };
+    let mut copying = Schedule::new(cluster_id.clone(), 30);
+    copying.refers_to_tiered = false;
+    back_up(&copying).await;
+
+    cluster.node(NodeId(1)).kill().unwrap();
+    cold.take(&cold.tiered().await[1]).await;
+    cluster.node(NodeId(1)).restart().await.unwrap();
+    all_tiered(&client).await;
+    let restarted = Schedule::new(cluster_id, 30);
+    for written in 1..=2 {
+        write(&client, &clicks(), 1).await;
+        let created = back_up(&restarted).await;
+        assert_eq!((created.outage, records(&created.backup, &clicks())), (None, 30 + written));
+        check_intact(&store, &created.backup).await;
+    }
+    let is_reported = async || client.backups().source(&clicks()).await.ok()?.definition.lost_objects.pop();
+    eventually("the cluster reports the lost object", PATIENCE, is_reported).await.unwrap();
 }
 
 /// Runs `thalweg backup …` for a bucket. Returns its exit code, its last line of JSON, and its messages.

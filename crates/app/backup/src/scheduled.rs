@@ -38,6 +38,9 @@ pub struct Schedule {
     pub writer: Option<u64>,
     /// Whether large objects of streams may be written as patches. Nodes below feature level 5 cannot read those.
     pub writes_patches: bool,
+    /// Whether backups may refer to tiered objects at their location. If the cluster tiers to another location, any such
+    /// objects are leftovers that nothing checks and that an operator may delete.
+    pub refers_to_tiered: bool,
     pub(crate) probes: Arc<Probes>,
     previous: Arc<Mutex<Option<Previous>>>,
     /// Disks are not set back under a running node, so it compares each object with its shard only once.
@@ -52,6 +55,7 @@ impl Schedule {
             every_secs,
             writer: None,
             writes_patches: false,
+            refers_to_tiered: true,
             probes: Arc::new(Probes::new(Duration::from_secs(every_secs.max(1).into()))),
             previous: Arc::default(),
             known: Known::default(),

@@ -85,7 +85,7 @@ pub async fn verify(store: &Store, backup: &Backup, progress: &Progress) -> Resu
     Ok(verified)
 }
 
-/// These get no marks: no backup can write them again.
+/// Tiered objects get no marks, because a backup never writes them.
 async fn check_tiered(
     store: &Store,
     content: &StreamContent,

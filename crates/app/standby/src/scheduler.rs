@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use thalweg_backup::scheduled::{Ledger, Schedule};
-use thalweg_backup::{Free, create_scheduled};
+use thalweg_backup::{Free, Location, create_scheduled};
 use thalweg_catalog::{
-    BackupMark, Catalog, Dispute, OwnedLocation, ScheduleChange, ScheduleSettings, StaleStreams, TroubleCause,
+    BackupMark, Catalog, Dispute, OwnedLocation, ScheduleChange, ScheduleSettings, StaleStreams, StorageAddress,
+    TroubleCause,
 };
 use thalweg_ownership::{OwnershipError, is_recorded, suspension};
 use thalweg_types::UnixMillis;
@@ -110,7 +111,9 @@ impl Scheduler<'_> {
         let catalog = site.node.confirmed_catalog().await?;
         let all =
             Vec::from_iter(catalog.streams().map(|stream| stream.name.clone()).filter(|name| !name.is_internal()));
-        let created = create_scheduled(&site.client(), &store, &self.schedule, &all, &site.memory(), now).await?;
+        let mut schedule = self.schedule.clone();
+        schedule.refers_to_tiered = !tiers_elsewhere(&catalog, &self.settings.to);
+        let created = create_scheduled(&site.client(), &store, &schedule, &all, &site.memory(), now).await?;
         if !created.backup.lists_everything() {
             let cause = created.outage.unwrap_or_default();
             return Ok(Err(Failure::new(TroubleCause::Cluster, cause).of("the backups are partial")));
@@ -175,6 +178,21 @@ impl Scheduler<'_> {
         let swept = thalweg_backup::delete(&store, &[], Free::Later, self.site.node.clock.now()).await?;
         swept.unreadable.map_or(Ok(()), |why| Err(Failure::new(TroubleCause::Damaged, why)))
     }
+}
+
+/// Whether the cluster keeps its tiered objects at another location than `backups`.
+fn tiers_elsewhere(catalog: &Catalog, backups: &StorageAddress) -> bool {
+    let Some(tiering) = catalog.tiering() else { return false };
+    let location = |address: &StorageAddress| address.url.parse::<Location>().ok();
+    let server = |address: &StorageAddress| {
+        let place = catalog.place(address.place()?)?;
+        // On Azure, the id of the key is the storage account, and each account has its own containers.
+        let is_azure = address.url.get(..3).is_some_and(|scheme| scheme.eq_ignore_ascii_case("az:"));
+        Some((place.endpoint.clone(), place.key_id.clone().filter(|_| is_azure)))
+    };
+    // Two endpoints may lead to the same server, so they are compared only if a move can have left objects behind.
+    location(&tiering.storage) != location(backups)
+        || tiering.generation > 0 && server(&tiering.storage) != server(backups)
 }
 
 /// How long a new leader waits. The last backup may be from a clock that was ahead.

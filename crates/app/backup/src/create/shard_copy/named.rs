@@ -1,6 +1,9 @@
 //! Decides whether a backup names the tiered records of a shard, because its location has their objects, or copies them.
 //!
 //! Holds: if the cluster has lost one of the objects, the others are still named, and the entry is marked as incomplete.
+//! But if the previous backup has a copy of the lost records, the shard is copied, so that the new backup keeps them.
+
+use std::ops::Range;
 
 use thalweg_client::Position;
 
@@ -18,12 +21,15 @@ pub(super) struct Named {
 }
 
 impl ShardCopy<'_> {
-    /// The tiered records of the shard, before any listing; `None` if it has none.
+    /// The tiered records of the shard, before any listing; `None` if it has none that the backup may refer to.
     pub(in crate::create) fn coverage(&self, end: &ShardEnd) -> Option<Coverage> {
         self.coverage_from(end, FIRST_INDEX)
     }
 
     fn coverage_from(&self, end: &ShardEnd, from: u64) -> Option<Coverage> {
+        if self.how.schedule.is_some_and(|schedule| !schedule.refers_to_tiered) {
+            return None;
+        }
         let tiered = end.tiered.as_ref().filter(|tiered| tiered.next_index <= end.index)?;
         let indexes = tiered.first_index.max(from)..tiered.next_index;
         let stream = self.source.stream;
@@ -53,23 +59,32 @@ impl ShardCopy<'_> {
         let part = coverage.part(self.how.now);
         let Some(hole) = coverage.first_hole() else { return Ok(Some(Named { part, complete_until_ms: None })) };
         let complete_until_ms = Some(hole.after.unwrap_or(self.source.stream.definition().created_at).0);
-        // The read takes its whole time limit if the object is lost, so a schedule makes it only once.
+        // The read takes its whole time limit if the object is lost, so a schedule makes it only once. A failed read also
+        // makes the node report the object.
         let is_confirmed = hole.is_known
             || self
                 .earlier
                 .is_some_and(|earlier| earlier.tiered.is_some() && earlier.complete_until_ms == complete_until_ms);
         if !is_confirmed {
             match self.source.read(Position::Index(hole.indexes.start), 1).await {
-                // The cluster has moved its objects to another location, and this one has only some of them.
+                // The node has the records in its cache, or the cluster has moved its objects to another location.
                 Ok(_) => return Ok(None),
                 Err(error) if error.is_data_loss() => {}
                 Err(error) => return Err(error),
             }
         }
+        if self.has_earlier_copy_within(&hole.indexes) {
+            return Ok(None);
+        }
         let remedy = "copy it back, or give up its records with `thalweg tiering abandon`";
         let object = coverage.name_of(self.store, &hole.file);
         self.loss.get_or_init(|| format!("the tiered object {object} {}; {remedy}", hole.problem));
         Ok(Some(Named { part, complete_until_ms }))
+    }
+
+    /// Whether the record objects of the earlier entry cover any of these log indexes.
+    fn has_earlier_copy_within(&self, indexes: &Range<u64>) -> bool {
+        self.earlier.is_some_and(|entry| entry.first_index.max(indexes.start) < entry.next_index.min(indexes.end))
     }
 
     /// Whether the trusted entry shows that the location lacks the shard's tiered objects.
