@@ -1,8 +1,10 @@
 //! A lower retention of a tiered stream can be undone for as long as `delete_after`.
 
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use thalweg_client::{Client, Edit, Record, RetentionChange, UnixMillis};
+use thalweg_sandbox::thalweg_binary;
 use thalweg_test_cluster::{TestCluster, eventually};
 
 use super::deletion::{objects_become, restart_ahead};
@@ -88,4 +90,23 @@ async fn the_objects_are_deleted_after_the_grace_period() {
     tier(&client, &["d"]).await;
     assert_eq!(texts(&client).await, ["c", "d"]);
     has_no_problem(&client).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stream_describe_says_how_to_bring_hidden_records_back() {
+    let bucket = Bucket::in_memory().await;
+    let (cluster, client) = with_old_records(&bucket, DAY).await;
+    let describe = async || {
+        let mut command = Command::new(thalweg_binary());
+        command.args(["stream", "describe", "orders", "-o", "table", "--endpoint", &cluster.endpoints()[0]]);
+        let output = tokio::task::spawn_blocking(move || command.stdin(Stdio::null()).output().unwrap()).await.unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    retain(&client, 24).await;
+    let described = describe().await;
+    assert!(described.contains("run `thalweg stream change orders --retention 365d` before 2"), "{described}");
+    retain(&client, YEAR).await;
+    let described = describe().await;
+    assert!(!described.contains("hidden"), "{described}");
 }

@@ -352,7 +352,9 @@ async fn verify(args: VerifyArgs) -> anyhow::Result<()> {
     }
     let remedy = match &verified.not_marked {
         _ if verified.damage.iter().any(|damage| damage.object.starts_with("tiered/")) => {
-            "no backup can write tiered objects again: copy them back, or restore with --skip-damaged".to_owned()
+            "to repair this backup, copy the tiered objects back; otherwise restore it with --skip-damaged, or use \
+             another backup. If the cluster can still read their records, a new backup contains them"
+                .to_owned()
         }
         Some(why) => format!("the next backup does not write them again, because they cannot be marked: {why}"),
         None => "the next backup writes the records again that the cluster still has".to_owned(),

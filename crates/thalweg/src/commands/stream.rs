@@ -280,7 +280,16 @@ async fn described(cluster: &Connection, stream: &StreamName) -> anyhow::Result<
 /// Prints a stream. Its size is shown as unknown if the node or the access key does not give it.
 async fn show_with_size(cluster: &Connection, stream: &StreamDescription, format: Format) -> anyhow::Result<()> {
     let size = cluster.wait(format!("measuring `{}`", stream.name), whole_size(cluster, &stream.name)).await;
-    show::stream(stream, size.as_ref(), format)
+    let is_tiered = stream.settings.keep_local_secs.is_some() || size.as_ref().is_some_and(|it| it.tiered_bytes > 0);
+    let hidden = match format {
+        Format::Table if is_tiered => {
+            cluster
+                .wait(format!("describing `{}`", stream.name), retention::hidden(&cluster.client(), &stream.name))
+                .await
+        }
+        _ => None,
+    };
+    show::stream(stream, size.as_ref(), hidden, format)
 }
 
 /// The size of a stream. It waits a moment for shards that elect their leader, as after a start, whose bytes would be missing.

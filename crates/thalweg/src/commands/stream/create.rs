@@ -57,7 +57,7 @@ pub(super) async fn run(args: CreateArgs) -> anyhow::Result<()> {
     };
     let created = cluster.watch(said, created).await;
     let created = created.map_err(|error| exit::while_changing(error.into(), said(), &describe_command(&name)));
-    show::stream(&created?, Some(&StreamSize::default()), args.common.output.format())
+    show::stream(&created?, Some(&StreamSize::default()), None, args.common.output.format())
 }
 
 /// Keeps `led` at the number of shards that have a leader.

@@ -42,6 +42,19 @@ impl Lowering {
     }
 }
 
+/// Says which records a lower retention hides, and how to bring them back. `None` if no lower retention can be undone, or
+/// if the access key may not read the definition of the stream.
+pub(super) async fn hidden(client: &Client, stream: &StreamName) -> Option<String> {
+    let definition = client.backups().source(stream).await.ok()?.definition;
+    let grace = definition.retention_grace.filter(|grace| grace.runs_at(SystemClock.now()))?;
+    let [from, to] =
+        [grace.previous_hours, definition.retention_hours].map(|hours| human::hours(hours).replace(' ', ""));
+    let deadline = grace.until.map(|until| format!(" before {}", human::instant(until))).unwrap_or_default();
+    Some(format!(
+        "any records older than {to}; to bring them back, run `thalweg stream change {stream} --retention {from}`{deadline}"
+    ))
+}
+
 impl fmt::Display for Lowering {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let RetentionPreview { before_ms, records, bytes, unknown_shards, grace_seconds } = self.preview;

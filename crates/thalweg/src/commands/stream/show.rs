@@ -46,8 +46,13 @@ pub(crate) fn and_tiered(size: Option<&StreamSize>) -> String {
     tiered_bytes(size).map(|bytes| format!(", and {bytes} tiered")).unwrap_or_default()
 }
 
-/// Prints one stream.
-pub(super) fn stream(stream: &StreamDescription, size: Option<&StreamSize>, format: Format) -> anyhow::Result<()> {
+/// Prints one stream. `hidden` says which records a lower retention hides.
+pub(super) fn stream(
+    stream: &StreamDescription,
+    size: Option<&StreamSize>,
+    hidden: Option<String>,
+    format: Format,
+) -> anyhow::Result<()> {
     let mut facts = vec![
         ("stream", stream.name.to_string()),
         ("status", status(stream.status).to_owned()),
@@ -68,7 +73,8 @@ pub(super) fn stream(stream: &StreamDescription, size: Option<&StreamSize>, form
         let StreamSize { abandoned_objects: objects, abandoned_records: records, .. } = size;
         ("gaps", format!("{objects} (lost records: at most {records}); see `thalweg tiering describe`"))
     });
-    facts.splice(after_size..after_size, tiering_facts(stream.settings.keep_local_secs, size).into_iter().chain(gaps));
+    let tiering = tiering_facts(stream.settings.keep_local_secs, size).into_iter().chain(gaps);
+    facts.splice(after_size..after_size, tiering.chain(hidden.map(|hidden| ("hidden", hidden))));
     facts.extend(stream.settings.partitions.map(|partitions| ("partitions", partitions.0.to_string())));
     facts.extend(rare_facts(&stream.settings));
     Ok(print_facts(format, &facts, &stream_object(stream, size))?)
