@@ -297,7 +297,7 @@ SUITES = (
         subject=(),
         commands=(make("simulate-new"),),
     ),
-    # A new machine builds three releases for this.
+    # A new machine builds every release for this.
     Suite(
         "upgrades",
         "a rolling upgrade from each release, and back",
