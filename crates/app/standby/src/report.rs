@@ -137,7 +137,7 @@ pub(crate) fn schedule(catalog: &Catalog, terms: &JobTerms, now: UnixMillis) -> 
         every_secs: schedule.settings.every_secs,
         keep_secs: schedule.settings.keep_secs,
         last_backup: schedule.last.as_ref().map(|last| last.id.clone()).unwrap_or_default(),
-        last_backup_ms: schedule.last.as_ref().map_or(0, |last| last.created_at.0),
+        last_backup_ms: schedule.last.as_ref().map_or(0, |last| catalog.backed_up_until().unwrap_or(last.created_at).0),
         age_ms: catalog.backed_up_until().map_or(0, |until| now.0.saturating_sub(until.0)),
         suspended,
         stale: stale::describe(&schedule.stale, now),
@@ -157,7 +157,8 @@ pub(crate) fn standby(catalog: &Catalog, now: UnixMillis) -> Option<StandbyDescr
         source_cluster: standby.cluster.clone().unwrap_or_default(),
         state: state.into(),
         loaded_backup: standby.loaded.as_ref().map(|loaded| loaded.id.clone()).unwrap_or_default(),
-        loaded_backup_ms: standby.loaded.as_ref().map_or(0, |loaded| loaded.created_at.0),
+        // Callers rely on having every record from before this time, so a stale stream holds it back.
+        loaded_backup_ms: standby.loaded.as_ref().map_or(0, |_| standby.loaded_until().0),
         behind_ms: standby.opened_at.unwrap_or(now).0.saturating_sub(standby.loaded_until().0),
         // Without force, it opens only when it has loaded such shards again.
         complete: standby.is_complete() || standby.phase == StandbyPhase::Open && !standby.is_forced,

@@ -195,9 +195,7 @@ fn print(standby: &StandbyDescription, format: Format) -> std::io::Result<()> {
     );
     if !standby.loaded_backup.is_empty() {
         let begun = human::instant(UnixMillis(standby.loaded_backup_ms));
-        let except = if standby.stale.is_some() { " except those of stale streams" } else { "" };
-        let id = visible(&standby.loaded_backup);
-        facts.push(("loaded backup", format!("{id}, with all records before {begun}{except}")));
+        facts.push(("loaded backup", format!("{}, with all records before {begun}", visible(&standby.loaded_backup))));
     }
     facts.extend([("streams", standby.streams.to_string()), ("lease tables", standby.tables.len().to_string())]);
     facts.extend(stale_facts(standby.stale.as_ref()));

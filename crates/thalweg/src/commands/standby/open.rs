@@ -63,7 +63,7 @@ pub(super) async fn run(args: OpenArgs) -> anyhow::Result<()> {
     }
     let lacking = match standby.complete {
         true => {
-            let until = human::instant(UnixMillis(standby.opened_ms.saturating_sub(standby.behind_ms)));
+            let until = human::instant(UnixMillis(standby.loaded_backup_ms));
             format!("records that the other site accepted after {until}")
         }
         false => "records of any age".to_owned(),
