@@ -3,6 +3,7 @@
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use thalweg_backup::Backup;
+use thalweg_backup::manifest::stream_json;
 use thalweg_backup::tiered::TieredObject;
 use thalweg_checker::{ObjectState, ShardPart, TierEvent};
 use thalweg_types::{ShardId, StreamId};
@@ -63,12 +64,22 @@ fn decode<T: DeserializeOwned>(content: &[u8]) -> serde_json::Result<T> {
 fn name_parts(world: &World, name: &str, content: &[u8]) -> serde_json::Result<()> {
     let backup: Backup = decode(content)?;
     for stream in &backup.streams {
-        let object = format!("streams/{}/{}.json", stream.name, stream.sha256);
-        // A backup that arrives late may have lost its objects.
-        let Some(content) = world.store.objects.lock().get(&object).map(|object| object.content.clone()) else {
-            continue;
+        let object = |sha256: &str| {
+            let name = format!("streams/{}/{sha256}.json", stream.name);
+            world.store.objects.lock().get(&name).map(|object| object.content.clone())
         };
-        for SavedShard { shard, tiered } in decode::<SavedStream>(&content)?.shards {
+        // A backup that arrives late may have lost its objects.
+        let Some(content) = object(&stream.sha256) else { continue };
+        let mut lacks_base = false;
+        let json = stream_json(&content, |base| {
+            let found = object(base);
+            lacks_base = found.is_none();
+            found
+        });
+        if lacks_base {
+            continue;
+        }
+        for SavedShard { shard, tiered } in serde_json::from_value::<SavedStream>(json.unwrap_or_default())?.shards {
             let Some(SavedPart { first_index, next_index }) = tiered else { continue };
             let part = ShardPart { shard: (stream.stream_id, shard), indexes: first_index..next_index };
             let listed_from = world.time.now_ms() + FRESH_MS;

@@ -22,6 +22,7 @@ use crate::layout::{self, RecordObject};
 use crate::location::Store;
 use crate::tiered::TieredPart;
 use crate::{BackupError, Stale, TableInBackup};
+pub use patch::stream_json;
 pub use stream_object::read_jobs;
 pub(crate) use stream_object::{entry, read_stream, read_stream_object, write_patched, write_stream};
 

@@ -91,6 +91,22 @@ impl PatchObject {
     }
 }
 
+/// The whole JSON of a stream's object, for programs that inspect backups. If the object is a patch, `base` is asked for the
+/// text of the object with a SHA-256. Checksums are not verified.
+pub fn stream_json(text: &[u8], base: impl FnOnce(&str) -> Option<Bytes>) -> Option<Value> {
+    let json = |text: &[u8]| serde_json::from_slice::<Value>(text.split(|byte| *byte == b'\n').next()?).ok();
+    let object = json(text)?;
+    if object["format"] != PATCH_FORMAT {
+        return Some(object);
+    }
+    let patch: PatchObject = serde_json::from_value(object).ok()?;
+    let mut content = json(&base(&patch.base)?)?.get_mut("content")?.take();
+    if let Some(change) = patch.change {
+        apply(&mut content, change)?;
+    }
+    Some(content)
+}
+
 fn difference(old: &Value, new: &Value) -> Option<Change> {
     if old == new {
         return None;
