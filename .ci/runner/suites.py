@@ -48,6 +48,7 @@ AWS_API = ("crates/api/aws-protocol", "crates/api/aws-api", "crates/api/access")
 VIDEO = ("crates/data/media", "crates/data/video")
 CLIENT_TESTS = ("tests/clients/support", "tests/clients/clients.rs")
 LANGUAGES = ("go", "java", "node")
+DRILL_EPISODES = "rollback,returning-site,full-disk"
 
 
 def in_client_tests(*names: str) -> tuple[str, ...]:
@@ -192,9 +193,7 @@ SUITES = (
             "tests/tables/iceberg_catalog",
         ),
         tools=("chaos", "java", "kcat", "postgresql"),
-        commands=(
-            Job("drill", ("make", "--no-print-directory", "drill", "ARGS=--episodes rollback,returning-site,full-disk")),
-        ),
+        commands=(Job("drill", ("make", "--no-print-directory", "drill", f"ARGS=--episodes {DRILL_EPISODES}")),),
     ),
     Suite(
         "video",

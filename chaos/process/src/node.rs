@@ -124,7 +124,18 @@ impl Node {
         let log = logs.join(format!("node-{id}.log"));
         let clock = logs.join(format!("node-{id}.clock"));
         let (given_id, state) = (id.to_string(), SharedState::default());
-        Node { id, given_id, peer_address: peer_address(id), disk, log, clock, launch, child: None, state, log_begun: 0 }
+        Node {
+            id,
+            given_id,
+            peer_address: peer_address(id),
+            disk,
+            log,
+            clock,
+            launch,
+            child: None,
+            state,
+            log_begun: 0,
+        }
     }
 
     /// A node for a copy of this one's disk, at the address that belongs to `id`.

@@ -85,7 +85,8 @@ async fn offsets_continue_after_a_gap_or_jump_when_a_rollback_is_confirmed() {
     for (partition, end) in ALL.zip(ENDS) {
         // This reader has read the records of the first rollback.
         let new = Vec::from_iter(site.read(partition, end + GAP + 2).await.unwrap());
-        assert!(matches!(new[..], [(offset, 200)] if offset > 1 << 50), "{new:?}");
+        let all = site.read(partition, 0).await;
+        assert!(matches!(new[..], [(offset, 200)] if offset > 1 << 50), "partition {partition}: {new:?} of {all:?}");
     }
 }
 

@@ -141,7 +141,9 @@ impl Sites {
         let mut readers = match self.source.readers().health().await {
             Ok(report) => report.readers,
             Err(error) => {
-                return tell(&format!("warning: readers may handle these records twice, and cannot be listed: {error}"));
+                return tell(&format!(
+                    "warning: readers may handle these records twice, and cannot be listed: {error}"
+                ));
             }
         };
         readers.retain(|reader| streams.contains(&reader.stream_name.as_str()));
