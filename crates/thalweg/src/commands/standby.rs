@@ -57,7 +57,8 @@ pub(crate) struct FollowArgs {
     /// The connection with the address and the key of the storage: see `thalweg connection` [default: default]
     #[arg(long, value_name = "NAME", value_parser = names::plain)]
     connection: Option<String>,
-    /// The id of the cluster to follow, as its `thalweg status` shows it [default: the one that is writing there]
+    /// The id of the cluster to follow, as its `thalweg status` shows it. If several clusters have backups there and only
+    /// one is still writing, that one is followed [default: the only one with backups there]
     #[arg(long, value_name = "ID", value_parser = names::plain)]
     source_cluster: Option<String>,
     /// Do nothing in a standby that was opened; for scripts that run at each deployment

@@ -4,7 +4,7 @@
 //! ```text
 //! tiered/<cluster>/definitions/<stream id>/<claim epoch>-<catalog revision>-<sha256>.json
 //! ```
-//! The content has the form of a [manifest](crate::manifest). Holds: a file is never overwritten with another definition,
+//! The content has the form of a [manifest]. Holds: a file is never overwritten with another definition,
 //! and the one with the highest epoch and revision is valid. So a node whose catalog lags cannot replace a newer definition.
 
 use bytes::Bytes;
