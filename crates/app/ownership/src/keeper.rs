@@ -128,6 +128,8 @@ impl Owner {
         let own = Token::of(claim);
         let mut look = place.publish(own, self.node.clock.now()).await?;
         if let Some(epoch) = claim.foreign_after {
+            // A round that began before the takeover may have objected after the takeover deleted the objections.
+            place.overrule(&look).await?;
             place.disown_objects_after(epoch).await?;
             // That may have taken long.
             look = place.look(self.node.clock.now()).await?;
