@@ -30,7 +30,7 @@ pub enum Location {
 
 /// A text is no location.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{}` is no place for backups: {why}", visible(.given))]
+#[error("invalid backup location `{}`: {why}", visible(.given))]
 pub struct LocationError {
     given: String,
     why: &'static str,
@@ -43,7 +43,7 @@ impl FromStr for Location {
         let error = |why| LocationError { given: given.to_owned(), why };
         let text = trim_invisible(given);
         if text.is_empty() {
-            return Err(error("name a folder or s3://BUCKET/PREFIX"));
+            return Err(error("specify a folder or s3://BUCKET/PREFIX"));
         }
         let Some((scheme, rest)) = text.split_once("://") else { return Ok(Location::Folder(text.into())) };
         if scheme.eq_ignore_ascii_case("file") {
@@ -53,7 +53,7 @@ impl FromStr for Location {
             "use a folder, s3://BUCKET/PREFIX or az://CONTAINER/PREFIX; other storage needs an S3-compatible endpoint";
         let api = StorageApi::of_scheme(scheme).ok_or_else(|| error(known))?;
         match rest.split_once('/').unwrap_or((rest, "")) {
-            ("", _) => Err(error("the bucket is missing")),
+            ("", _) => Err(error("the bucket name is missing")),
             (bucket, prefix) => {
                 Ok(Location::Bucket { bucket: api.bucket(bucket), prefix: prefix.trim_matches('/').to_owned() })
             }

@@ -242,13 +242,13 @@ pub enum ManifestError {
         older: Option<String>,
     },
     /// Backups of several clusters could be meant.
-    #[error("the backups here are of more than one cluster: give the id of one, such as {}", .candidates.join(" or "))]
+    #[error("this location has backups of more than one cluster; specify a backup id, such as {}", .candidates.join(" or "))]
     Ambiguous {
         /// The newest one of each cluster.
         candidates: Vec<String>,
     },
     /// All backups that could be meant are partial.
-    #[error("there is no complete backup of that here; a partial one is restored only by its id, such as {id}")]
+    #[error("no complete backup matches; to restore a partial backup, specify its id, such as {id}")]
     OnlyPartial {
         /// The newest one.
         id: String,
@@ -276,7 +276,7 @@ pub enum ManifestError {
         what: String,
     },
     /// Written by a later version.
-    #[error("{object} has format {found}; this program reads formats up to {NEWEST_FORMAT}: use a newer one")]
+    #[error("{object} has format {found}; this program reads formats up to {NEWEST_FORMAT}: use a newer version")]
     Format {
         /// The object.
         object: String,
@@ -364,10 +364,10 @@ pub(crate) fn decode<T: DeserializeOwned>(
     expected: Option<&str>,
 ) -> Result<T, ManifestError> {
     let damaged = |what: &str| ManifestError::Damaged { object: object.to_owned(), what: what.to_owned() };
-    let text = std::str::from_utf8(content).map_err(|_| damaged("it is no text"))?;
+    let text = std::str::from_utf8(content).map_err(|_| damaged("it is not valid UTF-8"))?;
     let mut lines = text.lines().map(trim_invisible).filter(|line| !line.is_empty());
     let (Some(json), Some(sha256), None) = (lines.next(), lines.next(), lines.next()) else {
-        return Err(damaged("it is not complete"));
+        return Err(damaged("it is truncated"));
     };
     let found = base16ct::lower::encode_string(&Sha256::digest(json));
     if found != sha256 || expected.is_some_and(|expected| found != expected) {

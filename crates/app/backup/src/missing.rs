@@ -34,7 +34,7 @@ where
             return Err(error);
         }
         if missing_since.get_or_insert_with(Instant::now).elapsed() >= CATALOG_DELAY_MAX {
-            let text = format!("the catalog of a node is outdated for more than {CATALOG_DELAY_MAX:?}: {error}");
+            let text = format!("a node's catalog has been out of date for more than {CATALOG_DELAY_MAX:?}: {error}");
             return Err(CallError::Refused(WireError::new(Reason::Unavailable, text)).into());
         }
         tokio::time::sleep(RETRY_PAUSE).await;

@@ -48,7 +48,7 @@ impl BackupError {
             Some(refusal) if refusal.is_tiered() || !is_unanswered(refusal.reason) => refusal.message.clone(),
             // The time limit has ended before the node reported the error of the storage.
             Some(refusal) if is_cold && refusal.reason == Reason::Timeout => {
-                "its tiered records cannot be read in time; `thalweg tiering describe` shows the state of the storage"
+                "reading its tiered records timed out; `thalweg tiering describe` shows the state of the storage"
                     .to_owned()
             }
             Some(refusal) => {

@@ -123,19 +123,19 @@ pub(crate) fn read(object: &RecordObject, content: &Bytes) -> Result<Vec<(Stored
     let batches = batches(content)?;
     let found = base16ct::lower::encode_string(&Sha256::digest(content));
     if found != object.sha256 {
-        return Err(format!("its SHA-256 is {found}"));
+        return Err(format!("its SHA-256 is {found}, which does not match its name"));
     }
     let records: usize = batches.iter().map(|(_, records)| records).sum();
     let within = batches.iter().all(|(stored, _)| (object.first..object.next).contains(&stored.index));
     match records as u64 == object.records && within && batches.is_sorted_by(|(a, _), (b, _)| a.index < b.index) {
         true => Ok(batches),
-        false => Err("its batches are not those that its name promises".to_owned()),
+        false => Err("its batches do not match its name".to_owned()),
     }
 }
 
 fn batches(content: &Bytes) -> Result<Vec<(StoredBatch, usize)>, String> {
     if !content.starts_with(MAGIC) {
-        return Err("it is no record object of this version".to_owned());
+        return Err("it is not a record object that this version can read".to_owned());
     }
     let (mut at, mut batches) = (MAGIC.len(), Vec::new());
     while at < content.len() {
@@ -157,7 +157,7 @@ pub(crate) struct Frame {
 impl Frame {
     pub(crate) fn at(content: &Bytes, at: usize) -> Result<Frame, String> {
         let frame =
-            content.get(at..at + FRAME_BYTES).ok_or_else(|| format!("it ends within the frame at byte {at}"))?;
+            content.get(at..at + FRAME_BYTES).ok_or_else(|| format!("it is truncated in the frame at byte {at}"))?;
         let word = |from: usize| u64::from_le_bytes(frame[from..from + 8].try_into().expect("eight bytes"));
         let half = |from: usize| u32::from_le_bytes(frame[from..from + 4].try_into().expect("four bytes"));
         if crc32c(&frame[..20]) != half(20) {
@@ -170,7 +170,7 @@ impl Frame {
     fn batch(&self, content: &Bytes) -> Result<(StoredBatch, usize), String> {
         let Frame { index, arrived, begin, end } = *self;
         if end > content.len() {
-            return Err(format!("it ends within the batch of index {index}"));
+            return Err(format!("it is truncated in the batch of index {index}"));
         }
         let batch = RecordBatch::parse(content.slice(begin..end)).map_err(|error| format!("index {index}: {error}"))?;
         Ok((StoredBatch { index, arrived, batch: batch.bytes().clone() }, batch.record_count()))

@@ -42,7 +42,7 @@ pub enum StoreError {
         folder: PathBuf,
     },
     /// The disk with the backups has no room.
-    #[error("the disk of the backups is full: free space there and run the command again, which goes on from here")]
+    #[error("the backup disk is full: free some space, and run the command again to resume")]
     Full,
     /// The storage refused a call or cannot be reached.
     #[error("{0}")]

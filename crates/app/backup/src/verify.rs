@@ -138,7 +138,7 @@ struct Checked {
 
 async fn check(store: &Store, path: Path, name: &str) -> Result<Checked, BackupError> {
     let Ok(object) = name.parse::<RecordObject>() else {
-        return Ok(Checked { path, object: Err("it has no name of a record object".to_owned()) });
+        return Ok(Checked { path, object: Err("its name is not valid for a record object".to_owned()) });
     };
     let object = match set_aside::get(store, &path).await {
         Ok(Some(content)) => records::read(&object, &content).map(|_| object),

@@ -29,7 +29,7 @@ pub(crate) async fn in_time<T, E: Into<OwnershipError>>(
     patience: Duration,
     step: impl Future<Output = Result<T, E>>,
 ) -> Result<T, OwnershipError> {
-    let silent = |_| StoreError::Object(format!("the storage gave no answer within {patience:?}"));
+    let silent = |_| StoreError::Object(format!("the storage did not respond within {patience:?}"));
     tokio::time::timeout(patience, step).await.map_err(silent)?.map_err(Into::into)
 }
 

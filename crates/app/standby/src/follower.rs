@@ -104,7 +104,7 @@ impl Follower<'_> {
                     self.poll
                 }
                 Err(failure) => {
-                    warn!(why = failure.0.text, "the standby cannot go on; trying again");
+                    warn!(why = failure.0.text, "the standby cannot continue; retrying");
                     failures += 1;
                     // An operator waits for the opening.
                     if failures >= FAILURES_TO_REPORT || self.task.phase != StandbyPhase::Following {
@@ -122,13 +122,13 @@ impl Follower<'_> {
         if self.standby().is_ok_and(|standby| standby.trouble != trouble)
             && let Err(error) = self.site.change_standby(StandbyChange::Note { trouble }).await
         {
-            warn!(%error, "cannot note how the standby is");
+            warn!(%error, "cannot record the standby's status");
         }
     }
 
     fn standby(&self) -> Result<Standby, Failure> {
         let standby = self.site.catalog().closed_standby().cloned();
-        standby.ok_or_else(|| Failure::new(TroubleCause::Cluster, "the cluster is no standby any more"))
+        standby.ok_or_else(|| Failure::new(TroubleCause::Cluster, "the cluster is no longer a standby"))
     }
 
     /// Loads the newest backup. Returns what is wrong with the backups if that was possible.
@@ -174,7 +174,7 @@ impl Follower<'_> {
             return Err(Failure::new(TroubleCause::OtherCluster, text));
         }
         if backup.created_ms < standby.begun.0 {
-            let text = format!("backup {} is the newest, and a newer one that was being loaded is gone", backup.id);
+            let text = format!("the backup that was being loaded has disappeared; the newest is now {}", backup.id);
             return Err(Failure::new(TroubleCause::NoBackup, text));
         }
         self.check_writer(store, backup, &standby).await?;
@@ -195,8 +195,7 @@ impl Follower<'_> {
                     return Ok(());
                 }
                 // The next scheduled backup settles whether the source has deleted the stream.
-                let text =
-                    format!("backup {} was made by hand and lacks the stream {stream}, so it is skipped", backup.id);
+                let text = format!("backup {} is a manual backup without stream {stream}, so it is skipped", backup.id);
                 return Err(Failure::new(TroubleCause::OtherCluster, text));
             }
         };
@@ -235,7 +234,7 @@ impl Follower<'_> {
 
 async fn in_opening_time<T>(read: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let silent =
-        |_| Failure::new(TroubleCause::Storage, format!("the storage gives no answer within {OPENING_PATIENCE:?}"));
+        |_| Failure::new(TroubleCause::Storage, format!("the storage did not respond within {OPENING_PATIENCE:?}"));
     timeout(OPENING_PATIENCE, read).await.map_err(silent)?
 }
 
@@ -260,10 +259,10 @@ fn remark(newest: &Newest, now: UnixMillis) -> Option<Failure> {
     match (&newest.backup, &newest.other_cluster) {
         (Some(backup), _) if !is_stale(backup) => None,
         (_, Some(other)) => {
-            Some(Failure::new(TroubleCause::OtherCluster, format!("the newest backups are of cluster {other}")))
+            Some(Failure::new(TroubleCause::OtherCluster, format!("the newest backups are from cluster {other}")))
         }
         (Some(backup), None) => {
-            Some(Failure::new(TroubleCause::NoBackup, format!("no complete backup has followed {}", backup.id)))
+            Some(Failure::new(TroubleCause::NoBackup, format!("there is no complete backup newer than {}", backup.id)))
         }
         (None, None) => Some(no_backup()),
     }

@@ -42,11 +42,10 @@ pub(crate) fn is_overdue(last: UnixMillis, every_secs: u32, now: UnixMillis) -> 
 fn problems(catalog: &Catalog, terms: &JobTerms, now: UnixMillis) -> Vec<String> {
     let told = |what: &str, trouble: &BackupTrouble, command: &str| {
         let (cause, remedy) = explained(trouble.cause);
-        format!("{what}, because {cause}: {remedy}; `thalweg {command}` has the error")
+        format!("{what}, because {cause}: {remedy}; `thalweg {command}` shows the error")
     };
     if let Some(standby) = catalog.closed_standby() {
-        let reloads =
-            "the standby loads the shards of a lost or draining node again, and cannot be opened before it has: wait";
+        let reloads = "the standby is reloading the shards of a lost or draining node, and cannot be opened until it has finished";
         let trouble =
             standby.trouble.as_ref().map(|trouble| told("the standby makes no progress", trouble, "standby status"));
         let stale = behind(&standby.stale, "the standby lacks", "standby status");
@@ -66,7 +65,9 @@ fn problems(catalog: &Catalog, terms: &JobTerms, now: UnixMillis) -> Vec<String>
     }
     let last = schedule.last.as_ref().map_or(until, |last| last.created_at);
     let failing = match &schedule.trouble {
-        Some(trouble) => Some(told("scheduled backups or their deletion fail", trouble, "backup schedule describe")),
+        Some(trouble) => {
+            Some(told("scheduled backups cannot be created or deleted", trouble, "backup schedule describe"))
+        }
         None => is_overdue(last, schedule.settings.every_secs, now).then(|| slow.to_owned()),
     };
     failing
@@ -89,7 +90,7 @@ fn behind(stale: &StaleStreams, who_lacks: &str, command: &str) -> Option<String
 fn explained(cause: TroubleCause) -> (&'static str, &'static str) {
     match cause {
         TroubleCause::Storage => (
-            "the storage refuses or does not answer",
+            "the storage rejects requests or does not respond",
             "check the bucket, the rights of its connection, and `outgoing_hosts`",
         ),
         TroubleCause::Damaged => (
@@ -98,12 +99,12 @@ fn explained(cause: TroubleCause) -> (&'static str, &'static str) {
              read. If it is a tiered object, copy it back or run `thalweg tiering abandon` on the cluster that wrote it",
         ),
         TroubleCause::Cluster => (
-            "nodes or shards refuse or do not answer",
+            "nodes or shards reject requests or do not respond",
             "read the error; if `thalweg admin nodes` shows nodes as out of contact, start them, or remove them if they are lost",
         ),
         TroubleCause::NoBackup => (
-            "no new backup arrives",
-            "look at `thalweg backup schedule describe` at the other site, or run `thalweg standby open` if that is lost",
+            "no new backups are arriving",
+            "look at `thalweg backup schedule describe` at the other site, or run `thalweg standby open` if that site is lost",
         ),
         TroubleCause::OtherCluster => (
             "a second cluster writes the backups, or the source was rolled back",

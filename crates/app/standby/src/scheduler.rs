@@ -149,7 +149,7 @@ impl Scheduler<'_> {
         let note =
             ScheduleChange::Note { to: self.settings.to.clone(), made, trouble: failure.map(|failure| failure.0) };
         if let Err(error) = self.site.change_schedule(note).await {
-            warn!(%error, "cannot note the outcome of a scheduled backup");
+            warn!(%error, "cannot record the outcome of a scheduled backup");
         }
     }
 

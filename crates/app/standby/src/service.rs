@@ -35,7 +35,7 @@ fn invalid(text: String) -> WireError {
 async fn checked<T>(at: &StorageAddress, check: impl Future<Output = Result<T, Failure>>) -> Result<T, WireError> {
     let told = |why: &str| format!("the nodes cannot use `{}`: {why}", at.url.escape_debug());
     let silent =
-        |_| WireError::new(Reason::Unavailable, told("it gives no answer; check the address of its connection"));
+        |_| WireError::new(Reason::Unavailable, told("it does not respond; check the address of its connection"));
     tokio::time::timeout(CHECK_TIMEOUT, check).await.map_err(silent)?.map_err(|failure| invalid(told(&failure.0.text)))
 }
 
@@ -66,7 +66,7 @@ impl Site {
 
     async fn delete_tables(&self, names: &[String]) -> Result<(), WireError> {
         let failed =
-            |error: BackupError| WireError::new(Reason::Unavailable, format!("a lease table is not deleted: {error}"));
+            |error: BackupError| WireError::new(Reason::Unavailable, format!("cannot delete a lease table: {error}"));
         for name in names {
             tables::delete(&self.client(), name).await.map_err(failed)?;
         }
@@ -142,7 +142,9 @@ impl StandbyService for Site {
             && catalog.closed_standby().is_some_and(|standby| standby.loaded.is_some() && standby.from != from)
         {
             let url = from.url.escape_debug();
-            return Err(invalid(format!("`{url}` has no backup: check it, or wait for the first one there")).into());
+            return Err(
+                invalid(format!("`{url}` has no backup: check the address, or wait for the first backup")).into()
+            );
         }
         self.change_standby(StandbyChange::Follow { from, cluster }).await?;
         Ok(Response::new(FollowBackupsResponse { standby: self.described_standby() }))

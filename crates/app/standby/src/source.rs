@@ -86,7 +86,7 @@ fn choose(mut writers: Vec<Writer>) -> Result<Option<Writer>, Failure> {
     };
     let (all, how) = (Vec::from_iter(writers.iter().map(describe)), if writers[0].is_writing { "all" } else { "none" });
     let text = format!(
-        "the backups there are of several clusters, {how} of which are still writing: {}. Name one with --source-cluster; \
+        "the location has backups of several clusters, {how} of which are still writing: {}. Name one with --source-cluster; \
          `thalweg status` shows the id of a cluster",
         all.join(", ")
     );

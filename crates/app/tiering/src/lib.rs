@@ -40,7 +40,7 @@ use definitions::Definitions;
 pub use report::{Counts, Report};
 use storage::Storages;
 
-const NO_STORAGE: &str = "streams ask for tiering, and keep all records on the disks, because the cluster has no storage \
+const NO_STORAGE: &str = "streams with tiering keep all records on the local disks, because the cluster has no storage \
     for it: run `thalweg tiering create`, or change them to `--keep-local all`";
 
 /// What tiering uses of its node.

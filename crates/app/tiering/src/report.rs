@@ -123,7 +123,9 @@ impl Report {
 fn without_request(problem: String) -> String {
     match problem.split_once(": ") {
         Some((what, why)) if why.contains("http://") || why.contains("https://") => {
-            format!("{what}: the storage refuses or cannot be reached; `thalweg tiering describe` has the error")
+            format!(
+                "{what}: the storage rejects requests or is unreachable; `thalweg tiering describe` shows the error"
+            )
         }
         _ => problem,
     }

@@ -29,7 +29,7 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long storage may take for a probe. A wrong address must be refused before the caller gives up.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Storage may be silent after its start, so a caller that has the time asks again.
-const SILENT: &str = "the storage gave no answer";
+const SILENT: &str = "the storage did not respond";
 const PROBES: &str = "probes";
 const DELETE_AFTER_SECS: u64 = 24 * 3_600;
 
@@ -218,7 +218,7 @@ async fn find_probe(storage: &Storage, probe: u64) -> Result<(), String> {
         let is_listed = storage.objects.files(PROBES).await?.contains(&name);
         Ok(is_listed && storage.objects.get_file(PROBES, &name).await?.is_some())
     });
-    let unshared = "it does not find an object that was just written; all nodes need the same storage";
+    let unshared = "it cannot find an object that was just written; all nodes need the same storage";
     if found.await? { Ok(()) } else { Err(unshared.to_owned()) }
 }
 

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 pub(crate) enum TierError {
     #[error(transparent)]
     Store(#[from] StoreError),
-    #[error("a backup at the same location may need any object: {0}")]
+    #[error("cannot determine which objects the backups at this location need: {0}")]
     Backup(#[from] BackupError),
     #[error(transparent)]
     Read(#[from] ReadError),
@@ -36,9 +36,9 @@ pub(crate) enum TierError {
          stop it and run `thalweg admin take-over` or `thalweg tiering claim`"
     )]
     Contested,
-    #[error("the cluster is taking the objects over")]
+    #[error("the cluster is still taking over the tiering location")]
     TakingOver,
-    #[error("this node knows of no storage for tiered records")]
+    #[error("no tiering location is configured on this node yet")]
     NoStorage,
 }
 

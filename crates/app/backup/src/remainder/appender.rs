@@ -87,7 +87,7 @@ impl<'a> Appender<'a> {
                 return Ok(divided);
             }
             if Instant::now() >= deadline {
-                let text = format!("a split or merge of stream {} does not end", self.stream);
+                let text = format!("timed out waiting for a split or merge of stream {}", self.stream);
                 return Err(CallError::Refused(WireError::new(Reason::Unavailable, text)).into());
             }
             if !self.shards.is_empty() {

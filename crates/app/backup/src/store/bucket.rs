@@ -77,6 +77,6 @@ fn before_or_after(place: &Place, odd: path::Error) -> Result<Place, StoreError>
         {
             Ok(Place { token: None, after: Some(path), page_max: 1, is_near: false })
         }
-        odd => Err(StoreError::Object(format!("the storage lists nothing behind an object: {odd}"))),
+        odd => Err(StoreError::Object(format!("the storage cannot continue a listing after an object: {odd}"))),
     }
 }

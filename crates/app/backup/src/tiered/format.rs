@@ -163,7 +163,7 @@ impl Table {
 
     /// The table in the last bytes of an object, or what is wrong with it.
     pub fn decode(object: &TieredObject, end: &[u8]) -> Result<Table, String> {
-        let damaged = || "its table is damaged".to_owned();
+        let damaged = || "its block table is damaged".to_owned();
         let (checked, crc) = end.split_last_chunk().ok_or_else(damaged)?;
         let count = checked.last_chunk().map(|count| u32::from_le_bytes(*count) as usize).ok_or_else(damaged)?;
         let table_bytes = Some(count).filter(|count| (1..=BLOCKS_MAX).contains(count)).ok_or_else(damaged)? * ROW_BYTES
@@ -186,7 +186,7 @@ impl Table {
         let found = (first, before.index.saturating_add(1), before.arrived, begin.saturating_add(table_bytes as u64));
         match found == (object.first, object.next, object.arrived, object.bytes) {
             true => Ok(Table(blocks)),
-            false => Err("its batches are not those that its name promises".to_owned()),
+            false => Err("its batches do not match its name".to_owned()),
         }
     }
 }
@@ -207,7 +207,7 @@ impl Block {
         }
         match batches.last().is_some_and(|(last, _)| *last == self.last) {
             true => Ok(batches),
-            false => Err(format!("the block at byte {} does not end as the table says", self.bytes.start)),
+            false => Err(format!("the block at byte {} does not match the block table", self.bytes.start)),
         }
     }
 }
@@ -283,6 +283,6 @@ mod tests {
     fn an_intact_object_under_another_name_is_refused() {
         let (object, content, _) = object(&[10]);
         let other = TieredObject { first: object.first - 1, ..object };
-        assert_eq!(read(&other, &content), Err("its batches are not those that its name promises".to_owned()));
+        assert_eq!(read(&other, &content), Err("its batches do not match its name".to_owned()));
     }
 }

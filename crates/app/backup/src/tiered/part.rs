@@ -248,7 +248,7 @@ fn batches(object: &TieredObject, content: Option<Bytes>) -> (Vec<(StoredBatch, 
         }
         match Sha256::digest(&content)[..] == object.sha256 {
             true => Ok(batches),
-            false => Err("it has another SHA-256 than its name says".to_owned()),
+            false => Err("its SHA-256 does not match its name".to_owned()),
         }
     };
     match decoded() {

@@ -188,7 +188,7 @@ impl Follower<'_> {
         let catalog = self.site.node.confirmed_catalog().await?;
         match catalog.standby().is_some_and(|standby| standby.phase < StandbyPhase::Sealing) {
             true => Ok(()),
-            false => Err(Failure::new(TroubleCause::Cluster, "the standby loads nothing any more")),
+            false => Err(Failure::new(TroubleCause::Cluster, "the standby has stopped loading backups")),
         }
     }
 }

@@ -83,12 +83,12 @@ impl Follower<'_> {
         let (stream, without_commits) = (&followed.name, kept.lacks_groups.join(", "));
         if !without_commits.is_empty() && !self.task.is_forced {
             let text = format!(
-                "the standby lacks the commits of Kafka's groups {without_commits} in stream {stream}, and cannot load \
+                "the standby lacks the commits of the Kafka groups {without_commits} in stream {stream}, and cannot load \
                  them: {why}"
             );
             return Err(Failure::new(TroubleCause::Incomplete, text));
         }
-        tracing::warn!(%stream, why, without_commits, "queues continue at their oldest open record, and commits may lack their texts");
+        tracing::warn!(%stream, why, without_commits, "queues resume at their oldest unacknowledged record, and Kafka commits may lack their metadata");
         Ok(kept)
     }
 

@@ -32,7 +32,7 @@ impl LoadingStream {
     /// The stream into which this one of the source is loaded.
     pub(super) fn of(site: &Site, source: StreamId) -> Result<LoadingStream, Failure> {
         let catalog = site.catalog();
-        let deleted = || Failure::new(TroubleCause::Cluster, "a stream was deleted while it was loaded");
+        let deleted = || Failure::new(TroubleCause::Cluster, "a stream was deleted while it was being loaded");
         let stream = catalog.followed_stream(source).ok_or_else(deleted)?.clone();
         let groups = || stream.loading.iter().flat_map(|loading| loading.groups.values());
         let group_generation = groups().find(|group| group.job.is_none()).map_or(0, |group| group.generation);

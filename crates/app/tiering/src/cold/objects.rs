@@ -281,7 +281,7 @@ impl Requests {
         self.report.counts.read_errors.fetch_add(1, Ordering::Relaxed);
         self.unanswered_since.lock().get_or_insert_with(Instant::now);
         *self.failure.lock() = Some(error.to_string());
-        ColdError::Unavailable("the storage refuses or cannot be reached")
+        ColdError::Unavailable("the storage rejects requests or is unreachable")
     }
 
     fn damaged(&self, shard: ShardKey, object: &TieredObject, what: String) -> ColdError {

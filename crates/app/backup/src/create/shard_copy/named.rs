@@ -76,7 +76,7 @@ impl ShardCopy<'_> {
         if self.has_earlier_copy_within(&hole.indexes) {
             return Ok(None);
         }
-        let remedy = "copy it back, or give up its records with `thalweg tiering abandon`";
+        let remedy = "copy it back, or abandon its records with `thalweg tiering abandon`";
         let object = coverage.name_of(self.store, &hole.file);
         self.loss.get_or_init(|| format!("the tiered object {object} {}; {remedy}", hole.problem));
         Ok(Some(Named { part, complete_until_ms }))
