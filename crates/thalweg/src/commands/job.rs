@@ -43,7 +43,7 @@ pub(super) type PrintDescription<D> = fn(&D, Option<&ReaderHealth>, Format) -> a
 /// Names a job.
 #[derive(Args, Debug)]
 pub(crate) struct NameArgs {
-    /// Its name: letters, digits, `_`, `-` and `.`; unique in the cluster
+    /// The name, which is unique in the cluster (letters, digits, `_`, `-` and `.`)
     #[arg(value_parser = names::plain)]
     pub(super) name: String,
     #[command(flatten)]
@@ -55,18 +55,18 @@ pub(crate) struct NameArgs {
 /// What a new job reads.
 #[derive(Args, Debug)]
 pub(crate) struct SourceArgs {
-    /// The stream
+    /// The stream to read from
     #[arg(long)]
     pub(super) stream: StreamArg,
     #[arg(long, value_name = "POSITION", default_value = "trim-horizon", allow_hyphen_values = true,
-        value_parser = for_all_shards, help = position_help("Where it starts"))]
+        value_parser = for_all_shards, help = position_help("Where to start reading"))]
     pub(super) from: Start,
 }
 
 /// Arguments of `ls`, also for consumer groups.
 #[derive(Args, Debug)]
 pub(crate) struct LsArgs {
-    /// Only those of this stream
+    /// Filter the list by stream
     #[arg(long)]
     stream: Option<StreamArg>,
     /// The same as --stream
@@ -98,7 +98,7 @@ pub(crate) struct ConfirmedArgs {
 #[derive(Args, Debug)]
 pub(crate) struct SeekArgs {
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = for_all_shards,
-        help = position_help("Where it continues"))]
+        help = position_help("Where to resume reading"))]
     pub(super) to: Start,
     #[command(flatten)]
     pub(super) confirmed: ConfirmedArgs,
@@ -107,7 +107,7 @@ pub(crate) struct SeekArgs {
 pub(super) async fn list<J: Job>(args: LsArgs) -> anyhow::Result<()> {
     let cluster = args.connect.open_for_any(args.stream()).await?;
     let stream = args.stream().map(|stream| &**stream);
-    let found = cluster.wait(format!("listing each {}", J::NOUN), J::list(cluster.client(), stream)).await?;
+    let found = cluster.wait(format!("fetching the {} list", J::NOUN), J::list(cluster.client(), stream)).await?;
     let health = cluster.health(|all| all.of_kind(J::KIND).of_stream(stream)).await;
     J::PRINT_LIST(&found, Some(&health), args.output.format())
 }
@@ -129,7 +129,7 @@ pub(super) async fn pause<J: Job>(NameArgs { name, connect, output }: NameArgs, 
     if !paused {
         let conditions = cluster.health_of(J::KIND, &name).await.map(|health| health.conditions).unwrap_or_default();
         for held in conditions.iter().filter(|condition| condition.state() == ReaderState::Held) {
-            tell(&format!("`{name}` is resumed, but does not work yet: {}", held.reason));
+            tell(&format!("`{name}` was resumed, but is still held: {}", held.reason));
         }
     }
     J::PRINT_LIST(&[changed], None, output.format())
@@ -165,7 +165,7 @@ pub(super) async fn delete<J: Job>(
     finish(&cluster).await?;
     let loss = deletion.count(&cluster).await;
     cluster.change(format!("deleting `{name}`"), J::LOOK, J::delete(cluster.client(), name)).await?;
-    tell(&format!("the {} `{name}` is deleted", J::NOUN));
+    tell(&format!("deleted the {} `{name}`", J::NOUN));
     loss.tell();
     Ok(())
 }

@@ -28,10 +28,12 @@ const SITES_TIMEOUT: Duration = Duration::from_secs(2);
 /// Arguments of `thalweg status`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Readers are consumer groups, KCL applications, deliveries, triggers, queues and schedules, as far as the access key may
-list them. The exit code is 0 if all is well, 1 if something needs attention, and 6 if no node answers.")]
+Readers are consumer groups, KCL applications, deliveries, triggers, queues and scheduled queries. \
+Only readers that the access key is allowed to list are checked.
+
+The exit code is 0 if all is well, 1 if something needs attention, and 6 if no node responds.")]
 pub(crate) struct StatusArgs {
-    /// List all readers, also those that are well
+    /// List all readers, including healthy ones
     #[arg(long)]
     all: bool,
     #[command(flatten)]
@@ -43,11 +45,11 @@ pub(crate) struct StatusArgs {
 /// Runs the command.
 pub(crate) async fn run(args: StatusArgs) -> anyhow::Result<()> {
     let connection = args.connect.open()?;
-    let cluster = connection.wait("asking the nodes", connection.cluster().describe()).await?;
+    let cluster = connection.wait("querying the nodes", connection.cluster().describe()).await?;
     let mut problems = cluster.problems();
-    let report = connection.wait("measuring the readers", connection.client().readers().health()).await;
+    let report = connection.wait("checking the readers", connection.client().readers().health()).await;
     let report =
-        report.inspect_err(|error| problems.push(format!("readers are not listed: {error}"))).unwrap_or_default();
+        report.inspect_err(|error| problems.push(format!("cannot list the readers: {error}"))).unwrap_or_default();
     problems.extend(report.problems);
     let mut readers = report.readers;
     readers.sort_by_key(|reader| (is_well(reader), std::cmp::Reverse(reader.state)));
@@ -109,13 +111,13 @@ impl Status {
             "readers": listed.iter().map(reader).collect::<Value>(),
         });
         let readers = match self.readers.len() {
-            0 => "none that the access key may list".to_owned(),
+            0 => "none visible to this access key".to_owned(),
             all => format!("{active} of {all} active"),
         };
         let mut facts = vec![
             ("status", if is_ok { "all is well" } else { "needs attention" }.to_owned()),
             ("cluster", self.cluster.cluster_id.clone()),
-            ("nodes", format!("{connected} of {nodes} in contact")),
+            ("nodes", format!("{connected} of {nodes} connected")),
             ("readers", readers),
         ];
         if let Some(described) = &self.ownership {
