@@ -72,7 +72,9 @@ impl Definition {
 fn key_text<'v>(name: &str, value: &'v Value) -> Result<&'v str, Refusal> {
     match value.as_text() {
         Some(text) if (1..=KEY_BYTES_MAX).contains(&text.len()) => Ok(text),
-        Some(_) => Err(Refusal::invalid_parameter(format_args!("The key {name} must have 1 to {KEY_BYTES_MAX} bytes"))),
+        Some(_) => {
+            Err(Refusal::invalid_parameter(format_args!("The key {name} must be 1 to {KEY_BYTES_MAX} bytes long")))
+        }
         None => Err(Refusal::invalid_parameter(format_args!("Type mismatch for key {name} expected: S"))),
     }
 }

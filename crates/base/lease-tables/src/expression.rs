@@ -197,7 +197,7 @@ impl Parser<'_> {
         };
         self.tokens.advance();
         match self.tokens.peek() {
-            "(" => Err(Refusal::unsupported(format_args!("The function {} in this place", excerpt(token)))),
+            "(" => Err(Refusal::unsupported(format_args!("The function {} at this position", excerpt(token)))),
             "." | "[" => Err(Refusal::unsupported("A path into a map or a list")),
             _ => Ok(name),
         }
@@ -207,7 +207,9 @@ impl Parser<'_> {
 fn check_depth(depth: usize) -> Result<(), Refusal> {
     match depth <= EXPRESSION_DEPTH_MAX {
         true => Ok(()),
-        false => Err(Refusal::invalid(format!("The expression is nested more than {EXPRESSION_DEPTH_MAX} times"))),
+        false => {
+            Err(Refusal::invalid(format!("The expression is nested more than {EXPRESSION_DEPTH_MAX} levels deep")))
+        }
     }
 }
 

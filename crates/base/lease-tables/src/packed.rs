@@ -59,7 +59,9 @@ pub(crate) fn parse(body: &[u8]) -> Result<(Members, Vec<PackedItem>), Refusal> 
     let Load { items } = serde_json::from_slice(body).map_err(malformed)?;
     let items = items.ok_or_else(|| violation("Items", "Member must not be null"))?.get();
     if body.len() - items.len() > REQUEST_BYTES_MAX {
-        return Err(Refusal::invalid(format!("Besides its items, the request may have {REQUEST_BYTES_MAX} bytes")));
+        return Err(Refusal::invalid(format!(
+            "The request size, excluding its items, exceeds the maximum of {REQUEST_BYTES_MAX} bytes"
+        )));
     }
     let mut others: BTreeMap<String, &RawValue> = serde_json::from_slice(body).map_err(malformed)?;
     others.remove("Items");
@@ -70,7 +72,7 @@ fn pack(list: &str) -> Result<Vec<PackedItem>, Refusal> {
     let no_list = |_| Refusal::new(RefusalKind::Serialization, "Items: expected a list");
     let count = serde_json::from_str::<Vec<IgnoredAny>>(list).map_err(no_list)?.len();
     if count * ITEM_OVERHEAD_BYTES > TABLE_BYTES_MAX {
-        let text = format!("{count} items have more than the {TABLE_BYTES_MAX} bytes of a table; delete items");
+        let text = format!("{count} items exceed the maximum table size of {TABLE_BYTES_MAX} bytes; delete items");
         return Err(Refusal::new(RefusalKind::LimitExceeded, text));
     }
     let packed = |text: &RawValue| {

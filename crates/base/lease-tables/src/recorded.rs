@@ -115,7 +115,7 @@ impl Recorded {
             }
         }
         if self.tags.len() > TAGS_MAX {
-            return Err(Refusal::invalid_parameter(format_args!("A table has at most {TAGS_MAX} tags")));
+            return Err(Refusal::invalid_parameter(format_args!("A table can have at most {TAGS_MAX} tags")));
         }
         if definition.index.is_none() {
             self.index_capacity = Capacity::default();

@@ -91,8 +91,8 @@ impl Refusal {
     /// Something of DynamoDB that lease tables lack.
     pub(crate) fn unsupported(what: impl std::fmt::Display) -> Refusal {
         Refusal::invalid(format!(
-            "{what} is not supported: Thalweg keeps lease tables for the Kinesis Client Library, and has no other \
-             part of DynamoDB"
+            "{what} is not supported: Thalweg implements only the part of DynamoDB that the Kinesis Client Library \
+             needs for its lease tables"
         ))
     }
 

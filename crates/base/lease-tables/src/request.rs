@@ -150,7 +150,10 @@ impl Request {
     pub fn parse(operation: Operation, body: &[u8]) -> Result<Request, Refusal> {
         let bytes_max = REQUEST_BYTES_MAX + if operation == Operation::LoadTable { TABLE_BYTES_MAX } else { 0 };
         if body.len() > bytes_max {
-            return Err(Refusal::invalid(format!("The request has {} bytes; it may have {bytes_max}", body.len())));
+            return Err(Refusal::invalid(format!(
+                "Request size {} exceeds the maximum of {bytes_max} bytes",
+                body.len()
+            )));
         }
         let (mut members, loaded) = match operation {
             Operation::LoadTable => packed::parse(body)?,

@@ -137,7 +137,8 @@ impl Tables {
         let others = self.tables.iter().filter(|(other, _)| *other != name).map(|(_, other)| other);
         if others.chain([&table]).map(|table| table.recorded.text_bytes()).sum::<usize>() > RECORDED_BYTES_MAX {
             let text = format!(
-                "The tags and settings of all tables would have more than {RECORDED_BYTES_MAX} bytes; remove tags"
+                "The tags and settings of all tables would exceed the maximum of {RECORDED_BYTES_MAX} bytes; remove \
+                 tags"
             );
             return Err(Refusal::new(RefusalKind::LimitExceeded, text));
         }
@@ -187,9 +188,9 @@ impl Tables {
 fn check_room(name: &str, table_bytes: usize, total_bytes: usize, usable: fn(usize) -> usize) -> Result<(), Refusal> {
     let (table_max, total_max) = (usable(TABLE_BYTES_MAX), usable(TOTAL_BYTES_MAX));
     let text = if table_bytes > table_max {
-        format!("Table {name} would have more than {table_max} bytes; delete items")
+        format!("Table {name} would exceed the maximum of {table_max} bytes; delete items")
     } else if total_bytes > total_max {
-        format!("The tables of the cluster would have more than {total_max} bytes; delete those that are not used")
+        format!("The total size of all tables would exceed the maximum of {total_max} bytes; delete unused tables")
     } else {
         return Ok(());
     };

@@ -30,7 +30,7 @@ impl Update {
     pub(crate) fn add(value: Value) -> Result<Update, Refusal> {
         match value {
             Value::N(number) => Ok(Update::Add(number)),
-            _ => Err(Refusal::unsupported("ADD with another value than a number")),
+            _ => Err(Refusal::unsupported("ADD with a value that is not a number")),
         }
     }
 

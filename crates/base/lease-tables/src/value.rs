@@ -95,7 +95,9 @@ impl Value {
                 let entries = BTreeMap::<String, Json>::from_json(json)?.into_iter();
                 Value::M(entries.map(|(name, json)| Ok((name, inner(json)?))).collect::<Result<_, Refusal>>()?)
             }
-            other => return Err(Refusal::invalid(format!("{} is no datatype of an AttributeValue", excerpt(other)))),
+            other => {
+                return Err(Refusal::invalid(format!("{} is not a valid AttributeValue datatype", excerpt(other))));
+            }
         })
     }
 }

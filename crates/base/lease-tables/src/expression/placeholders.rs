@@ -41,7 +41,9 @@ impl Placeholders {
         self.substituted_bytes += bytes;
         match self.substituted_bytes {
             ..=SUBSTITUTED_BYTES_MAX => Ok(()),
-            _ => Err(Refusal::invalid(format!("Its names and values have more than {SUBSTITUTED_BYTES_MAX} bytes"))),
+            _ => Err(Refusal::invalid(format!(
+                "The substituted names and values exceed the maximum of {SUBSTITUTED_BYTES_MAX} bytes"
+            ))),
         }
     }
 

@@ -10,21 +10,21 @@ impl Request {
     pub fn below_level_4(self, operation: Operation) -> Result<Request, Refusal> {
         use Operation::*;
         let too_new =
-            |what: &str| Err(Refusal::invalid(format!("{what} need feature level 4: finish the upgrade of all nodes")));
+            |what: &str| Err(Refusal::invalid(format!("{what} need feature level 4: finish upgrading all nodes")));
         let mut command = match (operation, self) {
             (UpdateContinuousBackups, Request::Write(Write(Command::Record { table, .. }))) => {
                 return Ok(Request::Read(Read(Question::ContinuousBackups { table })));
             }
             (DescribeContinuousBackups | DescribeTimeToLive | ListTagsOfResource, _)
             | (_, Request::Write(Write(Command::Record { .. }))) => {
-                return too_new("Tags, time to live and the other recorded settings of tables");
+                return too_new("Tags, time to live and other recorded table settings");
             }
             (_, Request::Write(write)) if write.uses_contains() => return too_new("CONTAINS and NOT_CONTAINS"),
             (_, Request::Write(Write(command))) => command,
             (_, read) => return Ok(read),
         };
         match &mut command {
-            Command::Alter { dropped_index: Some(_), .. } => return too_new("Deletions of an index"),
+            Command::Alter { dropped_index: Some(_), .. } => return too_new("Index deletions"),
             Command::Create { settings, .. } | Command::Alter { settings, .. } | Command::Load { settings, .. } => {
                 settings.clear();
             }

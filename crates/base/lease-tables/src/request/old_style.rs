@@ -65,7 +65,7 @@ impl Operator {
                 Condition::All(vec![compare(Comparison::Ge, low), compare(Comparison::Le, high)])
             }
             (Operator::Between, [_, _]) => {
-                return Err(invalid_for(name, "BETWEEN needs two values of one type, the lower one first,"));
+                return Err(invalid_for(name, "BETWEEN requires two values of the same type in ascending order"));
             }
             _ => return Err(invalid_for(name, "Invalid number of argument(s) for the ComparisonOperator")),
         })

@@ -23,7 +23,9 @@ pub(super) fn scan(from: &mut Members) -> Result<Question, Refusal> {
     match (from.within("Segment", 0, SEGMENTS_MAX)?, from.within("TotalSegments", 1, SEGMENTS_MAX)?) {
         (None, None) => Ok(Question::Scan { page, segment: 0, segments: 1 }),
         (Some(segment), Some(segments)) if segment < segments => Ok(Question::Scan { page, segment, segments }),
-        _ => Err(Refusal::invalid("Segment and TotalSegments must be given together, and Segment must be the lower")),
+        _ => Err(Refusal::invalid(
+            "Segment and TotalSegments must be specified together, and Segment must be less than TotalSegments",
+        )),
     }
 }
 
@@ -33,7 +35,7 @@ pub(super) fn query(from: &mut Members) -> Result<Question, Refusal> {
     let Some(Condition::Compare(Operand::Name(attribute), Comparison::Eq, Operand::Value(Value::S(value)))) =
         either(placeholders.condition(from, "KeyConditionExpression")?, old_style::key_condition(from)?)?
     else {
-        return Err(Refusal::unsupported("Another KeyConditionExpression than `attribute = :string`"));
+        return Err(Refusal::unsupported("A KeyConditionExpression other than `attribute = :string`"));
     };
     if from.optional("ScanIndexForward")? == Some(false) {
         return Err(Refusal::unsupported("A query in descending order"));

@@ -95,11 +95,11 @@ fn policy(from: &mut Members) -> Result<Option<String>, Refusal> {
 /// The key of a table of which only the items are known.
 fn kcl_key(items: &[PackedItem]) -> Result<&'static str, Refusal> {
     if items.is_empty() {
-        return Err(Refusal::invalid("There are no items to load; the KCL creates an empty table by itself"));
+        return Err(Refusal::invalid("There are no items to load; the KCL creates an empty table automatically"));
     }
     let key = KCL_KEYS.into_iter().find(|key| items.iter().all(|item| item.item().contains_key(*key)));
     key.ok_or_else(|| {
-        Refusal::invalid("These are not the items of a table of the KCL: each needs the attribute leaseKey, wid or key")
+        Refusal::invalid("These items are not from a KCL table: each item must have the attribute leaseKey, wid or key")
     })
 }
 

@@ -36,7 +36,7 @@ impl Tables {
         if policy.is_none() || others.chain(policy).map(str::len).sum::<usize>() <= POLICIES_BYTES_MAX {
             return Ok(());
         }
-        let text = format!("The policies of all tables would have more than {POLICIES_BYTES_MAX} bytes");
+        let text = format!("The policies of all tables would exceed the maximum of {POLICIES_BYTES_MAX} bytes");
         Err(Refusal::new(RefusalKind::LimitExceeded, text))
     }
 

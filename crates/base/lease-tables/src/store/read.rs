@@ -88,7 +88,7 @@ fn query(table: &Table, page: &Page, name: &str, attribute: &str, value: &str) -
 }
 
 fn bad_start() -> Refusal {
-    Refusal::invalid("The provided starting key is invalid; use the LastEvaluatedKey of the page before")
+    Refusal::invalid("The provided starting key is invalid; use the LastEvaluatedKey of the previous page")
 }
 
 /// The answer with a page of these items, which are given with their keys.

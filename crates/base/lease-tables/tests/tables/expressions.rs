@@ -89,7 +89,7 @@ fn a_wrong_expression_is_refused_with_its_cause() {
         ("ConditionExpression", "nine = :other", "not defined; attribute value: :other"),
         ("ConditionExpression", "#a = ten", "not defined; attribute name: #a"),
         ("ConditionExpression", "nine BETWEEN ten AND ten", "The operator BETWEEN is not supported"),
-        ("ConditionExpression", "size(text) = :one", "The function size in this place is not supported"),
+        ("ConditionExpression", "size(text) = :one", "The function size at this position is not supported"),
         ("ConditionExpression", "a.b = :one", "A path into a map or a list is not supported"),
         ("UpdateExpression", "SET a = :one SET b = :one", "can only be used once"),
         ("UpdateExpression", "SET a = :one REMOVE a", "Two document paths overlap"),

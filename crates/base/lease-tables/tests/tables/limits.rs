@@ -19,9 +19,9 @@ fn full_tables_take_no_new_item_and_let_their_leases_grow() {
         drop(node.call("CreateTable", &create(table, "leaseKey")));
         (0..).find_map(|key| node.call("PutItem", &put(table, key)).err()).unwrap().message
     };
-    assert!(fill("app").starts_with("Table app would have more than 10485760 bytes"));
+    assert!(fill("app").starts_with("Table app would exceed the maximum of 10485760 bytes"));
     fill("second");
-    assert!(fill("third").starts_with("The tables of the cluster would have more than 20971520 bytes"));
+    assert!(fill("third").starts_with("The total size of all tables would exceed the maximum of 20971520 bytes"));
 
     let grow = json!({ "AttributeUpdates": { "checkpoint": { "Value": s(&"1".repeat(5_000)) } } });
     (0..170).for_each(|key| drop(node.ok("UpdateItem", &about(&key.to_string(), &grow))));
@@ -41,7 +41,7 @@ fn a_short_request_cannot_make_much_data() {
     assert!(node.refused("UpdateItem", &copied).contains("Item size has exceeded"));
     let values: Map<String, Json> = [(":a".to_owned(), large(0)["a"].clone())].into_iter().collect();
     let repeated = about("0", &json!({ "UpdateExpression": copies(":a"), "ExpressionAttributeValues": values }));
-    assert!(node.refused("UpdateItem", &repeated).contains("names and values have more than"));
+    assert!(node.refused("UpdateItem", &repeated).contains("names and values exceed the maximum of"));
 }
 
 #[test]

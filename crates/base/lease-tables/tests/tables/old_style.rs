@@ -76,7 +76,7 @@ fn values_that_do_not_fit_their_operator_are_refused() {
     for (condition, said) in [
         (compared("NE", &[]), "Invalid number"),
         (compared("BEGINS_WITH", &[n(1)]), "type of a value"),
-        (compared("BETWEEN", &[n(2), n(1)]), "the lower one first"),
+        (compared("BETWEEN", &[n(2), n(1)]), "in ascending order"),
         (compared("IN", &vec![n(1); 5_000]), "too large"),
         (with(compared("NULL", &[]), &json!({ "Exists": false })), "cannot be used together"),
     ] {

@@ -83,7 +83,7 @@ fn the_key_of_scanned_items_is_one_of_those_of_the_kcl() {
     for key in ["leaseKey", "key", "wid"] {
         assert_eq!(load(json!([{ key: s("0") }])).unwrap()["TableDescription"]["KeySchema"][0]["AttributeName"], key);
     }
-    assert!(load(json!([{ "id": s("0") }])).unwrap_err().message.contains("not the items of a table of the KCL"));
+    assert!(load(json!([{ "id": s("0") }])).unwrap_err().message.contains("not from a KCL table"));
     assert!(
         load(json!([{ "key": s("0") }, { "key": s("0") }])).unwrap_err().message.contains("Two items have the key")
     );
