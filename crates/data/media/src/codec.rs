@@ -16,16 +16,19 @@ const AAC_RATE_MAX: u32 = 96_000;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlayError {
     /// Its lead track has another codec.
-    #[error("the codec {0:?} is stored, but not played: send H.264, H.265 or AAC")]
+    #[error("the codec {0:?} can be stored but not played back: send H.264, H.265 or AAC")]
     Codec(String),
     /// A track lacks the settings of its decoder.
     #[error("a track has no codec private data")]
     MissingPrivateData,
     /// They cannot be read.
-    #[error("the codec private data of a track is broken")]
+    #[error("the codec private data of a track is invalid")]
     InvalidPrivateData,
     /// Its frames do not fit MP4.
-    #[error("frames that are laced, encoded by the container or hours apart are not played: pass them through ffmpeg")]
+    #[error(
+        "cannot play back frames that are laced, use Matroska content encoding or are hours apart: remux the video \
+         with ffmpeg"
+    )]
     Frames,
     /// It is no fragment.
     #[error(transparent)]

@@ -122,7 +122,7 @@ impl Demuxer {
             }
             id::EBML | id::INFO | id::TRACKS | id::TAGS => {
                 if whole_bytes(head)? > HEADER_BYTES_MAX as u64 {
-                    return Err(Invalid("a header or an element of tags has more than 64 KiB"));
+                    return Err(Invalid("a header or a Tags element exceeds the maximum of 64 KiB"));
                 }
                 let Some(whole) = self.take(whole_bytes(head)?) else { return Ok(Progress::NeedsInput) };
                 let body = whole.slice(head.len..);
@@ -164,7 +164,7 @@ impl Demuxer {
                 let cluster = open.known.insert(Cluster { header: self.header()?, timestamp });
                 Progress::Event(Event::ClusterBegan(cluster.clone()))
             }
-            _ => return Err(Invalid("a cluster needs one timestamp, before its blocks")),
+            _ => return Err(Invalid("a cluster must have exactly one timestamp, before its blocks")),
         })
     }
 

@@ -69,14 +69,14 @@ pub(crate) fn variable(bytes: &[u8]) -> Result<Option<(u64, usize)>, MatroskaErr
     let Some(first) = bytes.first() else { return Ok(None) };
     let len = first.leading_zeros() as usize + 1;
     if len > 8 {
-        return Err(Invalid("an id or a size begins with a zero byte"));
+        return Err(Invalid("an element ID or size begins with a zero byte"));
     }
     bytes.get(..len).map(|digits| Ok((unsigned(digits)? ^ (1 << (7 * len)), len))).transpose()
 }
 
 pub(crate) fn unsigned(body: &[u8]) -> Result<u64, MatroskaError> {
     if body.len() > 8 {
-        return Err(Invalid("a number has more than eight bytes"));
+        return Err(Invalid("an integer is longer than eight bytes"));
     }
     Ok(body.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
 }
@@ -85,7 +85,8 @@ impl Head {
     /// `None` if bytes are missing.
     pub(crate) fn read(bytes: &[u8]) -> Result<Option<Head>, MatroskaError> {
         let Some((_, id_len)) = variable(bytes)? else { return Ok(None) };
-        let id = unsigned(&bytes[..id_len])?.try_into().map_err(|_| Invalid("an id has more than four bytes"))?;
+        let id =
+            unsigned(&bytes[..id_len])?.try_into().map_err(|_| Invalid("an element ID is longer than four bytes"))?;
         let Some((size, size_len)) = variable(&bytes[id_len..])? else { return Ok(None) };
         Ok(Some(Head { id, size: (size + 1 != 1 << (7 * size_len)).then_some(size), len: id_len + size_len }))
     }
@@ -98,7 +99,7 @@ impl<'a> Element<'a> {
             let whole = bytes.get(..usize::try_from(head.size? + head.len as u64).ok()?)?;
             Some(Element { id: head.id, whole, body: &whole[head.len..] })
         };
-        Head::read(bytes)?.and_then(element).ok_or(Invalid("an element is larger than the one around it"))
+        Head::read(bytes)?.and_then(element).ok_or(Invalid("an element is larger than its parent"))
     }
 }
 

@@ -153,7 +153,7 @@ impl Fragmenter {
             (Event::Tags(body), _) => {
                 self.tags.extend(tags::of_producer(&body)?);
                 if self.tags.len() > HEADER_BYTES_MAX {
-                    return Err(MatroskaError::Invalid("the tags of a fragment have more than 64 KiB"));
+                    return Err(MatroskaError::Invalid("the tags of a fragment exceed the maximum of 64 KiB"));
                 }
             }
             (Event::Block(cluster, whole), _) => self.add(cluster, &Block::read(Element::read(&whole)?)?)?,

@@ -64,11 +64,11 @@ impl Header {
             }
         }
         if !(1..=TRACKS_MAX).contains(&tracks.len()) {
-            return Err(Invalid("a cluster needs a header with 1 to 64 tracks before it"));
+            return Err(Invalid("a cluster must be preceded by a header with 1 to 64 tracks"));
         }
         let scale_ns = number(info, id::SCALE)?.unwrap_or(1_000_000);
         if !(1..=SECOND_NS).contains(&scale_ns.into()) {
-            return Err(Invalid("the scale of timestamps is not between a nanosecond and a second"));
+            return Err(Invalid("the timestamp scale must be between one nanosecond and one second"));
         }
         let mut bytes = element(id::EBML, ebml);
         bytes.extend(id::SEGMENT.to_be_bytes());

@@ -44,13 +44,13 @@ pub enum MatroskaError {
     #[error("the input is not Matroska: convert it with `ffmpeg -i INPUT -c copy -f matroska -`")]
     OtherFormat,
     /// It breaks a rule of the format.
-    #[error("the Matroska data is broken: {0}")]
+    #[error("invalid Matroska data: {0}")]
     Invalid(&'static str),
     /// It ends too early.
     #[error("the Matroska data ends in the middle of an element")]
     Cut,
     /// A frame belongs to no track.
-    #[error("a frame names the track {0}, which the header lacks")]
+    #[error("a frame refers to track {0}, which is not defined in the header")]
     UnknownTrack(u64),
     /// A time is out of range.
     #[error("a timestamp is beyond the year 9999")]
