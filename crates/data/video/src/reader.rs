@@ -24,13 +24,13 @@ pub enum VideoError {
     #[error(transparent)]
     Read(#[from] ReadError),
     /// A list might be incomplete.
-    #[error("no replica of the stream is up to date: see whether a majority of them runs")]
+    #[error("no replica of the stream is up to date: check that a majority of its replicas are running")]
     Stale,
     /// It has never existed, or has expired, perhaps since it was listed.
     #[error("the fragment {0} does not exist, or has expired")]
     NoFragment(SequenceNumber),
     /// Other readers hold the memory.
-    #[error("the memory for playing video is in use: try again")]
+    #[error("the memory budget for video playback is exhausted: try again")]
     Busy,
     /// It cannot become MP4.
     #[error(transparent)]

@@ -64,7 +64,8 @@ pub enum UploadError {
     Input(#[from] MatroskaError),
     /// The fragment is not written, and may be sent again.
     #[error(
-        "the uploads of video need more than their {limit_bytes} bytes: send shorter fragments, or give the node more memory"
+        "video uploads exceed their memory budget of {limit_bytes} bytes: send shorter fragments, or give the node \
+         more memory"
     )]
     Memory {
         /// The share.
