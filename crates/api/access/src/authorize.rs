@@ -124,19 +124,24 @@ impl fmt::Display for NotAuthorized {
         if action == ADMINISTER {
             return write!(
                 f,
-                "access key `{key}` may not administer the cluster: use the operator's key, or one of `thalweg admin \
-                 access-key create --admin`"
+                "access key `{key}` may not administer the cluster: use the operator's access key, or create one \
+                 with `thalweg admin access-key create --admin`"
             );
         }
         let on = stream.as_ref().map_or_else(String::new, |stream| format!(" on stream `{stream}`"));
         match denial {
             Denial::ByPolicy { .. } => write!(f, "a resource policy denies {action}{on} to access key `{key}`"),
             Denial::NotAllowed if AccessKey::NAMED_ACTIONS.iter().any(|named| action.starts_with(named)) => {
-                write!(f, "access key `{key}` does not allow {action}{on}: use a key that has it in `--allow`")
+                write!(
+                    f,
+                    "access key `{key}` does not allow {action}{on}: use an access key that lists the action in \
+                     `--allow`"
+                )
             }
             Denial::NotAllowed => write!(
                 f,
-                "access key `{key}` does not allow {action}{on}: use a key that does, or allow it in the stream's policy"
+                "access key `{key}` does not allow {action}{on}: use an access key that does, or allow the action in \
+                 the stream's resource policy"
             ),
         }
     }

@@ -9,21 +9,21 @@ use crate::secrets_of;
 /// The access key that made a token, or what is wrong with the token.
 pub fn key_of_token(catalog: &Catalog, token: Option<&str>, method: &str, now: UnixMillis) -> Result<String, String> {
     const REMEDY: &str =
-        "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to a key of `thalweg admin access-key create`";
+        "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to an access key from `thalweg admin access-key create`";
     let Some(token) = token else {
         return Err(format!(
-            "this cluster requires an access key, and the call shows none: {REMEDY}. To create the first one, give the \
-             command a node's file `operator-credentials` with --credentials"
+            "this cluster requires an access key, but the request has none: {REMEDY}. To create the first access \
+             key, pass a node's `operator-credentials` file with --credentials"
         ));
     };
     let token = CallToken::parse(token).ok_or_else(|| {
-        format!("the metadata `{TOKEN_HEADER}` has another form than `THALWEG-HMAC-SHA256 KEY-ID:TIME:NONCE:SIGNATURE`")
+        format!("malformed `{TOKEN_HEADER}` metadata: expected `THALWEG-HMAC-SHA256 KEY-ID:TIME:NONCE:SIGNATURE`")
     })?;
     if !token.is_current(now) {
         let (minutes, off) = (TOKEN_SKEW_MS / 60_000, token.at.0.abs_diff(now.0) / 1_000);
         return Err(format!(
-            "the clocks of caller and node differ by {off} s, and credentials are valid for {minutes} minutes: \
-             correct the caller's clock"
+            "the clocks of the client and the node differ by {off} s, but a signature is valid for only {minutes} \
+             minutes: correct the client's clock"
         ));
     }
     let key = token.key;
@@ -33,6 +33,6 @@ pub fn key_of_token(catalog: &Catalog, token: Option<&str>, method: &str, now: U
     }
     match secrets.iter().any(|secret| token.is_signed_for(secret, method)) {
         true => Ok(key.to_owned()),
-        false => Err(format!("the secret does not belong to the access key `{key}`: check AWS_SECRET_ACCESS_KEY")),
+        false => Err(format!("wrong secret for access key `{key}`: check AWS_SECRET_ACCESS_KEY")),
     }
 }

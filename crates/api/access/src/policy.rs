@@ -131,7 +131,7 @@ impl Policy {
             |action: &str| action.split_once(':').is_some_and(|(named, _)| named.eq_ignore_ascii_case(service));
         let mut actions = policy.statement.0.iter().flat_map(|statement| statement.actions.named());
         if let Some(other) = actions.find(|action| !is_ours(action) && **action != "*") {
-            return Err(BadPolicy(format!("the Action `{other}` is not one of {service}:")));
+            return Err(BadPolicy(format!("the Action `{other}` must start with `{service}:`")));
         }
         Ok(Policy { service, ..policy })
     }
@@ -168,7 +168,7 @@ impl Policy {
 impl<T> Selection<T> {
     /// Combines an element and its `Not` form, of which exactly one must be present.
     fn one_of(name: &str, these: Option<T>, all_but: Option<T>) -> Result<Selection<T>, String> {
-        Selection::any_of(name, these, all_but)?.ok_or_else(|| format!("a statement lacks {name}"))
+        Selection::any_of(name, these, all_but)?.ok_or_else(|| format!("a statement is missing {name}"))
     }
 
     /// As [`Selection::one_of`], for elements that may both be absent.
@@ -239,11 +239,11 @@ impl Statement {
     fn not_judged(&self, account: &str) -> impl Iterator<Item = String> {
         let unmatched_names = self.principals.named().unmatched_names(account);
         let follows = match self.effect {
-            Effect::Allow => "its Allow allows nothing",
-            Effect::Deny => "its Deny applies whatever the value",
+            Effect::Allow => "the Allow statement grants nothing",
+            Effect::Deny => "the Deny statement applies regardless of the value",
         };
         unmatched_names
-            .map(|name| format!("principal {name}: no access key of this cluster"))
+            .map(|name| format!("principal {name}: matches no access key of this cluster"))
             .chain(self.conditions.not_judged().map(move |key| format!("condition key {key}: {follows}")))
     }
 }

@@ -153,7 +153,9 @@ impl ConditionTest {
         let known = OPERATORS.iter().find(|(known, ..)| *known == rest);
         let (_, kind, negated) = known.ok_or_else(|| format!("the condition operator `{operator}` does not exist"))?;
         let values: Vec<String> = values.0.into_iter().map(|Scalar(value)| value).collect();
-        let wanted = kind.read(values).map_err(|value| format!("`{value}` is no value for {operator} of `{name}`"))?;
+        let wanted = kind
+            .read(values)
+            .map_err(|value| format!("invalid value `{value}` for {operator} on condition key `{name}`"))?;
         Ok(ConditionTest { key: Key::named(&name), name, negated: *negated, without_key, wanted })
     }
 

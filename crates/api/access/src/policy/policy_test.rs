@@ -245,21 +245,24 @@ fn what_is_wrong_with_a_policy_is_said() {
         statement
     };
     for (statement, said) in [
-        (json!({ "Effect": "Deny", "Principal": "*" }), "a statement lacks Action"),
-        (json!({ "Effect": "Deny", "Action": "kinesis:*" }), "a statement lacks Principal"),
+        (json!({ "Effect": "Deny", "Principal": "*" }), "a statement is missing Action"),
+        (json!({ "Effect": "Deny", "Action": "kinesis:*" }), "a statement is missing Principal"),
         (json!({ "Effect": "Refuse", "Principal": "*", "Action": "*" }), "unknown variant `Refuse`"),
         (with(json!({ "NotAction": "kinesis:Get*" })), "both Action and NotAction"),
-        (with(json!({ "Action": "s3:*" })), "`s3:*` is not one of kinesis:"),
+        (with(json!({ "Action": "s3:*" })), "`s3:*` must start with `kinesis:`"),
         (with(json!({ "Actoin": "x" })), "unknown field `Actoin`"),
         (with(json!({ "Action": 7 })), "invalid type: integer `7`, expected a string"),
         (with(json!({ "Condition": { "StringEqual": { "aws:username": "x" } } })), "`StringEqual` does not exist"),
-        (with(json!({ "Condition": { "IpAddress": { "aws:SourceIp": "10.0.0.300" } } })), "`10.0.0.300` is no value"),
-        (with(json!({ "Condition": { "DateLessThan": { "aws:CurrentTime": "tomorrow" } } })), "`tomorrow` is no value"),
+        (with(json!({ "Condition": { "IpAddress": { "aws:SourceIp": "10.0.0.300" } } })), "invalid value `10.0.0.300`"),
+        (
+            with(json!({ "Condition": { "DateLessThan": { "aws:CurrentTime": "tomorrow" } } })),
+            "invalid value `tomorrow`",
+        ),
         (with(json!({ "Principal": "someone" })), "`someone` has to be `*`"),
         (with(json!({ "Principal": { "AWS": "someone" } })), "`someone` is neither an account nor an ARN"),
-        (with(json!({ "Principal": { "User": "x" } })), "not named by `User`"),
+        (with(json!({ "Principal": { "User": "x" } })), "unknown principal type `User`"),
         (with(json!({ "Principal": { "AWS": [] } })), "the Principal is empty"),
-        (with(json!({ "Principal": 7 })), "a Principal is `*` or an object"),
+        (with(json!({ "Principal": 7 })), "a Principal must be `*` or an object"),
     ] {
         assert!(refused(&statement).contains(said), "{statement}: {}", refused(&statement));
     }
@@ -268,7 +271,7 @@ fn what_is_wrong_with_a_policy_is_said() {
         assert!(Policy::parse(text).is_err(), "{text}");
     }
     let twice = r#"{"Statement":{"Effect":"Allow","Principal":"*","Action":"*","Condition":{"Bool":{"aws:SecureTransport":true},"Bool":{"aws:SecureTransport":false}}}}"#;
-    assert!(Policy::parse(twice).unwrap_err().to_string().contains("`Bool` stands twice"));
+    assert!(Policy::parse(twice).unwrap_err().to_string().contains("duplicate field `Bool`"));
 }
 
 #[test]
@@ -295,10 +298,10 @@ fn what_is_not_judged_is_named() {
     assert_eq!(
         told,
         [
-            "condition key aws:SourceAccount: its Allow allows nothing",
-            "condition key aws:SourceVpce: its Deny applies whatever the value",
+            "condition key aws:SourceAccount: the Allow statement grants nothing",
+            "condition key aws:SourceVpce: the Deny statement applies regardless of the value",
             "principal arn:aws:iam::000000000000:role/etl: no access key of this cluster",
-            "principal lambda.amazonaws.com: no access key of this cluster",
+            "principal lambda.amazonaws.com: matches no access key of this cluster",
         ]
     );
     let judged = r#"{"Statement":{"Effect":"Allow","Principal":"*","Action":"kinesis:*"}}"#;

@@ -15,7 +15,7 @@ use super::syntax::OneOrMany;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(
     untagged,
-    expecting = "a Principal is `*` or an object such as {\"AWS\": ...}, with one name or a list of names"
+    expecting = "a Principal must be `*` or an object such as {\"AWS\": ...}, with one name or a list of names"
 )]
 pub(super) enum Principal {
     Anyone(String),
@@ -96,7 +96,7 @@ impl Principal {
         let Principal::Named(kinds) = self else { return Ok(()) };
         if let Some(kind) = kinds.keys().find(|kind| *kind != AWS && !OTHER_KINDS.contains(&kind.as_str())) {
             return Err(BadPolicy(format!(
-                "principals are not named by `{kind}` but by `{AWS}`, {}",
+                "unknown principal type `{kind}`: expected one of {AWS}, {}",
                 OTHER_KINDS.join(", ")
             )));
         }

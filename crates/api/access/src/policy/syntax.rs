@@ -81,7 +81,7 @@ impl Visitor<'_> for AsText {
     type Value = Scalar;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a text, a number, true or false")
+        f.write_str("a string, a number, true or false")
     }
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<Scalar, E> {
@@ -128,7 +128,7 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for Members<T> {
         let mut read = BTreeMap::new();
         while let Some((name, value)) = members.next_entry::<String, T>()? {
             if read.contains_key(&name) {
-                return Err(de::Error::custom(format!("`{name}` stands twice in one object")));
+                return Err(de::Error::custom(format!("duplicate field `{name}`")));
             }
             read.insert(name, value);
         }
