@@ -57,21 +57,18 @@ impl Channel {
     /// The channel that a CreateChannel defines. The constraints of its model hold already.
     pub fn requested(request: Struct, id: String, now: UnixMillis) -> Result<Channel, ApiError> {
         if request.structure(S3).is_some() == request.structure(TABLES).is_some() {
-            return Err(invalid(format!("A channel needs exactly one destination: give {S3} or {TABLES}.")));
+            return Err(invalid(format!("A channel needs exactly one destination: specify {S3} or {TABLES}.")));
         }
         if request.list("StreamConfigurationList").len() != 1 {
             return Err(invalid("StreamConfigurationList must have exactly one stream."));
         }
         let channel = Channel { id, created_at: now, request };
         if channel.record_format() == "GSR_JSON" {
-            return Err(unsupported(
-                "the RecordFormatType GSR_JSON",
-                "use JSON, without the header of Glue's serializer",
-            ));
+            return Err(unsupported("the RecordFormatType GSR_JSON", "use JSON, without the Glue serializer's header"));
         }
         channel.check_table()?;
         if let Some(class) = channel.storage("StorageClass").filter(|class| *class != "STANDARD") {
-            let instead = "use STANDARD, and a lifecycle rule of the bucket";
+            let instead = "use STANDARD, and add a lifecycle rule to the bucket";
             return Err(unsupported(&format!("the StorageClass {class}"), instead));
         }
         channel.checked()

@@ -90,7 +90,7 @@ impl fmt::Debug for TokenKey {
 
 /// A text that this cluster did not seal, or sealed for another use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not a token of this cluster, or not for this call")]
+#[error("the token was not issued by this cluster, or is not valid for this call")]
 pub struct BadToken;
 
 impl BadToken {

@@ -86,7 +86,7 @@ fn extension<'v>(variable: &'v str, after: &str) -> Result<&'v str, String> {
     let given = if variable == "extension" { Some("") } else { variable.strip_prefix("extension:").filter(is_literal) };
     match given {
         None => Err(rule(&format!("contains invalid variable: !{{{variable}}}"))),
-        Some(_) if !after.is_empty() => Err(rule("may have one extension, at its end")),
+        Some(_) if !after.is_empty() => Err(rule("may contain only one extension, which must be at the end")),
         Some(given) => Ok(given),
     }
 }
@@ -115,7 +115,7 @@ mod tests {
             ("a/!{yyyy", "contains an unclosed variable placeholder"),
             ("!{partition-id}", "contains invalid variable: !{partition-id}"),
             ("!{extension:json}", "contains invalid variable"),
-            ("!{extension}/a", "at its end"),
+            ("!{extension}/a", "at the end"),
             ("/a", "must not start"),
             ("a/./b", "a dot"),
             ("{yyyy}", "outside of variables"),

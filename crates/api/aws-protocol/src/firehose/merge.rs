@@ -61,7 +61,7 @@ impl Destination {
         // A change may leave out what a configuration must have, but only if there is one to keep.
         if let Some(difference) = kind.shape().departure(&changed.configuration) {
             return Err(invalid(format!(
-                "{difference}, and the destination has none yet: it must be given in this change."
+                "{difference}, and the destination does not have it yet: specify it in this update."
             )));
         }
         if kind == self.kind {

@@ -21,8 +21,7 @@ static NAME: LazyLock<Regex> = LazyLock::new(|| compiled(r#"^((?:[A-Za-z0-9_$]|[
 /// A text in single quotes, or a word.
 static TOKEN: LazyLock<Regex> = LazyLock::new(|| compiled(r"'[^']*'?|[^' \t;]+"));
 
-const USE_JSON: &str =
-    "send records of JSON whose members are called like the columns, with the CopyOptions json 'auto'";
+const USE_JSON: &str = "send JSON records whose field names match the column names, and set CopyOptions to json 'auto'";
 
 fn compiled(expression: &str) -> Regex {
     Regex::new(expression).expect("a constant that a test compiles")
@@ -55,14 +54,14 @@ pub struct CopyCommand {
 impl<'a> Database<'a> {
     /// Reads a `ClusterJDBCURL`.
     pub fn parse(url: &'a str) -> Result<Database<'a>, ApiError> {
-        let form = "give the ClusterJDBCURL of PostgreSQL, as jdbc:postgresql://HOST:PORT/DATABASE";
+        let form = "set ClusterJDBCURL to a PostgreSQL URL of the form jdbc:postgresql://HOST:PORT/DATABASE";
         let host = url.split('/').nth(2).unwrap_or_default().to_ascii_lowercase();
         let is_redshift = [".redshift.", ".redshift-serverless."].iter().any(|service| host.contains(service));
         if url.starts_with("jdbc:redshift:") || is_redshift && host.contains(".amazonaws.com") {
             return Err(unsupported("Amazon Redshift", form));
         }
         let malformed =
-            || invalid(format!("The address cannot be used: {form}, with no login and no other option than sslmode."));
+            || invalid(format!("Invalid address: {form}, without credentials and with no option other than sslmode."));
         let (_, [server, name, options]) = ADDRESS.captures(url).ok_or_else(malformed)?.extract();
         Ok(Database { server, name, options: if options == "?ssl=true" { "?sslmode=verify-full" } else { options } })
     }
@@ -77,7 +76,7 @@ impl CopyCommand {
         Ok(CopyCommand {
             table: table.ok_or_else(|| malformed("DataTableName must be TABLE or SCHEMA.TABLE"))?,
             columns: names(text("DataTableColumns"), ',')
-                .ok_or_else(|| malformed("DataTableColumns must be names with commas"))?,
+                .ok_or_else(|| malformed("DataTableColumns must be a comma-separated list of names"))?,
             ..options(text("CopyOptions"))?
         })
     }
@@ -135,11 +134,16 @@ fn refusal(option: &str) -> ApiError {
     let instead = match option {
         "JSON" => return unsupported("JSONPaths files and 'noshred' in CopyOptions", USE_JSON),
         "TIMEFORMAT" | "DATEFORMAT" => {
-            return unsupported(&format!("this {option}"), "use 'auto', and send ISO 8601 or a number since 1970");
+            return unsupported(&format!("this {option}"), "use 'auto', and send ISO 8601 or Unix timestamps");
         }
         "CSV" | "DELIMITER" | "FIXEDWIDTH" | "AVRO" | "PARQUET" | "ORC" | "SHAPEFILE" => USE_JSON,
-        _ if option.starts_with('\'') => return invalid("CopyOptions has a text in quotes that belongs to no option."),
-        _ => "leave it out. Values arrive unchanged, and a record that does not fit goes to the error output",
+        _ if option.starts_with('\'') => {
+            return invalid("CopyOptions contains a quoted string that does not belong to any option.");
+        }
+        _ => {
+            "remove the option. Values are loaded unchanged, and records that do not fit the table go to the error \
+             output"
+        }
     };
     unsupported(&format!("{} in CopyOptions", excerpt(option)), instead)
 }
@@ -159,9 +163,9 @@ mod tests {
             ("jdbc:redshift://db:5439/shop", "Amazon Redshift"),
             ("jdbc:postgresql://a.eu-west-1.redshift.amazonaws.com:5439/shop", "Amazon Redshift"),
             ("jdbc:postgresql://a.eu-west-1.Redshift-Serverless.amazonaws.com:5439/shop", "Amazon Redshift"),
-            ("jdbc:postgresql://ada:hush@db/shop", "no login"),
-            ("jdbc:postgresql://db/shop?sslmode=require&password=hush", "no login"),
-            ("jdbc:postgresql://db/shop;PWD=hush", "no login"),
+            ("jdbc:postgresql://ada:hush@db/shop", "without credentials"),
+            ("jdbc:postgresql://db/shop?sslmode=require&password=hush", "without credentials"),
+            ("jdbc:postgresql://db/shop;PWD=hush", "without credentials"),
             ("postgres://db/shop", "jdbc:postgresql://"),
         ] {
             let text = Database::parse(url).unwrap_err().message.unwrap();
@@ -182,7 +186,7 @@ mod tests {
             ("json 'auto' truncatecolumns", "TRUNCATECOLUMNS"),
             ("json 'auto' dateformat 'DD.MM.YYYY'", "DATEFORMAT"),
             ("json 'auto' credentials 'HUSH'", "CREDENTIALS"),
-            ("json 'auto' 'HUSH", "no option"),
+            ("json 'auto' 'HUSH", "not belong to any option"),
         ] {
             let text = options(given).unwrap_err().message.unwrap();
             assert!(text.contains(expected) && !text.contains("HUSH"), "{given}: {text}");

@@ -19,7 +19,8 @@ pub fn exists(name: &str, account: &str) -> ApiError {
 /// A new delivery stream with the name of a delivery that this API does not show.
 pub fn name_of_other_delivery(name: &str) -> ApiError {
     let text = format!(
-        "The name {name} is taken by a delivery of `thalweg deliver`, or by one in another region: choose another name."
+        "The name {name} is already used by a delivery created with `thalweg deliver`, or by one in another region: \
+         choose another name."
     );
     ApiError::new(ErrorKind::ResourceInUse, text)
 }

@@ -3,7 +3,8 @@
 use super::unsupported;
 use crate::{ApiError, Struct};
 
-const ONE_TABLE: &str = "name one table in DestinationTableConfigurationList, and create a delivery stream for each";
+const ONE_TABLE: &str =
+    "specify one table in DestinationTableConfigurationList, and create a separate delivery stream for each table";
 
 /// Refuses the processor by which a record chooses its table and its operation.
 pub(super) fn no_routing(given: &Struct) -> Result<(), ApiError> {
@@ -22,7 +23,10 @@ pub(super) fn one_table(given: &Struct) -> Result<(), ApiError> {
         return Err(unsupported("routing to several Iceberg tables", ONE_TABLE));
     };
     if !table.list("UniqueKeys").is_empty() {
-        return Err(unsupported("UniqueKeys", "append all changes, and let a view pick the newest row of each key"));
+        return Err(unsupported(
+            "UniqueKeys",
+            "append all changes, and use a view to select the newest row for each unique key",
+        ));
     }
     Ok(())
 }

@@ -20,8 +20,8 @@ const UNSUPPORTED: [(&str, &str, &str); 5] = [
     ("Splunk", "Splunk", "use an HTTP endpoint destination, or read the stream with `thalweg deliver`"),
     ("Snowflake", "Snowflake", "deliver to S3 and load the objects from there"),
     ("AmazonOpenSearchServerless", "Amazon OpenSearch Serverless", "use an HTTP endpoint destination"),
-    ("MSK", "Amazon MSK as a source", "write to the delivery stream, or name a Kinesis stream as its source"),
-    ("Database", "a database as a source", "write to the delivery stream, or name a Kinesis stream as its source"),
+    ("MSK", "Amazon MSK as a source", "write to the delivery stream, or use a Kinesis stream as its source"),
+    ("Database", "a database as a source", "write to the delivery stream, or use a Kinesis stream as its source"),
 ];
 
 /// The least buffer of a destination that writes several objects at a time, in MiB.
@@ -89,8 +89,10 @@ pub fn destination(destination: &Destination) -> Result<(), ApiError> {
     processing::check(given, partitions(given))?;
     match destination.kind {
         DestinationKind::S3 => backup(given),
-        DestinationKind::HttpEndpoint => secret(given, "give the AccessKey of the endpoint"),
-        DestinationKind::Redshift => secret(given, "give Username and Password").and_then(|()| backup(given)),
+        DestinationKind::HttpEndpoint => secret(given, "specify the endpoint's AccessKey directly"),
+        DestinationKind::Redshift => {
+            secret(given, "specify Username and Password directly").and_then(|()| backup(given))
+        }
         DestinationKind::Iceberg => iceberg::one_table(given),
         DestinationKind::OpenSearch | DestinationKind::Elasticsearch => search(given),
     }?;
@@ -177,12 +179,12 @@ fn secret(given: &Struct, instead: &str) -> Result<(), ApiError> {
 
 fn search(given: &Struct) -> Result<(), ApiError> {
     if given.get("VpcConfiguration").is_some() {
-        return Err(unsupported("VpcConfiguration", "name a ClusterEndpoint that the nodes reach"));
+        return Err(unsupported("VpcConfiguration", "specify a ClusterEndpoint that the nodes can reach"));
     }
     match (given.text("DomainARN"), given.text("ClusterEndpoint")) {
         (None, Some(_)) => Ok(()),
         (Some(_), Some(_)) => Err(invalid("Only one of DomainARN and ClusterEndpoint can be given.")),
-        (Some(_), None) => Err(unsupported("DomainARN", "give the address of the cluster as ClusterEndpoint")),
+        (Some(_), None) => Err(unsupported("DomainARN", "specify the search cluster's address as ClusterEndpoint")),
         (None, None) => Err(invalid("ClusterEndpoint is required.")),
     }
 }
