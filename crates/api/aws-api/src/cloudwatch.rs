@@ -65,8 +65,8 @@ impl Api for CloudWatchApi<'_> {
         let operation = self.protocol.operation(parts, &body);
         if operation != OPERATION {
             let text = format!(
-                "Thalweg does not have the operation `{}` of CloudWatch, only {OPERATION}; read the metrics at /metrics \
-                 on the admin port",
+                "Thalweg does not support the CloudWatch operation `{}`, only {OPERATION}; read the metrics at \
+                 /metrics on the admin port",
                 excerpt(operation)
             );
             return Err(ApiError::new(ErrorKind::UnknownOperation, text));
@@ -104,8 +104,8 @@ fn authorize(gateway: &Gateway, caller: &Caller, namespace: &str) -> Result<(), 
     let named = Resources { stream_name: namespace.parse().ok(), ..Resources::default() };
     gateway.access().authorize(caller, &[&[OPERATION]], &named).map_err(|_| {
         let text = format!(
-            "access key `{}` does not allow {OPERATION} in the namespace `{namespace}`: use a key that has the action \
-             in `--allow` and the namespace in `--streams`",
+            "access key `{}` does not allow {OPERATION} in the namespace `{namespace}`: use an access key that lists \
+             the action in `--allow` and the namespace in `--streams`",
             caller.key
         );
         ApiError::new(ErrorKind::AccessDenied, text)

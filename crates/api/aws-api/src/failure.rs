@@ -142,7 +142,7 @@ pub(crate) fn of_produce(catalog: &Catalog, call: &Call, stream: &Stream, error:
     let is_there = || catalog.stream(&stream.name).is_some_and(|found| found.id == stream.id);
     match error {
         ProduceError::StreamNotFound { .. } if is_there() => {
-            ApiError::new(ErrorKind::InternalFailure, "the stream was made a moment ago; try again")
+            ApiError::new(ErrorKind::InternalFailure, "the stream was just created and is not ready yet; try again")
         }
         ProduceError::StreamNotFound { .. } => texts::stream_not_found(&stream.name, &call.account),
         ProduceError::Refused(refused) if refused.reason == Reason::Throttled => {
@@ -155,10 +155,8 @@ pub(crate) fn of_produce(catalog: &Catalog, call: &Call, stream: &Stream, error:
             ApiError::new(ErrorKind::ProvisionedThroughputExceeded, text)
         }
         ProduceError::Full { .. } => {
-            let text = format!(
-                "More records of stream {} are under way than this node can hold. Slow down.",
-                stream.name.local()
-            );
+            let text =
+                format!("This node has too many records in flight for stream {}. Slow down.", stream.name.local());
             ApiError::new(ErrorKind::ProvisionedThroughputExceeded, text)
         }
         other => ApiError::new(ErrorKind::InternalFailure, other.to_string()),

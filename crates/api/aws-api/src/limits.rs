@@ -109,7 +109,7 @@ fn limits_reads(limits: &ShardLimits) -> bool {
 async fn charged(gateway: &Gateway, stream: &Stream, shard: ShardId, limits: &ShardLimits, charge: Charge) -> Charged {
     let answered = gateway.client().charge(&stream.name, shard, limits, charge, CHARGE_TIMEOUT).await;
     answered.unwrap_or_else(|error| {
-        tracing::debug!(stream = %stream.name, %shard, %error, "the limits were not asked for");
+        tracing::debug!(stream = %stream.name, %shard, %error, "cannot check the shard's limits with its leader");
         Charged::default()
     })
 }

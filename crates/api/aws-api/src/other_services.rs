@@ -12,8 +12,9 @@ use crate::http::envelope::{Envelope, query_code};
 use crate::http::query::{header, is_form, signed_service};
 
 /// What this server is.
-pub(crate) const ABOUT: &str = "This server is Thalweg, which has Kinesis, Firehose, Kinesis Video, Lambda's event \
-     source mappings and Invoke, DynamoDB's tables for the KCL, CloudWatch's PutMetricData and STS's GetCallerIdentity.";
+pub(crate) const ABOUT: &str = "This server is Thalweg, which supports Kinesis, Firehose, Kinesis Video, Lambda \
+                                event source mappings and Invoke, DynamoDB tables for the KCL, CloudWatch \
+                                PutMetricData and STS GetCallerIdentity.";
 /// The services of this front, by their names in signatures.
 const OWN_SCOPES: [&str; 7] = ["kinesis", "kinesisvideo", "firehose", "lambda", "dynamodb", "monitoring", "sts"];
 
@@ -51,8 +52,8 @@ impl OtherService {
 
     pub(crate) fn refuse(&self, request_id: &str) -> Response<Body> {
         let text = format!(
-            "{ABOUT} It does not have the service `{}`: give that client another endpoint, and set only \
-             AWS_ENDPOINT_URL_KINESIS and the like to this one",
+            "{ABOUT} It does not support the service `{}`: use another endpoint for that client, and point only \
+             service-specific variables such as AWS_ENDPOINT_URL_KINESIS at this server",
             excerpt(&self.name)
         );
         let error = ApiError::new(ErrorKind::UnknownOperation, text);

@@ -40,11 +40,11 @@ impl<'a> ResetApi<'a> {
 
     fn admitted(&self) -> Result<&Reset, ApiError> {
         let why = match self.reset {
-            None => "only a cluster of `thalweg dev` can be reset, and this is a node of `thalweg server`",
+            None => "only a `thalweg dev` cluster can be reset, but this node was started with `thalweg server`",
             Some(_) if is_from_page(&self.parts.headers) => {
                 "a web page cannot reset the cluster: use `thalweg dev reset`"
             }
-            Some(_) if self.parts.method != Method::POST => "a reset needs the method POST",
+            Some(_) if self.parts.method != Method::POST => "a reset requires the POST method",
             Some(reset) => return Ok(reset),
         };
         Err(ApiError::new(ErrorKind::AccessDenied, why))
@@ -73,8 +73,8 @@ impl Api for ResetApi<'_> {
         if error.kind != ErrorKind::MissingAuthenticationToken {
             return error;
         }
-        let text = "this cluster requires access keys: sign `POST /reset` with the operator's key, for example with \
-                    `curl --aws-sigv4 aws:amz:us-east-1:kinesis --user ID:SECRET`";
+        let text = "this cluster requires access keys: sign `POST /reset` with the operator's access key, for \
+                    example with `curl --aws-sigv4 aws:amz:us-east-1:kinesis --user ID:SECRET`";
         ApiError::new(error.kind, text)
     }
 

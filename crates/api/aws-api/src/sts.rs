@@ -53,7 +53,8 @@ impl Api for StsApi {
         let operation = forms.iter().find_map(|form| field(form, "Action")).unwrap_or_default();
         if operation != OPERATION {
             let text = format!(
-                "{ABOUT} It does not have the operation `{}`. It has no roles or sessions: use an access key directly",
+                "{ABOUT} It does not support the operation `{}`. Roles and sessions are not supported: use an access \
+                 key directly",
                 excerpt(operation)
             );
             return Err(ApiError::new(ErrorKind::UnknownOperation, text));

@@ -71,7 +71,7 @@ pub(crate) async fn create(gateway: &Gateway, call: &Call, input: Struct) -> Res
     let kind = channel.destination_type();
     if find::of_stream(&stream).any(|found| found.channel.destination_type() == kind) {
         let text = format!(
-            "Stream {} already has a channel to {kind}; `thalweg deliver create` adds deliveries.",
+            "Stream {} already has a channel to {kind}; use `thalweg deliver create` to add more deliveries.",
             name.local()
         );
         return Err(ApiError::new(ErrorKind::LimitExceeded, text));

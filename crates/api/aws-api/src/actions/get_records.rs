@@ -126,7 +126,7 @@ fn check_arn(call: &Call, stream: &Stream, input: &Struct) -> Result<(), ApiErro
     match input.text("StreamARN").map(|arn| target::name_in(call, arn)).transpose()? {
         Some(named) if named != stream.name => {
             let text = format!(
-                "StreamARN names {}, but the ShardIterator is one of {}; give matching ones",
+                "StreamARN refers to {}, but the ShardIterator belongs to {}; both must refer to the same stream",
                 named.local(),
                 stream.name.local()
             );

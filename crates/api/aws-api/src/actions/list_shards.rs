@@ -65,9 +65,8 @@ fn continued(gateway: &Gateway, call: &Call, input: &Struct, token: &str) -> Res
     }
     let token = page_tokens::opened(gateway, call, Listing::Shards, token)?;
     let found = token.stream.and_then(|id| gateway.catalog().stream_by_id(id).cloned());
-    let stream = found.ok_or_else(|| {
-        ApiError::new(ErrorKind::ResourceNotFound, "The stream of this NextToken does not exist any more.")
-    })?;
+    let stream = found
+        .ok_or_else(|| ApiError::new(ErrorKind::ResourceNotFound, "The stream of this NextToken no longer exists."))?;
     let filter = unpacked(&token.detail).ok_or_else(|| BadToken.as_page())?;
     Ok(Listed { stream, filter, after: target::shard_id(&token.after) })
 }

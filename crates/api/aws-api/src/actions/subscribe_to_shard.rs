@@ -85,7 +85,7 @@ async fn accepted(
         }
         Ok(Some(Err(error))) => Err(failure::of_tail(&error)),
         Err(_) if stream.settings.keep_local_secs.is_some() => {
-            let text = "the shard's leader or the storage of its tiered records did not answer in time";
+            let text = "the shard's leader or the storage of its tiered records did not respond in time";
             Err(ApiError::new(ErrorKind::InternalFailure, text))
         }
         Ok(None) | Err(_) => {

@@ -32,7 +32,7 @@ pub(crate) fn grant(resource: Granted<'_>) {
 pub(crate) fn check_granted(stream: &StreamName) -> Result<(), ApiError> {
     match Grant::current().is_none_or(|grant| grant.has(Granted::Stream(stream))) {
         true => Ok(()),
-        false => Err(denied(format!("The request was not authorized for stream {stream}; name only one stream."))),
+        false => Err(denied(format!("The request was not authorized for stream {stream}; specify only one stream."))),
     }
 }
 

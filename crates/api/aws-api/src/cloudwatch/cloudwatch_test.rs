@@ -147,7 +147,7 @@ async fn a_refused_request_says_why_and_reports_nothing() {
             (Sent { secret: "wrong", ..put(protocol, &body) }, "SignatureDoesNotMatch"),
             (Sent { key: "bound", ..put(protocol, &body) }, "does not allow PutMetricData"),
             (Sent { key: "limited", ..put(protocol, &other) }, "in the namespace `audit`"),
-            (Sent { operation: "ListMetrics", ..put(protocol, &body) }, "operation `ListMetrics` of CloudWatch"),
+            (Sent { operation: "ListMetrics", ..put(protocol, &body) }, "CloudWatch operation `ListMetrics`"),
             (put(protocol, &unnamed), "Namespace must have"),
             (put(protocol, &nan), "must be finite"),
             (put(protocol, &many), "1000"),

@@ -96,16 +96,16 @@ pub(super) fn unpacked<'b>(encoding: Option<&[u8]>, body: &'b [u8]) -> Result<Co
         Some(name) if name.eq_ignore_ascii_case(b"gzip") => {
             let mut unpacked = Vec::new();
             let read = GzDecoder::new(body).take(BODY_BYTES_MAX as u64 + 1).read_to_end(&mut unpacked);
-            read.map_err(|error| malformed(format!("it is not gzip: {error}")))?;
+            read.map_err(|error| malformed(format!("invalid gzip data: {error}")))?;
             Cow::Owned(unpacked)
         }
         Some(other) => {
             let name = excerpt(String::from_utf8_lossy(other));
-            return Err(malformed(format!("the content encoding `{name}` is not known; use gzip or none")));
+            return Err(malformed(format!("the content encoding `{name}` is not supported; use gzip or none")));
         }
     };
     if body.len() > BODY_BYTES_MAX {
-        let text = format!("the request has more than {BODY_BYTES_MAX} bytes; put fewer metrics in a request");
+        let text = format!("the request exceeds the maximum of {BODY_BYTES_MAX} bytes; put fewer metrics in a request");
         return Err(ApiError::new(ErrorKind::RequestEntityTooLarge, text));
     }
     Ok(body)
@@ -120,7 +120,7 @@ pub(super) fn parse(protocol: Protocol, body: &[u8]) -> Result<MetricData, ApiEr
     };
     let is_printable = data.namespace.bytes().all(|byte| (b' '..=b'~').contains(&byte));
     if !is_printable || !(1..=NAMESPACE_BYTES_MAX).contains(&data.namespace.len()) {
-        return Err(invalid(format!("Namespace must have 1 to {NAMESPACE_BYTES_MAX} printable characters of ASCII")));
+        return Err(invalid(format!("Namespace must have 1 to {NAMESPACE_BYTES_MAX} printable ASCII characters")));
     }
     at_most(data.metric_data.len(), DATA_MAX, "MetricData")?;
     for datum in &data.metric_data {
@@ -176,7 +176,9 @@ fn set(datum: &mut Datum, path: &[&str], value: String) -> Result<(), ApiError> 
 /// The index of the member with this number. Forms count from 1.
 fn place(number: &str, max: usize, list: &str) -> Result<usize, ApiError> {
     let number = number.parse().ok().filter(|number| (1..=max).contains(number));
-    number.map(|number: usize| number - 1).ok_or_else(|| invalid(format!("{list} has the members 1 to {max}")))
+    number
+        .map(|number: usize| number - 1)
+        .ok_or_else(|| invalid(format!("the member indexes of {list} must be between 1 and {max}")))
 }
 
 fn member<T: Default>(list: &mut Vec<T>, place: usize) -> &mut T {
@@ -185,7 +187,11 @@ fn member<T: Default>(list: &mut Vec<T>, place: usize) -> &mut T {
 }
 
 fn at_most(members: usize, max: usize, list: &str) -> Result<(), ApiError> {
-    if members <= max { Ok(()) } else { Err(invalid(format!("{list} has {members} members, and may have {max}"))) }
+    if members <= max {
+        Ok(())
+    } else {
+        Err(invalid(format!("{list} has {members} members, which exceeds the maximum of {max}")))
+    }
 }
 
 fn invalid(text: String) -> ApiError {

@@ -46,7 +46,7 @@ pub(crate) fn check_size(operation: FirehoseOperation, bytes: usize) -> Result<(
     if has_records || bytes <= REQUEST_BYTES_MAX {
         return Ok(());
     }
-    let text = format!("The request has {bytes} bytes; {operation} takes at most {REQUEST_BYTES_MAX}.");
+    let text = format!("Request size {bytes} exceeds the maximum of {REQUEST_BYTES_MAX} bytes for {operation}.");
     Err(ApiError::new(ErrorKind::RequestEntityTooLarge, text))
 }
 

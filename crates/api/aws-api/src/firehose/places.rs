@@ -35,8 +35,8 @@ impl IcebergCatalog {
         let Some(url) = url.filter(|url| DestinationKind::of(url) == DestinationKind::Service) else {
             let role = role_name(role_arn);
             let text = format!(
-                "The connection that is called like the role must have the address of an Iceberg REST catalog: run \
-                 `thalweg connection create {role} --url https://CATALOG`."
+                "The connection with the same name as the role must point to an Iceberg REST catalog: run `thalweg \
+                 connection create {role} --url https://CATALOG`."
             );
             return Err(ApiError::new(ErrorKind::InvalidArgument, text));
         };

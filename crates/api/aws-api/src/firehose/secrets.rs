@@ -43,13 +43,13 @@ pub(super) fn take(stream: &mut DeliveryStream, before: &str) -> Result<(Option<
     let secret = stream.destination.take_secret();
     if secret.as_ref().is_some_and(|secret| secret.contains(char::is_control)) {
         let member = if is_database { "Password" } else { "EndpointConfiguration.AccessKey" };
-        return Err(invalid(&format!("{member} has a control character: give it without.")));
+        return Err(invalid(&format!("{member} must not contain control characters.")));
     }
     let user = stream.destination.configuration.text("Username").unwrap_or_default().to_owned();
     let place = place(stream).filter(|place| secret.as_ref().map_or(place == before, |secret| !secret.is_empty()));
     if is_database && (place.is_none() || user.is_empty()) {
         return Err(invalid(
-            "Username and Password are required. Give the Password again when ClusterJDBCURL or Username changes.",
+            "Username and Password are required. Specify the Password again when ClusterJDBCURL or Username changes.",
         ));
     }
     let endpoint = endpoint(&stream.destination)?;

@@ -278,7 +278,7 @@ mod tests {
         assert_eq!(of(lambda).unwrap().function, "");
         let parameters = json!([{"ParameterName": "CompressionFormat", "ParameterValue": "ZIP"}]);
         let refused = of(processors(json!([{"Type": "Decompression", "Parameters": parameters}]))).unwrap_err();
-        assert!(refused.message.unwrap().contains("CompressionFormat may be GZIP"));
+        assert!(refused.message.unwrap().contains("CompressionFormat must be GZIP"));
         assert!(of(json!({"DataFormatConversionConfiguration": {"Enabled": false}})).is_ok());
     }
 }

@@ -104,7 +104,7 @@ impl AnswerMemory {
         let size = PageSize { bytes: BATCH_BYTES_MAX as u32, records: least.at_most(wanted).records };
         let room = self.room(size).await?;
         let page = self.while_there_is_room(read(size)).await?;
-        let text = "a batch is larger than any that may be written";
+        let text = "a stored batch exceeds the maximum batch size";
         Ok((room, size, page.ok_or_else(|| ApiError::new(ErrorKind::InternalFailure, text))?))
     }
 
@@ -139,7 +139,7 @@ impl AnswerMemory {
 }
 
 fn throttled() -> ApiError {
-    let text = "this node has as many answers under way as it can hold; try again in a moment";
+    let text = "this node has too many responses in flight; try again in a moment";
     ApiError::new(ErrorKind::ProvisionedThroughputExceeded, text)
 }
 
@@ -180,7 +180,7 @@ impl Sending {
     /// Copies the next piece, so that a piece does not keep the whole answer in memory.
     fn next(&mut self) -> Option<io::Result<Bytes>> {
         if std::mem::take(&mut self.cut) {
-            return Some(Err(io::Error::new(io::ErrorKind::TimedOut, "the answer was not taken in time")));
+            return Some(Err(io::Error::new(io::ErrorKind::TimedOut, "the client did not read the response in time")));
         }
         let piece = Bytes::copy_from_slice(&self.rest[..self.rest.len().min(PIECE_BYTES)]);
         self.rest.advance(piece.len());

@@ -48,7 +48,8 @@ impl BodyMemory {
         if declared_bytes > BODY_BYTES_MAX {
             return Err(too_large());
         }
-        let late = |_| too_slow(format!("the body was not whole after {} seconds", ARRIVING_MAX.as_secs()));
+        let late =
+            |_| too_slow(format!("the request body was still incomplete after {} seconds", ARRIVING_MAX.as_secs()));
         timeout(ARRIVING_MAX, self.read_pieces(body, declared_bytes)).await.map_err(late)?
     }
 
@@ -71,7 +72,7 @@ impl BodyMemory {
     }
 
     async fn reserve(&self, bytes: usize) -> Result<Reservation, ApiError> {
-        let text = "this node has too many requests under way; try again";
+        let text = "this node has too many requests in flight; try again";
         timeout(ROOM_TIMEOUT, self.0.reserve(bytes))
             .await
             .map_err(|_| ApiError::new(ErrorKind::ServiceUnavailable, text))
@@ -123,9 +124,9 @@ async fn next_piece(body: &mut Body) -> Result<Option<Bytes>, ApiError> {
         Ok(None) => Ok(None),
         Ok(Some(Ok(frame))) => Ok(Some(frame.into_data().unwrap_or_default())),
         Ok(Some(Err(error))) => {
-            Err(ApiError::new(ErrorKind::Serialization, format!("the body did not arrive whole: {error}")))
+            Err(ApiError::new(ErrorKind::Serialization, format!("the request body is incomplete: {error}")))
         }
-        Err(_) => Err(too_slow(format!("nothing of the body arrived for {} seconds", IDLE_MAX.as_secs()))),
+        Err(_) => Err(too_slow(format!("no request body data arrived for {} seconds", IDLE_MAX.as_secs()))),
     }
 }
 

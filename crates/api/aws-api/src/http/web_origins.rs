@@ -24,8 +24,8 @@ pub(crate) fn check(parts: &Parts, allowed: &[String]) -> Result<(), ApiError> {
     if is_allowed || is_of_this_machine || !uses_this_machine(parts) {
         return Ok(());
     }
-    let text = "this node does not answer unsigned requests of web pages from elsewhere through its own machine: add the \
-                page's origin to the setting `web_origins`";
+    let text = "this node rejects unsigned requests that web pages on other hosts send to localhost: add the page's \
+                origin to the setting `web_origins`";
     Err(ApiError::new(ErrorKind::AccessDenied, text))
 }
 

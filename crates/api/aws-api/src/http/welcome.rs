@@ -22,12 +22,12 @@ pub(crate) fn welcome(parts: &Parts, has_console: bool) -> Option<Response<Body>
     let page =
         if has_console { page.link(to_console, "the console, which shows streams, records and nodes") } else { page };
     let page = page
-        .text("For programs, this port answers the API of Amazon Kinesis Data Streams, and gRPC.")
-        .text("AWS SDKs and the AWS CLI find it by this setting:")
+        .text("This port serves the Amazon Kinesis Data Streams API and the gRPC API.")
+        .text("To connect an AWS SDK or the AWS CLI, set the endpoint:")
         .lines(&format!("export AWS_ENDPOINT_URL_KINESIS={scheme}://{host}\naws kinesis list-streams"))
-        .text("The command line of Thalweg shows streams, records and nodes:")
+        .text("The thalweg command shows streams, records and nodes:")
         .lines(&format!("thalweg stream ls --endpoint {host}\nthalweg help"))
-        .text("Health and metrics of a node are on its admin port, 4569 unless it is configured otherwise.");
+        .text("Each node serves health checks and metrics on its admin port (4569 by default).");
     let status = if parts.uri.path() == "/" { StatusCode::OK } else { StatusCode::NOT_FOUND };
     Some(page.into_response(status))
 }

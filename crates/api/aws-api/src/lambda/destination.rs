@@ -40,7 +40,7 @@ impl Destination<'_> {
             "sqs" | "sns" | "s3" => {
                 Err(LambdaError::violation(MEMBER, arn, "end with a name of 1 to 128 characters of a-z A-Z 0-9 _ . -"))
             }
-            _ => Err(refused(arn, "it is no stream, queue, topic or bucket")),
+            _ => Err(refused(arn, "it is not a stream, queue, topic or bucket")),
         }
     }
 }

@@ -65,7 +65,7 @@ impl LambdaError {
     }
 
     pub(super) fn too_large(bytes: usize, bytes_max: usize) -> LambdaError {
-        let text = format!("The request has {bytes} bytes, and may have {bytes_max}.");
+        let text = format!("Request size {bytes} exceeds the maximum of {bytes_max} bytes.");
         LambdaError::new(ErrorKind::RequestEntityTooLarge, text)
     }
 

@@ -46,7 +46,7 @@ pub(super) async fn perform(
                 &["Event", "RequestResponse", "DryRun"],
             )?;
             return Err(LambdaError::invalid(
-                "Thalweg supports the invocation types RequestResponse and DryRun. In the place of Event, put a record \
+                "Thalweg supports the invocation types RequestResponse and DryRun. Instead of Event, put a record \
                  into a stream that has an event source mapping.",
             ));
         }

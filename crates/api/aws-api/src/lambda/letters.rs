@@ -86,8 +86,8 @@ impl Letters<'_> {
         // An earlier version would forget the destination at the next change.
         if mapping.has_stand_in() && catalog.feature_level() < FeatureLevel::MANAGED_JOBS {
             return Err(LambdaError::invalid(
-                "Below feature level 4, records that are given up need the ARN of a stream as \
-                 DestinationConfig.OnFailure.Destination: give one, or finish the upgrade of all nodes.",
+                "Below feature level 4, dead-lettering records requires a stream ARN in \
+                 DestinationConfig.OnFailure.Destination: specify one, or finish upgrading all nodes.",
             ));
         }
         match catalog.stream(&stream) {
@@ -191,9 +191,6 @@ pub(super) fn permit_stream(
 ) -> Result<(), LambdaError> {
     permit(gateway, call, actions, Some(stream)).map_err(|ApiError { kind, message }| {
         let why = message.unwrap_or_default();
-        LambdaError::new(
-            kind,
-            format!("The mapping keeps the records that it gives up in the stream {}: {why}", stream.local()),
-        )
+        LambdaError::new(kind, format!("The mapping needs the dead-letter stream {}: {why}", stream.local()))
     })
 }

@@ -248,7 +248,7 @@ impl<'a> Mappings<'a> {
         let [source, function, marker, count] =
             ["EventSourceArn", "FunctionName", "Marker", "MaxItems"].map(|name| route.values(name).next());
         let count = count.map_or(Some(PAGE_MAX), |count| count.parse().ok()).filter(|count| *count > 0);
-        let count = count.ok_or_else(|| LambdaError::invalid("MaxItems must be a number from 1."))?.min(PAGE_MAX);
+        let count = count.ok_or_else(|| LambdaError::invalid("MaxItems must be a positive integer."))?.min(PAGE_MAX);
         let function = function.map(constraints::function).transpose()?;
         let stream = source.map(|arn| source_stream(self.call, arn)).transpose()?;
         permit(self.gateway, self.call, &[&["ListTriggers"]], stream.as_ref())?;

@@ -24,10 +24,10 @@ const TAGS_MAX: usize = 50;
 /// Members that Thalweg has nothing for, unless they are empty.
 const UNSUPPORTED: [(&str, &str); 12] = [
     ("TumblingWindowInSeconds", "keep the state of a window in the function's own store"),
-    ("KMSKeyArn", "filters are not encrypted; leave it out"),
+    ("KMSKeyArn", "filters are not encrypted, so omit this parameter"),
     ("ScalingConfig", "start as many runtimes as you need"),
     ("ProvisionedPollerConfig", "start as many runtimes as you need"),
-    ("LoggingConfig", "the nodes have one log"),
+    ("LoggingConfig", "mappings write to the nodes' own logs, so omit this parameter"),
     ("Topics", ONLY_STREAMS),
     ("Queues", ONLY_STREAMS),
     ("SelfManagedEventSource", ONLY_STREAMS),
@@ -36,7 +36,7 @@ const UNSUPPORTED: [(&str, &str); 12] = [
     ("SelfManagedKafkaEventSourceConfig", ONLY_STREAMS),
     ("DocumentDBEventSourceConfig", ONLY_STREAMS),
 ];
-const ONLY_STREAMS: &str = "the source of a mapping is a stream of this cluster";
+const ONLY_STREAMS: &str = "the event source must be a stream in this cluster";
 
 /// What a client has said that the settings of a trigger do not have.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -329,8 +329,8 @@ impl Mapping {
         match self.said.tags.len() <= TAGS_MAX && self.said.tags.iter().all(is_good) {
             true => Ok(self),
             false => Err(LambdaError::invalid(format!(
-                "A mapping has at most {TAGS_MAX} tags. A key has 1 to 128 characters and does not begin with aws:, a value \
-                 has at most 256."
+                "A mapping can have at most {TAGS_MAX} tags. A tag key must have 1 to 128 characters and must not \
+                 begin with aws:. A tag value can have at most 256 characters."
             ))),
         }
     }

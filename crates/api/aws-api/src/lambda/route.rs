@@ -104,11 +104,12 @@ fn refused(method: &str, segments: &[&str]) -> LambdaError {
         ("POST", ["functions", _, "policy"]) => "AddPermission",
         (_, ["functions", _, "versions" | "aliases", ..]) => "versions and aliases",
         (_, ["layers", ..]) => "layers",
-        _ => "this operation of Lambda",
+        _ => "this Lambda operation",
     };
     let text = format!(
-        "Thalweg does not support {name}: it has event source mappings and Invoke, and keeps no code or containers. Name \
-         the function with `thalweg function create NAME`, and run it with `thalweg function run NAME -- COMMAND`."
+        "Thalweg does not support {name}: it implements event source mappings and Invoke, but does not store code or \
+         run containers. Register the function with `thalweg function create NAME`, and run it with `thalweg \
+         function run NAME -- COMMAND`."
     );
     LambdaError::new(ErrorKind::UnknownOperation, text)
 }

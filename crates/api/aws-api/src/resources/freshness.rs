@@ -84,7 +84,8 @@ async fn round(gateway: &Gateway) -> Result<(), ()> {
 }
 
 fn unsure() -> ApiError {
-    let text = "this node does not know what is named, and cannot reach the controller to be sure; try again";
+    let text = "this node cannot find the requested resource, and cannot reach the controller to check whether it \
+                exists; try again";
     ApiError::new(ErrorKind::ServiceUnavailable, text)
 }
 

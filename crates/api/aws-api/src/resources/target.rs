@@ -18,7 +18,7 @@ pub(crate) fn stream_name(call: &Call, input: &Struct) -> Result<StreamName, Api
     let name = match (by_name, by_arn) {
         (Some(name), Some(other)) if name != other => {
             let text = format!(
-                "StreamName {} and StreamARN, which names {}, do not agree; give one of them",
+                "StreamName {} does not match StreamARN, which refers to {}; specify only one of them",
                 name.local(),
                 other.local()
             );

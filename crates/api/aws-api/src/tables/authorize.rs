@@ -68,11 +68,11 @@ impl TableCall<'_> {
         let because = match denial {
             Denial::ByPolicy { .. } => "with an explicit deny in a resource-based policy".to_owned(),
             Denial::NotAllowed if resource.split('/').nth(1) == Some(SCHEDULES_TABLE) => {
-                "because the table of schedules needs a key that may administer the cluster.".to_owned()
+                "because the schedules table requires an admin access key.".to_owned()
             }
             Denial::NotAllowed => format!(
-                "because no identity-based policy allows the {SERVICE}:{action} action. A restricted key needs the action \
-                 or `leases` in --allow, and the name of the table in --streams."
+                "because no identity-based policy allows the {SERVICE}:{action} action. A restricted access key \
+                 needs the action or `leases` in --allow, and the name of the table in --streams."
             ),
         };
         let user = format!("arn:aws:iam::{}:user/{key}", self.gateway.config().account);

@@ -44,7 +44,7 @@ impl TablePolicies {
             ApiError::new(ErrorKind::ServiceUnavailable, text)
         };
         let refreshed = timeout(WAIT_MAX, self.refreshed(tables, Instant::now())).await;
-        refreshed.unwrap_or_else(|_| Err("their shard does not answer".to_owned())).map_err(unknown)
+        refreshed.unwrap_or_else(|_| Err("the shard that stores them is not responding".to_owned())).map_err(unknown)
     }
 
     /// Lets the next request see a change that this node has made.

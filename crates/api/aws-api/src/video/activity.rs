@@ -56,7 +56,7 @@ impl Slots {
         let Slots { what, all, free } = self;
         free.clone().try_acquire_owned().map_err(|_| {
             Exception::too_many_connections(format!(
-                "This node has its maximum of {all} {what} of video: use another node."
+                "This node has reached its maximum of {all} video {what}: use another node."
             ))
         })
     }

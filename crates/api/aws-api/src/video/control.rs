@@ -41,7 +41,7 @@ const API_NAMES: [&str; 6] = [
 fn version_mismatch() -> Exception {
     Exception::new(
         ErrorKind::ConcurrentModification,
-        "CurrentVersion is not the version of the stream: describe it again.",
+        "CurrentVersion does not match the stream's version: call DescribeStream to get the current version.",
     )
 }
 
@@ -52,7 +52,7 @@ fn refused(call: &Call, error: &CallError) -> Exception {
         Some(Refusal::TooManyTags { .. }) => usual.named("TagsPerResourceExceededLimitException"),
         Some(Refusal::ShardLimit { .. }) => usual.named("AccountStreamLimitExceededException"),
         Some(Refusal::StreamExists { .. }) => {
-            Exception::new(usual.kind, usual.message + " Video streams and data streams share their names.")
+            Exception::new(usual.kind, usual.message + " Video streams and data streams share one namespace.")
         }
         _ => usual,
     }
@@ -165,7 +165,9 @@ pub(super) async fn change_retention(target: &Target, input: &Input) -> Answer {
         Direction::Decrease => now.checked_sub(by),
     };
     let hours = hours.ok_or_else(|| {
-        Exception::invalid(format!("The retention is {now} hours, and must stay from 0 to {RETENTION_HOURS_MAX}."))
+        Exception::invalid(format!(
+            "The retention is currently {now} hours, and must stay between 0 and {RETENTION_HOURS_MAX}."
+        ))
     })?;
     change(target, VideoPatch { expected_version, retention_hours: Some(hours), ..VideoPatch::default() }).await
 }

@@ -97,7 +97,8 @@ impl Exception {
 
     pub(super) fn unsupported(name: &str) -> Exception {
         let text = format!(
-            "Thalweg does not support {}. Of Kinesis Video it has streams, PutMedia, GetMedia, fragment lists, HLS and GetClip.",
+            "Thalweg does not support {}. Its Kinesis Video API supports streams, PutMedia, GetMedia, fragment \
+             lists, HLS and GetClip.",
             excerpt(name)
         );
         Exception::new(ErrorKind::UnknownOperation, text)

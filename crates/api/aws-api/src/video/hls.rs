@@ -117,7 +117,7 @@ async fn extend(reader: &Reader, playlist: &mut Playlist, now: UnixMillis) -> Re
     let mut next = cursor.next(Duration::ZERO).await?;
     // Counting on from a later fragment would give other numbers and times than other nodes have.
     if next.is_none_or(|fragment| fragment.number != known) {
-        return Err(Exception::not_found("Fragments of this session have expired: ask for a new URL."));
+        return Err(Exception::not_found("Fragments of this session have expired: request a new URL."));
     }
     while let Some(fragment) = next {
         // The timeline skips the known fragment as a repetition.
@@ -203,7 +203,7 @@ async fn serve_playlist(reading: &Reading, viewer: &Viewer, session: Session, fi
     if session.mode == PlaybackMode::OnDemand && !playlist.has_ended {
         return Err(Exception::new(
             ErrorKind::ServiceUnavailable,
-            "The replica lacks fragments of this session: try again.",
+            "This replica is missing fragments of the session: try again.",
         ));
     }
     let key = gateway.token_key()?;

@@ -129,7 +129,10 @@ impl TryFrom<f64> for Time {
 
     fn try_from(seconds: f64) -> Result<Time, &'static str> {
         let time = Time(UnixMillis((seconds * 1e3).round() as u64));
-        (0.0..=SECONDS_MAX).contains(&seconds).then_some(time).ok_or("a time is in seconds, from 1970 to 9999")
+        (0.0..=SECONDS_MAX)
+            .contains(&seconds)
+            .then_some(time)
+            .ok_or("a timestamp must be in Unix seconds, between the years 1970 and 9999")
     }
 }
 
@@ -161,7 +164,7 @@ impl TimeRange {
 impl Input {
     pub(super) fn parse(body: &[u8]) -> Result<Input, Exception> {
         if body.len() > REQUEST_BYTES_MAX {
-            return Err(Exception::invalid(format!("A request may have {REQUEST_BYTES_MAX} bytes.")));
+            return Err(Exception::invalid(format!("The request exceeds the maximum of {REQUEST_BYTES_MAX} bytes.")));
         }
         let invalid = |why: String| Exception::invalid(format!("The request is not valid: {why}"));
         let mut json = serde_json::Deserializer::from_slice(if body.is_empty() { b"{}" } else { body });
@@ -207,6 +210,6 @@ pub(super) fn required<T>(member: &str, value: Option<T>) -> Result<T, Exception
 }
 
 pub(super) fn within(member: &str, value: u32, bounds: RangeInclusive<u32>) -> Result<u32, Exception> {
-    let text = || format!("{member} must be from {} to {}, and is {value}.", bounds.start(), bounds.end());
+    let text = || format!("{member} must be from {} to {}, but is {value}.", bounds.start(), bounds.end());
     bounds.contains(&value).then_some(value).ok_or_else(|| Exception::invalid(text()))
 }

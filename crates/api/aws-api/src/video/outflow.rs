@@ -63,7 +63,7 @@ where
             return None;
         }
         sleep(FLUSH_PAUSE).await;
-        Some(Err(io::Error::other("the answer is incomplete")))
+        Some(Err(io::Error::other("the response is incomplete")))
     });
     uncached(
         content_type,
@@ -74,7 +74,7 @@ where
 impl Outflow {
     /// Sends bytes that belong together. A short part is one chunk of HTTP. If the client is gone, they are dropped.
     pub(super) async fn send(&mut self, parts: &[&[u8]]) -> Result<(), Exception> {
-        let stalled = || Exception::new(ErrorKind::RequestTimeout, "the client did not take its answer in time");
+        let stalled = || Exception::new(ErrorKind::RequestTimeout, "the client did not read the response in time");
         if std::mem::replace(&mut self.is_torn, true) {
             return Err(stalled());
         }

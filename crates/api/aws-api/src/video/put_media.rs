@@ -74,7 +74,7 @@ impl Uploading {
         target.check_serves()?;
         if parts.headers.contains_key("x-amz-decoded-content-length") {
             return Err(Exception::invalid(
-                "PutMedia takes no aws-chunked body: send plain Matroska as UNSIGNED-PAYLOAD.",
+                "PutMedia does not accept an aws-chunked body: send plain Matroska as UNSIGNED-PAYLOAD.",
             ));
         }
         let Target { gateway, call, stream, .. } = &target;
@@ -91,8 +91,12 @@ impl Uploading {
             Exception::too_many_connections(why)
         };
         let _slot = gateway.video().uploads.take().map_err(|error| full(error.message))?;
-        let lacking =
-            || full("The memory for uploads cannot hold the signed body: send it as UNSIGNED-PAYLOAD.".to_owned());
+        let lacking = || {
+            full(
+                "The signed body does not fit in the memory budget for uploads: send it as UNSIGNED-PAYLOAD."
+                    .to_owned(),
+            )
+        };
         let _signed_body = memory.try_reserve(signed_bytes).ok_or_else(lacking)?;
         let upload =
             Upload::new(gateway.client(), &stream.name, stream.id, options).map_err(|error| full(error.to_string()))?;
@@ -137,14 +141,14 @@ impl Uploading {
                     }
                     idle_since = Instant::now();
                 }
-                Ok(Some(Err(error))) => return Err(lost(format!("the upload broke off: {error}"))),
+                Ok(Some(Err(error))) => return Err(lost(format!("the upload was interrupted: {error}"))),
                 Ok(None) => {
                     self.upload.end();
                     return self.acknowledge(out).await;
                 }
                 Err(_) if idle_since.elapsed() < IDLE_MAX => out.send_line(ack::IDLE).await?,
                 Err(_) if self.upload.timecode().is_none() => return Ok(()),
-                Err(_) => return Err(lost(format!("nothing more of a fragment has arrived for {IDLE_MAX:?}"))),
+                Err(_) => return Err(lost(format!("the upload stalled for {IDLE_MAX:?} in the middle of a fragment"))),
             }
         }
     }

@@ -75,7 +75,7 @@ pub(super) async fn media(reading: Reading, input: &Input) -> Answer {
 async fn start(Reading { reader, target, .. }: &Reading, selector: StartSelector) -> Result<Cursor, Exception> {
     let after = |member: &str, number: Option<SequenceNumber>| match required(member, number)? {
         number if number.shard() < target.stream.next_shard => Ok(Start::After(number)),
-        _ => Err(Exception::invalid(format!("{member} is not one of this stream."))),
+        _ => Err(Exception::invalid(format!("{member} does not belong to this stream."))),
     };
     let since = |source| {
         let time = required("StartTimestamp", selector.start_timestamp);

@@ -104,7 +104,9 @@ impl Target {
         let by_name = input.stream_name.as_deref().map(|name| stream_name(call, name)).transpose()?;
         let (by_arn, created) = input.stream_arn.as_deref().map(|arn| read_arn(call, arn)).transpose()?.unzip();
         if by_name.is_some() && by_arn.is_some() && by_name != by_arn {
-            return Err(Exception::invalid("StreamName and StreamARN name different streams: give one of them."));
+            return Err(Exception::invalid(
+                "StreamName and StreamARN refer to different streams: specify only one of them.",
+            ));
         }
         let name = required("StreamName or StreamARN", by_name.or(by_arn))?;
         let is_meant = |stream: &Stream| created.is_none_or(|created| created == stream.created_at);
@@ -178,7 +180,7 @@ impl Target {
             true = async { catalogs.wait_for(|catalog| !serves(catalog, self.stream.id)).await.is_ok() } => deleted(),
             error = revoked => error.into(),
             true = async { stop.wait_for(|stop| *stop).await.is_ok() } => {
-                Exception::new(ErrorKind::ServiceUnavailable, "This node stops: go on at another one.")
+                Exception::new(ErrorKind::ServiceUnavailable, "This node is stopping: continue on another node.")
             }
         }
     }

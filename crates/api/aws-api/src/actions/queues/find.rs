@@ -80,7 +80,8 @@ pub(super) fn of_stream(stream: &Arc<Stream>) -> impl Iterator<Item = Found> {
 
 /// The error for a queue that does not exist.
 pub(super) fn unknown(call: &Call, arn: &str) -> ApiError {
-    let text = format!("Queue {arn} under account {} not found. ListQueues has the ARNs of all queues.", call.account);
+    let text =
+        format!("Queue {arn} under account {} not found. ListQueues returns the ARNs of all queues.", call.account);
     ApiError::new(ErrorKind::ResourceNotFound, text)
 }
 
@@ -91,8 +92,8 @@ pub(crate) fn check_not_named(gateway: &Gateway, call: &Call, input: &Struct) ->
     }
     let stream = present::stream_arn(call, &named(gateway, call, input)?.stream);
     let text = format!(
-        "A queue has no resource policy. Use that of its stream {stream}: with the stream as its Resource, it allows and \
-         denies the operations on the stream's queues."
+        "Queues do not have their own resource policies. Use the policy of stream {stream}: statements with the \
+         stream as their Resource also apply to operations on its queues."
     );
     Err(ApiError::new(ErrorKind::InvalidArgument, text))
 }

@@ -60,7 +60,7 @@ pub(crate) fn check_size(operation: Operation, bytes: usize) -> Result<(), ApiEr
     if !waits || bytes <= REQUEST_BYTES_MAX {
         return Ok(());
     }
-    let text = format!("The request has {bytes} bytes; {operation} takes at most {REQUEST_BYTES_MAX}.");
+    let text = format!("Request size {bytes} exceeds the maximum of {REQUEST_BYTES_MAX} bytes for {operation}.");
     Err(ApiError::new(ErrorKind::RequestEntityTooLarge, text))
 }
 
@@ -77,7 +77,7 @@ pub(crate) async fn handle(gateway: &Gateway, call: &Call, input: &Struct) -> Re
     }
     let receipts = received.into_iter().map(|record| record.receipt).collect();
     give_back(gateway, call, &queue, receipts).await;
-    let text = "this node has as many answers under way as it can hold; try again in a moment";
+    let text = "this node has too many responses in flight; try again in a moment";
     Err(if is_same { ApiError::new(ErrorKind::Throttling, text) } else { find::unknown(call, &queue.arn(call)) })
 }
 
@@ -92,10 +92,10 @@ async fn wait_for_records(
     if *stop.borrow() {
         return Err(ApiError::new(
             ErrorKind::ServiceUnavailable,
-            "this node is stopping; try again, or at another node",
+            "this node is stopping; try again later or on another node",
         ));
     }
-    let text = "this node has as many receives waiting as it can hold; try again in a moment, or at another node";
+    let text = "this node has too many receive calls waiting; try again in a moment or on another node";
     let _permit = free.try_acquire().map_err(|_| ApiError::new(ErrorKind::Throttling, text))?;
     let limit = input.int("Limit").map_or(LIMIT, |limit| limit as usize);
     let wait = input.int("WaitTimeSeconds").map_or(WAIT, |seconds| Duration::from_secs(seconds as u64));
@@ -128,7 +128,10 @@ async fn give_back(gateway: &Gateway, call: &Call, queue: &Found, receipts: Vec<
         }
     };
     if !matches!(timeout(GIVING_BACK_MAX, given).await, Ok(Ok(_))) {
-        tracing::debug!(queue = queue.name, "records were not given back; they come again after their visibility");
+        tracing::debug!(
+            queue = queue.name,
+            "cannot return records to the queue; they will be redelivered after the visibility timeout"
+        );
     }
 }
 

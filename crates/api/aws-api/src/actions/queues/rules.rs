@@ -36,9 +36,9 @@ pub(super) fn start(source: &Struct) -> Result<GroupStart, ApiError> {
     let Some(position) = source.structure("StartingPosition") else { return Ok(GroupStart::Latest) };
     match (position.text("Type").unwrap_or_default(), position.time("Timestamp")) {
         ("AT_TIMESTAMP", Some(time)) => Ok(GroupStart::At(time)),
-        ("AT_TIMESTAMP", None) => Err(invalid("A StartingPosition of the Type AT_TIMESTAMP needs a Timestamp.")),
+        ("AT_TIMESTAMP", None) => Err(invalid("A StartingPosition with Type AT_TIMESTAMP requires a Timestamp.")),
         (kind, Some(_)) => {
-            Err(invalid(format!("A StartingPosition of the Type {kind} takes no Timestamp. Use AT_TIMESTAMP.")))
+            Err(invalid(format!("A StartingPosition with Type {kind} does not accept a Timestamp. Use AT_TIMESTAMP.")))
         }
         ("TRIM_HORIZON", None) => Ok(GroupStart::TrimHorizon),
         (_, None) => Ok(GroupStart::Latest),
@@ -61,7 +61,7 @@ fn max_receives(dead_letters: &Struct) -> Result<u32, ApiError> {
     match (dead_letters.text("TargetType"), dead_letters.int("MaxReceiveCount")) {
         (Some("NONE"), _) => Ok(0),
         (_, Some(count)) => Ok(count as u32),
-        (_, None) => Err(invalid("A DeadLetterConfiguration of the TargetType BUILT_IN needs a MaxReceiveCount.")),
+        (_, None) => Err(invalid("A DeadLetterConfiguration with TargetType BUILT_IN requires a MaxReceiveCount.")),
     }
 }
 

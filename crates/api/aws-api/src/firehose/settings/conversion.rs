@@ -19,15 +19,15 @@ pub(super) fn added(conversion: &Struct, settings: DeliverySettings) -> Result<D
     let [open_x, hive] =
         ["OpenXJsonSerDe", "HiveJsonSerDe"].map(|name| part(&["InputFormatConfiguration", "Deserializer", name]));
     if schema.text("VersionId").is_some_and(|version| !version.eq_ignore_ascii_case("LATEST")) {
-        let instead = "use LATEST, and store columns that must not change under a table name of their own";
-        return Err(unsupported("a VersionId of a schema", instead));
+        let instead = "use LATEST, and store a schema that must not change under a separate table name";
+        return Err(unsupported("a schema VersionId", instead));
     }
     if let Some(pattern) = hive.texts("TimestampFormats").find(|pattern| !is_known_time(pattern)) {
-        let instead = "send times as in ISO 8601, as `yyyy-MM-dd HH:mm:ss`, or as a number since 1970";
+        let instead = "send timestamps in ISO 8601, as `yyyy-MM-dd HH:mm:ss`, or as Unix time";
         return Err(unsupported(&format!("the TimestampFormats `{pattern}`"), instead));
     }
     if parquet.text("Compression") == Some("GZIP") {
-        return Err(unsupported("the Compression GZIP of ParquetSerDe", "use SNAPPY or UNCOMPRESSED"));
+        return Err(unsupported("GZIP compression in ParquetSerDe", "use SNAPPY or UNCOMPRESSED"));
     }
     let table = TableSettings {
         only_columns: true,

@@ -57,7 +57,7 @@ impl Processing {
                     Some(_) => return Err(may_be("DataMessageExtraction", "true or false")),
                 },
                 "RecordDeAggregation" if !processing.split.is_empty() => {
-                    return Err(unsupported("a second processor RecordDeAggregation", "leave one of them out"));
+                    return Err(unsupported("a second RecordDeAggregation processor", "remove one of them"));
                 }
                 "RecordDeAggregation" => match (value("SubRecordType"), value("Delimiter")) {
                     (Some("JSON"), _) => processing.split = "json".to_owned(),
@@ -65,7 +65,7 @@ impl Processing {
                     _ => return Err(may_be("SubRecordType", "JSON, or DELIMITED with a Delimiter in base64")),
                 },
                 other => {
-                    let instead = "change the records with the processor Lambda, or before you send them";
+                    let instead = "transform the records with a Lambda processor, or before you send them";
                     return Err(unsupported(&format!("the processor {other}"), instead));
                 }
             }
@@ -75,19 +75,20 @@ impl Processing {
 }
 
 fn may_be(parameter: &str, values: &str) -> ApiError {
-    ApiError::new(ErrorKind::InvalidArgument, format!("{parameter} may be {values}."))
+    ApiError::new(ErrorKind::InvalidArgument, format!("{parameter} must be {values}."))
 }
 
 /// Checks that the processors give each partition key that a prefix uses.
 pub(super) fn check_keys(prefix: &str, is_given: impl Fn(&str) -> bool) -> Result<(), ApiError> {
     let used = |namespace| prefix.split(namespace).skip(1).filter_map(|rest: &str| Some(rest.split_once('}')?.0));
     if let Some(key) = used("!{partitionKeyFromLambda:").find(|key| is_given(key)) {
-        let text = format!("The partition key `{key}` comes from the function and from the query: rename one of them.");
+        let text =
+            format!("The partition key `{key}` is defined by both the function and the query: rename one of them.");
         return Err(ApiError::new(ErrorKind::InvalidArgument, text));
     }
     let Some(key) = used("!{partitionKeyFromQuery:").find(|key| !is_given(key)) else { return Ok(()) };
     let text = format!(
-        "The Prefix uses the partition key `{key}`, which no enabled processor gives: add `{key}: .PATH` to the \
+        "The Prefix uses the partition key `{key}`, which no enabled processor provides: add `{key}: .PATH` to the \
          MetadataExtractionQuery."
     );
     Err(ApiError::new(ErrorKind::InvalidArgument, text))
@@ -98,8 +99,8 @@ pub(super) fn check_keys(prefix: &str, is_given: impl Fn(&str) -> bool) -> Resul
 fn keys(query: &str) -> Result<BTreeMap<String, String>, ApiError> {
     let unclear = || {
         let text = format!(
-            "The MetadataExtractionQuery `{query}` cannot be used: give each key once, with the path of its value, such as \
-             {{customer: .customer_id, year: .time | strftime(\"%Y\")}}."
+            "The MetadataExtractionQuery `{query}` cannot be used: specify each partition key once, with the path of \
+             its value, such as {{customer: .customer_id, year: .time | strftime(\"%Y\")}}."
         );
         ApiError::new(ErrorKind::InvalidArgument, text)
     };

@@ -55,14 +55,14 @@ pub(super) struct Session {
 pub(super) fn refused(why: &str) -> Exception {
     Exception::new(
         ErrorKind::AccessDenied,
-        format!("The session token {why}: ask GetHLSStreamingSessionURL for a new URL."),
+        format!("The session token {why}: call GetHLSStreamingSessionURL for a new URL."),
     )
 }
 
 impl Token {
     pub(super) fn open(key: &TokenKey, text: &str, now: UnixMillis) -> Result<Token, Exception> {
         let token = key.open_playback(text).ok().and_then(|fields| ciborium::from_reader(&fields[..]).ok());
-        let token: Token = token.ok_or_else(|| refused("is not one of this cluster"))?;
+        let token: Token = token.ok_or_else(|| refused("was not issued by this cluster"))?;
         if now < token.0.expires { Ok(token) } else { Err(refused("has expired")) }
     }
 
@@ -90,10 +90,10 @@ impl Viewer {
     /// Refuses a session that its caller could not ask for any more.
     pub(super) fn check_key(&self, catalog: &Catalog, auth: Auth) -> Result<(), Exception> {
         match &self.key {
-            None if auth == Auth::Required => Err(refused("was made without an access key")),
+            None if auth == Auth::Required => Err(refused("was created without an access key")),
             None => Ok(()),
             Some((id, then)) if is_derived(id) || (then.is_some() && *then == created(catalog, id)) => Ok(()),
-            Some(_) => Err(refused("was made with an access key that is deleted")),
+            Some(_) => Err(refused("was created with an access key that has been deleted")),
         }
     }
 }
