@@ -71,7 +71,7 @@ impl Kafka {
             answer_memory: None,
         };
         if let Err(why) = session.run(BufReader::new(io), stop).await {
-            session.code::<()>(&Err(Code::InvalidRequest.because(format!("the connection is closed: {why}"))));
+            session.code::<()>(&Err(Code::InvalidRequest.because(format!("closing the connection: {why}"))));
         }
     }
 }
@@ -99,7 +99,9 @@ impl Session {
             };
             drop(memory);
             let writing = async { io.write_all(&answer).await.and(io.flush().await) };
-            let written = timeout(FRAME_TIMEOUT, writing).await.map_err(|_| "the client does not read its answer")?;
+            let written = timeout(FRAME_TIMEOUT, writing)
+                .await
+                .map_err(|_| "timed out waiting for the client to read the response")?;
             self.answer_memory = None;
             if written.is_err() {
                 break;
@@ -117,14 +119,16 @@ impl Session {
     ) -> Result<Option<(Bytes, Option<Reservation>)>, String> {
         let limit = if self.caller().is_ok() { FRAME_BYTES_MAX } else { SMALL_FRAME_BYTES };
         if length > limit {
-            return Err(format!("a request has {length} bytes, and may have {limit}: lower `max.request.size`"));
+            return Err(format!(
+                "request size {length} exceeds the maximum of {limit} bytes: lower `max.request.size`"
+            ));
         }
         let share = self.front.parts.memory.share(Purpose::Requests);
         let memory = if length > SMALL_FRAME_BYTES { Some(share.reserve(length).await) } else { None };
         let mut frame = Vec::with_capacity(length).limit(length);
         let reading =
             async { while frame.has_remaining_mut() && io.read_buf(&mut frame).await.is_ok_and(|bytes| bytes > 0) {} };
-        timeout(FRAME_TIMEOUT, reading).await.map_err(|_| "the rest of a request does not arrive")?;
+        timeout(FRAME_TIMEOUT, reading).await.map_err(|_| "timed out waiting for the rest of a request")?;
         Ok((!frame.has_remaining_mut()).then(|| (frame.into_inner().into(), memory)))
     }
 
@@ -183,7 +187,7 @@ impl Session {
         self.front.calls.note_part(self.api, code.name());
         if let Some(left_out) = (!text.is_empty()).then(|| self.front.log.take_line(LOG_LINES_PER_SECOND)).flatten() {
             let (request, client, error) = (self.api, self.client_id.as_str(), code.name());
-            tracing::warn!(request, client, from = %self.peer.ip, error, why = text, left_out, "a request of Kafka failed");
+            tracing::warn!(request, client, from = %self.peer.ip, error, why = text, left_out, "a Kafka request failed");
         }
         *code as i16
     }
@@ -218,7 +222,7 @@ pub(crate) fn stream_name(name: &str) -> Result<StreamName> {
     let parsed = name.parse::<StreamName>().map_err(|error| Code::InvalidTopic.because(error.to_string()))?;
     match parsed.region() {
         None => Ok(parsed),
-        Some(_) => Err(Code::InvalidTopic.because(format!("`{}` is of another region", visible(name)))),
+        Some(_) => Err(Code::InvalidTopic.because(format!("stream `{}` belongs to another region", visible(name)))),
     }
 }
 
@@ -230,7 +234,8 @@ pub(crate) fn serving(catalog: &Catalog, name: &StreamName) -> Result<Arc<Stream
         // A node that has just started knows no stream yet.
         None if catalog.cluster().is_none() => Err(Code::LeaderNotAvailable.into()),
         None => Err(Code::UnknownTopic.because(format!(
-            "there is no stream `{name}`, and none is created by itself: `thalweg stream create {name} --partitions 12`"
+            "stream `{name}` does not exist, and topics are not created automatically: run `thalweg stream create \
+             {name} --partitions 12`"
         ))),
     }
 }

@@ -92,7 +92,8 @@ impl From<Code> for Failure {
 impl Failure {
     pub(crate) fn no_transactions() -> Failure {
         Code::TransactionDenied.because(
-            "Thalweg has no transactions: remove `transactional.id`; an idempotent producer still writes each record once",
+            "Thalweg does not support transactions: remove `transactional.id`; an idempotent producer still writes \
+             each record once",
         )
     }
 

@@ -149,7 +149,7 @@ impl Kafka {
                     group: group.clone(),
                 })
                 .await;
-                tracing::info!(%stream, group, is_deleted = deleted.is_ok(), "a group of Kafka's clients is not used any more");
+                tracing::info!(%stream, group, is_deleted = deleted.is_ok(), "a Kafka group is no longer in use");
             }
         }
     }
@@ -184,9 +184,8 @@ impl Kafka {
         let outcome = step(&mut group, now)?;
         if !group.is_empty() {
             if is_full {
-                return Err(
-                    Code::GroupFull.because(format!("the cluster already has {GROUPS_MAX} groups with members"))
-                );
+                return Err(Code::GroupFull
+                    .because(format!("the cluster already has the maximum of {GROUPS_MAX} groups with members")));
             }
             group.follow(generation);
             tenure.groups.insert(name.to_owned(), group);

@@ -22,8 +22,8 @@ const MECHANISMS: [(&str, Mechanism); 3] = [
     ("SCRAM-SHA-512", Mechanism::Scram(scram::Hash::Sha512)),
     ("PLAIN", Mechanism::Plain),
 ];
-const NO_LOGIN: &str = "this cluster requires an access key: log in with SASL (SCRAM-SHA-256, or PLAIN over TLS), with the \
-                        key's id as the user name and its secret as the password";
+const NO_LOGIN: &str = "this cluster requires an access key: log in with SASL (SCRAM-SHA-256, or PLAIN over TLS), \
+                        using the access key ID as the user name and its secret as the password";
 
 #[derive(Clone, Copy)]
 enum Mechanism {
@@ -78,7 +78,7 @@ impl Session {
             (Step::Anonymous, None) => {
                 Err(Code::UnsupportedMechanism.because("use SCRAM-SHA-256, SCRAM-SHA-512 or PLAIN"))
             }
-            _ => Err(Code::IllegalSaslState.because("a connection logs in once")),
+            _ => Err(Code::IllegalSaslState.because("only one SASL handshake is allowed per connection")),
         };
         let answer = SaslHandshakeResponse::default().with_error_code(self.code(&outcome));
         (self.login.step, self.login.is_bare) = (outcome.unwrap_or(Step::Failed), self.version == 0);
@@ -113,7 +113,7 @@ impl Session {
             (None, Step::Chosen(Mechanism::Scram(hash))) => scram::Challenge::new(hash, &token, self.front.draw())
                 .map(|challenge| (challenge.text().to_owned(), challenge))
                 .map(|(text, challenge)| (Step::Challenged(challenge), text))
-                .ok_or_else(|| Refused::of("the first message of SCRAM is malformed")),
+                .ok_or_else(|| Refused::of("the first SCRAM message is malformed")),
             (None, Step::Challenged(challenge)) => {
                 self.prove(&challenge.key, |secret| challenge.verify(&token, secret))
             }
@@ -137,10 +137,12 @@ impl Session {
             return Ok(Step::Anonymous);
         }
         if !self.peer.secure && !self.peer.ip.to_canonical().is_loopback() {
-            return Err(Refused::of("PLAIN has sent the secret without encryption: use SASL_SSL, or SCRAM-SHA-256"));
+            return Err(Refused::of(
+                "the client sent its secret with PLAIN over an unencrypted connection: use SASL_SSL, or SCRAM-SHA-256",
+            ));
         }
         let [_, key, given] = token.split('\0').collect::<Vec<_>>()[..] else {
-            return Err(Refused::of("the message of PLAIN is malformed"));
+            return Err(Refused::of("the SASL PLAIN message is malformed"));
         };
         // Hashes are compared, so that the time does not tell how much of the secret is right.
         let is_right = |secret: &str| (first_bits(secret.as_bytes()) == first_bits(given.as_bytes())).then_some(());
@@ -155,7 +157,7 @@ impl Session {
         secrets.iter().find_map(|secret| verify(secret).map(|answer| (known(secret), answer))).ok_or_else(|| {
             let shown = visible(thalweg_access::cut_for_log(key));
             let why = format!(
-                "access key `{shown}` does not exist, or has another secret: see `thalweg admin access-key ls`"
+                "access key `{shown}` does not exist, or the secret is wrong: see `thalweg admin access-key ls`"
             );
             Refused { key: key.to_owned(), why }
         })

@@ -106,9 +106,8 @@ impl Session {
     pub(crate) fn check_quorum(&self, stream: &Stream, shard: ShardId) -> Result<()> {
         match stream.shards.get(shard).is_none_or(|shard| has_quorum(&*(self.front.parts.cluster)(), shard)) {
             true => Ok(()),
-            false => {
-                Err(Code::NotLeader.because(format!("{shard} of `{}` has no majority of its replicas up", stream.name)))
-            }
+            false => Err(Code::NotLeader
+                .because(format!("{shard} of `{}` has no quorum: too few of its replicas are up", stream.name))),
         }
     }
 

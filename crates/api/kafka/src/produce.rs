@@ -168,10 +168,10 @@ impl Session {
 fn check_request(acks: i16, level: FeatureLevel) -> Result<()> {
     match acks {
         _ if level < FeatureLevel::MANAGED_JOBS => {
-            Err(Code::LeaderNotAvailable.because("Kafka's clients need a newer version on all nodes"))
+            Err(Code::LeaderNotAvailable.because("the Kafka API is unavailable until all nodes are upgraded"))
         }
         -1..=1 => Ok(()),
-        _ => Err(Code::InvalidAcks.because("`acks` is 0, 1 or all")),
+        _ => Err(Code::InvalidAcks.because("`acks` must be 0, 1 or all")),
     }
 }
 
@@ -295,7 +295,8 @@ impl Write<'_> {
         // A small batch may unpack to a large one, so it waits as it came.
         drop(parts);
         let memory = tokio::time::timeout_at(self.deadline, share.reserve(bytes)).await;
-        let memory = memory.map_err(|_| Code::TimedOut.because("the node has no memory for more records"))?;
+        let memory =
+            memory.map_err(|_| Code::TimedOut.because("the node's memory budget for incoming records is exhausted"))?;
         Ok((division.parts(&self.batch)?, memory))
     }
 

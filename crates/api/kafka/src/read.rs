@@ -44,8 +44,8 @@ impl Topic {
         let name = &stream.name;
         let refusal = || {
             Code::InvalidTopic.because(format!(
-                "stream `{name}` has no partitions, so Kafka's clients can only write to it: to read with them, write to a \
-                 stream of `thalweg stream create NAME --partitions 12`"
+                "stream `{name}` has no partitions, so Kafka clients can write to it but not read it: use a stream \
+                 created with `thalweg stream create NAME --partitions 12`"
             ))
         };
         Ok(Topic { partitions: stream.settings.partitions.ok_or_else(refusal)?, stream })
@@ -60,7 +60,7 @@ impl Topic {
 pub(crate) fn partition(stream: &Stream, count: u32, given: i32) -> Result<Partition> {
     let unknown = || {
         Code::UnknownTopic.because(format!(
-            "stream `{}` has the partitions 0 to {}, not {given}",
+            "stream `{}` has no partition {given}; its partitions are 0 to {}",
             stream.name,
             count - 1
         ))
@@ -116,7 +116,7 @@ impl Session {
                         LATEST => Ok((latest.end(partition).await? as i64, -1)),
                         EARLIEST => Ok((earliest.first(partition, |_| At::TrimHorizon(true)).await? as i64, -1)),
                         ..EARLIEST => Err(Code::UnsupportedVersion
-                            .because("offsets are found by a time, or as the earliest or latest")),
+                            .because("unsupported offset lookup: use a timestamp, earliest or latest")),
                         time_ms => earliest.first_since(partition, time_ms).await,
                     }
                 };

@@ -85,8 +85,8 @@ impl Session {
     }
 
     pub(crate) fn create_partitions(&self, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
-        let refusal = "the partitions of a topic never change: for more throughput, `thalweg stream scale` adds shards, up to \
-                       one for each partition";
+        let refusal = "the partition count of a topic cannot be changed: for more throughput, add shards with \
+                       `thalweg stream scale`, up to one per partition";
         let results = request.topics.into_iter().map(|topic| {
             let (code, why) = self.code_and_text::<()>(&Err(Code::InvalidPartitions.because(refusal)));
             CreatePartitionsTopicResult::default().with_name(topic.name).with_error_code(code).with_error_message(why)
@@ -140,16 +140,22 @@ fn settings(stream: &Stream) -> Vec<(&'static str, String)> {
 /// The stream for a topic, with a shard for each node if it has as many partitions.
 fn new_stream(topic: &CreatableTopic, nodes: u32) -> Result<CreateStream> {
     if !topic.assignments.is_empty() {
-        return Err(Code::InvalidReplication.because("the cluster places replicas itself: give a number of partitions"));
+        return Err(Code::InvalidReplication
+            .because("manual replica assignment is not supported: specify a partition count instead"));
     }
     let partitions = if topic.num_partitions == -1 { Some(1) } else { u32::try_from(topic.num_partitions).ok() };
     let partitions = partitions.filter(|count| (1..=PARTITIONS_MAX).contains(count));
-    let partitions = partitions
-        .ok_or_else(|| Code::InvalidPartitions.because(format!("a topic has 1 to {PARTITIONS_MAX} partitions")))?;
+    let partitions = partitions.ok_or_else(|| {
+        Code::InvalidPartitions.because(format!("a topic must have 1 to {PARTITIONS_MAX} partitions"))
+    })?;
     let replication = match topic.replication_factor {
         -1 => None,
         given if (1..=i64::from(nodes)).contains(&given.into()) => Some(given as u32),
-        given => return Err(Code::InvalidReplication.because(format!("{given} replicas do not fit on {nodes} nodes"))),
+        given => {
+            return Err(Code::InvalidReplication.because(format!(
+                "invalid replication factor {given}: it must be between 1 and the number of nodes, which is {nodes}"
+            )));
+        }
     };
     let mut stream =
         CreateStream { shard_count: Some(partitions.min(nodes.max(1))), replication, ..CreateStream::default() };
@@ -167,20 +173,24 @@ fn set(stream: &mut CreateStream, name: &str, value: &str) -> Result<(), &'stati
         "retention.ms" => {
             let allowed = u64::from(RETENTION_HOURS_MIN) * HOUR_MS..=u64::from(RETENTION_HOURS_MAX) * HOUR_MS;
             let ms = value.parse().ok().filter(|ms| allowed.contains(ms));
-            let ms: u64 = ms.ok_or("records are kept for 24 hours (86400000) to 365 days (31536000000)")?;
+            let ms: u64 = ms.ok_or("the retention must be between 24 hours (86400000) and 365 days (31536000000)")?;
             stream.retention_hours = Some(ms.div_ceil(HOUR_MS) as u32);
         }
         "max.message.bytes" => {
             let bytes = value.parse().ok().filter(|bytes| (1_024..=RECORD_BYTES_MAX as u32).contains(bytes));
-            stream.record_bytes_max = Some(bytes.ok_or("a record may have 1024 to 10485760 bytes")?);
+            stream.record_bytes_max =
+                Some(bytes.ok_or("the maximum record size must be between 1024 and 10485760 bytes")?);
         }
         "cleanup.policy" => {
+            return Err("Thalweg does not support compaction, which Kafka Streams and distributed Kafka Connect \
+                        require: use `delete`");
+        }
+        "retention.bytes" => {
             return Err(
-                "Thalweg has no compaction, and so neither Kafka Streams nor distributed Connect: use `delete`",
+                "size limits apply to the whole stream, not to a partition: see `thalweg stream change --help`",
             );
         }
-        "retention.bytes" => return Err("a limit counts for the whole stream: see `thalweg stream change --help`"),
-        _ => return Err("Thalweg does not have this setting: leave it out"),
+        _ => return Err("Thalweg does not support this setting: remove it"),
     }
     Ok(())
 }

@@ -89,10 +89,12 @@ impl Request {
     /// Reads the header. The error says why the connection has to end.
     pub(crate) fn parse(mut frame: Bytes) -> Result<Request, String> {
         let header = kafka_protocol::messages::RequestHeader::decode(&mut frame, 1);
-        let header = header.map_err(|_| "it is not Kafka's protocol".to_owned())?;
+        let header = header.map_err(|_| "the request does not use the Kafka protocol".to_owned())?;
         let (key, version) = (header.request_api_key, header.request_api_version);
-        let api =
-            APIS.iter().find(|api| api.key as i16 == key).ok_or_else(|| format!("request {key} is not supported"))?;
+        let api = APIS
+            .iter()
+            .find(|api| api.key as i16 == key)
+            .ok_or_else(|| format!("Kafka API key {key} is not supported"))?;
         // A client asks for the versions in its own newest one.
         if !api.versions.contains(&version) && api.key != ApiKey::ApiVersions {
             return Err(format!("version {version} of {} is not supported: upgrade the client", api.name));
@@ -103,14 +105,14 @@ impl Request {
 
     /// The message. Its texts and blobs share the memory of the frame.
     pub(crate) fn decode<M: Decodable>(&self) -> Result<M, String> {
-        let malformed = |why: &dyn std::fmt::Display| format!("a request {} is malformed: {why}", self.api.name);
+        let malformed = |why: &dyn std::fmt::Display| format!("malformed {} request: {why}", self.api.name);
         shape::check(&self.body, self.api.shape, self.version).map_err(|why| malformed(&why))?;
         M::decode(&mut self.body.clone(), self.version).map_err(|error| malformed(&error))
     }
 
     /// The frame with an answer in this version.
     pub(crate) fn answer(&self, message: &impl Encodable, version: i16) -> Result<Bytes, String> {
-        let failed = |error| format!("the answer to {} cannot be encoded: {error}", self.api.name);
+        let failed = |error| format!("cannot encode the {} response: {error}", self.api.name);
         let bytes = message.compute_size(version).map_err(failed)? + size_of::<i32>();
         let mut frame = BytesMut::with_capacity(size_of::<i32>() + bytes);
         frame.put_u32(bytes as u32);
@@ -183,7 +185,7 @@ mod tests {
     fn a_list_that_claims_billions_of_entries_takes_no_memory() {
         let frame = [&[0, 3, 0, 4, 0, 0, 0, 1, 0, 0][..], &i32::MAX.to_be_bytes(), &[0]].concat();
         let error = Request::parse(frame.into()).unwrap().decode::<MetadataRequest>().unwrap_err();
-        assert_eq!(error, "a request Metadata is malformed: its lists have more than 100,000 entries");
+        assert_eq!(error, "malformed Metadata request: its lists have more than 100,000 entries");
     }
 
     proptest! {

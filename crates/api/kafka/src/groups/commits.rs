@@ -164,18 +164,17 @@ impl Session {
 }
 
 fn checked(topic: &Result<Topic>, asked: &OffsetCommitRequestTopic) -> Vec<Result<OffsetCommit>> {
-    let commits =
-        asked.partitions.iter().map(|commit| {
-            let partition = topic.as_ref().map_err(Clone::clone)?.partition(commit.partition_index)?.into();
-            // KafkaJS resets a group by committing this. Other negative offsets come back as they are, and mean no commit.
-            let offset = if commit.committed_offset == EARLIEST { 0 } else { commit.committed_offset as u64 };
-            let metadata = commit.committed_metadata.as_deref().unwrap_or_default();
-            match metadata.len() {
-                0..=COMMIT_TEXT_BYTES_MAX => Ok(OffsetCommit { partition, offset, metadata: metadata.to_owned() }),
-                _ => Err(Code::MetadataTooLarge
-                    .because(format!("the text of a commit may have {COMMIT_TEXT_BYTES_MAX} bytes"))),
-            }
-        });
+    let commits = asked.partitions.iter().map(|commit| {
+        let partition = topic.as_ref().map_err(Clone::clone)?.partition(commit.partition_index)?.into();
+        // KafkaJS resets a group by committing this. Other negative offsets come back as they are, and mean no commit.
+        let offset = if commit.committed_offset == EARLIEST { 0 } else { commit.committed_offset as u64 };
+        let metadata = commit.committed_metadata.as_deref().unwrap_or_default();
+        match metadata.len() {
+            0..=COMMIT_TEXT_BYTES_MAX => Ok(OffsetCommit { partition, offset, metadata: metadata.to_owned() }),
+            _ => Err(Code::MetadataTooLarge
+                .because(format!("the offset commit metadata exceeds the maximum of {COMMIT_TEXT_BYTES_MAX} bytes"))),
+        }
+    });
     commits.collect()
 }
 

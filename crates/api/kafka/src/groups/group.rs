@@ -131,7 +131,7 @@ impl Seat {
 }
 
 fn no_memory() -> Failure {
-    Code::GroupFull.because("the members of all groups have used up the coordinator's memory for them")
+    Code::GroupFull.because("the coordinator's memory budget for group members is exhausted")
 }
 
 impl Group {

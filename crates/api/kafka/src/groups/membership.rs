@@ -102,12 +102,15 @@ impl Session {
         let subscriptions = request.protocols.iter().map(|protocol| subscribed_topics(&protocol.metadata));
         let subscriptions =
             subscriptions.collect::<Option<Vec<_>>>().filter(|_| request.protocol_type.as_str() == CONSUMER);
-        let no_consumer =
-            || Code::InconsistentProtocol.because("only consumers form groups here, and not the workers of Connect");
+        let no_consumer = || {
+            Code::InconsistentProtocol.because("only consumer groups are supported, not Kafka Connect worker groups")
+        };
         let topics: BTreeSet<_> =
             subscriptions.ok_or_else(no_consumer)?.into_iter().flatten().flat_map(stream_name).collect();
         if !SESSION_MS.contains(&request.session_timeout_ms) {
-            return Err(Code::InvalidSessionTimeout.because("`session.timeout.ms` is from 1 second to 30 minutes"));
+            return Err(
+                Code::InvalidSessionTimeout.because("`session.timeout.ms` must be between 1 second and 30 minutes")
+            );
         }
         if request.member_id.len() > MEMBER_ID_BYTES_MAX {
             return Err(Code::UnknownMember.into());
@@ -145,7 +148,8 @@ impl Session {
                 Err(Code::InconsistentProtocol.because(refusal.to_string()))
             }
             None if stream.has_most_groups() => Err(Code::PolicyViolation.because(format!(
-                "stream `{name}` already has the maximum of consumer groups: remove one with `thalweg group delete`"
+                "stream `{name}` already has the maximum number of consumer groups: remove one with `thalweg group \
+                 delete`"
             ))),
             _ => Ok(()),
         }

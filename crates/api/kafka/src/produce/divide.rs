@@ -98,13 +98,15 @@ impl From<BatchError> for Failure {
     fn from(error: BatchError) -> Failure {
         match error {
             BatchError::RecordTooLarge { bytes, limit } => Code::TooLarge.because(format!(
-                "a record has {bytes} bytes, and the stream allows {limit}: see `thalweg stream change --help`"
+                "record size {bytes} exceeds the stream's maximum of {limit} bytes: see `thalweg stream change --help`"
             )),
             BatchError::Full { .. } => {
-                Code::TooLarge.because("a batch may have 10 MiB before compression: lower `batch.size`")
+                Code::TooLarge.because("the uncompressed batch exceeds the maximum of 10 MiB: lower `batch.size`")
             }
-            BatchError::Attributes(AttributeError::TooLarge) => Code::InvalidRecord
-                .because("the headers of a record, and its key if that is not a short text, may have 64 KiB together"),
+            BatchError::Attributes(AttributeError::TooLarge) => Code::InvalidRecord.because(
+                "the record's headers exceed the maximum of 64 KiB (a long or binary record key counts towards this \
+                 limit)",
+            ),
             error => Code::InvalidRecord.because(error.to_string()),
         }
     }

@@ -272,7 +272,7 @@ impl Wanted {
 fn out_of_range(topic: &Topic, partition: Partition, offset: u64) -> Failure {
     let name = &topic.stream.name;
     Code::OffsetOutOfRange
-        .because(format!("offset {offset} in partition {partition} of `{name}` has expired, or was never given"))
+        .because(format!("offset {offset} in partition {partition} of `{name}` has expired or was never assigned"))
 }
 
 impl Bookmarks {

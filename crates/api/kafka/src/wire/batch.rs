@@ -58,7 +58,7 @@ impl Batch {
         let (length, _epoch, version, checksum) =
             (header.get_u32(), header.get_i32(), header.get_u8(), header.get_u32());
         if version != VERSION || length as usize != bytes.len() - LENGTH_END {
-            return Err(invalid("a partition takes one batch of version 2 at a time"));
+            return Err(invalid("each partition in a request must contain exactly one batch of format version 2"));
         }
         if checksum != crc32c(&bytes[CHECKED_FROM..]) {
             return Err(Code::CorruptMessage.because("the checksum of the record batch is wrong"));
@@ -101,11 +101,11 @@ impl Batch {
                 return Err(Code::InvalidRecord.because(AttributeError::HeaderCount.to_string()));
             }
             visit(
-                record.ok_or_else(|| invalid("a record is cut off, or the name of a header is not UTF-8"))?,
+                record.ok_or_else(|| invalid("a record is truncated, or a header name is not valid UTF-8"))?,
                 &headers,
             )?;
         }
-        if records.is_empty() { Ok(()) } else { Err(invalid("bytes follow its last record")) }
+        if records.is_empty() { Ok(()) } else { Err(invalid("there are extra bytes after the last record")) }
     }
 
     fn record<'r>(&self, mut from: &'r [u8], headers: &mut Vec<Header<'r>>) -> Option<KafkaRecord<'r>> {

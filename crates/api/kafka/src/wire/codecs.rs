@@ -31,7 +31,7 @@ pub(super) fn unpack(codec: i16, packed: &[u8]) -> Result<Cow<'_, [u8]>> {
 }
 
 fn too_large() -> Failure {
-    Code::TooLarge.because("a batch may have 10 MiB before compression: lower `batch.size`")
+    Code::TooLarge.because("the uncompressed batch exceeds the maximum of 10 MiB: lower `batch.size`")
 }
 
 /// `None` if there is too much.

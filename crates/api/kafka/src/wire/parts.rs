@@ -13,7 +13,7 @@ pub(crate) trait Parts: Sized {
     fn distinct(self) -> Result<Self, String> {
         let mut seen = BTreeSet::new();
         let is_distinct = self.parts().all(|part| seen.insert(part));
-        if is_distinct { Ok(self) } else { Err("a request names a partition or a resource twice".to_owned()) }
+        if is_distinct { Ok(self) } else { Err("the request lists the same partition or resource twice".to_owned()) }
     }
 }
 

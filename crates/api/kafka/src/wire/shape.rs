@@ -4,7 +4,7 @@ use bytes::Buf;
 
 /// Most entries of all lists of a request together. Each takes about a hundred bytes when it is decoded.
 const ENTRIES_MAX: usize = 100_000;
-const CUT_OFF: &str = "it ends too early";
+const CUT_OFF: &str = "it is truncated";
 
 /// A part of a message.
 #[derive(Clone, Copy)]
