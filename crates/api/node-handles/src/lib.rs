@@ -38,7 +38,7 @@ pub struct NodeHandles {
     pub change: ChangeCatalog,
     /// The clock of this node.
     pub clock: Arc<dyn Clock>,
-    /// Why the node ends its calls, once it does, such as "stops". Clients continue at another node.
+    /// Why the node ends its calls, once it does, such as "is stopping". Clients continue at another node.
     pub calls_end: watch::Receiver<Option<&'static str>>,
     /// Distinguishes the calls of this node from those of others.
     pub seed: u64,

@@ -42,7 +42,7 @@ pub(crate) async fn serve(
     permit.check(stream.id, RecordUse::Read)?;
     if request.stream_id != 0 && request.stream_id != stream.id.0 {
         let text = format!(
-            "the positions belong to an earlier stream of the name `{}`: begin without `positions` and `stream_id`",
+            "the positions belong to an earlier stream named `{}`: start again without `positions` and `stream_id`",
             stream.name
         );
         return Err(WireError::new(Reason::InvalidArgument, text));
@@ -156,7 +156,8 @@ fn started(
             0 => Ok(consumer.from(start)),
             last @ 1..=LAST_MAX => Ok(consumer.last(last)),
             last => {
-                let text = format!("`last` is {last}, and may be at most {LAST_MAX}: begin at a time instead");
+                let text =
+                    format!("`last` is {last}, which exceeds the maximum of {LAST_MAX}: start at a timestamp instead");
                 Err(WireError::new(Reason::InvalidArgument, text))
             }
         };
@@ -175,7 +176,8 @@ fn end_of(end: &FollowEnd, stream: StreamId, now: UnixMillis) -> Result<EndPosit
     }
     match end.at {
         Some(follow_end::At::AtTimestampMs(ms)) if ms > now.0 + CLOCKS_DIFFER_MS => {
-            let text = "the end is in the future: leave it out to follow new records, and end the call then";
+            let text =
+                "the end time is in the future: omit it to follow new records, and cancel the call when you are done";
             Err(WireError::new(Reason::InvalidArgument, text))
         }
         Some(follow_end::At::AtTimestampMs(ms)) => Ok(EndPosition::Before(UnixMillis(ms))),

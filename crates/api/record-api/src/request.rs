@@ -60,7 +60,7 @@ impl Put {
                 has_gaps: true,
                 is_retry: request.is_retry,
             }),
-            bytes => return Err(invalid(format!("`producer_id` has {bytes} bytes; it must have 16, or none"))),
+            bytes => return Err(invalid(format!("`producer_id` is {bytes} bytes long; it must be 16 bytes or empty"))),
         };
         let timeout = match request.timeout_ms {
             0 => TIMEOUT_DEFAULT,
@@ -84,8 +84,10 @@ impl Put {
         let put = Put { stream, tag, timeout, records, results, traces };
         if count > 1 && put.batch_bytes() > BATCH_BYTES_MAX {
             let bytes = put.batch_bytes();
-            let text = format!("the records take {bytes} bytes with their headers; they may take {BATCH_BYTES_MAX}");
-            return Err(invalid(format!("{text}: send fewer at a time")));
+            let text = format!(
+                "the records and their headers total {bytes} bytes, which exceeds the maximum of {BATCH_BYTES_MAX}"
+            );
+            return Err(invalid(format!("{text}: send fewer records per request")));
         }
         Ok(put)
     }
@@ -102,7 +104,7 @@ impl Put {
 
     /// Takes out the records with attributes, for a cluster that does not know them yet.
     pub(crate) fn refuse_attributes(&mut self) {
-        let refusal = not_upgraded(Reason::InvalidArgument, "records with headers or a producer's time");
+        let refusal = not_upgraded(Reason::InvalidArgument, "records with headers or a producer timestamp");
         for Placed { place, .. } in self.records.extract_if(.., |one| !one.attributes.view().is_empty()) {
             self.results[place] = Some(failed(&refusal, false));
         }
@@ -138,7 +140,7 @@ impl Put {
                 headers => format!("{data} of data, {key} of partition key and {headers} of headers"),
             };
             let text = format!(
-                "the record has {} bytes ({parts}); the stream allows {limit}",
+                "the record size of {} bytes ({parts}) exceeds the stream's maximum of {limit}",
                 data + key + attributes.counted_bytes()
             );
             self.results[place] = Some(failed(&invalid(text), false));
@@ -158,7 +160,7 @@ fn placed(place: usize, record: PutRecord) -> Result<Placed, WireError> {
         1..=PARTITION_KEY_CHARS_MAX => {}
         chars => {
             return Err(invalid(format!(
-                "the partition key has {chars} characters; it may have {PARTITION_KEY_CHARS_MAX}"
+                "the partition key has {chars} characters; the maximum is {PARTITION_KEY_CHARS_MAX}"
             )));
         }
     }
@@ -174,7 +176,8 @@ fn invalid(text: impl Into<String>) -> WireError {
 
 /// The results of a request. A record without one is not known to be written.
 pub(crate) fn complete(results: Vec<Option<PutResult>>) -> Vec<PutResult> {
-    let lost = || failed(&WireError::new(Reason::Internal, "the node has lost the outcome of the record"), true);
+    let lost =
+        || failed(&WireError::new(Reason::Internal, "the node cannot determine whether the record was written"), true);
     results.into_iter().map(|result| result.unwrap_or_else(lost)).collect()
 }
 
@@ -215,7 +218,7 @@ mod tests {
         let says = |request: PutRequest| Put::of(request).unwrap_err().message;
         assert!(says(request(&[])).contains("1 to 10000"));
         assert!(says(request(&vec!["a"; 10_001])).contains("10001 records"));
-        assert!(says(PutRequest { producer_id: vec![1; 3].into(), ..request(&["a"]) }).contains("it must have 16"));
+        assert!(says(PutRequest { producer_id: vec![1; 3].into(), ..request(&["a"]) }).contains("it must be 16"));
         assert!(says(PutRequest { producer_id: vec![1; 16].into(), ..request(&["a"]) }).contains("starts at 1"));
         assert!(says(PutRequest { stream_name: "a b".to_owned(), ..request(&["a"]) }).contains("a b"));
     }
@@ -245,7 +248,7 @@ mod tests {
         let mut put = put([129, 100, 1, 0].map(with_headers).into()).unwrap();
         put.refuse_above(500);
         put.refuse_attributes();
-        assert!(message(&put, 0).contains("may have 128 headers"));
+        assert!(message(&put, 0).contains("maximum of 128 headers"));
         assert!(message(&put, 1).contains("701 of headers"));
         assert!(message(&put, 2).contains("upgrade them"));
         assert_eq!(Vec::from_iter(put.records.iter().map(|one| one.place)), [3]);
@@ -264,7 +267,7 @@ mod tests {
     fn the_records_of_a_request_fit_into_one_batch_with_their_headers_and_traces() {
         let data = Record::new("k", vec![0; RECORD_BYTES_MAX / 2_000 - 130]).data;
         let records = |headers| vec![PutRecord { data: data.clone(), ..with_headers(headers) }; 2_000];
-        assert!(put(records(128)).unwrap_err().message.contains("send fewer at a time"));
+        assert!(put(records(128)).unwrap_err().message.contains("send fewer records per request"));
         let mut put = put(records(16)).unwrap();
         put.add_traces(RECORD_BYTES_MAX);
         let traced = put.records.iter().filter(|one| one.attributes.view().header("traceparent").is_some()).count();

@@ -97,7 +97,7 @@ impl Shared {
             self.producers.of(&stream.name, stream.id).send_all_with(records).await.map_err(|error| to_wire(&error))?;
         Ok(Box::pin(async move {
             let delivered = tokio::time::timeout(timeout, deliveries).await;
-            let late = || Err(ProduceError::OutcomeUnknown { last: format!("no answer within {timeout:?}") });
+            let late = || Err(ProduceError::OutcomeUnknown { last: format!("no response within {timeout:?}") });
             let outcomes = delivered.unwrap_or_else(|_| places.iter().map(|_| late()).collect());
             for (place, outcome) in places.into_iter().zip(outcomes) {
                 results[place] = Some(match outcome {
@@ -125,7 +125,7 @@ impl Shared {
 
     /// Reserves memory for the records of a request. Until it has some, its call reads no further request.
     async fn reserve(&self, bytes: usize, timeout: Duration) -> Result<Reservation, WireError> {
-        let text = "this node has no memory for more records at present: try again";
+        let text = "this node's memory budget for incoming records is exhausted: try again";
         let reserved = tokio::time::timeout(timeout, self.memory.reserve(bytes)).await;
         reserved.map_err(|_| WireError::new(Reason::Throttled, text))
     }
@@ -169,8 +169,8 @@ impl PlainRecordService for PlainRecordApi {
 /// Resolves when the node ends its calls.
 pub(crate) async fn stopped(node: &NodeHandles) -> WireError {
     let mut calls_end = node.calls_end.clone();
-    let why = calls_end.wait_for(Option::is_some).await.ok().and_then(|why| *why).unwrap_or("stops");
-    WireError::new(Reason::Unavailable, format!("this node {why}: call another one"))
+    let why = calls_end.wait_for(Option::is_some).await.ok().and_then(|why| *why).unwrap_or("is stopping");
+    WireError::new(Reason::Unavailable, format!("this node {why}: retry on another node"))
 }
 
 /// How often a long call checks that its caller still has the right.

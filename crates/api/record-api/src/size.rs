@@ -28,7 +28,10 @@ pub(crate) fn refusal(records: usize, bytes: usize) -> Option<String> {
     if !(1..=LARGEST.records as usize).contains(&records) {
         Some(format!("the request has {records} records; it must have 1 to {}", LARGEST.records))
     } else if bytes > bytes_max && records > 1 {
-        Some(format!("the request has {bytes} bytes of records; it may have {bytes_max}: send fewer at a time"))
+        Some(format!(
+            "the request contains {bytes} bytes of records, which exceeds the maximum of {bytes_max}: send fewer \
+             records per request"
+        ))
     } else {
         None
     }

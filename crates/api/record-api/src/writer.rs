@@ -165,13 +165,13 @@ impl Context {
     }
 
     fn too_late(&self, what: &str) -> WireError {
-        WireError::new(Reason::Timeout, format!("not written within {:?}, because it waited for {what}", self.timeout))
+        WireError::new(Reason::Timeout, format!("not written within {:?}: timed out waiting for {what}", self.timeout))
     }
 
     /// Has a shard decide about a part. `undecided` are the ranges of ancestors that did not.
     async fn write(&self, part: Part, undecided: &[HashRange]) -> PartEnd {
         if undecided.iter().any(|range| range.overlaps(&part.range)) {
-            return part.failed(&self.too_late("an earlier shard of the same keys"), self.tag.is_retry);
+            return part.failed(&self.too_late("an earlier shard with the same hash keys"), self.tag.is_retry);
         }
         for turn in &part.turns {
             if tokio::time::timeout(self.left(), turn.begin(part.range)).await.is_err() {
@@ -212,8 +212,8 @@ impl Context {
             Ok(false) => {
                 let number = self.tag.sequence;
                 let text = format!(
-                    "the producer has used `number` {number} for other records: raise it with each request, and give \
-                     each process a `producer_id` of its own"
+                    "the producer has already used `number` {number} for different records: increase it with each \
+                     request, and give each process its own `producer_id`"
                 );
                 return PartEnd::Decided(part.all(&WireError::new(Reason::InvalidArgument, text), false));
             }
@@ -239,7 +239,7 @@ impl Context {
             let page = match tokio::time::timeout(self.left(), read).await {
                 Ok(Ok(page)) => page,
                 Ok(Err(error)) => return Err(WireError::new(Reason::Unavailable, error.to_string())),
-                Err(_) => return Err(self.too_late("its records to be compared")),
+                Err(_) => return Err(self.too_late("the duplicate check")),
             };
             for (stored, Placed { record, attributes, .. }) in page.records.iter().zip(&part.records[compared..]) {
                 if stored.sequence_number != first.later_in_batch(compared as u32) {
@@ -306,7 +306,7 @@ fn is_same_but_for_trace(one: AttributeView<'_>, other: AttributeView<'_>) -> bo
 }
 
 fn not_open() -> WireError {
-    WireError::new(Reason::Unavailable, "the stream has no open shard for this key yet: try again")
+    WireError::new(Reason::Unavailable, "the stream has no open shard for this partition key yet: try again")
 }
 
 fn to_wire(error: CallError) -> WireError {
