@@ -90,7 +90,7 @@ async function listen(handler) {
 promise("which shard is hot, and because of which key", async () => {
   await page.goto("./");
   await link(/is hot/).click();
-  await page.getByText(new RegExp(`Shard 4 is hot.* ${HOT_KEY} is \\d+\\s% of`)).waitFor();
+  await page.getByText(new RegExp(`Shard 4 is hot.* ${HOT_KEY} accounts for \\d+\\s% of`)).waitFor();
   assert.match(await text(".note"), /No split helps/);
   const [hottest] = await thalweg("stream hot orders");
   assert.deepEqual([hottest.hot, hottest.keys[0].key, hottest.advice], [true, HOT_KEY, "spread-key"]);
@@ -101,13 +101,13 @@ promise("what a customer ordered at a time of the viewer's day", async () => {
   const clock = new Date(arrived).toLocaleTimeString("en-GB", { timeZone: "Asia/Kolkata" });
   await eventually(async () => {
     await page.goto("records?stream=orders");
-    await page.getByLabel("Key", { exact: true }).fill("42");
+    await page.getByLabel("Partition key", { exact: true }).fill("42");
     await page.getByLabel("Around").fill(clock);
     await button("Show").click();
     await link("customer-42").click({ timeout: 20_000 });
   });
   await page.getByText("1 record found").waitFor();
-  assert.match(await text("#summary"), /in shard 3, which is all/);
+  assert.match(await text("#summary"), /in shard 3, with nothing left to read/);
   assert.match(await text(".moment"), new RegExp(clock));
   await link(new RegExp(clock)).click();
   await link("Download").waitFor();
@@ -118,7 +118,7 @@ promise("what a customer ordered at a time of the viewer's day", async () => {
 promise("why a group is late", async () => {
   await shows("./", /billing.*late.*does not acknowledge/);
   await link("billing").click();
-  await page.getByText(/billing-1 has had records for/).waitFor();
+  await page.getByText(/billing-1 has held records for/).waitFor();
   await link("See that record").click();
   await page.getByText(/anvil|customer-\d+/).first().waitFor();
 });
@@ -130,7 +130,7 @@ promise("charts have the past, and read out a step in the viewer's time", async 
   const clock = (index) => new Date(Number(start) + index * step).toLocaleTimeString("en-GB", { timeZone: "Asia/Kolkata" });
   assert.ok(values.split("|").map((value, index) => `${value} at ${clock(index)}`).includes(await text(".chart output")));
   await link("Day").click();
-  await page.getByText(/Averages over 10\smin\. Grey was not measured/).waitFor();
+  await page.getByText(/Averages over 10\smin\. Grey areas have no data/).waitFor();
   await page.locator(".plot").first().hover();
   assert.match(await text(".chart output"), /^no data at/);
   await shows(PAGES.group, /Lagpeak \d+\s(s|min)/);
@@ -157,7 +157,7 @@ promise("a search takes a condition, and says if it is broken", async () => {
   const orders = (await page.locator("summary").allTextContents()).map((line) => JSON.parse(line));
   assert.ok(orders.every(({ total, item }) => total > 80 && item === "lamp"));
   assert.match(await text(".command code"), / --where 'total > 80 /);
-  await shows(search("data.total > 80"), /Members are named without data\./);
+  await shows(search("data.total > 80"), /Write field names without the data\. prefix/);
   await shows(search("total >"), /searched as plain text, not as a condition/);
   const following = Array.from({ length: 8 }, (_, tab) => page.request.get(`${search(`absent-${tab}`)}&follow=on`));
   const answers = await Promise.all([...following, page.request.get(search("gramophone"))]);
@@ -235,7 +235,7 @@ promise("the text of users stays text, and numbers stay whole", async () => {
   assert.deepEqual(cells, [key, `{"n":${number},"html":"${MARKUP}"}`, "turnedU+202Eabc", "nul␀line␊end"]);
   await link(key).click();
   await page.getByText("1 record found").waitFor();
-  assert.equal(await page.getByLabel("Key", { exact: true }).inputValue(), key);
+  assert.equal(await page.getByLabel("Partition key", { exact: true }).inputValue(), key);
   await page.locator("tbody th a").click();
   assert.equal(await text(".data"), `{\n  "n": ${number},\n  "html": "${MARKUP}"\n}`);
   const [download] = await Promise.all([page.waitForEvent("download"), link("Download").click()]);
@@ -255,7 +255,7 @@ promise("a record of 10 MiB makes small pages, and the first page is below 60 KB
   await thalweg("put large --key k --timeout 2m", "x".repeat((10 << 20) - 1));
   await shows("records?stream=large", /1 record\..*10\.00 MiB/);
   await page.locator("tbody th a").click();
-  await page.getByText("These are the first 64.00 KiB").waitFor();
+  await page.getByText("Showing the first 64.00 KiB").waitFor();
   assert.ok((await page.content()).length < 80_000);
   const { page: first } = await newPage(browser, { storageState: session });
   const responses = [];
@@ -268,7 +268,7 @@ promise("a record of 10 MiB makes small pages, and the first page is below 60 KB
 });
 
 promise("following shows new records, and a page says when it is stale", async () => {
-  await shows("records?stream=refunds", /which is all/);
+  await shows("records?stream=refunds", /with nothing left to read/);
   await link("Follow").click();
   await page.getByText("Following.").waitFor();
   await eventually(async () => {
@@ -320,7 +320,7 @@ test("a session needs the secret, and ends with its key", async () => {
   };
   await viewer.goto("stream?stream=orders");
   await submit("guessed");
-  await viewer.getByText("no access key with this id and this secret").waitFor();
+  await viewer.getByText("The access key id or the secret is wrong").waitFor();
   await submit(`${key.secret} `);
   await viewer.getByText(/Shard 4 is hot/).waitFor();
   assert.equal(await viewer.getByRole("link", { name: /Scale|Put a record/ }).count(), 0);
@@ -334,7 +334,7 @@ test("a session needs the secret, and ends with its key", async () => {
   await button("Log in", viewer).waitFor();
   await viewer.goto("about:blank");
   await viewer.goto(used, { waitUntil: "commit" });
-  await viewer.getByText("This link is valid once").waitFor();
+  await viewer.getByText("A login link works only once").waitFor();
   await viewer.context().close();
 });
 
@@ -345,7 +345,7 @@ test("other pages can neither post to it nor read it under their own name", asyn
   const { page: visitor } = await newPage(browser, { storageState: session });
   await visitor.goto(other);
   await button("Win", visitor).click();
-  await visitor.getByText("takes forms only from its own pages").waitFor();
+  await visitor.getByText("accepts forms only from its own pages").waitFor();
   assert.equal((await visitor.goto(CONSOLE.replace("127.0.0.1", "rebound.example"))).status(), 421);
   await visitor.context().close();
 });
@@ -361,34 +361,34 @@ promise("each change shows its command, asks, and is made", async () => {
   };
   await page.goto("./");
   const parcels = { Name: "parcels", Shards: "2", Retention: "7d" };
-  await change("Create a stream", parcels, /^thalweg stream create parcels --shards 2 --retention 168h /, /is created/);
+  await change("Create a stream", parcels, /^thalweg stream create parcels --shards 2 --retention 168h /, /was created/);
   await shows("stream?stream=parcels", /Open shards2Stateactive.*Retention7\sdays/);
-  await shows("change?action=create&name=parcels", /exists already/);
-  await shows("change?action=create&name=other&retention=1h", /from 24h to 365d/);
-  await shows(PAGES.delete, /billing is deleted too.*revenue will fail.*You lose/);
+  await shows("change?action=create&name=parcels", /already exists/);
+  await shows("change?action=create&name=other&retention=1h", /between 24h and 365d/);
+  await shows(PAGES.delete, /billing will be deleted too.*revenue will fail.*You will lose/);
   await page.goto("stream?stream=parcels");
-  await change("Delete", {}, /^thalweg stream delete parcels /, /is deleted/);
+  await change("Delete", {}, /^thalweg stream delete parcels /, /was deleted/);
   await shows("stream?stream=parcels", /Not found/);
   for (const job of ["delivery", "trigger", "queue", "schedule"]) {
     await page.goto(PAGES[job]);
     await change("Pause", {}, / pause /, /is paused/);
     await shows(PAGES[job], /paused: /);
-    await change("Resume", {}, / resume /, /is resumed/);
+    await change("Resume", {}, / resume /, /was resumed/);
     await link("Pause…").waitFor();
   }
   await page.goto("queue?name=bank");
-  await change("Restore", {}, /^thalweg queue restore bank /, /are restored/);
+  await change("Restore", {}, /^thalweg queue restore bank /, /were restored/);
   await page.goto("letters?stream=unsent");
-  await change("Put back", {}, /^thalweg dead-letters put-back unsent /, /are put back/);
+  await change("Put back", {}, /^thalweg dead-letters put-back unsent /, /were put back/);
   await page.goto("delivery?name=archive");
-  await change("Retry errors", {}, /^thalweg deliver retry archive /, /are delivered/);
+  await change("Retry errors", {}, /^thalweg deliver retry archive /, /were delivered/);
   await page.goto("group?stream=orders&name=billing");
-  await change("Move its position", { "Go on at": "latest" }, /^thalweg group seek billing --to latest --stream orders /, /is moved/);
+  await change("Move its position", { "Resume at": "latest" }, /^thalweg group seek billing --to latest --stream orders /, /was moved/);
   await page.goto("stream?stream=texts");
-  await change("Put a record", { Key: "typed", Data: "\ntwo\nlines" }, /^thalweg put texts /, /is written/);
+  await change("Put a record", { "Partition key": "typed", Data: "\ntwo\nlines" }, /^thalweg put texts /, /was written/);
   assert.equal(await text(".data"), "\ntwo\nlines");
   await page.goto("shard?stream=texts&shard=0");
-  await change("Split", {}, /^thalweg stream split texts 0 /, /is split/);
+  await change("Split", {}, /^thalweg stream split texts 0 /, /was split/);
   await shows("stream?stream=texts", /Open shards2Stateactive/);
   await change("Scale", { "Open shards": "4" }, /^thalweg stream scale texts --shards 4 /, /being scaled/);
   await shows("shards?stream=texts", /Shard 6/);

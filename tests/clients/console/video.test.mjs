@@ -168,7 +168,7 @@ promise("a time of the viewer's day and the bar choose the picture, and the addr
   await page.getByText("is not a time").waitFor();
   await page.getByLabel("Time").fill(clock(inGap).slice(11));
   await button("Show").click();
-  await hasSaid(new RegExp(`^There is no video at ${clock(inGap)}. The next begins at`));
+  await hasSaid(new RegExp(`^There is no video at ${clock(inGap)}. The next video starts at`));
   await showsColour("blue");
   assert.equal(timeOf(page.url()), inGap - (inGap % 1000));
   await button("Pause").click();
@@ -190,7 +190,7 @@ promise("a clip has the pictures that were sent", async () => {
   assert.deepEqual(clip.pictures, [...(await pictures(red)), ...(await pictures(blue))]);
   await page.getByLabel("From").fill(clock(inGap));
   assert.deepEqual((await download(button("Download"))).pictures, clip.pictures.slice(3 * FRAMES_PER_S));
-  for (const [fields, reason] of [["from=-5h&for=1s", /no video in that time/], ["from=-5h&for=2h", /at most 1h/], ["from=now&for=1s", /in the past/]]) {
+  for (const [fields, reason] of [["from=-5h&for=1s", /no video with a key frame in that time range/], ["from=-5h&for=2h", /at most 1h/], ["from=now&for=1s", /in the past/]]) {
     const answer = await page.request.get(`clip?stream=door&${fields}`);
     assert.equal(answer.status(), 400);
     assert.match(await answer.text(), reason);
@@ -220,7 +220,7 @@ promise("an empty stream says how to fill it; other codecs and missing sound do 
   await put("mixed", files[2]);
   await showsColour("blue");
   await page.goto("clip?stream=mixed&from=oldest&for=1h");
-  await page.getByText("the clip has 3 files").waitFor();
+  await page.getByText("the clip is split into 3 files").waitFor();
   for (const [index, extension] of [".mp4", ".mkv", ".mp4"].entries()) {
     const clip = await download(page.getByRole("link", { name: "Download from" }).nth(index));
     assert.deepEqual([clip.name.slice(-4), clip.pictures], [extension, await pictures(files[index])]);
@@ -264,7 +264,7 @@ promise("downloads are bounded, and one that fails does not look complete", asyn
   const stalled = await Promise.all(Array.from({ length: DOWNLOADS_MAX }, begin));
   assert.deepEqual(stalled.map(({ statusCode }) => statusCode), Array(DOWNLOADS_MAX).fill(200));
   const another = () => page.request.get("clip?stream=door&from=oldest&for=1h");
-  assert.match(await (await another()).text(), /sending 4 clips already/);
+  assert.match(await (await another()).text(), /already sending 4 clips/);
   stalled.pop().destroy();
   await eventually(async () => assert.ok((await another()).ok()));
   await thalweg("stream delete large --yes --timeout 2m");

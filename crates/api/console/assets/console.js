@@ -135,8 +135,8 @@ async function refresh(main) {
   if (list) address.searchParams.set("since", list.getAttribute("data-since") ?? "");
   const call = await request(address);
   const fresh = call.responseXML?.querySelector("main");
-  if (!fresh) return "The node does not answer.";
-  if (fresh.querySelector(".login")) return "Your session has ended: load the page again.";
+  if (!fresh) return "The node is not responding.";
+  if (fresh.querySelector(".login")) return "Your session has ended: reload the page.";
   const error = fresh.querySelector("#error");
   if (error) return error.textContent;
   enrich(fresh);

@@ -211,7 +211,7 @@ export class Playback {
   }
 
   async #run() {
-    if (!("MediaSource" in window)) throw new Error("This browser cannot play here, because it lacks MediaSource. Download a clip below.");
+    if (!("MediaSource" in window)) throw new Error("This browser cannot play the video, because it does not support MediaSource. Download a clip below.");
     for (;;) {
       this.#stopping.signal.throwIfAborted();
       const fragment = this.#queue.at(0);
@@ -288,7 +288,7 @@ export class Playback {
     await nextEvent(source, "sourceopen");
     URL.revokeObjectURL(address);
     const movie = new Movie(source, type, fragment.configuration);
-    if (!(await this.#append(movie, body))) throw new Refusal(NOT_PLAYED, "This browser refuses the settings of the codecs");
+    if (!(await this.#append(movie, body))) throw new Refusal(NOT_PLAYED, "This browser rejected the codec settings");
     return (this.#movie = movie);
   }
 
@@ -401,11 +401,11 @@ export class Playback {
       const body = await response?.arrayBuffer().catch(() => undefined);
       this.#stopping.signal.throwIfAborted();
       this.trouble = "";
-      let reason = "The node does not answer";
+      let reason = "The node is not responding";
       if (response && body) {
         const { ok, status, headers } = response;
         if (ok) return { headers, body };
-        reason = headers.get("content-type")?.startsWith("text/plain") ? new TextDecoder().decode(body) : `The answer has the status ${status}`;
+        reason = headers.get("content-type")?.startsWith("text/plain") ? new TextDecoder().decode(body) : `The node responded with status ${status}`;
         if (status < 500 && status !== 408 && status !== 429) throw new Refusal(status, reason);
       }
       this.trouble = `${reason}. The player keeps trying.`;

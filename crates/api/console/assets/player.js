@@ -187,7 +187,7 @@ class Player {
   #missedStart({ start, end }) {
     const at = this.#at;
     if (at === undefined || (start - GAP_MS_MIN < at && at < end + GAP_MS_MIN)) return "";
-    return `There is no video at ${this.#clock(at)}. ${at < start ? `The next begins at ${this.#clock(start)}` : "This is the newest"}.`;
+    return `There is no video at ${this.#clock(at)}. ${at < start ? `The next video starts at ${this.#clock(start)}` : "Showing the newest video"}.`;
   }
 
   #renderTimes() {

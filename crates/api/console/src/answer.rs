@@ -109,8 +109,8 @@ impl PageError {
         match self.status {
             StatusCode::FORBIDDEN | StatusCode::MISDIRECTED_REQUEST => "Not allowed",
             StatusCode::NOT_FOUND => "Not found",
-            StatusCode::SERVICE_UNAVAILABLE => "No answer",
-            _ => "Not possible",
+            StatusCode::SERVICE_UNAVAILABLE => "Unavailable",
+            _ => "Request failed",
         }
     }
 }
@@ -178,7 +178,8 @@ impl From<DeadLetterError> for PageError {
             DeadLetterError::Consume(error) => error.into(),
             DeadLetterError::Read(error) => error.into(),
             DeadLetterError::UnknownOrigins(_) => PageError::invalid(format!(
-                "{error}. Such letters may be made up: `thalweg dead-letters put-back` takes `--trust` or `--skip` for them"
+                "{error}. These dead letters may be forged: run `thalweg dead-letters put-back` with `--trust` or \
+                 `--skip`"
             )),
             DeadLetterError::Append(_, ref cause) => {
                 WireError::new(cause.first().reason(), format!("{error}: {cause}")).into()

@@ -98,7 +98,7 @@ pub(crate) struct SearchPermit<'s>(&'s Reading, Viewer);
 impl Reading {
     /// The same data, as one of the node's downloads.
     pub(crate) fn download(&self, data: Bytes) -> Result<Bytes, PageError> {
-        let busy = |_| PageError::unavailable("other downloads are running; try again");
+        let busy = |_| PageError::unavailable("too many downloads are running; try again");
         Ok(Bytes::from_owner(Download { data, _permit: self.downloads.clone().try_acquire_owned().map_err(busy)? }))
     }
 
@@ -107,7 +107,7 @@ impl Reading {
         if running.len() >= SEARCHES_MAX
             || running.iter().filter(|other| *other == viewer).count() >= SEARCHES_OF_A_VIEWER_MAX
         {
-            return Err(PageError::unavailable("other searches are running; each ends within seconds, so try again"));
+            return Err(PageError::unavailable("too many searches are running; try again in a few seconds"));
         }
         running.push(viewer.clone());
         Ok(SearchPermit(self, viewer.clone()))

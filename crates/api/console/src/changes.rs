@@ -33,7 +33,7 @@ use crate::visit::Visit;
 /// How long one call of a change may take, and the whole change.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
-const ONLY_READS: &str = "this console only reads: run the command, or give the node the setting `console = \"full\"`";
+const ONLY_READS: &str = "this console is read-only: run the command instead, or set `console = \"full\"` on the node";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
@@ -75,28 +75,28 @@ const fn row(action: Action, name: &'static str, verb: &'static str, right: &'st
 }
 
 const ACTIONS: [Row; 19] = [
-    row(Action::Create, "create", "Create a stream", "CreateStream", "The stream is created."),
-    row(Action::Delete, "delete", "Delete", "DeleteStream", "The stream is deleted."),
+    row(Action::Create, "create", "Create a stream", "CreateStream", "The stream was created."),
+    row(Action::Delete, "delete", "Delete", "DeleteStream", "The stream was deleted."),
     row(Action::Pause(Job::Delivery), "pause-delivery", "Pause", "UpdateDelivery", "The delivery is paused."),
-    row(Action::Resume(Job::Delivery), "resume-delivery", "Resume", "UpdateDelivery", "The delivery is resumed."),
+    row(Action::Resume(Job::Delivery), "resume-delivery", "Resume", "UpdateDelivery", "The delivery was resumed."),
     row(Action::Pause(Job::Trigger), "pause-trigger", "Pause", "UpdateTrigger", "The trigger is paused."),
-    row(Action::Resume(Job::Trigger), "resume-trigger", "Resume", "UpdateTrigger", "The trigger is resumed."),
+    row(Action::Resume(Job::Trigger), "resume-trigger", "Resume", "UpdateTrigger", "The trigger was resumed."),
     row(Action::Pause(Job::Queue), "pause-queue", "Pause", "UpdateQueue", "The queue is paused."),
-    row(Action::Resume(Job::Queue), "resume-queue", "Resume", "UpdateQueue", "The queue is resumed."),
+    row(Action::Resume(Job::Queue), "resume-queue", "Resume", "UpdateQueue", "The queue was resumed."),
     row(Action::Pause(Job::Schedule), "pause-schedule", "Pause", ADMINISTER, "The schedule is paused."),
-    row(Action::Resume(Job::Schedule), "resume-schedule", "Resume", ADMINISTER, "The schedule is resumed."),
-    row(Action::Split, "split", "Split", "SplitShard", "The shard is split."),
+    row(Action::Resume(Job::Schedule), "resume-schedule", "Resume", ADMINISTER, "The schedule was resumed."),
+    row(Action::Split, "split", "Split", "SplitShard", "The shard was split."),
     row(Action::Scale, "scale", "Scale", "UpdateShardCount", "The stream is being scaled."),
-    row(Action::Put, "put", "Put a record", "PutRecords", "The record is written."),
-    row(Action::Seek, "seek", "Move its position", "SeekGroup", "The group is moved."),
-    row(Action::PutBack, "put-back", "Put back", "SeekGroup", "The letters are put back."),
-    row(Action::Restore, "restore", "Restore", "RestoreDeadLetterQueueRecords", "The dead letters are restored."),
+    row(Action::Put, "put", "Put a record", "PutRecords", "The record was written."),
+    row(Action::Seek, "seek", "Move its position", "SeekGroup", "The group’s position was moved."),
+    row(Action::PutBack, "put-back", "Put back", "SeekGroup", "The dead letters were put back."),
+    row(Action::Restore, "restore", "Restore", "RestoreDeadLetterQueueRecords", "The dead letters were restored."),
     row(
         Action::RetryDelivery,
         "retry",
         "Retry errors",
         "UpdateDelivery",
-        "The records of the error output are delivered.",
+        "The records in the error output were delivered.",
     ),
     row(Action::Drain, "drain", "Drain", ADMINISTER, "The node is draining."),
     row(Action::CancelDrain, "cancel-drain", "Cancel drain", ADMINISTER, "The node is in service again."),
@@ -138,7 +138,8 @@ impl Plan {
 }
 
 async fn draft(visit: &Visit) -> Result<(&'static Row, Draft), PageError> {
-    let row = named(&visit.query, "action").ok_or_else(|| PageError::not_found("the console makes no such change"))?;
+    let row = named(&visit.query, "action")
+        .ok_or_else(|| PageError::not_found("the console does not support this action"))?;
     let visit = &Visit { client: visit.client.with_request_timeout(CALL_TIMEOUT), ..visit.clone() };
     let draft = match row.action {
         Action::Create => Ok(streams::create(visit).await),
@@ -198,7 +199,7 @@ async fn make(visit: Visit, row: &Row, run: BoxFuture<'static, Result<Link, Page
     let late = |_| {
         Err(PageError {
             perhaps_applied: true,
-            ..PageError::unavailable("the change takes too long for a page; its command waits longer")
+            ..PageError::unavailable("the request timed out; the equivalent command waits longer")
         })
     };
     let outcome = tokio::time::timeout(CHANGE_TIMEOUT, run).await.unwrap_or_else(late);
@@ -220,7 +221,10 @@ async fn make(visit: Visit, row: &Row, run: BoxFuture<'static, Result<Link, Page
     outcome.map_err(|error| match error.perhaps_applied {
         true => PageError::new(
             StatusCode::BAD_GATEWAY,
-            format!("the outcome is unknown, so look before you repeat the change: {}", error.text),
+            format!(
+                "the outcome is unknown, so check whether the change was applied before you repeat it: {}",
+                error.text
+            ),
         ),
         false => error,
     })

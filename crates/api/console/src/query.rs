@@ -46,15 +46,16 @@ impl Query {
     }
 
     pub(crate) fn parsed<T: FromStr<Err: fmt::Display>>(&self, name: &str) -> Result<Option<T>, PageError> {
-        let parse = |value: &str| {
-            value.parse().map_err(|error| PageError::invalid(format!("`{name}` cannot be used: {error}")))
-        };
+        let parse =
+            |value: &str| value.parse().map_err(|error| PageError::invalid(format!("invalid `{name}`: {error}")));
         self.get(name).map(parse).transpose()
     }
 
     pub(crate) fn required<T: FromStr<Err: fmt::Display>>(&self, name: &str) -> Result<T, PageError> {
         self.parsed(name)?.ok_or_else(|| {
-            PageError::invalid(format!("the address lacks `{name}`: follow a link from the list of streams"))
+            PageError::invalid(format!(
+                "the URL is missing the parameter `{name}`: follow a link from the list of streams"
+            ))
         })
     }
 
@@ -67,7 +68,10 @@ impl Query {
             Moment::Newest => Ok(Some(When::Newest)),
             moment => match moment.seen_in_zone(now, zone_ms) {
                 instant if instant <= now => Ok(Some(When::At(instant))),
-                _ => Err(PageError::invalid(format!("`{text}` is in the future: it is now {}", time::format(now)))),
+                _ => Err(PageError::invalid(format!(
+                    "`{text}` is in the future: the current time is {}",
+                    time::format(now)
+                ))),
             },
         }
     }

@@ -112,7 +112,7 @@ impl Console {
                 None => self.page(request, name, query).await,
             },
             (&Method::POST, _) if !guards::is_same_origin(request) => {
-                Err(PageError::forbidden("the console takes forms only from its own pages"))
+                Err(PageError::forbidden("the console accepts forms only from its own pages"))
             }
             (&Method::POST, "login") => self.log_in(request, &form(body, LOGIN_BYTES_MAX).await?).await,
             (&Method::POST, "logout") => Ok(self.with_session(request, None, &Link::to("login"))),
@@ -135,8 +135,8 @@ impl Console {
             return Ok(());
         }
         let text = format!(
-            "this node does not know that it is called `{authority}`: open the console by the node's IP address, or add \
-             `http://{authority}` to its setting `web_origins`"
+            "this node does not recognise the host name `{authority}`: open the console by the node's IP address, or \
+             add `http://{authority}` to its setting `web_origins`"
         );
         Err(PageError::new(StatusCode::MISDIRECTED_REQUEST, text))
     }
@@ -147,7 +147,7 @@ impl Console {
         let (catalog, now) = (parts.catalog.borrow().clone(), parts.clock.now());
         if catalog.cluster().is_none() {
             return Err(PageError::unavailable(
-                "this node has not found its cluster yet; `/readyz` on its admin port says why",
+                "this node has not joined its cluster yet; `/readyz` on its admin port gives the reason",
             ));
         }
         let key = session::key_of_session(&catalog, &request.headers, now);
@@ -157,13 +157,13 @@ impl Console {
             }
             // An older node would judge the key's policies by the address of this node.
             if catalog.feature_level() < FeatureLevel::JOBS {
-                let text =
-                    "with access keys, the console opens when all nodes have run this version for `rollback_window`";
+                let text = "on a cluster with access keys, the console is available only after all nodes have run \
+                            this version for `rollback_window`";
                 return Err(PageError::unavailable(text));
             }
         }
         let peer =
-            *request.extensions.get::<Peer>().ok_or_else(|| PageError::forbidden("the request has no address"))?;
+            *request.extensions.get::<Peer>().ok_or_else(|| PageError::forbidden("the client's address is unknown"))?;
         let viewer = Viewer { key, peer };
         let (client, endpoint) = (self.0.viewers.client(&viewer, parts), self.endpoint(request, peer));
         Ok(Some(Visit { console: self.clone(), viewer, client, query, now, endpoint }))
@@ -207,7 +207,7 @@ impl Console {
             let _permit = self.0.pages.acquire().await;
             work.await
         };
-        let late = |_| Err(PageError::unavailable("the page takes too long: the node is busy; try again"));
+        let late = |_| Err(PageError::unavailable("the page timed out because the node is busy; try again"));
         timeout(PAGE_TIMEOUT, admitted).await.unwrap_or_else(late)
     }
 

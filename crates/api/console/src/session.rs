@@ -20,9 +20,9 @@ const CODE_MS: u64 = 60 * 1_000;
 const SESSION: &str = "console session";
 
 /// Why a login fails. It does not say whether the key exists.
-pub(crate) const WRONG_KEY: &str = "This cluster has no access key with this id and this secret.";
-const OLD_CODE: &str = "This link is valid once, and for a minute. Run `thalweg console` again; if that does not help, \
-                        compare the clocks of your machine and the node.";
+pub(crate) const WRONG_KEY: &str = "The access key id or the secret is wrong.";
+const OLD_CODE: &str = "A login link works only once and expires after a minute. Run `thalweg console` again; if \
+                        that does not help, compare the clocks of your machine and the node.";
 
 /// Cookies are not kept apart by port, so two clusters on one machine need two names.
 fn cookie_name(catalog: &Catalog) -> String {

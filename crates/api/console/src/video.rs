@@ -57,7 +57,7 @@ impl Resource {
 
     pub(crate) fn without_session(self, query: &Query) -> Answer {
         if self != Resource::Clip {
-            return plain(StatusCode::FORBIDDEN, "your session has ended: load the page again");
+            return plain(StatusCode::FORBIDDEN, "your session has ended: reload the page");
         }
         Answer::redirect(&Link::to("login").with("next", query.link("video").with_some("at", query.get("from"))))
     }
@@ -78,7 +78,7 @@ pub(crate) fn reader(visit: &Visit, stream: &StreamDescription) -> Result<Reader
     if stream.settings.video.is_none() {
         let name = &stream.name;
         return Err(PageError::invalid(format!(
-            "`{name}` is no video stream: `thalweg video put` creates one under a new name"
+            "`{name}` is not a video stream: `thalweg video put` creates one under a new name"
         )));
     }
     Ok(Reader::new(&visit.client, &stream.name, stream.id, visit.console.parts().video_memory.clone()))

@@ -61,7 +61,7 @@ impl Visit {
             ReaderHealth { conditions, ..ReaderHealth::default() }
         };
         match self.client.readers().of_kind(kind).of_stream(Some(stream)).named(name).health().await {
-            Ok(mut report) => report.readers.pop().unwrap_or_else(|| unknown("it is not measured".to_owned())),
+            Ok(mut report) => report.readers.pop().unwrap_or_else(|| unknown("no measurement is available".to_owned())),
             Err(error) => unknown(error.to_string()),
         }
     }

@@ -60,7 +60,7 @@ impl Filter {
     pub(crate) fn new(key: Option<&str>, text: Option<&str>) -> Result<Filter, PageError> {
         if text.is_some_and(|text| text.len() > TEXT_BYTES_MAX) {
             return Err(PageError::invalid(format!(
-                "the text may have {TEXT_BYTES_MAX} bytes: search for a part of it"
+                "the search text exceeds the maximum of {TEXT_BYTES_MAX} bytes: search for a part of it"
             )));
         }
         let text = text.map(Text::new);

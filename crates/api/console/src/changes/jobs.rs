@@ -41,8 +41,8 @@ pub(super) fn pause(visit: &Visit, job: Job, pauses: bool) -> Result<Draft, Page
         Job::Schedule => ("schedule", "sql schedule pause", "sql schedule resume", "computing windows"),
     };
     let effect = html! {
-        @if pauses { "The " (noun) " stops " (work) ", and keeps its position. Records wait for it, but " strong { "they still expire" } "." }
-        @else { "The " (noun) " goes on " (work) ", from where it has stopped." }
+        @if pauses { "The " (noun) " stops " (work) " and keeps its position. New records remain in the stream, but " strong { "they still expire" } "." }
+        @else { "The " (noun) " resumes " (work) " from where it stopped." }
     };
     let title = format!("{} the {noun} `{name}`", if pauses { "pause" } else { "resume" });
     let command = visit.command(if pauses { pause } else { resume }).argument(&name);

@@ -17,9 +17,9 @@ pub(super) async fn drain(visit: &Visit, cancels: bool) -> Result<Draft, PageErr
         .find(|node| node.id == id)
         .ok_or_else(|| PageError::not_found(format!("the cluster has no node {id}")))?;
     let effect = html! {
-        @if cancels { "Node " (id) " gets replicas and leaders again." } @else {
+        @if cancels { "Node " (id) " can be assigned replicas and lead shards again." } @else {
             "Node " (id) " hands over the " (units::count(node.leader_count, "shard")) " that it leads. Its "
-            (units::count(node.replica_count, "replica")) " move as far as other nodes can take them. No write fails, and the node keeps running."
+            (units::count(node.replica_count, "replica")) " will be moved to other nodes where possible. No writes fail, and the node keeps running."
         }
     };
     let command = visit.command("admin drain").argument(id);
@@ -28,7 +28,7 @@ pub(super) async fn drain(visit: &Visit, cancels: bool) -> Result<Draft, PageErr
         Ok(Link::to("cluster"))
     };
     let (title, command) = match cancels {
-        true => (format!("take node {id} back into service"), command.switch("cancel")),
+        true => (format!("return node {id} to service"), command.switch("cancel")),
         false => (format!("drain node {id}"), command),
     };
     Ok(Draft {

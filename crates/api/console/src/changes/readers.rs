@@ -21,7 +21,7 @@ const RECEIVE_WAIT: Duration = Duration::from_secs(3);
 pub(super) async fn seek(visit: &Visit) -> Result<Draft, PageError> {
     let (stream, group) = (visit.query.stream()?, visit.query.required::<String>("name")?);
     let (back, after) = (Link::of_stream("group", &stream).with("name", &group), visit.query.parsed("after")?);
-    let to = input(&visit.query, "to", "Go on at", "oldest, latest, -1h, 12:00 or 2026-12-20 08:30");
+    let to = input(&visit.query, "to", "Resume at", "oldest, latest, -1h, 12:00 or 2026-12-20 08:30");
     let plan = plan_seek(visit, stream, group.clone(), after, back.clone()).await;
     Ok(Draft {
         title: format!("move the position of `{group}`"),
@@ -44,7 +44,7 @@ async fn plan_seek(
     if let Some(number) = after {
         let (shard, start) = (number.shard(), ShardStart::After(number));
         let moved = groups.preview_seek_shard(&stream, &group, shard, start).await?.shards;
-        let effect = html! { "In shard " (shard.0) " the group goes on after this record, as if it were handled: " (MoveEffect::of(&present, &moved)) "." };
+        let effect = html! { "In shard " (shard.0) " the group resumes after this record, as if it had been processed: " (MoveEffect::of(&present, &moved)) "." };
         let run = async move { Ok(groups.seek_shard(&stream, &group, shard, start).await.map(|_| back)?) };
         return Ok(Some(Plan::new(effect, command.flag("after", number), fields(visit), run)));
     }
@@ -55,7 +55,7 @@ async fn plan_seek(
         Some(When::At(instant)) => (GroupStart::At(instant), time::format(instant), units::instant(instant)),
     };
     let moved = groups.preview_seek(&stream, &group, start).await?.shards;
-    let effect = html! { "In all shards the group goes on at " (place) ": " (MoveEffect::of(&present, &moved)) "." };
+    let effect = html! { "In all shards the group resumes at " (place) ": " (MoveEffect::of(&present, &moved)) "." };
     let run = async move { Ok(groups.seek(&stream, &group, start).await.map(|_| back)?) };
     Ok(Some(Plan::new(effect, command.flag("to", &to), fields(visit).with("to", to), run)))
 }
@@ -74,17 +74,22 @@ pub(super) async fn put_back(visit: &Visit) -> Result<Draft, PageError> {
 async fn plan_put_back(visit: &Visit, stream: &StreamName, back: Link) -> Result<Plan, PageError> {
     let _permit = visit.console.reading().begin_search(&visit.viewer)?;
     let letters = visit.client.dead_letters(stream);
-    let late = |_| PageError::unavailable("the letters are too many for a page: use `thalweg dead-letters put-back`");
+    let late = |_| {
+        PageError::unavailable("there are too many dead letters for the console: use `thalweg dead-letters put-back`")
+    };
     let plan = tokio::time::timeout(CALL_TIMEOUT, letters.plan(PutBackOptions::default())).await.map_err(late)??;
     // A stream that is read is written too.
     let streams = format!("[{}]", Vec::from_iter(plan.writes().keys().map(ToString::to_string)).join(","));
     if visit.query.get("streams").is_some_and(|shown| shown != streams) {
-        return Err(PageError::invalid("nothing was put back: the letters name other streams by now, so look again"));
+        return Err(PageError::invalid(
+            "nothing was put back, because the target streams have changed since the preview: preview the change \
+             again",
+        ));
     }
     let effect = html! {
-        "The records of all waiting letters are written to their streams again, as new records. "
+        "All waiting dead letters are written back to their original streams as new records. "
         @for step in plan.steps() { (text::message(&format!("This will {step}."))) " " }
-        strong { "Every reader of those streams gets them" } ", not only the one that gave them up."
+        strong { "Every reader of those streams receives them" } ", not only the reader that dead-lettered them."
     };
     let command = visit.command("dead-letters put-back").argument(stream);
     let run = async move { Ok(letters.put_back_planned(&plan).await.map(|_| back)?) };
@@ -96,7 +101,7 @@ pub(super) async fn restore(visit: &Visit) -> Result<Draft, PageError> {
     let mut left = visit.client.queues().describe(&name).await?.counts.unwrap_or_default().visible_dead_letters;
     let (queue, back) =
         (visit.client.queue(&name).dead_letters().visibility(HIDDEN_FOR), Link::to("queue").with("name", &name));
-    let effect = html! { "The workers of " code { (text::line(&name)) } " get " (units::count(left, "dead letter")) " again. Other readers of the stream notice nothing." };
+    let effect = html! { "The workers of " code { (text::line(&name)) } " will receive " (units::count(left, "dead letter")) " again. Other readers of the stream are not affected." };
     let (command, next) = (visit.command("queue restore").argument(&name), back.clone());
     // Restored records may fail again at once, so it restores no more than there were.
     let run = async move {
@@ -106,7 +111,7 @@ pub(super) async fn restore(visit: &Visit) -> Result<Draft, PageError> {
             let count = receipts.len() as u64;
             if count == 0 || !queue.restore(receipts).await?.is_empty() {
                 return Err(PageError::unavailable(format!(
-                    "up to {} are not restored; try again in half a minute",
+                    "up to {} could not be restored; try again in half a minute",
                     units::count(left, "dead letter")
                 )));
             }
@@ -124,7 +129,7 @@ pub(super) async fn restore(visit: &Visit) -> Result<Draft, PageError> {
 pub(super) fn retry_delivery(visit: &Visit) -> Result<Draft, PageError> {
     let name = visit.query.required::<String>("name")?;
     let (deliveries, back) = (visit.client.deliveries(), Link::to("delivery").with("name", &name));
-    let effect = html! { "The records in its error output are delivered again, with its present settings. Those that fail again stay there." };
+    let effect = html! { "The records in its error output are delivered again, using its current settings. Those that fail again stay there." };
     let (command, next, title) =
         (visit.command("deliver retry").argument(&name), back.clone(), format!("retry the errors of `{name}`"));
     let run = async move {
@@ -137,7 +142,7 @@ pub(super) fn retry_delivery(visit: &Visit) -> Result<Draft, PageError> {
                 (true, 0) => return Ok(next),
                 (true, _) => {
                     return Err(PageError::invalid(format!(
-                        "{refused} of {records} records have failed again, and are in the error output with their reasons"
+                        "{refused} of {records} records failed again, and are in the error output with their reasons"
                     )));
                 }
             }

@@ -28,7 +28,7 @@ fn refuse_video(stream: &StreamDescription) -> Result<(), PageError> {
         return Ok(());
     }
     Err(PageError::invalid(format!(
-        "`{}` is a video stream: it has one shard, and `thalweg video put` fills it",
+        "`{}` is a video stream: it has one shard, and you write to it with `thalweg video put`",
         stream.name
     )))
 }
@@ -36,8 +36,8 @@ fn refuse_video(stream: &StreamDescription) -> Result<(), PageError> {
 pub(super) async fn create(visit: &Visit) -> Draft {
     let inputs = vec![
         input(&visit.query, "name", "Name", "Letters, digits, hyphens, underscores and dots."),
-        input(&visit.query, "shards", "Shards", "1 if empty. You can scale it later."),
-        input(&visit.query, "retention", "Retention", "How long records stay: from 24h to 365d. 24h if empty."),
+        input(&visit.query, "shards", "Shards", "Defaults to 1. You can scale the stream later."),
+        input(&visit.query, "retention", "Retention", "How long records are kept, from 24h to 365d. Defaults to 24h."),
     ];
     Draft { title: "create a stream".to_owned(), inputs, plan: plan_create(visit).await, back: Link::to("") }
 }
@@ -47,7 +47,9 @@ fn retention_hours(text: &str) -> Result<u32, PageError> {
     let hours = u32::try_from(seconds / 3_600)
         .ok()
         .filter(|hours| (RETENTION_HOURS_MIN..=RETENTION_HOURS_MAX).contains(hours) && seconds.is_multiple_of(3_600));
-    hours.ok_or_else(|| PageError::invalid(format!("`{text}` is no retention: write whole hours from 24h to 365d")))
+    hours.ok_or_else(|| {
+        PageError::invalid(format!("invalid retention `{text}`: enter a whole number of hours between 24h and 365d"))
+    })
 }
 
 async fn plan_create(visit: &Visit) -> Result<Option<Plan>, PageError> {
@@ -60,10 +62,10 @@ async fn plan_create(visit: &Visit) -> Result<Option<Plan>, PageError> {
     let retention_hours = visit.query.get("retention").map(retention_hours).transpose()?;
     let streams = visit.client.streams();
     if visit.may("DescribeStreamSummary", Some(&name)) && streams.exists(&name).await? {
-        return Err(PageError::invalid(format!("stream `{name}` exists already: choose another name")));
+        return Err(PageError::invalid(format!("stream `{name}` already exists: choose another name")));
     }
     let effect = html! {
-        "The stream " code { (name) } " gets " (units::count(shard_count.unwrap_or(1), "shard")) ", and keeps each record for "
+        "The stream " code { (name) } " will have " (units::count(shard_count.unwrap_or(1), "shard")) " and keep each record for "
         (units::count(retention_hours.unwrap_or(RETENTION_HOURS_MIN), "hour")) "."
     };
     let command = visit.command("stream create").argument(&name);
@@ -90,16 +92,16 @@ pub(super) async fn delete(visit: &Visit) -> Result<Draft, PageError> {
     let lost = loss?.lost;
     let has_consumers = stream.consumer_count > 0;
     let effect = html! {
-        p { "The stream " code { (name) } " is deleted with all its records. " strong { "This cannot be undone." } }
+        p { "The stream " code { (name) } " will be deleted with all its records. " strong { "This cannot be undone." } }
         ul {
             @for reader in &readers {
                 li {
                     "The " (reader.kind().name()) " " code { (text::line(&reader.name)) }
-                    @if matches!(reader.kind(), ReaderKind::Schedule | ReaderKind::Kcl) { " will fail." } @else { " is deleted too." }
+                    @if matches!(reader.kind(), ReaderKind::Schedule | ReaderKind::Kcl) { " will fail." } @else { " will be deleted too." }
                 }
             }
-            @if has_consumers { li { "It loses " (units::count(stream.consumer_count, "fan-out consumer")) "." } }
-            @for records in &lost { li { (text::message(&format!("you lose {records}."))) } }
+            @if has_consumers { li { "This also deregisters " (units::count(stream.consumer_count, "fan-out consumer")) "." } }
+            @for records in &lost { li { (text::message(&format!("you will lose {records}."))) } }
         }
     };
     let command = visit.command("stream delete").argument(&name);
@@ -125,15 +127,20 @@ pub(super) async fn split(visit: &Visit) -> Result<Draft, PageError> {
             || PageError::invalid(format!("the hash key must be above {} and at most {}", range.start(), range.end()));
         let (lower, upper) = range.split_at(at.unwrap_or(range.middle())).ok_or_else(outside)?;
         let effect = html! {
-            "Shard " (id.0) " closes. Two new shards take " (strip::range_text(lower)) " and " (strip::range_text(upper))
-            " of the hash space. No write fails, and readers finish the old shard first."
+            "Shard " (id.0) " will be closed. Two new shards will cover " (strip::range_text(lower)) " and " (strip::range_text(upper))
+            " of the hash space. No writes fail, and readers finish the old shard first."
         };
         let command = visit.command("stream split").argument(&name).argument(id.0).flag_if("at", at);
         let ((streams, fields), name) = (of_incarnation(visit, image.stream())?, name.clone());
         let run = async move { Ok(streams.split(&name, id, at).await.map(|_| Link::of_stream("stream", &name))?) };
         Ok(Some(Plan::new(effect, command, fields, run)))
     };
-    let inputs = vec![input(&visit.query, "at", "First hash key of the upper shard", "Leave it empty for the middle.")];
+    let inputs = vec![input(
+        &visit.query,
+        "at",
+        "First hash key of the upper shard",
+        "Leave empty to split the shard in the middle.",
+    )];
     Ok(Draft { title: format!("split shard {}", id.0), inputs, plan: plan(), back: parts::shard_link(&name, id) })
 }
 
@@ -144,8 +151,8 @@ pub(super) async fn scale(visit: &Visit) -> Result<Draft, PageError> {
     let plan = || {
         let Some(target) = visit.query.parsed::<NonZeroU32>("shards")?.map(NonZeroU32::get) else { return Ok(None) };
         let effect = html! {
-            "The stream goes from " (units::count(stream.open_shard_count, "shard")) " to " (units::number(target.into()))
-            " of equal width, by splits and merges. No write fails."
+            "The stream will be scaled from " (units::count(stream.open_shard_count, "shard")) " to " (units::number(target.into()))
+            " of equal width, by splits and merges. No writes fail."
         };
         let command = visit.command("stream scale").argument(&stream.name).flag("shards", target);
         let ((streams, fields), name, back) = (of_incarnation(visit, &stream)?, stream.name.clone(), back.clone());
@@ -156,8 +163,12 @@ pub(super) async fn scale(visit: &Visit) -> Result<Draft, PageError> {
             async move { Ok(streams.scale(&name, target).await.map(|_| back)?) },
         )))
     };
-    let inputs =
-        vec![input(&visit.query, "shards", "Open shards", &format!("It has {} now.", stream.open_shard_count))];
+    let inputs = vec![input(
+        &visit.query,
+        "shards",
+        "Open shards",
+        &format!("The stream currently has {}.", stream.open_shard_count),
+    )];
     Ok(Draft { title: "scale the stream".to_owned(), inputs, plan: plan(), back })
 }
 
@@ -169,12 +180,12 @@ pub(super) async fn put(visit: &Visit) -> Result<Draft, PageError> {
     let data = visit.query.exact("data").unwrap_or_default().replace("\r\n", "\n");
     let plan = match visit.query.exact("key") {
         None if data.is_empty() => Ok(None),
-        None => Err(PageError::invalid("a record needs a key")),
+        None => Err(PageError::invalid("a record needs a partition key")),
         Some(key) => {
             let shard = image.shard_for(HashKey::of_partition_key(key));
             let effect = html! {
-                (units::count(data.len(), "byte")) " with the key " code { (text::line(key)) } " go to "
-                @if let Some(shard) = shard { "shard " (shard.id.0) } @else { "the stream" } ". Every reader of the stream gets the record, and it cannot be taken back."
+                (units::count(data.len(), "byte")) " with the partition key " code { (text::line(key)) } " will be written to "
+                @if let Some(shard) = shard { "shard " (shard.id.0) } @else { "the stream" } ". Every reader of the stream receives the record, and the write cannot be undone."
             };
             let command = visit.command("put").argument(&name).argument(&data).flag("key", key);
             let (client, name, record) = (visit.client.clone(), name.clone(), Record::new(key, data.clone()));
@@ -191,6 +202,9 @@ pub(super) async fn put(visit: &Visit) -> Result<Draft, PageError> {
     };
     // Parsers drop a line feed that follows the tag directly.
     let data_input = html! { label { "Data" textarea name="data" rows="6" spellcheck="false" { "\n" (data) } } };
-    let inputs = vec![input(&visit.query, "key", "Key", "Records of one key stay in order."), ("data", data_input)];
+    let inputs = vec![
+        input(&visit.query, "key", "Partition key", "Records with the same partition key stay in order."),
+        ("data", data_input),
+    ];
     Ok(Draft { title: "put a record".to_owned(), inputs, plan, back: Link::of_stream("stream", &name) })
 }

@@ -14,7 +14,8 @@ use crate::visit::Visit;
 const TIMEOUT: Duration = Duration::from_secs(4);
 /// The shortest period begins with its first value, but has at least so many steps.
 const STEPS_MIN: usize = 6;
-const LACKS_MEMORY: &str = "no history is kept for this: the share `history` of the nodes' memory is taken by other streams and readers. It grows with `memory_bytes`.";
+const LACKS_MEMORY: &str = "no history is available, because other streams and readers have used up the `history` \
+                            share of the nodes' memory budget. Raise `memory_bytes` to enlarge it.";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Period {
@@ -56,11 +57,11 @@ pub(super) async fn section(visit: &Visit, page: &'static str, of: HistoryOf<'_>
     let title = if let HistoryOf::Node(node) = of { format!("Disk of node {node}") } else { "History".to_owned() };
     let without_charts = |why: Markup| html! { h2 { (title) } (why) };
     let content = match tokio::time::timeout(TIMEOUT, visit.client.history(of)).await {
-        Err(_) => without_charts(Tone::Warn.note("The nodes that keep the history do not answer.")),
+        Err(_) => without_charts(Tone::Warn.note("The nodes that keep the history are not responding.")),
         Ok(Err(error)) => without_charts(parts::missing(&PageError::from(error))),
         Ok(Ok(history)) if history.lacks_memory => without_charts(Tone::Warn.note(text::message(LACKS_MEMORY))),
         Ok(Ok(history)) if history.series.is_empty() => without_charts(html! {
-            div.card.empty { strong { "Waiting for the first values" } "They take about twenty seconds, if the nodes are up and none is of an older version." }
+            div.card.empty { strong { "Waiting for the first values" } "They appear after about twenty seconds, provided that the nodes are up and none runs an older version." }
         }),
         Ok(Ok(history)) => {
             charts(visit, page, &title, &history, matches!(of, HistoryOf::Reader(..) | HistoryOf::Schedule(_)))
@@ -88,8 +89,8 @@ fn charts(visit: &Visit, page: &'static str, title: &str, history: &History, is_
         div.charts { @for series in &all { (chart::chart(series)) } }
         @if let Some(first) = all.first() {
             p.caption {
-                @if is_lag { "The longest wait in each " } @else { "Averages over " } (units::duration(first.step_ms)) ". "
-                @if first.values.iter().any(|value| value.is_nan()) { "Grey was not measured: it is before the start, or a node did not answer. A step next to it covers only the time that was measured. " }
+                @if is_lag { "Maximum lag per " } @else { "Averages over " } (units::duration(first.step_ms)) ". "
+                @if first.values.iter().any(|value| value.is_nan()) { "Grey areas have no data, because recording had not started or a node did not respond. Points next to them cover only the measured part of their interval. " }
                 span.unscripted { "Times are UTC." }
             }
         }

@@ -22,7 +22,7 @@ pub(super) fn health(cluster: &ClusterDescription) -> Markup {
     let problems = cluster.problems();
     match problems.first() {
         None => {
-            html! { p.health { (Tone::Good.label("nodes healthy")) " " a href="cluster" { (units::count(nodes(cluster).count(), "node")) } " in contact, and no replica is missing." } }
+            html! { p.health { (Tone::Good.label("nodes healthy")) " " a href="cluster" { (units::count(nodes(cluster).count(), "node")) } " reachable, and no replica is missing." } }
         }
         Some(first) => Tone::Bad.note(
             html! { (text::message(first)) ". " a href="cluster" { "See " (units::count(problems.len(), "problem")) } },
@@ -55,7 +55,7 @@ async fn disk(visit: &Visit, cluster: &ClusterDescription) -> Result<Markup, Pag
     let chosen = visit.query.parsed("node")?.map(NodeId);
     Ok(match nodes(cluster).find(|node| chosen.is_none_or(|id| id == node.id)) {
         _ if !visit.may(ADMINISTER, None) => {
-            html! { p.faint { "Disks need an access key that may administer the cluster." } }
+            html! { p.faint { "Viewing disk usage requires an admin access key." } }
         }
         Some(node) => charts::section(visit, "cluster", HistoryOf::Node(node.id)).await,
         None => Tone::Plain.note("The cluster has no such node. Choose one in the table to see its disk."),

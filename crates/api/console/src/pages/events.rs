@@ -33,12 +33,12 @@ fn table(events: &[ClusterEvent]) -> Markup {
             }
         }
     };
-    parts::table("Events", &["When", "What", "Stream", "Asked by"], rows)
+    parts::table("Events", &["When", "What", "Stream", "Requested by"], rows)
 }
 
 pub(super) async fn latest(visit: &Visit) -> Markup {
     if !visit.may(ADMINISTER, None) {
-        return html! { p.faint { "Events need an access key that may administer the cluster." } };
+        return html! { p.faint { "Viewing events requires an admin access key." } };
     }
     fetch(visit)
         .await

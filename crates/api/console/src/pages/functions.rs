@@ -23,7 +23,7 @@ pub(super) fn link(name: &str) -> Markup {
 }
 
 async fn describe(visit: &Visit, name: &str) -> Result<FunctionDescription, PageError> {
-    let late = |_| PageError::unavailable("the node with the inbox of this function does not answer");
+    let late = |_| PageError::unavailable("the node that hosts this function's inbox is not responding");
     Ok(tokio::time::timeout(DESCRIBE_TIMEOUT, visit.client.functions().describe(name)).await.map_err(late)??)
 }
 
@@ -73,12 +73,12 @@ pub(super) async fn list(visit: &Visit) -> Result<Answer, PageError> {
     let content = html! {
         @if has_any {
             (parts::name_filter(&visit.query, "functions"))
-            @if rows.is_empty() { p { "No function has such a name." } }
+            @if rows.is_empty() { p { "No function matches this name." } }
             @else { (parts::table("Functions", &headings, html! { @for row in &rows { (row) } })) }
             (pager)
             (parts::commands(&[visit.command("function ls")]))
         } @else {
-            div.card.empty { strong { "There is no function yet" } "A function is a Lambda handler of yours that triggers and deliveries call by name." }
+            div.card.empty { strong { "There are no functions yet" } "A function is a Lambda handler that triggers and deliveries call by name." }
             (parts::commands(&[visit.command("function create").argument("mail")]))
         }
     };
@@ -129,7 +129,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
                         (fact("Secret for runtimes", if function.has_secret { "set" } else { "none" }))
                     } @else {
                         (fact("Runs at", html! { code { (text::line(&function.url)) } }))
-                        (fact("Calls at a time", function.concurrency()))
+                        (fact("Concurrency", function.concurrency()))
                     }
                     (fact("Timeout", units::duration(function.timeout_ms())))
                     (fact("Inbox on", format!("node {}", described.node_id)))

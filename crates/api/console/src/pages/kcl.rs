@@ -21,9 +21,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     let (stream, name) = (visit.query.stream()?, visit.query.exact("name").unwrap_or_default());
     let application = visit.client.kcl_applications(&stream).await?.into_iter().find(|found| found.name == name);
     let gone = || {
-        PageError::not_found(format!(
-            "no KCL application `{name}` has reported on `{stream}` in the last quarter of an hour"
-        ))
+        PageError::not_found(format!("no KCL application `{name}` has reported on `{stream}` in the last 15 minutes"))
     };
     let application = application.ok_or_else(gone)?;
     let health = visit.health(ReaderKind::Kcl, &stream, name).await;
@@ -46,12 +44,12 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
 /// The table has the name of its application, unless that has chosen another.
 async fn leases(visit: &Visit, table: &str) -> Result<Markup, PageError> {
     if !visit.may(ADMINISTER, None) {
-        return Err(PageError::forbidden("leases need an access key that may administer the cluster"));
+        return Err(PageError::forbidden("viewing leases requires an admin access key"));
     }
     let scan = json!({ "TableName": table, "Limit": LEASES_SHOWN });
     let page = match visit.client.tables().call_json(Operation::Scan, &scan).await {
         Err(TableError::Refused(_)) => {
-            return Ok(html! { p.faint { "This cluster has no lease table of this name." } });
+            return Ok(html! { p.faint { "This cluster has no lease table with this name." } });
         }
         Err(TableError::Failed(error)) => return Err(error.into()),
         Ok(page) => page,
@@ -59,7 +57,7 @@ async fn leases(visit: &Visit, table: &str) -> Result<Markup, PageError> {
     let rows = html! { @for item in page["Items"].as_array().into_iter().flatten().filter(|item| item.get("checkpoint").is_some()) { (row(item)) } };
     Ok(html! {
         (parts::table("Leases", &["Lease", "Held by", "Checkpoint"], rows))
-        @if page.get("LastEvaluatedKey").is_some() { p.caption { "These are the first. " code { "thalweg table describe" } " shows all." } }
+        @if page.get("LastEvaluatedKey").is_some() { p.caption { "Only the first leases are shown. " code { "thalweg table describe" } " shows all of them." } }
     })
 }
 
@@ -71,7 +69,7 @@ fn row(item: &Value) -> Markup {
             td.clip { @if field("leaseOwner").is_empty() { (Tone::Warn.label("no worker")) } (text::line(field("leaseOwner"))) }
             td.clip {
                 @match field("checkpoint").parse::<SequenceNumber>() {
-                    Ok(number) => { "at a record of " (units::instant(UnixMillis(number.record_secs() * 1_000))) }
+                    Ok(number) => { "at a record from " (units::instant(UnixMillis(number.record_secs() * 1_000))) }
                     Err(_) => { (text::line(field("checkpoint"))) }
                 }
             }

@@ -32,9 +32,9 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     let is_whole = timeout(READING_TIMEOUT, reading).await.unwrap_or(Ok(false))?;
     let content = html! {
         div.heading { h2 { "Dead letters" } @if !rows.is_empty() { p.buttons { (changes::button(visit, Action::PutBack, Some(&name), |link| link)) } } }
-        @if rows.is_empty() && is_whole { p { "No letter waits here." } }
-        @if !rows.is_empty() { (parts::table("Dead letters", &["Record of", "Stream", "Given up by", "Key", "#Attempts", "Reason", "Data"], html! { @for row in &rows { (row) } })) }
-        @if !is_whole { (Tone::Plain.note("These are the oldest, and there may be more. The commands below read all.")) }
+        @if rows.is_empty() && is_whole { p { "No dead letters are waiting." } }
+        @if !rows.is_empty() { (parts::table("Dead letters", &["Arrived", "Stream", "Dead-lettered by", "Partition key", "#Attempts", "Reason", "Data"], html! { @for row in &rows { (row) } })) }
+        @if !is_whole { (Tone::Plain.note("Only the oldest dead letters are shown, and there may be more. The commands below read all of them.")) }
         (parts::commands(&["dead-letters ls", "dead-letters count"].map(|words| visit.command(words).argument(&name))))
     };
     Ok(Frame::of_stream(&name, "", "Dead letters").around(visit, content))

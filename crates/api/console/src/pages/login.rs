@@ -9,14 +9,15 @@ use crate::view::command::Command;
 use crate::view::parts::Tone;
 use crate::view::{layout, text};
 
-pub(crate) const NEEDS_TLS: &str = "Your secret would cross the network in clear. Give the nodes a certificate \
-     (`tls.certificate`) and open the console with https, or forward the port to your machine and open it as localhost.";
+pub(crate) const NEEDS_TLS: &str = "Your secret would be sent over the network unencrypted. Give the nodes a \
+                                    certificate (`tls.certificate`) and open the console with https, or forward the \
+                                    port to your machine and open it as localhost.";
 
 pub(crate) fn render(query: &Query, is_required: bool, is_private: bool, refusal: Option<&str>) -> Answer {
     let content = html! {
         div.login {
             h1 { "Log in" }
-            @if !is_required { (Tone::Plain.note(html! { "This cluster requires no access key. " a href="./" { "Open the console" } })) }
+            @if !is_required { (Tone::Plain.note(html! { "This cluster does not require an access key. " a href="./" { "Open the console" } })) }
             @else if !is_private { (Tone::Bad.note(text::message(NEEDS_TLS))) }
             @else if let Some(refusal) = refusal { div role="alert" { (Tone::Bad.note(text::message(refusal))) } }
             @if is_private {

@@ -55,8 +55,8 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
                 h2 { "Settings" }
                 dl.facts {
                     (reader::creator(&queue.created_by))
-                    (fact("A received record is hidden for", units::duration(settings.visibility_ms())))
-                    (fact("It becomes a dead letter", if settings.max_receives() == 0 { "never".to_owned() } else { format!("after {}", units::count(settings.max_receives(), "receive")) }))
+                    (fact("Visibility timeout", units::duration(settings.visibility_ms())))
+                    (fact("Dead-lettered", if settings.max_receives() == 0 { "never".to_owned() } else { format!("after {}", units::count(settings.max_receives(), "receive")) }))
                 }
             }
             (parts::commands(&["queue describe", "queue dead-letters"].map(|words| visit.command(words).argument(&name))))
@@ -72,9 +72,9 @@ async fn letters(visit: &Visit, stream: &StreamName, queue: &str) -> Result<Mark
             tr {
                 th scope="row" { a href=(record::link(stream, number, None)) { (units::exact_instant(UnixMillis(letter.arrived_ms))) } }
                 td.n data-label="receives" { (letter.receive_count) }
-                td.wrap { @if letter.reason.is_empty() { span.faint { "none was kept" } } (text::line(&letter.reason)) }
+                td.wrap { @if letter.reason.is_empty() { span.faint { "not recorded" } } (text::line(&letter.reason)) }
             }
         }
     };
-    Ok(parts::table("Dead letters", &["Record of", "#Receives", "Reason"], rows))
+    Ok(parts::table("Dead letters", &["Arrived", "#Receives", "Reason"], rows))
 }

@@ -82,7 +82,7 @@ pub(super) async fn trigger(visit: &Visit) -> Result<Answer, PageError> {
         (fact("Calls", html! { @if settings.function.is_empty() { code { (text::line(&settings.url)) } } @else { (functions::link(&settings.function)) } }))
         (creator(&trigger.created_by))
         (fact("Batches", format!("up to {}", units::count(settings.batch_size(), "record"))))
-        (fact("Retries", retries.map_or_else(|| "without end".to_owned(), |retries| retries.to_string())))
+        (fact("Retries", retries.map_or_else(|| "unlimited".to_owned(), |retries| retries.to_string())))
         @for filter in settings.filters.iter().chain([&settings.sql_filter]).filter(|filter| !filter.is_empty()) { (fact("Filter", html! { code { (text::line(filter)) } })) }
     };
     let letters = settings.dead_letters.parse::<StreamName>().ok();
@@ -134,7 +134,7 @@ async fn render(visit: &Visit, subject: Subject) -> Answer {
         (health::section(health))
         @if !causes.is_empty() {
             section #why {
-                h2 { "Why it waits" }
+                h2 { "Why records are waiting" }
                 @for cause in &causes { (Tone::Warn.note(sentences(visit, &subject, cause))) }
                 @if let Some((measured, worst)) = measured.as_ref().zip(worst) { (if_hot(visit, measured, worst.shard)) }
             }
@@ -157,36 +157,36 @@ fn sentences(visit: &Visit, Subject { kind, name, stream, progress, .. }: &Subje
     html! {
         @match cause {
             Cause::Paused => {
-                p { strong { "It is paused." } " This lets it go on:" }
+                p { strong { "It is paused." } " To resume it, run:" }
                 (visit.command(if *kind == ReaderKind::Trigger { "trigger resume" } else { "deliver resume" }).argument(name))
             }
             Cause::Problem { node, text: problem } => { strong { (text::line(node)) } ": " (text::message(problem)) }
-            Cause::NoLeader(shards) => { strong { "No leader answers for " (list(shards)) "." } " See the " a href="cluster" { "cluster" } "." }
-            Cause::NoCoordinator => { strong { "Its members are unknown." } " The leader of the controller knows them, and does not answer. See the " a href="cluster" { "cluster" } "." }
+            Cause::NoLeader(shards) => { strong { "No leader is responding for " (list(shards)) "." } " See the " a href="cluster" { "cluster" } "." }
+            Cause::NoCoordinator => { strong { "Its members are unknown." } " The controller’s leader, which tracks them, is not responding. See the " a href="cluster" { "cluster" } "." }
             Cause::NoMember if progress.clients.is_some() => {
-                strong { "No client of Kafka is a member." } " Start a consumer with " code { "group.id=" (text::line(name)) } ". It goes on at the last commits. A consumer that chooses its partitions itself is no member, and shows only in the last success."
+                strong { "No Kafka client is a member." } " Start a consumer with " code { "group.id=" (text::line(name)) } ". It resumes from the committed offsets. A consumer that assigns its partitions manually is not a member, so its activity appears only under “Last success”."
             }
-            Cause::NoMember => { strong { "No worker is connected." } " Start the program that reads as this group. It goes on where the group has stopped." }
+            Cause::NoMember => { strong { "No worker is connected." } " Start the program that reads as this group. It resumes where the group stopped." }
             Cause::Disconnected(member) => {
-                strong { "The worker " (text::line(&member.name)) " is disconnected." } " It keeps " (list(&member.shards)) " for a short while, in case it returns; then the others take over."
+                strong { "The worker " (text::line(&member.name)) " is disconnected." } " It keeps " (list(&member.shards)) " for a short time in case it reconnects. After that, the other workers take over."
             }
             Cause::Unacknowledged { member, shard } => {
-                strong { (text::line(&member.name)) " has had records for " (units::duration(member.oldest_unacked_ms)) " without acknowledging them." }
-                " Its handler hangs, keeps failing, or is slow; its own log says which. The oldest of them is in " (list(&[shard.shard])) ". "
+                strong { (text::line(&member.name)) " has held records for " (units::duration(member.oldest_unacked_ms)) " without acknowledging them." }
+                " Its handler is stuck, failing or slow; check the worker’s log. The oldest unacknowledged record is in " (list(&[shard.shard])) ". "
                 a href=(next_record(visit, stream, shard).with_some("group", (!progress.is_job).then_some(name))) { "See that record" } "."
             }
-            Cause::Free(shards) => { strong { "No member reads " (list(shards)) " yet." } " Shards are handed out within seconds, once their last member has finished its records." }
+            Cause::Free(shards) => { strong { "No member reads " (list(shards)) " yet." } " A shard is assigned within seconds after its previous owner has finished processing its records." }
             Cause::Slow(shards) => {
-                strong { "It has not caught up in " (list(shards)) "." } " If the lag below falls, it is catching up. "
+                strong { "It has not caught up in " (list(shards)) "." } " If the lag shown below is falling, it is catching up. "
                 @if progress.is_job { "Otherwise the receiver is too slow for the stream." }
                 @else if let Some(clients) = &progress.clients {
                     "Otherwise check that the consumers commit, and make them faster"
                     @if clients.iter().any(|client| client.partitions.len() > 1) { " or start more: some read several partitions" } "."
                 }
                 @else if progress.members.iter().any(|member| member.shards.len() > 1) { "Otherwise start more workers: some read several shards." }
-                @else { "Otherwise make the handler faster, or split these shards: more workers would get no shard." }
+                @else { "Otherwise make the handler faster, or split these shards: additional workers would be idle." }
             }
-            Cause::WaitsForParents(shards) => { strong { "The records of " (list(shards)) " wait for those of their parents," } " so that each key stays in order." }
+            Cause::WaitsForParents(shards) => { strong { "The records of " (list(shards)) " are waiting for the parent shards to finish," } " which keeps the records of each partition key in order." }
         }
     }
 }
@@ -225,7 +225,7 @@ fn members(Subject { stream, progress, .. }: &Subject) -> Markup {
         @if !members.is_empty() {
             section {
                 h2 { (title) }
-                (parts::table(title, &["Name", "State", "Holds shards", "#Oldest unacknowledged", "At node"], rows))
+                (parts::table(title, &["Name", "State", "Holds shards", "#Oldest unacknowledged", "Node"], rows))
                 @if members.len() > ROWS_SHOWN { p.caption { "The " (ROWS_SHOWN) " slowest of " (members.len()) "." } }
             }
         }
@@ -278,6 +278,6 @@ fn shards(visit: &Visit, Subject { kind, stream, progress, .. }: &Subject) -> Ma
             }
         }
     };
-    let headings = ["Shard", "Read by", "#Behind", "#Records waiting", "#Size", "#Oldest expires in", "Look at"];
+    let headings = ["Shard", "Read by", "#Behind", "#Records waiting", "#Size", "#Oldest expires in", "View"];
     html! { section { h2 { "Shards" } (parts::table("Shards", &headings, rows)) (pager) } }
 }

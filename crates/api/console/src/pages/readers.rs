@@ -77,7 +77,7 @@ pub(super) async fn glance(visit: &Visit) -> Option<HealthReport> {
 /// The readers that need attention, for the first page.
 pub(super) fn troubled(report: Option<HealthReport>) -> Markup {
     let Some(HealthReport { readers, problems, .. }) = report else {
-        return html! { div { p.caption { "Not measured for this page: " a href="readers" { "the readers" } "." } } };
+        return html! { div { p.caption { "Reader health could not be measured for this page. See " a href="readers" { "Readers" } "." } } };
     };
     let troubled = readers.iter().filter(|reader| reader.state() != ReaderState::Active).count();
     let shown = troubled.min(FIRST_READERS_SHOWN);
@@ -137,7 +137,7 @@ fn table(visit: &Visit, shown: &[ReaderHealth], only: Option<&StreamName>) -> Ma
         LIST_ACTIONS.iter().filter(|(action, _)| !visit.may(action, only)).map(|(_, kinds)| *kinds).collect();
     html! {
         @if !shown.is_empty() { (rows(shown, only.is_none())) }
-        @else if hidden.is_empty() { p.faint { "There is no such consumer group, KCL application, delivery, trigger, queue or schedule. Programs that keep their own positions do not appear here." } }
+        @else if hidden.is_empty() { p.faint { "There is no matching consumer group, KCL application, delivery, trigger, queue or schedule. Programs that keep their own positions do not appear here." } }
         @if !hidden.is_empty() { p.faint { "Your access key may not list all " (hidden.join(", ")) "." } }
     }
 }

@@ -31,7 +31,9 @@ async fn find(visit: &Visit, name: &StreamName) -> Result<UserRecord, PageError>
     let stream = visit.client.streams().describe(name).await?;
     let (page, _) = (visit, &stream).page(number.shard(), position, 1).await?;
     if is_from_stale_replica(&page) {
-        return Err(PageError::unavailable("the replicas that answer have no leader, or are catching up; try again"));
+        return Err(PageError::unavailable(
+            "the reachable replicas have no leader or are still catching up; try again",
+        ));
     }
     let first = page
         .records
@@ -66,7 +68,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
         div.heading {
             h2 { "Record" }
             p.buttons {
-                a.button href=(in_shard.with("before", just_after)) { "In its shard" }
+                a.button href=(in_shard.with("before", just_after)) { "Show in shard" }
                 a.button href=(visit.query.link(super::DOWNLOAD)) { "Download" }
                 @if let Some(group) = visit.query.get("group") {
                     (changes::button(visit, Action::Seek, Some(&name), |link| link.with("name", group).with("after", number)))
@@ -74,23 +76,23 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
             }
         }
         dl.facts.card {
-            (fact("Key", traffic::key_link(&name, &record.partition_key)))
+            (fact("Partition key", traffic::key_link(&name, &record.partition_key)))
             (fact("Arrived", units::exact_instant(record.arrived)))
             (fact("Shard", html! { a href=(parts::shard_link(&name, record.shard)) { (record.shard.0) } }))
             (fact("Sequence number", html! { code { (number) } }))
-            @if let Some(inner) = record.sub_sequence_number { (fact("Packed by the KPL as", inner)) }
+            @if let Some(inner) = record.sub_sequence_number { (fact("KPL sub-sequence number", inner)) }
             @if let Some(key) = record.explicit_hash_key { (fact("Explicit hash key", html! { code { (key) } })) }
             (fact("Size", units::count(record.data.len(), "byte")))
             (attributes::facts(record.attributes.view()))
         }
         (attributes::headers(record.attributes.view()))
-        nav.switch aria-label="Form of the data" {
+        nav.switch aria-label="Data format" {
             @for other in forms {
                 a href=(visit.query.link("record").without(&["done"]).with("as", other.name())) aria-current=[(*other == form).then_some("page")] { (other.name()) }
             }
         }
         (form.show(&record.data))
-        @if record.data.len() > form.bytes_max() { p.caption { "These are the first " (units::bytes(form.bytes_max() as u64)) ". The download has all." } }
+        @if record.data.len() > form.bytes_max() { p.caption { "Showing the first " (units::bytes(form.bytes_max() as u64)) ". Download the record to see all of it." } }
         (parts::commands(&[visit.command("tail").argument(&name).flag("limit", 1).flag("from", number).flag("shard", record.shard.0)]))
     };
     Ok(Frame::of_stream(&name, "records", "Record").around(visit, content))

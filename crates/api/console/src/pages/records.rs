@@ -73,7 +73,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
             Ok(listing) => {
                 (listing.render(visit))
                 (parts::commands(&[command(visit, listing)]))
-                @if query.has("text") && listing.condition.is_none() { p.caption { "It reads the same shards at the same position, and does not filter by text." } }
+                @if query.has("text") && listing.condition.is_none() { p.caption { "The command reads the same shards from the same position, but does not filter by text." } }
             }
             Err(error) => { div #error { (parts::missing(error)) } }
         }

@@ -34,8 +34,8 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
             Ok(refused) => {
                 (readers::notes(&refused.problems))
                 @if !refused.records.is_empty() {
-                    (parts::table("Refused records", &["Arrived", "Key", "Reason", "Data"], html! { @for one in &refused.records { (row(&stream, one)) } }))
-                    p.caption { @if refused.has_more { "These are some of the newest. The error output has more. " } "Mend the cause, then retry them." }
+                    (parts::table("Refused records", &["Arrived", "Partition key", "Reason", "Data"], html! { @for one in &refused.records { (row(&stream, one)) } }))
+                    p.caption { @if refused.has_more { "Only some of the newest records are shown. The error output contains more. " } "Fix the cause, then retry them." }
                 } @else if refused.problems.is_empty() {
                     div.card.empty { strong { "The error output is empty" } "A refused record appears here when the delivery next writes." }
                 }

@@ -22,7 +22,7 @@ const SCHEDULES_SHOWN: usize = 50;
 pub(super) async fn list(visit: &Visit) -> Result<Answer, PageError> {
     // The API would answer with an empty list.
     if !visit.may(ADMINISTER, None) {
-        return Err(PageError::forbidden("schedules need an access key that may administer the cluster"));
+        return Err(PageError::forbidden("viewing schedules requires an admin access key"));
     }
     let HealthReport { readers: mut all, problems, .. } =
         visit.client.readers().of_kind(ReaderKind::Schedule).health().await?;
@@ -48,12 +48,12 @@ pub(super) async fn list(visit: &Visit) -> Result<Answer, PageError> {
         (readers::notes(&problems))
         @if has_any {
             (parts::name_filter(&visit.query, "schedules"))
-            @if shown.is_empty() { p { "No schedule has such a name." } }
+            @if shown.is_empty() { p { "No schedule matches this name." } }
             @else { (parts::table("Schedules", &["Schedule", "State", "Reads", "Writes to", "#Behind", "#Windows done", "Reason"], rows)) }
             (pager)
             (parts::commands(&[visit.command("sql schedule ls")]))
         } @else if problems.is_empty() {
-            div.card.empty { strong { "There is no schedule yet" } "A schedule runs a query for each window of time, and writes the rows to a stream." }
+            div.card.empty { strong { "There are no schedules yet" } "A schedule runs a query for each time window, and writes the rows to a stream." }
             (parts::commands(&[example.flag("into", "totals").flag("every", "1m"), visit.command("sql worker")]))
         }
     };
@@ -98,7 +98,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
                     (fact("Reads", streams(tables.keys().map(StreamName::as_str))))
                     (fact("Writes to", streams([into.as_str()])))
                     (fact("Windows", format!("of {}, every {}", exact(timing.over_ms), exact(timing.every_ms))))
-                    @if let Some(by) = &timing.by { (fact("By the time in", html! { code { (text::line(by)) } ", with a delay of " (exact(timing.delay_ms)) })) }
+                    @if let Some(by) = &timing.by { (fact("Event time column", html! { code { (text::line(by)) } ", with a delay of " (exact(timing.delay_ms)) })) }
                     (fact("Next window ends", units::instant(progress.end)))
                     @if let Some(owner) = progress.owner.filter(|owner| owner.until > visit.now) { (fact("Worker", text::line(&owner.name))) }
                     (fact("Created", units::instant(created)))

@@ -17,7 +17,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     let image = visit.image(&name).await?;
     let gone = || {
         PageError::not_found(format!(
-            "stream `{name}` has no shard {}; a closed shard goes when its records have expired",
+            "stream `{name}` has no shard {}; a closed shard is removed when its records have expired",
             id.0
         ))
     };
@@ -38,14 +38,14 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
         }
         @if let Err(error) = &measured { (parts::missing(error)) }
         @if let Some((all, own)) = own {
-            dl.figures { (traffic::figures(own.traffic)) (parts::figure("Part of the stream", units::percent(own.traffic.part_of(all.total)))) }
+            dl.figures { (traffic::figures(own.traffic)) (parts::figure("Share of stream", units::percent(own.traffic.part_of(all.total)))) }
             @if !is_video {
                 (traffic::verdict(visit, all, own))
                 @if !own.keys.is_empty() { (keys(&name, own)) }
             }
         }
         section {
-            h2 { "Facts" }
+            h2 { "Details" }
             dl.facts {
                 (fact("Id", html! { code { (id) } }))
                 (fact("Hash keys", html! { (strip::range_text(shard.range)) div { code { (shard.range.start()) } " to " code { (shard.range.end()) } } }))
@@ -75,9 +75,9 @@ fn keys(stream: &StreamName, shard: &ShardTraffic) -> Markup {
     };
     html! {
         section {
-            h2 { "Heaviest keys" }
-            (parts::table("Heaviest keys", &["Key", "Part of the shard", "#Records/s", "#Written"], rows))
-            p.caption { "Averages over about a minute, estimated from a sample. A key with less than a thirtieth of the shard may be missing." }
+            h2 { "Busiest partition keys" }
+            (parts::table("Busiest partition keys", &["Partition key", "Share of shard", "#Records/s", "#Written"], rows))
+            p.caption { "Averages over about a minute, estimated from a sample. A partition key with less than a thirtieth of the shard’s traffic may be missing." }
         }
     }
 }

@@ -32,7 +32,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     };
     let content = html! {
         (strip::family(&image))
-        (parts::table("Shards", &["Shard", "State", "#Hash keys", "Parents", "Leader", "Replicas on nodes", "Look at"], rows))
+        (parts::table("Shards", &["Shard", "State", "#Hash keys", "Parents", "Leader", "Replicas on nodes", "View"], rows))
         (pager)
         (parts::commands(&[visit.command("stream shards").argument(&name)]))
     };

@@ -100,13 +100,13 @@ fn shards(visit: &Visit, measured: &StreamTraffic) -> Markup {
         section {
             h2 { "Shards" }
             @for shard in hot.iter().take(VERDICTS_MAX) { (traffic::verdict(visit, measured, shard)) }
-            @if hot.len() > VERDICTS_MAX { p { (units::count(hot.len(), "shard")) " are hot in all." } }
+            @if hot.len() > VERDICTS_MAX { p { (units::count(hot.len(), "shard")) " are hot in total." } }
             @if hot.is_empty() && total.records > 0.0 { p.faint { "No shard is hot." } }
             (leaderless(measured))
             (strip::strip(measured))
-            (parts::table("The busiest shards", &["Shard", "Part of the stream", "#Records/s", "#Written", "Heaviest key", if partitions.is_some() { "#Partitions" } else { "#Hash keys" }], rows))
+            (parts::table("The busiest shards", &["Shard", "Share of stream", "#Records/s", "#Written", "Busiest partition key", if partitions.is_some() { "#Partitions" } else { "#Hash keys" }], rows))
             p.caption {
-                "Averages over about a minute; keys are estimated from a sample. "
+                "Averages over about a minute; traffic per partition key is estimated from a sample. "
                 @if shards.len() > SHARDS_SHOWN { "These are the " (SHARDS_SHOWN) " busiest of " a href=(Link::of_stream("shards", name)) { (units::count(shards.len(), "shard")) } "." }
             }
         }
@@ -116,7 +116,7 @@ fn shards(visit: &Visit, measured: &StreamTraffic) -> Markup {
 fn leaderless(StreamTraffic { image, unknown_shards, .. }: &StreamTraffic) -> Markup {
     html! {
         @if !unknown_shards.is_empty() {
-            (Tone::Bad.note(html! { "No leader answers for these shards: " (parts::shard_list(&image.stream().name, unknown_shards)) ". See the " a href="cluster" { "cluster" } "." }))
+            (Tone::Bad.note(html! { "No leader is responding for these shards: " (parts::shard_list(&image.stream().name, unknown_shards)) ". See the " a href="cluster" { "cluster" } "." }))
         }
     }
 }
@@ -134,17 +134,17 @@ fn settings(stream: &StreamDescription) -> Markup {
                 @if settings.size_limit.is_none() { (fact("Size limit", "none")) }
             }
             (fact("Retention", units::duration(u64::from(stream.retention_hours) * 3_600_000)))
-            @if let Some(secs) = settings.keep_local_secs { (fact("Kept on the disks", units::duration(secs * 1_000))) }
+            @if let Some(secs) = settings.keep_local_secs { (fact("Local retention", units::duration(secs * 1_000))) }
             @if let Some(limit) = settings.size_limit {
                 (fact("Size limit", units::bytes(limit.bytes)))
                 (fact("When full", if limit.when_full == WhenFull::Refuse { "refuses writes" } else { "drops its oldest records" }))
             }
             (fact("Replicas", stream.replication))
-            (fact("Acknowledged", if stream.durability == Durability::Os { "from the page cache of a majority" } else { "when synced on a majority" }))
+            (fact("Acknowledged", if stream.durability == Durability::Os { "when a majority has it in the page cache" } else { "when synced on a majority" }))
             @if settings.video.is_none() { (fact("Mode", if settings.mode == StreamMode::OnDemand { "on demand" } else { "provisioned" })) }
-            (fact("Write limit", if write_limits.is_empty() { "none".to_owned() } else { format!("{} a second and shard", write_limits.join(" and ")) }))
-            @if settings.video.is_none() { (fact("Largest record", units::bytes(stream.record_bytes_max.into()))) }
-            @if settings.distribution == Distribution::Auto { (fact("Distribution", "even, whatever the key")) }
+            (fact("Write limit", if write_limits.is_empty() { "none".to_owned() } else { format!("{} per second per shard", write_limits.join(" and ")) }))
+            @if settings.video.is_none() { (fact("Maximum record size", units::bytes(stream.record_bytes_max.into()))) }
+            @if settings.distribution == Distribution::Auto { (fact("Distribution", "even, regardless of the partition key")) }
             @if stream.consumer_count > 0 { (fact("Fan-out consumers", stream.consumer_count)) }
             (fact("Created", units::instant(stream.created)))
             @if !settings.tags.is_empty() {

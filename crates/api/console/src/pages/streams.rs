@@ -59,18 +59,18 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
         div { @if !is_healthy { (cluster::health(&described)) } }
         @if streams.is_empty() {
             section {
-                h2 { "There is no stream yet" }
-                p { "Create one and write a record. It appears here by itself." }
+                h2 { "There are no streams yet" }
+                p { "Create a stream and write a record to it. This page updates automatically." }
                 (visit.command("stream create").argument("orders").flag("shards", 4))
                 (visit.command("put").argument("orders").argument("hello").flag("key", "k"))
                 p.buttons { (create) }
             }
         } @else {
             div.heading { (parts::name_filter(&visit.query, "")) (create) }
-            @if shown.is_empty() { p { "No stream has such a name. Groups and jobs are under " a href=(visit.query.link("readers")) { "Readers" } "." } }
-            @else { div.cards { (parts::table("Streams", &["Stream", "State", "#Records/s", "#Written", "#Size", "#Shards", "#Retention", "Look at"], rows)) } }
+            @if shown.is_empty() { p { "No stream matches this name. Groups and jobs are under " a href=(visit.query.link("readers")) { "Readers" } "." } }
+            @else { div.cards { (parts::table("Streams", &["Stream", "State", "#Records/s", "#Written", "#Size", "#Shards", "#Retention", "View"], rows)) } }
             (pager)
-            p.caption { "In all: " (units::count(streams.len(), "stream")) ", " (units::count(shards, "open shard")) ", " (units::records_rate(total)) " records a second, " (units::bytes_rate(total)) "." }
+            p.caption { "Total: " (units::count(streams.len(), "stream")) ", " (units::count(shards, "open shard")) ", " (units::records_rate(total)) " records per second, " (units::bytes_rate(total)) "." }
             (readers::notes(no_sizes.as_slice()))
             (readers::troubled(report))
         }
@@ -159,6 +159,6 @@ fn row(
 fn by_name() -> Markup {
     html! {
         p { "Your access key may not list the streams (" code { "ListStreams" } "). Open one by its name." }
-        form.inline action="stream" { input name="stream" required aria-label="Name of a stream" placeholder="Name of a stream"; button.primary { "Open" } }
+        form.inline action="stream" { input name="stream" required aria-label="Stream name" placeholder="Stream name"; button.primary { "Open" } }
     }
 }

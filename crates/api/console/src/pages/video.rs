@@ -65,9 +65,9 @@ fn empty(visit: &Visit, name: &StreamName) -> Markup {
     html! {
         section {
             h2 { "This stream has no video" }
-            p { "Send that of a camera. It appears here by itself." }
+            p { "Send video from a camera, and it appears here automatically:" }
             (put(visit, name, FROM_CAMERA))
-            p { "Without a camera, send a test picture:" }
+            p { "Without a camera, send a test pattern:" }
             (put(visit, name, FROM_TEST_PICTURE))
         }
     }
@@ -76,19 +76,19 @@ fn empty(visit: &Visit, name: &StreamName) -> Markup {
 /// Without `at`, it is live.
 fn player(stream: &StreamDescription, span: Span, at: Option<UnixMillis>) -> Markup {
     html! {
-        p.note.plain.unscripted { "The player needs JavaScript. A clip does not." }
+        p.note.plain.unscripted { "The player needs JavaScript. You can still download a clip." }
         div.scripted #player data-script=(PLAYER.link()) data-stream=(stream.name) data-id=(stream.id.0) data-start=[at.map(|at| at.0)] {
             div.screen {
                 video muted playsinline aria-label="Video" {}
                 div role="status" { p.note.bad #trouble {} p.note.warn #silence {} p.note.plain #notice {} }
             }
             div.heading {
-                p { span.label.plain #state { "loading" } " " a #shown title="Link to this picture" {} " " small #filmed {} }
+                p { span.label.plain #state { "loading" } " " a #shown title="Link to this frame" {} " " small #filmed {} }
                 p.buttons {
                     button #back { "−10 s" }
                     button #pause { "Pause" }
                     button #forward { "+10 s" }
-                    button #sound aria-pressed="false" { "Sound" }
+                    button #sound aria-pressed="false" { "Audio" }
                     button #full { "Full screen" }
                 }
             }

@@ -42,7 +42,10 @@ impl Default for Downloads {
 impl Downloads {
     fn begin(&self) -> Result<OwnedSemaphorePermit, PageError> {
         self.0.clone().try_acquire_owned().map_err(|_| {
-            PageError::unavailable(format!("this node is sending {DOWNLOADS_MAX} clips already: try again when one is done, or use `thalweg video clip`"))
+            PageError::unavailable(format!(
+                "this node is already sending {DOWNLOADS_MAX} clips: try again when one is done, or use `thalweg \
+                 video clip`"
+            ))
         })
     }
 }
@@ -79,7 +82,7 @@ pub(super) async fn download(visit: &Visit) -> Result<Response, PageError> {
 
 fn no_video() -> PageError {
     PageError::invalid(
-        "the stream has no video in that time, or none with a key frame: choose another time or a longer clip",
+        "the stream has no video with a key frame in that time range: choose another time or a longer clip",
     )
 }
 
@@ -88,7 +91,7 @@ async fn selection(visit: &Visit, reader: &Reader) -> Result<Selection, PageErro
     if length.is_zero() || length > LENGTH_MAX {
         let most = duration::format(LENGTH_MAX);
         return Err(PageError::invalid(format!(
-            "a clip lasts more than 0s and at most {most}: `thalweg video clip` cuts longer ones"
+            "the clip length must be more than 0s and at most {most}: use `thalweg video clip` for longer clips"
         )));
     }
     let from = match visit.query.when("from", visit.now)? {
@@ -96,7 +99,7 @@ async fn selection(visit: &Visit, reader: &Reader) -> Result<Selection, PageErro
         Some(When::Oldest) => reader.oldest().await?.ok_or_else(no_video)?.server_start(),
         Some(When::Newest) | None => {
             return Err(PageError::invalid(
-                "a clip begins in the past: write for example `14:05`, `-2min` or `oldest`",
+                "a clip must start in the past: enter a time such as `14:05`, `-2min` or `oldest`",
             ));
         }
     };
@@ -112,7 +115,8 @@ async fn first_fragments(mut cursor: Cursor) -> Result<Vec<Fragment>, PageError>
         firsts.extend(placed.needs_init.then_some(placed.fragment));
         if firsts.len() > FILES_MAX {
             return Err(PageError::invalid(format!(
-                "the codecs change {FILES_MAX} times or more in that time: see whether two cameras write into this stream"
+                "the codecs change {FILES_MAX} times or more in that time range: check whether two cameras are \
+                 writing to this stream"
             )));
         }
     }
@@ -122,7 +126,7 @@ async fn first_fragments(mut cursor: Cursor) -> Result<Vec<Fragment>, PageError>
 fn files(visit: &Visit, name: &StreamName, from: UnixMillis, firsts: &[Fragment]) -> Answer {
     let clip = visit.query.link("clip").with("from", time::format(from));
     let content = html! {
-        (Tone::Plain.note(html! { "The codecs or the size of the picture change in that time, so the clip has " (units::count(firsts.len(), "file")) "." }))
+        (Tone::Plain.note(html! { "The codecs or the resolution change in that time range, so the clip is split into " (units::count(firsts.len(), "file")) "." }))
         ol { @for first in firsts { li { p { a href=(clip.clone().with("first", first.number)) { "Download from " (units::instant(first.server_start())) } } } } }
     };
     Frame::of_stream(name, "video", "Clip").around(visit, content)

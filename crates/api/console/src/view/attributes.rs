@@ -14,16 +14,16 @@ pub(crate) fn facts(attributes: AttributeView<'_>) -> Markup {
     let Marks { producer_time_ms, key, is_tombstone } = attributes.marks();
     html! {
         @match producer_time_ms {
-            Some(time @ 0..=TIME_MS_MAX) => { (fact("Producer's time", units::exact_instant(UnixMillis(time.cast_unsigned())))) }
-            Some(time) => { (fact("Producer's time", format!("{time} ms since 1970"))) }
+            Some(time @ 0..=TIME_MS_MAX) => { (fact("Producer timestamp", units::exact_instant(UnixMillis(time.cast_unsigned())))) }
+            Some(time) => { (fact("Producer timestamp", format!("{time} ms since 1970"))) }
             None => {}
         }
         @match key {
-            OriginalKey::Binary(key) => { (fact("Key in Kafka", value(Some(key)))) }
-            OriginalKey::Null => { (fact("Key in Kafka", value(None))) }
+            OriginalKey::Binary(key) => { (fact("Kafka key", value(Some(key)))) }
+            OriginalKey::Null => { (fact("Kafka key", value(None))) }
             OriginalKey::PartitionKey => {}
         }
-        @if is_tombstone { (fact("Value in Kafka", value(None))) }
+        @if is_tombstone { (fact("Kafka value", value(None))) }
     }
 }
 

@@ -93,7 +93,7 @@ impl Render for Command {
         let has_nul = self.arguments.iter().any(|argument| argument.contains('\0'))
             || self.flags.iter().any(|flag| flag.contains(r"\x00"));
         html! {
-            @if has_nul { p.faint { "No command line can have this text, because it contains NUL." } }
+            @if has_nul { p.faint { "The command cannot be shown, because an argument contains a NUL character." } }
             @else { div.command { code { (self.to_string()) } button.copy type="button" { "Copy" } } }
         }
     }

@@ -111,7 +111,7 @@ pub(crate) fn name_filter(query: &Query, page: &'static str) -> Markup {
     html! {
         form.inline action=(Link::to(page)) role="search" {
             (hidden_fields(&query.link(page).without(&["name", "skip", "done"])))
-            input type="search" name="name" value=[query.get("name")] aria-label="Part of a name" placeholder="Part of a name";
+            input type="search" name="name" value=[query.get("name")] aria-label="Filter by name" placeholder="Filter by name";
             button { "Filter" }
         }
     }

@@ -110,7 +110,7 @@ pub(crate) fn strip(traffic: &StreamTraffic) -> Markup {
     html! {
         (drawing(image, STRIP_HEIGHT, &shapes))
         p.caption {
-            "Width is a shard’s part of the hash keys. Colour is its traffic, in records a second: stronger blue is busier, and orange is hot."
+            "Width shows each shard’s share of the hash keys. Colour shows its traffic in records per second: a stronger blue is busier, and orange is hot."
             @if is_summary { " Each stripe shows the busiest of its shards." }
         }
     }
@@ -141,9 +141,9 @@ pub(crate) fn family(image: &Image) -> Markup {
     };
     html! {
         section {
-            h2 { "Family tree" }
+            h2 { "Shard lineage" }
             (drawing(image, rows * GENERATION_HEIGHT, &all.iter().map(shape).collect::<Vec<_>>()))
-            p.caption { "Each shard lies below the shards that it was split or merged from. Grey ones are closed, and stay until their records expire." }
+            p.caption { "Each shard is drawn below the shards that it was split or merged from. Grey shards are closed, and stay until their records expire." }
         }
     }
 }

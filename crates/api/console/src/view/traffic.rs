@@ -46,8 +46,8 @@ pub(crate) fn verdict(visit: &Visit, all: &StreamTraffic, shard: &ShardTraffic) 
             @if let Some(heat) = shard.heat { ": it takes " (heat) }
             ". "
             @match cause(shard) {
-                Some((key, part)) => { "The key " (key_link(&stream.name, &key.partition_key)) " is " (units::percent(part)) " of that shard’s traffic." }
-                None if shard.advice.is_some() => { "No single key stands out." }
+                Some((key, part)) => { "The partition key " (key_link(&stream.name, &key.partition_key)) " accounts for " (units::percent(part)) " of that shard’s traffic." }
+                None if shard.advice.is_some() => { "No single partition key stands out." }
                 None => {}
             }
         }
@@ -55,7 +55,7 @@ pub(crate) fn verdict(visit: &Visit, all: &StreamTraffic, shard: &ShardTraffic) 
             p {
                 (advice) " "
                 @match advice {
-                    Advice::Split { .. } if stream.settings.mode == StreamMode::OnDemand => { "The stream is on demand, so it also splits by itself. " }
+                    Advice::Split { .. } if stream.settings.mode == StreamMode::OnDemand => { "The stream is in on-demand mode, so its shards also split automatically. " }
                     _ => {}
                 }
                 @if let Advice::Split { at, .. } = advice {

@@ -15,7 +15,7 @@ pub(super) fn render(query: &Query, image: &Image) -> Markup {
         form.search action="records" role="search" {
             input type="hidden" name="stream" value=(image.stream().name);
             input type="hidden" name="zone";
-            (field("key", "Key", query.exact("key"), "exactly this partition key"))
+            (field("key", "Partition key", query.exact("key"), "exact match"))
             (field("text", "Text or condition", query.get("text"), "any text, or total > 80 AND item = 'lamp'"))
             (field("at", "Around", query.get("at"), "12:00, -1h, 2026-12-20 08:30, oldest"))
             (field("shard", "Shard", query.get("shard"), "all"))

@@ -92,15 +92,15 @@ impl Listing<'_> {
             @for row in older { (self.row(visit, row)) }
         };
         let ways_on = html! {
-            @if let Some(place) = self.next(Direction::Newer) { a.button href=(newest.clone().with("after", place)) { @if self.is_search { "Go on, newer" } @else { "Newer" } } }
-            @if let Some(place) = self.next(Direction::Older) { a.button href=(newest.clone().with("before", place)) { @if self.is_search { "Go on, older" } @else { "Older" } } }
+            @if let Some(place) = self.next(Direction::Newer) { a.button href=(newest.clone().with("after", place)) { @if self.is_search { "Search newer" } @else { "Newer" } } }
+            @if let Some(place) = self.next(Direction::Older) { a.button href=(newest.clone().with("before", place)) { @if self.is_search { "Search older" } @else { "Older" } } }
         };
         html! {
             div.heading {
                 p #summary { (self.summary(count)) }
                 p.buttons {
                     @if self.found().flat_map(|found| &found.rows).any(|row| row.excerpt.starts_with(LETTER_START)) {
-                        a.button href=(Link::of_stream("letters", &self.image.stream().name)) { "As dead letters" }
+                        a.button href=(Link::of_stream("letters", &self.image.stream().name)) { "View as dead letters" }
                     }
                     (ways_on)
                     @if self.start != Start::NEWEST { a.button href=(newest) { "Newest" } }
@@ -116,12 +116,12 @@ impl Listing<'_> {
                 (Tone::Bad.note(html! { "Records of " (self.named(&shards)) " are missing here. " (text::message(error)) }))
             }
             @if !stale.is_empty() {
-                (Tone::Warn.note(html! { "The newest records of " (self.named(&stale)) " may be missing here. The replicas that answer have no leader, or are catching up. " a href="cluster" { "See the cluster" } }))
+                (Tone::Warn.note(html! { "The newest records of " (self.named(&stale)) " may be missing here. The reachable replicas have no leader or are still catching up. " a href="cluster" { "See the cluster" } }))
             }
             @if !self.similar_keys.is_empty() { (self.suggestions(visit)) }
             @else if count == 0 && self.follow_since.is_none() { (self.hints(visit)) }
             @if count > 0 || self.follow_since.is_some() {
-                div #records data-since=[self.follow_since] { (parts::table("Records", &["Arrived", "#Shard", "Key", "#Size", "Data"], rows)) }
+                div #records data-since=[self.follow_since] { (parts::table("Records", &["Arrived", "#Shard", "Partition key", "#Size", "Data"], rows)) }
                 p.pager { (ways_on) }
             }
         }
@@ -144,7 +144,7 @@ impl Listing<'_> {
     /// What was found, and what was read for it.
     fn summary(&self, count: usize) -> Markup {
         if self.follow_since.is_some() {
-            return html! { strong { "Following." } " New records appear on top; of a fast stream, only some." };
+            return html! { strong { "Following." } " New records appear at the top. On a busy stream, only some of them are shown." };
         }
         let read: u64 = self.found().map(|found| found.read_bytes).sum();
         let left: Option<u64> = self.found().map(|found| found.bytes_left).sum();
@@ -158,7 +158,7 @@ impl Listing<'_> {
                 [only] => { " in shard " (only.0) }
                 _ => { " in " (units::count(self.shards.len(), "shard")) }
             }
-            @if from.is_none() && until.is_none() { @if is_certain { ", which is all" } "." } @else {
+            @if from.is_none() && until.is_none() { @if is_certain { ", with nothing left to read" } "." } @else {
                 ", between " @if let Some(from) = from { (units::instant(from.time())) } @else { "the oldest record" }
                 " and " @if let Some(until) = until { (units::instant(until.time())) } @else { "now" } "."
             }
@@ -168,7 +168,7 @@ impl Listing<'_> {
     fn other_shards(&self, visit: &Visit) -> Markup {
         let (here, end) = (visit.query.link("records").without(&["before", "after"]), self.skipped + self.shards.len());
         Tone::Plain.note(html! {
-            "A page reads " (SHARDS_MAX) " shards, and these are " (self.skipped + 1) " to " (end) " of " (units::number(self.candidates as u64)) ". A key needs only its own. "
+            "A page reads at most " (SHARDS_MAX) " shards. Showing shards " (self.skipped + 1) " to " (end) " of " (units::number(self.candidates as u64)) ". A search by partition key reads only that key’s shards. "
             @if self.skipped > 0 { a href=(here.clone().with("skip", self.skipped.saturating_sub(SHARDS_MAX))) { "Previous shards" } " " }
             @if end < self.candidates { a href=(here.with("skip", end)) { "Next shards" } }
         })
@@ -177,7 +177,7 @@ impl Listing<'_> {
     fn suggestions(&self, visit: &Visit) -> Markup {
         let here = visit.query.link("records").without(&["text", "skip", "everywhere"]);
         Tone::Plain.note(html! {
-            "Do you mean the key "
+            "Did you mean the partition key "
             @for (place, key) in self.similar_keys.iter().take(SUGGESTIONS_MAX).enumerate() {
                 @if place > 0 { " or " }
                 a.key href=(here.clone().with("key", key)) { (text::line(key)) }
@@ -191,13 +191,13 @@ impl Listing<'_> {
         let here: Link = visit.query.link("records").without(&["before", "after", "skip"]);
         let is_read_whole = self.found().all(|found| found.reached.is_none());
         html! {
-            @if !is_read_whole { (Tone::Plain.note("The search has not read everything yet. It gives way to writers; go on to read more.")) }
-            @if self.condition.as_ref().is_some_and(|condition| is_read_whole || condition.contains("data.")) { (Tone::Plain.note(html! { "A record that lacks a member meets no comparison with it. A nested member needs its whole path, as in " code { "customer.id" } ". Members are named without " code { "data." } " before them." })) }
+            @if !is_read_whole { (Tone::Plain.note("The search stopped early so that it does not slow down writers. Continue the search to read more.")) }
+            @if self.condition.as_ref().is_some_and(|condition| is_read_whole || condition.contains("data.")) { (Tone::Plain.note(html! { "A comparison never matches a record that lacks the field. Refer to a nested field by its full path, such as " code { "customer.id" } ". Write field names without the " code { "data." } " prefix." })) }
             @if let Some(key) = visit.query.exact("key") {
                 (Tone::Plain.note(html! {
-                    p { "No record here has exactly the key “" code { (text::line(key)) } "”. " a href=(here.clone().without(&["key"]).with("text", key)) { "Search for it as a text" } "." }
+                    p { "No record here has exactly the partition key “" code { (text::line(key)) } "”. " a href=(here.clone().without(&["key"]).with("text", key)) { "Search for it as text" } "." }
                     @if self.candidates < self.image.shards().count() && !visit.query.has("shard") {
-                        p { "Only the shards that this key leads to were read. A producer can choose another one, by an explicit hash key. " a href=(here.with("everywhere", "on")) { "Look in all shards" } "." }
+                        p { "Only the shards that this partition key hashes to were read. A producer can choose a different shard with an explicit hash key. " a href=(here.with("everywhere", "on")) { "Search all shards" } "." }
                     }
                 }))
             }
