@@ -133,7 +133,7 @@ impl AdviserApi {
         let stream = catalog.stream_by_id(stream_id).map(|stream| stream.name.clone());
         let image = stream.and_then(|name| ConsumerGroupImage::of(&catalog, &name, &group).ok());
         // This node's catalog may be older or newer than that of the caller, who then asks again.
-        let other = || WireError::new(Reason::Unavailable, "this node has another revision of the consumer group");
+        let other = || WireError::new(Reason::Unavailable, "this node has a different revision of the consumer group");
         let image = image.filter(|image| image.group.generation == generation).ok_or_else(other)?;
         Ok((Tenure::new(&image, shard, term), image))
     }
@@ -201,7 +201,7 @@ impl AdviserApi {
         let listed = |group: &String| {
             kafka::local_members(&self.context, stream, group).map(|members| ListMembersResponse { members })
         };
-        let other = || WireError::new(Reason::Unavailable, "this node is not the coordinator of Kafka's groups");
+        let other = || WireError::new(Reason::Unavailable, "this node is not the Kafka group coordinator");
         Ok(ListKafkaMembersResponse {
             groups: request.groups.iter().map(listed).collect::<Option<_>>().ok_or_else(other)?,
         })

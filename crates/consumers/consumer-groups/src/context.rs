@@ -95,7 +95,7 @@ impl ConsumerGroupImage {
         let stream = find_stream(catalog, name)?;
         let found = stream.groups.get(group).cloned().ok_or_else(|| {
             let or_commit =
-                stream.settings.partitions.map_or("", |_| ", or let Kafka's clients commit an offset in it");
+                stream.settings.partitions.map_or("", |_| ", or commit an offset for it from a Kafka client");
             let text = format!("stream `{name}` has no consumer group `{group}`; create it first{or_commit}");
             WireError::new(Reason::GroupNotFound, text)
         })?;

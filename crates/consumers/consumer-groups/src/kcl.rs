@@ -84,7 +84,7 @@ impl KclReports {
 async fn tell(parts: &Parts, address: &str, reports: &[KclReport]) {
     for some in reports.chunks(SHARED_AT_ONCE_MAX) {
         if let Err(error) = parts.node.client.share_kcl_reports(address, some.to_vec(), SHARE_TIMEOUT).await {
-            tracing::debug!(address, %error, "a node did not get the reports of KCL applications");
+            tracing::debug!(address, %error, "cannot send KCL application reports to a node");
             return;
         }
     }

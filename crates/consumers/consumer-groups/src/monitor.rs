@@ -105,10 +105,10 @@ impl ConsumerGroupMonitor {
         if let GroupTrouble::Stalled { shard, member: member @ None } = &mut trouble {
             *member = self.kafka_reader(&stream, &group, *shard).await;
         }
-        tracing::warn!(%stream, group, ?trouble, "a consumer group does not keep up");
+        tracing::warn!(%stream, group, ?trouble, "a consumer group is not keeping up");
         let note = CatalogOperation::NoteGroup { stream, group, trouble };
         if let Err(error) = (self.adviser.parts().node.change)(note).await {
-            tracing::debug!(%error, "the trouble of a consumer group is not in the event log");
+            tracing::debug!(%error, "cannot record a consumer group's problem in the event log");
         }
     }
 

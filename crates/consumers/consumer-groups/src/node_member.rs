@@ -75,7 +75,7 @@ pub enum MemberError {
     #[error("{0}")]
     Shard(CallError),
     /// This node does not hold the shard.
-    #[error("this node has lost {0}")]
+    #[error("this node has lost its lease on {0}")]
     Lost(ShardId),
 }
 
@@ -103,7 +103,7 @@ impl NodeMember {
     pub fn join(parts: &Parts, stream: &StreamName, group: &str, name: &str) -> Result<NodeMember, WireError> {
         let context = Context::new(parts.clone());
         let image = context.find(stream, group)?;
-        let stops = || WireError::new(Reason::Unavailable, "the node stops");
+        let stops = || WireError::new(Reason::Unavailable, "the node is stopping");
         let open = context.parts.worker_calls.begin().ok_or_else(stops)?;
         let call = (context.parts.node.clock.now().0, context.next_call());
         let (held, finished, problem) = Default::default();
@@ -187,11 +187,11 @@ impl NodeMember {
         let image = self.state.lock().image.clone();
         let advice = match self.context.cursors(&image.stream.name).advise(request).await {
             Ok(advice) if advice.replaced => {
-                return Err(MemberError::Over(format!("another process works as `{}`", self.name)));
+                return Err(MemberError::Over(format!("another process has joined as `{}`", self.name)));
             }
             Ok(advice) => advice,
             Err(error) => {
-                tracing::debug!(group = image.group.name, %error, "no advice");
+                tracing::debug!(group = image.group.name, %error, "cannot get the shard assignment");
                 return Ok(());
             }
         };
@@ -269,7 +269,7 @@ impl NodeMember {
             let progress = Progress { done: held.done, note: held.note.clone(), is_finished: false };
             let released = self.advance(shard, &held, progress, true).await;
             if let Err(error) = released {
-                tracing::debug!(%shard, %error, "a shard was not given back");
+                tracing::debug!(%shard, %error, "cannot release a shard");
             }
             self.state.lock().held.remove(&shard);
         });

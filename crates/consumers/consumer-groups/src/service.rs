@@ -61,7 +61,7 @@ impl ConsumerGroupApi {
             counts: Some(more.into()),
         };
         if let Err(error) = self.0.cursors(stream).add_counts(request).await {
-            tracing::warn!(%stream, group, %error, "records are missing in the counts of a reader");
+            tracing::warn!(%stream, group, %error, "cannot update a reader's record counts, so they will be too low");
         }
     }
 
@@ -114,7 +114,7 @@ impl ConsumerGroupApi {
         let operation = match &request.shard_start {
             Some(start) => {
                 if !self.knows(FeatureLevel::INCIDENTS).await {
-                    return Err(not_upgraded(Reason::InUse, "moves in one shard"));
+                    return Err(not_upgraded(Reason::InUse, "seeks in a single shard"));
                 }
                 let image = self.0.find(&stream, &group)?;
                 let (shard, after) = starts::in_shard(&self.0, &image.stream, start).await?;
@@ -166,7 +166,7 @@ impl ConsumerGroupApi {
 /// The name of a group that is no job. Jobs have calls of their own.
 pub(crate) fn of_application(group: String) -> Result<String, WireError> {
     if group.contains(':') {
-        let text = format!("there is no consumer group `{}`: names have no colon", visible(&group));
+        let text = format!("there is no consumer group `{}`: group names cannot contain a colon", visible(&group));
         return Err(WireError::new(Reason::GroupNotFound, text));
     }
     Ok(group)

@@ -33,7 +33,7 @@ pub(crate) async fn newest(context: &Context, stream: &Stream) -> HandledRecords
         match read(context, stream, shard, Position::Latest).await {
             Ok(page) => Some((shard, before(&page))),
             Err(error) => {
-                tracing::debug!(%shard, %error, "a consumer group starts by time");
+                tracing::debug!(%shard, %error, "cannot read the shard's latest position; starting by timestamp");
                 None
             }
         }
@@ -69,7 +69,7 @@ pub(crate) async fn in_shard(
             GroupStart::Latest => Position::Latest,
             GroupStart::At(time) => Position::AtTime(time),
         },
-        None => return Err(WireError::new(Reason::InvalidArgument, "`shard_start` does not say where")),
+        None => return Err(WireError::new(Reason::InvalidArgument, "`shard_start` must specify a position")),
     };
     match read(context, stream, shard, position).await {
         Ok(page) => Ok((shard, before(&page))),

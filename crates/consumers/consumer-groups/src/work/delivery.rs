@@ -67,7 +67,7 @@ impl Lease {
                 Ok(page) => page,
                 // A new lease would deliver the records before the damage again, and meet it too.
                 Err(error @ TailError::Damaged { .. }) => {
-                    tracing::warn!(group = self.image.group.name, %error, "a consumer group cannot go on");
+                    tracing::warn!(group = self.image.group.name, %error, "damaged data blocks a consumer group");
                     tokio::time::sleep(DAMAGE_PAUSE).await;
                     tail = tail_from(position);
                     continue;

@@ -143,7 +143,7 @@ impl Lease {
                 }
                 Err(_) if due.is_over => return LeaseEnd::Over,
                 Err(error) => {
-                    tracing::debug!(shard = %self.shard, %error, "an acknowledgement is repeated");
+                    tracing::debug!(shard = %self.shard, %error, "cannot save an acknowledgement; retrying");
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
             }
@@ -188,8 +188,9 @@ impl Lease {
         let Ack { lease, up_to, sub_sequence_number } = ack;
         let place = (thalweg_proto::convert::sequence_number(up_to)?, *sub_sequence_number);
         let borrowed = self.progress.lock().acknowledge(place).map_err(|NotDelivered| {
-            let text =
-                format!("`{up_to}` was not delivered with the lease {lease}: acknowledge records of its batches");
+            let text = format!(
+                "`{up_to}` was not delivered under lease {lease}: acknowledge only records received under that lease"
+            );
             WireError::new(Reason::InvalidArgument, text)
         })?;
         self.outbox.room.give_back(borrowed);
@@ -217,7 +218,7 @@ impl Lease {
 fn end_of(due: &Due) -> Option<LeaseEnd> {
     match due {
         Due { finish: true, .. } => Some(LeaseEnd::Finished),
-        Due { release: true, .. } => Some(LeaseEnd::Lost("the shard was given back".to_owned())),
+        Due { release: true, .. } => Some(LeaseEnd::Lost("the shard was released".to_owned())),
         Due { is_over: true, .. } => Some(LeaseEnd::Over),
         _ => None,
     }

@@ -75,7 +75,7 @@ async fn join(
         0 => UNACKED_BYTES_DEFAULT,
         bytes => bytes.min(UNACKED_BYTES_MAX),
     });
-    let _open = context.parts.worker_calls.begin().ok_or_else(|| calls_ended("stops"))?;
+    let _open = context.parts.worker_calls.begin().ok_or_else(|| calls_ended("is stopping"))?;
     // A caller that may not read the stream does not learn which groups it has.
     let known = context.parts.node.catalog.borrow().stream(&stream).map(|known| known.id);
     known.map_or(Ok(()), |known| permit.check(known, RecordUse::Read))?;
@@ -106,7 +106,7 @@ fn check_member(name: &str) -> Result<(), WireError> {
     match name.len() {
         1..=MEMBER_BYTES_MAX => Ok(()),
         0 => Err(invalid("`member` is missing: give the worker a name that it keeps when it restarts")),
-        bytes => Err(invalid(&format!("`member` has {bytes} bytes; it may have {MEMBER_BYTES_MAX}"))),
+        bytes => Err(invalid(&format!("`member` has {bytes} bytes; the maximum is {MEMBER_BYTES_MAX}"))),
     }
 }
 
@@ -157,7 +157,7 @@ impl MemberSession {
                 group,
                 member,
                 shards,
-                "the connection of a worker broke; its shards wait for it"
+                "a worker disconnected; its shards stay reserved in case it reconnects"
             );
         }
         if let Err(error) = &ended
@@ -206,7 +206,7 @@ impl MemberSession {
                 _ = heartbeats.tick(), if self.join.heartbeats => outbox.send_heartbeat(),
                 changed = catalog.changed() => match changed {
                     Ok(()) => self.follow_catalog()?,
-                    Err(_) => return Err(calls_ended("stops")),
+                    Err(_) => return Err(calls_ended("is stopping")),
                 },
                 _ = ending.wait_for(|ending| *ending), if !self.is_ending => {
                     self.is_ending = true;
@@ -215,11 +215,11 @@ impl MemberSession {
                 }
                 broken = outbox.broken() => return broken.map_or(Ok(SessionEnd::Broken), Err),
                 ended = calls_end.wait_for(Option::is_some) => {
-                    return Err(calls_ended(ended.ok().and_then(|why| *why).unwrap_or("stops")));
+                    return Err(calls_ended(ended.ok().and_then(|why| *why).unwrap_or("is stopping")));
                 }
             }
         }
-        Err(calls_ended("stops"))
+        Err(calls_ended("is stopping"))
     }
 
     fn handle(&mut self, request: WorkRequest) -> Result<(), WireError> {
@@ -236,16 +236,16 @@ impl MemberSession {
                 Ok(())
             }
             Some(Heartbeat(_)) => Ok(()),
-            Some(Joined(_)) => Err(invalid("`join` is the first message of a call, and only that")),
-            None => Err(invalid("this version does not know the message")),
+            Some(Joined(_)) => Err(invalid("`join` is allowed only as the first message of a call")),
+            None => Err(invalid("this node's version does not support the message type")),
         }
     }
 
     /// A lease that the client names; `None` if it has ended, which the client may not have read yet.
     fn lease(&self, id: u64) -> Result<Option<&Arc<Lease>>, WireError> {
         match id {
-            0 => Err(invalid("`lease` is missing: it is the one of the batch")),
-            id if id >= self.next_lease => Err(invalid(&format!("there was no lease {id} in this call"))),
+            0 => Err(invalid("`lease` is missing: copy it from the batch")),
+            id if id >= self.next_lease => Err(invalid(&format!("lease {id} was not granted in this call"))),
             id => Ok(self.leases.get(&id)),
         }
     }
@@ -282,7 +282,7 @@ impl MemberSession {
             Ok(advice) => advice,
             Err(error) => {
                 // The member keeps what it holds.
-                tracing::debug!(group = self.join.group, %error, "no advice");
+                tracing::debug!(group = self.join.group, %error, "cannot get the shard assignment");
                 return Ok(());
             }
         };
@@ -377,5 +377,5 @@ impl MemberSession {
 }
 
 fn calls_ended(why: &str) -> WireError {
-    WireError::new(Reason::Unavailable, format!("this node {why}: join again at another one"))
+    WireError::new(Reason::Unavailable, format!("this node {why}: rejoin through another node"))
 }
