@@ -121,7 +121,7 @@ impl Dispatcher {
             let text = match Function::is_name(name) {
                 true => format!("there is no function `{name}`: create it with `thalweg function create {name}`"),
                 false => {
-                    format!("`{}` is not the name of a function", visible(&name.chars().take(80).collect::<String>()))
+                    format!("`{}` is not a valid function name", visible(&name.chars().take(80).collect::<String>()))
                 }
             };
             WireError::new(Reason::InvalidArgument, text)
@@ -144,14 +144,18 @@ impl Dispatcher {
     ) -> Result<Outcome, WireError> {
         let function = self.find(name).await?;
         if event.len() > EVENT_BYTES_MAX {
-            let text = format!("the event has {} bytes, and may have {EVENT_BYTES_MAX}", event.len());
+            let text = format!("event size {} exceeds the maximum of {EVENT_BYTES_MAX} bytes", event.len());
             return Ok(Outcome::Error(payload::error("RequestTooLarge", &text)));
         }
         let Some((node, other)) = self.other_node(name, is_forwarded) else {
             return self.invoke_here(&function, event, timeout).await;
         };
-        let at_node =
-            |error: WireError| format!("node {} has the inbox of function `{name}`: {}", node.0, error.message);
+        let at_node = |error: WireError| {
+            format!(
+                "the call to node {}, which hosts the inbox of function `{name}`, failed: {}",
+                node.0, error.message
+            )
+        };
         Ok(match self.while_up(node, other.invoke(name, event, timeout)).await {
             Ok(outcome) => outcome,
             Err(error) if error.perhaps_applied() => Outcome::Lost(at_node(error)),
@@ -191,7 +195,8 @@ impl Dispatcher {
         let function = self.find(name).await?;
         if function.url.is_some() {
             let text = format!(
-                "the nodes call function `{name}` at its address: remove that with `thalweg function put {name}`"
+                "function `{name}` is invoked at its URL, so runtimes cannot connect to it: remove the URL with \
+                 `thalweg function put {name}`"
             );
             return Err(WireError::new(Reason::InvalidArgument, text));
         }
@@ -276,7 +281,7 @@ impl Dispatcher {
         let down = async { drop(peers.wait_for(|up| !up.contains(&node)).await) };
         tokio::select! {
             answer = call => answer,
-            () = down => Err(WireError::new(Reason::OutcomeUnknown, format!("node {} does not answer", node.0))),
+            () = down => Err(WireError::new(Reason::OutcomeUnknown, format!("node {} is not responding", node.0))),
         }
     }
 
@@ -326,7 +331,7 @@ impl Dispatcher {
 }
 
 fn stops() -> WireError {
-    WireError::new(Reason::Unavailable, "this node stops")
+    WireError::new(Reason::Unavailable, "this node is stopping")
 }
 
 #[cfg(test)]

@@ -51,11 +51,12 @@ pub fn has_failed(reply: &Reply) -> bool {
 pub enum NotSent {
     /// The event has so many bytes that the emulator would cut it.
     #[error(
-        "the event has {0} bytes, and an emulator takes {EVENT_BYTES_MAX}: use `thalweg function run` for larger ones"
+        "event size {0} exceeds the emulator's maximum of {EVENT_BYTES_MAX} bytes: use `thalweg function run` for \
+         larger events"
     )]
     TooLarge(usize),
     /// No server is behind the address.
-    #[error("the function's address answers no request: start its emulator")]
+    #[error("no server responds at the function's URL: start its emulator")]
     Down,
 }
 
@@ -118,7 +119,7 @@ impl Emulator {
 
 fn outcome(reply: Reply) -> Outcome {
     let text = || error_text(reply.masked().as_bytes());
-    let said = || format!("the function's address answers {}: {}", reply.status, text());
+    let said = || format!("the function's URL returned {}: {}", reply.status, text());
     match Api::Function.meaning(CallOutcome::Status(reply.status)) {
         Meaning::Done if reply.is_cut => Outcome::Error(payload::too_large()),
         Meaning::Done if !has_failed(&reply) => Outcome::Answer(reply.body),
@@ -149,7 +150,7 @@ mod tests {
         assert_eq!(meaning(200, r#"{"errorMessage":"only a member"}"#), "answer");
         assert_eq!(meaning(200, r#"{"errorMessage":"no","errorType":"ValueError"}"#), "ValueError: no");
         assert_eq!(meaning(200, "Task timed out after 3.00 s"), "Runtime.Unknown: Task timed out after 3.00 s");
-        assert_eq!(meaning(502, ""), "Runtime.Unknown: the function's address answers 502: no text");
+        assert_eq!(meaning(502, ""), "Runtime.Unknown: the function's URL returned 502: no error message");
         assert_eq!([400, 404, 429].map(|status| meaning(status, "")), ["not started"; 3]);
     }
 }

@@ -158,7 +158,7 @@ impl Inbox {
         tokio::select! {
             biased;
             () = self.source_left.notified() => {
-                return Outcome::NotStarted(format!("the jobs of function `{}` have changed: try again", self.name));
+                return Outcome::NotStarted(format!("the jobs that call `{}` have changed: try again", self.name));
             }
             handed = loan.during(self.hand_over(taken)) => if handed.is_err() {
                 return self.full();
@@ -171,7 +171,7 @@ impl Inbox {
             biased;
             Ok(outcome) = answer => outcome,
             () = tokio::time::sleep(timeout) => Outcome::Error(payload::timed_out(timeout)),
-            () = is_open.closed() => Outcome::Lost(format!("the connection to a runtime of `{}` is lost", self.name)),
+            () = is_open.closed() => Outcome::Lost(format!("the connection to a runtime of `{}` was lost", self.name)),
         };
         self.runtimes.lock().seen_at = Some(Instant::now());
         outcome
@@ -226,7 +226,7 @@ impl Inbox {
     ) -> Outcome {
         let waiting = Counted::among(&self.waiting);
         let Ok(_call) = tokio::time::timeout(BUSY_WAIT, calls.acquire()).await else {
-            let remedy = "raise its `--concurrency` if its address takes more calls at a time";
+            let remedy = "raise its `--concurrency` if its server can handle more concurrent calls";
             return Outcome::NotStarted(format!("function `{}` is busy: {remedy}", self.name));
         };
         drop(waiting);

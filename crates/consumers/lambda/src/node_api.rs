@@ -100,7 +100,7 @@ impl NodeApi {
         if let Some(finish) = asked.report(name, body).await
             && let Err(error) = self.dispatcher.finish(finish).await
         {
-            tracing::debug!(%error, "the answer of a runtime is lost");
+            tracing::debug!(%error, "cannot pass on a runtime's response");
         }
         accepted()
     }
@@ -113,14 +113,16 @@ impl NodeApi {
                 return Err(refusal(StatusCode::SERVICE_UNAVAILABLE, &error.message));
             }
             Err(error) if auth != Auth::Required => {
-                let why = format!("{}; AWS_LAMBDA_RUNTIME_API names it as HOST:PORT/functions/NAME", error.message);
+                let why =
+                    format!("{}; AWS_LAMBDA_RUNTIME_API must have the form HOST:PORT/functions/NAME", error.message);
                 // Runtimes print only the status.
-                tracing::info!(why, "a runtime is refused");
+                tracing::info!(why, "rejected a runtime");
                 return Err(refusal(StatusCode::NOT_FOUND, &why));
             }
             _ => {
-                "the function or its secret is wrong: set AWS_LAMBDA_RUNTIME_API to HOST:PORT/functions/NAME/SECRET with \
-                 the secret of `thalweg function change NAME --new-secret`, or use `thalweg function run`"
+                "the function name or its secret is wrong: set AWS_LAMBDA_RUNTIME_API to \
+                 HOST:PORT/functions/NAME/SECRET with the secret from `thalweg function change NAME --new-secret`, \
+                 or use `thalweg function run`"
             }
         };
         let peer = head.extensions.get::<Peer>().copied();
@@ -153,7 +155,7 @@ impl NodeApi {
                     return refusal(StatusCode::SERVICE_UNAVAILABLE, &error.message);
                 }
                 Err(error) if error.reason == Reason::InvalidArgument => {
-                    tracing::info!(why = error.message, "a runtime is refused");
+                    tracing::info!(why = error.message, "rejected a runtime");
                     return refusal(StatusCode::NOT_FOUND, &error.message);
                 }
                 Err(_) => tokio::time::sleep(RETRY_PAUSE).await,

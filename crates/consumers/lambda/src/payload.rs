@@ -45,12 +45,12 @@ pub(crate) fn timed_out(timeout: Duration) -> Bytes {
 }
 
 pub(crate) fn too_large() -> Bytes {
-    error("Function.ResponseSizeTooLarge", &format!("the answer has more than {ANSWER_BYTES_MAX} bytes"))
+    error("Function.ResponseSizeTooLarge", &format!("the response exceeds the maximum of {ANSWER_BYTES_MAX} bytes"))
 }
 
 /// `how` continues the words "the runtime".
 pub(crate) fn runtime_ended(how: &str) -> Bytes {
-    error("Runtime.ExitError", &format!("the runtime {how} before it answered"))
+    error("Runtime.ExitError", &format!("the runtime {how} before it responded"))
 }
 
 /// The error of a function in one short line.
@@ -61,7 +61,7 @@ pub fn error_text(payload: &[u8]) -> String {
         _ => String::from_utf8_lossy(&payload[..payload.len().min(4 * SHOWN_CHARS_MAX)]).into_owned(),
     };
     match text.trim() {
-        "" => "no text".to_owned(),
+        "" => "no error message".to_owned(),
         text => visible(&text.chars().take(SHOWN_CHARS_MAX).collect::<String>()).to_string(),
     }
 }

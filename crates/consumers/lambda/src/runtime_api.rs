@@ -95,7 +95,7 @@ pub(crate) fn refusal(status: StatusCode, why: &str) -> Response {
 }
 
 pub(crate) fn unknown_path() -> Response {
-    refusal(StatusCode::NOT_FOUND, "this is no request of the Runtime API; extensions and snapshots are not supported")
+    refusal(StatusCode::NOT_FOUND, "unknown Runtime API request; extensions and snapshots are not supported")
 }
 
 /// A page could take invocations away, and runtimes are no pages.

@@ -61,12 +61,18 @@ fn define(given: Function, secret: String) -> Result<thalweg_catalog::Function, 
     let has_user = Url::parse(&given.url).is_ok_and(|url| !url.username().is_empty() || url.password().is_some());
     let is_secret = SECRET_CHARS.contains(&secret.len()) && secret.bytes().all(|byte| byte.is_ascii_alphanumeric());
     let mistakes = [
-        (!TIMEOUT_MS.contains(&timeout_ms), "the timeout of a function may be 100ms to 15min"),
-        (!CONCURRENCY.contains(&concurrency), "the concurrency of a function may be 1 to 256"),
-        (given.url.is_empty() && concurrency != 1, "a concurrency needs an address: start more runtimes instead"),
-        (has_user, "the address has a user or a password, which `describe` would show: leave them out"),
-        (!secret.is_empty() && !is_secret, "a secret has 32 to 128 letters and digits"),
-        (!secret.is_empty() && !given.url.is_empty(), "a secret is for runtimes: a function with an address has none"),
+        (!TIMEOUT_MS.contains(&timeout_ms), "the function timeout must be between 100ms and 15min"),
+        (!CONCURRENCY.contains(&concurrency), "the function concurrency must be between 1 and 256"),
+        (
+            given.url.is_empty() && concurrency != 1,
+            "concurrency applies only to a function with a URL: start more runtimes instead",
+        ),
+        (has_user, "the URL contains a user name or password, which `describe` would reveal: remove them"),
+        (!secret.is_empty() && !is_secret, "the secret must consist of 32 to 128 letters and digits"),
+        (
+            !secret.is_empty() && !given.url.is_empty(),
+            "a function with a URL cannot have a secret, because only runtimes use it",
+        ),
     ];
     if let Some((_, text)) = mistakes.into_iter().find(|(is_made, _)| *is_made) {
         return Err(invalid(text));
@@ -166,7 +172,7 @@ impl FunctionService for FunctionApi {
         // A job may have been deleted at another node a moment ago.
         let catalog = self.jobs.catalog_soon(|catalog| used_by(&name, &uses(catalog, &all)).is_empty()).await;
         if let Some(job) = used_by(&name, &uses(&catalog, &all)).first() {
-            let text = format!("`{job}` calls the function `{name}`: change or delete that first");
+            let text = format!("`{job}` calls the function `{name}`: change or delete that job first");
             return Err(WireError::new(Reason::InUse, text).into());
         }
         (self.change)(CatalogOperation::DeleteFunction { name }).await?;
@@ -215,12 +221,12 @@ mod tests {
         let pulled = Function { name: "mail".to_owned(), ..Function::default() };
         let called = Function { url: "http://mail:8080".to_owned(), ..pulled.clone() };
         for (given, secret, said) in [
-            (Function { timeout_ms: Some(0), ..pulled.clone() }, "", "100ms to 15min"),
+            (Function { timeout_ms: Some(0), ..pulled.clone() }, "", "100ms and 15min"),
             (Function { concurrency: Some(2), ..pulled.clone() }, "", "start more runtimes"),
-            (Function { concurrency: Some(0), ..called.clone() }, "", "1 to 256"),
+            (Function { concurrency: Some(0), ..called.clone() }, "", "1 and 256"),
             (Function { url: "http://a:b@mail".to_owned(), ..called.clone() }, "", "password"),
             (pulled, "short", "32 to 128"),
-            (called, &"a".repeat(32), "for runtimes"),
+            (called, &"a".repeat(32), "only runtimes use it"),
         ] {
             let error = define(given, secret.to_owned()).unwrap_err().message;
             assert!(error.contains(said), "{error}");
