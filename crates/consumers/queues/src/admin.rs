@@ -47,9 +47,9 @@ impl QueueApi {
     /// A queue decides its start once in each shard, so it could not wait for a later time.
     fn start(&self, start: Option<v1::GroupStart>) -> Result<GroupStart, WireError> {
         match wire::group_start(start) {
-            GroupStart::At(time) if time.0 > self.node.clock.now().0 + CLOCKS_DIFFER_MS => {
-                Err(invalid("a queue cannot start in the future; give an earlier time, or start at the latest record"))
-            }
+            GroupStart::At(time) if time.0 > self.node.clock.now().0 + CLOCKS_DIFFER_MS => Err(invalid(
+                "a queue cannot start in the future; specify an earlier time, or start at the latest record",
+            )),
             start => Ok(start),
         }
     }
@@ -64,7 +64,7 @@ impl QueueApi {
         in_range("delay_ms", timing.delay_ms(), 0..=VISIBILITY_MS_MAX)?;
         in_range("time_limit_ms", timing.time_limit_ms(), 0..=VISIBILITY_MS_MAX)?;
         if timing.delay_ms().max(timing.time_limit_ms()) > 0 && !self.node.has_level(FeatureLevel::MANAGED_JOBS).await {
-            return Err(not_upgraded(Reason::InUse, "delays and time limits of queues"));
+            return Err(not_upgraded(Reason::InUse, "queue delays and time limits"));
         }
         definition.delay_ms = timing.delay_ms.unwrap_or(definition.delay_ms);
         definition.time_limit_ms = timing.time_limit_ms.unwrap_or(definition.time_limit_ms);
@@ -103,9 +103,9 @@ impl QueueApi {
             true if request.if_missing || (is_same && found.group.start == start) => {
                 return Ok(v1::CreateQueueResponse { queue: to_message(&found.stream, &found.group), existed: true });
             }
-            true => "with other settings; change that one, or choose another name".to_owned(),
+            true => "with different settings; change the existing queue, or choose another name".to_owned(),
         };
-        Err(WireError::new(Reason::AlreadyExists, format!("queue `{name}` exists already, {problem}")))
+        Err(WireError::new(Reason::AlreadyExists, format!("queue `{name}` already exists {problem}")))
     }
 
     /// Opens a queue in its shards, which count its records from then on. Otherwise the first receive does that.
@@ -120,7 +120,8 @@ impl QueueApi {
         let mut attempts = 0;
         loop {
             let found = self.jobs.find(&request.queue).await?;
-            let before = found.group.queue().ok_or_else(|| invalid("the queue is of a newer version"))?;
+            let before =
+                found.group.queue().ok_or_else(|| invalid("the queue was defined by a newer version of Thalweg"))?;
             let definition = changed(before, request.settings, (&request.set_tags, &request.remove_tags))?;
             let definition = self.timed(definition, request.timing).await?.to_json();
             let version = found.job.version;
@@ -140,7 +141,7 @@ impl QueueApi {
         let found = self.jobs.find(&request.queue).await?;
         // A node of an earlier version would go on handing out records.
         if request.paused && !self.node.has_level(FeatureLevel::MANAGED_JOBS).await {
-            return Err(not_upgraded(Reason::InUse, "pauses of queues"));
+            return Err(not_upgraded(Reason::InUse, "requests to pause a queue"));
         }
         let changed = self.jobs.change(&found, JobChange::Pause(request.paused)).await?;
         Ok(v1::PauseQueueResponse { queue: message(&changed) })

@@ -35,7 +35,7 @@ fn check(what: &What) -> Result<(), WireError> {
     match what {
         What::Extend(request) => in_range("visibility_ms", request.visibility_ms, 0..=VISIBILITY_MS_MAX),
         What::Reject(request) if request.give_up && (request.unhandled || request.delay_ms.is_some()) => {
-            Err(invalid("records that are given up do not come again: leave out `unhandled` and `delay_ms`"))
+            Err(invalid("dead-lettered records are not redelivered: omit `unhandled` and `delay_ms`"))
         }
         What::Reject(request) => in_range("delay_ms", request.delay_ms.unwrap_or(0), 0..=VISIBILITY_MS_MAX),
         What::Ack(_) | What::Restore(_) => Ok(()),
@@ -46,19 +46,23 @@ fn check(what: &What) -> Result<(), WireError> {
 fn shard_of(text: &str, image: &QueueImage, dead_letters: bool) -> Result<ShardId, (ReceiptFailure, &'static str)> {
     if dead_letters && let Ok(number) = text.parse::<SequenceNumber>() {
         let shard = image.stream.visible_shard(number.shard()).map(|shard| shard.id);
-        return shard.ok_or((ReceiptFailure::NotInFlight, "the record has expired, or is of another stream"));
+        return shard.ok_or((ReceiptFailure::NotInFlight, "the record has expired or belongs to another stream"));
     }
-    let receipt =
-        Receipt::parse(text).ok_or((ReceiptFailure::Invalid, "this is no receipt; give one from a receive"))?;
+    let receipt = Receipt::parse(text)
+        .ok_or((ReceiptFailure::Invalid, "invalid receipt; use one that a receive call returned"))?;
     match (receipt.is_dead_letter, dead_letters) {
-        (true, false) => Err((ReceiptFailure::Invalid, "this is the receipt of a dead letter; use the call for those")),
-        (false, true) => Err((ReceiptFailure::Invalid, "this is no receipt of a dead letter")),
-        _ if image.is_older_than(receipt.generation, receipt.shard) => {
-            Err((ReceiptFailure::Unknown, "this node does not know the shard of the record, or the queue's move, yet"))
+        (true, false) => {
+            Err((ReceiptFailure::Invalid, "this receipt belongs to a dead letter; use the dead-letter operations"))
         }
-        _ if receipt.generation != image.group.generation => {
-            Err((ReceiptFailure::NotInFlight, "the receipt is of another queue, or from before this one was moved"))
-        }
+        (false, true) => Err((ReceiptFailure::Invalid, "this receipt does not belong to a dead letter")),
+        _ if image.is_older_than(receipt.generation, receipt.shard) => Err((
+            ReceiptFailure::Unknown,
+            "this node does not yet know about the record's shard or the queue's latest seek",
+        )),
+        _ if receipt.generation != image.group.generation => Err((
+            ReceiptFailure::NotInFlight,
+            "the receipt belongs to another queue, or was issued before this queue's latest seek",
+        )),
         _ if image.stream.visible_shard(receipt.shard).is_none() => {
             Err((ReceiptFailure::NotInFlight, "the record has expired"))
         }
