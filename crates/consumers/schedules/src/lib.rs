@@ -46,15 +46,18 @@ pub enum ScheduleError {
     #[error("there is no schedule `{}`; `thalweg sql schedule ls` lists them", visible(.0))]
     NotFound(String),
     /// Another one has this name.
-    #[error("another schedule is called `{0}`: delete it first, or use a new name")]
+    #[error("schedule `{0}` already exists: delete it first, or use another name")]
     Exists(String),
     /// Rows of a window may be written already, and another query would have other rows.
-    #[error("schedule `{0}` has begun a window: try again when that is done, or delete the schedule if it fails")]
+    #[error(
+        "schedule `{0}` is processing a window: try again when it has finished, or delete the schedule if the window \
+         keeps failing"
+    )]
     Busy(String),
     /// It cannot be resumed, because a stream that it reads or writes is missing or not open.
     #[error(
-        "schedule `{name}` cannot work, because its stream `{stream}` does not exist or is not open: restore or create the \
-         stream, or at a standby run `thalweg standby open`, and then resume"
+        "schedule `{name}` cannot run, because its stream `{stream}` does not exist or is not open: restore or \
+         create the stream (on a standby, run `thalweg standby promote`), and then resume the schedule"
     )]
     StreamMissing {
         /// The schedule.
@@ -63,7 +66,7 @@ pub enum ScheduleError {
         stream: StreamName,
     },
     /// Its item cannot be decoded.
-    #[error("schedule `{}` is damaged, or of a newer version; delete it or upgrade: {why}", visible(name))]
+    #[error("schedule `{}` is damaged or was written by a newer version; delete it or upgrade: {why}", visible(name))]
     Unreadable {
         /// The schedule.
         name: String,

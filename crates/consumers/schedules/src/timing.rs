@@ -37,11 +37,11 @@ impl Timing {
         } else if self.over_ms < self.every_ms {
             "--over must not be shorter than --every"
         } else if self.over_ms.saturating_add(self.delay_ms) > SPAN_MS_MAX {
-            "a window and its delay may have 365 days"
+            "the window length plus the delay must not exceed 365 days"
         } else if self.delay_ms > 0 && self.by.is_none() {
-            "--delay waits for records that are late by their own time: name its column with --by"
+            "--delay applies only to event-time windows: specify the timestamp column with --by"
         } else if self.delay_ms == 0 && self.by.is_some() {
-            "--by needs --delay: how late a record may arrive"
+            "--by needs --delay, which sets how late a record may arrive"
         } else {
             return Ok(());
         };
