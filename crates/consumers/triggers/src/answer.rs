@@ -37,7 +37,7 @@ pub(crate) fn meaning_of_call(protocol: Protocol, result: &Result<Reply, NoReply
     };
     let reason = || match result {
         Ok(reply) => reply.told_of("the receiver"),
-        Err(NoReply::TimedOut(waited)) => format!("the receiver has not answered within {}", duration::format(*waited)),
+        Err(NoReply::TimedOut(waited)) => format!("the receiver did not respond within {}", duration::format(*waited)),
         Err(error) => error.told_of("the receiver"),
     };
     match (api.meaning(CallOutcome::of(result)), result) {
@@ -61,11 +61,11 @@ fn is_from_proxy(reply: &Reply) -> bool {
 fn meaning_of_body(protocol: Protocol, reply: &Reply, records: &[&UserRecord]) -> Answer {
     if reply.is_cut {
         return Answer::Failed(format!(
-            "the answer has more than {BODY_BYTES_MAX} bytes: let the receiver answer less"
+            "the response exceeds the maximum of {BODY_BYTES_MAX} bytes: make the receiver return a smaller body"
         ));
     }
     if protocol == Protocol::Function && emulator::has_failed(reply) {
-        return Answer::Failed(format!("the function has failed: {}", reply.shown()));
+        return Answer::Failed(format!("the function failed: {}", reply.shown()));
     }
     meaning_of_items(reply, records)
 }
@@ -77,7 +77,9 @@ fn meaning_of_items(reply: &Reply, records: &[&UserRecord]) -> Answer {
     let Some(items) = items.and_then(|body| body.batch_item_failures) else {
         let form = r#"{"batchItemFailures":[{"itemIdentifier":"ID"}]}"#;
         return match seems_to_name_failures(&reply.body) {
-            true => Answer::Failed(format!("the answer names failures, but not as {form}: {}", reply.shown())),
+            true => {
+                Answer::Failed(format!("the response reports failures, but not in the form {form}: {}", reply.shown()))
+            }
             false => Answer::Done,
         };
     };
@@ -86,8 +88,10 @@ fn meaning_of_items(reply: &Reply, records: &[&UserRecord]) -> Answer {
         items => items.and_then(|items| first_named(&items, records)),
     };
     match first {
-        Some(index) => Answer::FailedAt(index, "the receiver names the record in `batchItemFailures`".to_owned()),
-        None => Answer::Failed(format!("`batchItemFailures` names what is no record of the call: {}", reply.shown())),
+        Some(index) => Answer::FailedAt(index, "the receiver listed the record in `batchItemFailures`".to_owned()),
+        None => {
+            Answer::Failed(format!("`batchItemFailures` lists an item that was not in the batch: {}", reply.shown()))
+        }
     }
 }
 
@@ -105,7 +109,7 @@ fn seems_to_name_failures(body: &[u8]) -> bool {
 pub(crate) fn meaning_of_outcome(outcome: Outcome, records: &[&UserRecord]) -> Answer {
     match outcome {
         Outcome::Answer(body) => meaning_of_items(&Reply { body, ..Reply::default() }, records),
-        Outcome::Error(error) => Answer::Failed(format!("the function has failed: {}", error_text(&error))),
+        Outcome::Error(error) => Answer::Failed(format!("the function failed: {}", error_text(&error))),
         Outcome::NotStarted(reason) | Outcome::Lost(reason) => Answer::Later { reason, pause: Duration::ZERO },
     }
 }

@@ -49,15 +49,15 @@ pub(crate) struct CredentialsChange {
 pub(crate) enum CredentialsError {
     #[error(transparent)]
     Secret(#[from] SecretError),
-    #[error("the old secret can only be kept beside a new one: give that too")]
+    #[error("the old secret can be kept only when you also specify a new secret")]
     NoNewSecret,
-    #[error("two secrets sign already: drop the old one first")]
+    #[error("the webhook already has two signing secrets: drop the old one first")]
     ThirdSecret,
-    #[error("a header has a space in its name, or another character that HTTP does not allow there")]
+    #[error("a header name contains a space, or a header contains a character that HTTP does not allow")]
     Malformed,
     #[error("the node sets the header `{0}` itself: leave it out")]
     OwnHeader(String),
-    #[error("the headers have more than {HEADER_BYTES_MAX} bytes together")]
+    #[error("the total size of the headers exceeds the maximum of {HEADER_BYTES_MAX} bytes")]
     TooLarge,
 }
 

@@ -61,21 +61,25 @@ pub(crate) struct Definition {
 /// Why settings make no trigger.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DefinitionError {
-    #[error("a trigger calls either a webhook or a function: give one address")]
+    #[error("a trigger calls either a webhook or a function: specify exactly one")]
     Receiver,
     #[error(
-        "the address has a user or a password, which `describe` would show: check the signature of the calls instead"
+        "the URL contains a user name or password, which `describe` would reveal: authenticate calls by verifying \
+         their signature instead"
     )]
     Credentials,
     #[error("{what} is {given}; use {min} to {max}")]
     Bound { what: &'static str, given: String, min: String, max: String },
-    #[error("{0} would drop records: give a stream for dead letters, or leave it out to try records without end")]
+    #[error("{0} would drop records: specify a dead-letter stream, or remove the limit to retry indefinitely")]
     NeedsDeadLetters(&'static str),
-    #[error("records would be too old before their window ends: choose a maximum age above the window")]
+    #[error(
+        "records would reach the maximum age before their batching window ends: choose a maximum age that is longer \
+         than the window"
+    )]
     AgeWithinWindow,
-    #[error("dead letters in `{0}` would be handled again: give them another stream")]
+    #[error("the trigger reads `{0}`, so it would process its own dead letters: choose another dead-letter stream")]
     OwnStream(StreamName),
-    #[error("the stream for dead letters: {0}")]
+    #[error("invalid dead-letter stream: {0}")]
     StreamName(#[from] StreamNameError),
     #[error(transparent)]
     Filter(#[from] FilterError),
@@ -115,7 +119,7 @@ impl Definition {
         let dead_letters: Option<StreamName> =
             (!settings.dead_letters.is_empty()).then(|| settings.dead_letters.parse()).transpose()?;
         let batch_bytes =
-            |bytes| within("the number of bytes of a call", bytes, 1_000..=BATCH_BYTES_MAX, |bytes| bytes.to_string());
+            |bytes| within("the batch size in bytes", bytes, 1_000..=BATCH_BYTES_MAX, |bytes| bytes.to_string());
         let definition = Definition {
             protocol,
             url,
@@ -127,12 +131,7 @@ impl Definition {
             sql_filter: settings.sql_filter,
             lanes: within("the number of lanes", settings.lanes.unwrap_or(1), 1..=10, number)?,
             concurrency: within("the concurrency", settings.concurrency.unwrap_or(concurrency), 1..=256, number)?,
-            timeout_ms: within(
-                "the timeout of a call",
-                settings.timeout_ms.unwrap_or(timeout_ms),
-                100..=900_000,
-                time,
-            )?,
+            timeout_ms: within("the call timeout", settings.timeout_ms.unwrap_or(timeout_ms), 100..=900_000, time)?,
             retries: settings.retries.or(dead_letters.as_ref().map(|_| RETRIES_DEFAULT)),
             dead_letters,
             max_age_ms: settings.max_age_ms,
@@ -149,7 +148,7 @@ impl Definition {
         }
         match &self.dead_letters {
             Some(letters) if letters == stream => Err(DefinitionError::OwnStream(stream.clone())),
-            None if self.retries.is_some() => Err(DefinitionError::NeedsDeadLetters("a number of retries")),
+            None if self.retries.is_some() => Err(DefinitionError::NeedsDeadLetters("a retry limit")),
             None if self.max_age_ms.is_some() => Err(DefinitionError::NeedsDeadLetters("a maximum age")),
             _ if self.max_age_ms.is_some_and(|age| age <= self.window_ms) => Err(DefinitionError::AgeWithinWindow),
             _ => Ok(()),
@@ -238,15 +237,15 @@ mod tests {
     fn settings_that_cannot_work_are_refused_with_the_remedy() {
         let dead = |stream: &str| TriggerSettings { dead_letters: stream.to_owned(), ..webhook() };
         for (settings, said) in [
-            (TriggerSettings::default(), "give one address"),
-            (TriggerSettings { function: "http://f".to_owned(), ..webhook() }, "give one address"),
+            (TriggerSettings::default(), "specify exactly one"),
+            (TriggerSettings { function: "http://f".to_owned(), ..webhook() }, "specify exactly one"),
             (TriggerSettings { url: "https://a:b@example.com".to_owned(), ..webhook() }, "password"),
             (TriggerSettings { batch_size: Some(0), ..webhook() }, "use 1 to 10000"),
             (TriggerSettings { window_ms: u64::MAX, ..webhook() }, "the window is"),
-            (TriggerSettings { retries: Some(3), ..webhook() }, "give a stream for dead letters"),
-            (TriggerSettings { max_age_ms: Some(3), ..webhook() }, "give a stream for dead letters"),
-            (TriggerSettings { max_age_ms: Some(5), window_ms: 5, ..dead("dead") }, "above the window"),
-            (dead("orders"), "another stream"),
+            (TriggerSettings { retries: Some(3), ..webhook() }, "specify a dead-letter stream"),
+            (TriggerSettings { max_age_ms: Some(3), ..webhook() }, "specify a dead-letter stream"),
+            (TriggerSettings { max_age_ms: Some(5), window_ms: 5, ..dead("dead") }, "longer than the window"),
+            (dead("orders"), "another dead-letter stream"),
         ] {
             let error = define(settings).unwrap_err();
             assert!(error.contains(said), "{error}");

@@ -21,9 +21,9 @@ type Members<'t> = BTreeMap<Cow<'t, str>, Json<'t>>;
 /// Why a text is no filter.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum FilterError {
-    #[error("a trigger has at most {PATTERNS_MAX} filters of {PATTERN_BYTES_MAX} bytes each")]
+    #[error("a trigger can have at most {PATTERNS_MAX} filters of {PATTERN_BYTES_MAX} bytes each")]
     Size,
-    #[error(r#"filter {0} is no pattern such as {{"data":{{"type":["paid"]}}}}: {1}"#)]
+    #[error(r#"filter {0} must be a pattern such as {{"data":{{"type":["paid"]}}}}: {1}"#)]
     Pattern(usize, String),
     #[error(transparent)]
     Sql(#[from] thalweg_sql_filter::FilterError),
@@ -91,7 +91,7 @@ impl Filters {
 impl Pattern {
     fn of_members(members: Members<'_>, is_top: bool) -> Result<Pattern, String> {
         if members.is_empty() {
-            return Err("it has an empty object".to_owned());
+            return Err("it contains an empty object".to_owned());
         }
         let member = |(name, value): (Cow<'_, str>, Json<'_>)| {
             let pattern = match (&*name, value.elements(), value.members()) {
@@ -145,12 +145,12 @@ impl Test {
         let (operator, argument) = match (value.members(), value.text()) {
             (Some(mut members), _) if members.len() == 1 => members.pop_first().expect("it has one member"),
             _ if value.is_object() || value.is_array() => {
-                return Err("a list may have values, and objects with one operator".into());
+                return Err("a list can contain only values and objects with a single operator".into());
             }
             (_, Some(text)) => return Ok(Test::Text(text.into_owned())),
             _ => return Ok(Test::Literal(value.as_written().to_owned())),
         };
-        let text = || argument.text().map(Cow::into_owned).ok_or_else(|| format!("`{operator}` needs a text"));
+        let text = || argument.text().map(Cow::into_owned).ok_or_else(|| format!("`{operator}` needs a string"));
         match &*operator {
             "equals-ignore-case" => Ok(Test::EqualsIgnoreCase(text()?.to_lowercase())),
             "prefix" => text().map(Test::Prefix),
@@ -159,7 +159,7 @@ impl Test {
             "numeric" => comparisons(argument).ok_or_else(|| r#"`numeric` needs a list such as [">",0,"<=",5]"#.into()),
             "exists" => argument.boolean().map(Test::Exists).ok_or_else(|| "`exists` needs true or false".into()),
             other => Err(format!(
-                "`{}` is no operator: use prefix, suffix, equals-ignore-case, anything-but, numeric or exists",
+                "unknown operator `{}`: use prefix, suffix, equals-ignore-case, anything-but, numeric or exists",
                 visible(other)
             )),
         }
@@ -248,7 +248,7 @@ mod tests {
             (r#"{"type":["paid"]}"#, "inside `data`"),
             (r#"{"data":{"type":"paid"}}"#, "in a list"),
             (r#"{"data":{"type":[]}}"#, "empty list"),
-            (r#"{"data":{"type":[{"wildcard":"*"}]}}"#, "no operator"),
+            (r#"{"data":{"type":[{"wildcard":"*"}]}}"#, "unknown operator"),
             (r#"{"data":{"type":[{"numeric":[">"]}]}}"#, "needs a list"),
         ] {
             let error = Filters::parse(&[pattern.to_owned()], "").unwrap_err().to_string();

@@ -52,7 +52,8 @@ impl Outage {
         match self.began {
             Some(began) => Answer::Doubtful {
                 reason: format!(
-                    "{GIVEN_UP_MAX} batches in a row were given up, so no more are until a call succeeds: {}",
+                    "{GIVEN_UP_MAX} batches in a row were dead-lettered, so the trigger stops dead-lettering records \
+                     until a call succeeds: {}",
                     answer.reason()
                 ),
                 probes: now - called < SLOW_CALL || now - began >= SLOW_PROBES_AFTER,

@@ -27,7 +27,7 @@ use crate::signature::Signer;
 pub(crate) enum ReceiverError {
     #[error(transparent)]
     Caller(#[from] CallerError),
-    #[error("the webhook has no secret: give it one with `thalweg trigger change --new-secret`")]
+    #[error("the webhook has no secret: create one with `thalweg trigger change --new-secret`")]
     NoSecret,
 }
 

@@ -66,11 +66,11 @@ impl TriggerApi {
             Protocol::Webhook => present.changed(change).map_err(invalid)?,
             Protocol::Function if change == CredentialsChange::default() => return Ok(None),
             Protocol::Function => {
-                return Err(invalid("the calls of a function are not signed: give no secret, and no header"));
+                return Err(invalid("secrets and headers apply only to webhooks: omit them for a function"));
             }
         };
         if !changed.is_single_secret() {
-            self.must_be_upgraded("headers and second secrets of webhooks").await?;
+            self.must_be_upgraded("webhook headers and second signing secrets").await?;
         }
         Ok(Some(changed.encode()))
     }
@@ -85,7 +85,7 @@ impl TriggerApi {
         permit.check(stream.id, RecordUse::Read)?;
         let definition = Definition::of(settings, &stream.name).map_err(invalid)?;
         if definition.batch_bytes.is_some() {
-            self.must_be_upgraded("limits for the bytes of a call").await?;
+            self.must_be_upgraded("batch size limits in bytes").await?;
         }
         match &definition.function {
             Some(name) => drop(self.node.functions.find(name).await?),
@@ -95,7 +95,8 @@ impl TriggerApi {
             permit.check(self.jobs.stream(letters).await?.id, RecordUse::Append)?;
             if leads_to(&self.parts.node.catalog.borrow(), letters, &stream.name) {
                 return Err(invalid(format!(
-                    "other triggers would bring dead letters in `{letters}` back here, without end: give them another stream"
+                    "other triggers would route dead letters from `{letters}` back to this trigger in an endless \
+                     loop: choose another dead-letter stream"
                 )));
             }
         }
@@ -115,7 +116,10 @@ impl TriggerApi {
             // The nodes make no call until the secret is there.
             (Some(secret), None) => self.jobs.change(&found, JobChange::Secret(secret)).await,
             (Some(secret), Some(known)) if secret != *known => {
-                let text = format!("`{}` exists already, with another secret; change that one", found.name());
+                let text = format!(
+                    "`{}` already exists with a different secret; change the existing trigger instead",
+                    found.name()
+                );
                 Err(WireError::new(Reason::AlreadyExists, text))
             }
             _ => Ok(found),
@@ -138,11 +142,12 @@ impl TriggerApi {
             let settings = if settings.aws.is_empty() { TriggerSettings { aws, ..settings } } else { settings };
             let definition = self.define(settings, &found.stream, permit).await?;
             if definition.protocol != protocol {
-                return Err(invalid("a webhook cannot become a function, nor the reverse: create another trigger"));
+                return Err(invalid("a trigger cannot switch between a webhook and a function: create a new trigger"));
             }
             if has_headers && origin(&definition.url) != origin(&url) {
                 return Err(invalid(
-                    "another host would get the secret headers: remove them first, and then set them again",
+                    "this change would send the secret headers to a different host: remove the headers, change the \
+                     URL, and then set them again",
                 ));
             }
             let version = if request.version == 0 { found.job.version } else { request.version };

@@ -63,7 +63,9 @@ impl ShardWork {
     /// Returns false if the node has lost the shard.
     async fn save(&self, progress: Progress) -> bool {
         let saved = self.setup.member.save(self.shard, &self.held, progress).await;
-        saved.inspect_err(|error| tracing::debug!(trigger = self.setup.name, %error, "a position is not saved")).is_ok()
+        saved
+            .inspect_err(|error| tracing::debug!(trigger = self.setup.name, %error, "cannot save the position"))
+            .is_ok()
     }
 
     /// Reads the records, and hands them to the receiver. Ends after a stop.
@@ -219,7 +221,7 @@ impl ShardWork {
 
     async fn give_up(&self, feed: Feed<'_>, given_up: Vec<GivenUp<Held>>) -> Result<Answer, String> {
         let setup = &*self.setup;
-        let stream = setup.definition.dead_letters.as_ref().ok_or("no stream takes dead letters")?;
+        let stream = setup.definition.dead_letters.as_ref().ok_or("the trigger has no dead-letter stream")?;
         let held = given_up.iter().map(|given_up| &given_up.record).collect();
         let (records, _turn, loan) = self.begin((feed, &setup.letter_writes), held).await?;
         let letter = |(given_up, record): (GivenUp<Held>, Option<UserRecord>)| {

@@ -11,7 +11,8 @@ use sha2::Sha256;
 /// A text is no secret for a webhook. The message does not repeat the text.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "a webhook needs a secret: `whsec_` and 24 to 64 random bytes in Base64, as `openssl rand -base64 32` prints them"
+    "a webhook needs a secret: `whsec_` followed by 24 to 64 random bytes in Base64, for example from `openssl rand \
+     -base64 32`"
 )]
 pub(crate) struct SecretError;
 

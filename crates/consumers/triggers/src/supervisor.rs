@@ -104,10 +104,13 @@ impl Supervisor {
         if problem.is_empty()
             && let Some((shard, _)) = self.tasks.iter().find(|(_, task)| is_late(task))
         {
-            problem = format!("{shard}: a call from before a change is still open; `pause` and `resume` end it");
+            problem = format!(
+                "{shard}: a call that started before the last change is still running; pause and resume the trigger \
+                 to cancel it"
+            );
         }
         if self.problem.is_empty() && !problem.is_empty() {
-            tracing::warn!(trigger = self.member.job_name(), problem, "a trigger waits");
+            tracing::warn!(trigger = self.member.job_name(), problem, "a trigger is blocked");
         }
         self.member.set_problem(problem.clone());
         self.problem = problem;
