@@ -85,7 +85,7 @@ def test_a_second_run_changes_nothing_and_the_way_back_is_open(tmp_path: Path) -
     ("name", "wrong", "reason"),
     [
         ("go", '"thalweg"', "github.com/OWNER"),
-        ("image", '"Registry.example/Thalweg"', "small letters"),
+        ("image", '"Registry.example/Thalweg"', "lower case"),
         ("npm", "7", "@owner/thalweg"),
         ("repository", '"https://example.com/river/thalweg.git"', "https://github.com/OWNER/thalweg"),
         ("nmp", '"thalweg"', "unknown"),
