@@ -1,6 +1,6 @@
 apiVersion: v2
 name: thalweg
-description: A durable, replicated stream service with the API of Amazon Kinesis Data Streams
+description: A durable, replicated stream service with the Amazon Kinesis Data Streams API
 type: application
 version: 0.1.0
 appVersion: "0.1.0"

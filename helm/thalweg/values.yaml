@@ -1,4 +1,4 @@
-# Nodes of the cluster. Shards have three replicas, so three nodes keep serving when one is gone.
+# The number of nodes. Each shard has three replicas, so a three-node cluster keeps serving when one node is down.
 replicas: 3
 
 image:
@@ -6,18 +6,18 @@ image:
   repository: thalweg
   # Default: the chart's appVersion.
   tag: ""
-  # sha256:...; wins over the tag.
+  # An image digest (sha256:...), which takes precedence over the tag.
   digest: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# The name of all objects, 40 characters at most. Default: the release's name, with -thalweg. It cannot change later, because
-# the volumes are found by it.
+# The name of all objects (NAME below), at most 40 characters. Default: the release name followed by -thalweg. You
+# cannot change it later, because the volume claims are named after it.
 fullnameOverride: ""
-# Labels of all objects, pods included.
+# Labels to add to all objects, including pods.
 labels: {}
 
-# Settings of `thalweg server`, as docs/reference/settings.md lists them, for example
+# Settings for `thalweg server`, which are listed in docs/reference/settings.md. For example:
 #   auth: required
 #   console: full
 #   kafka: false
@@ -27,38 +27,40 @@ config:
   # Clients need an access key. With `off`, every pod that reaches the nodes can read and write all streams.
   auth: required
 
-# What the nodes log: error, warn, info, debug, or filters such as "info,thalweg_raft=debug". Default: info.
+# The log level: error, warn, info, debug, or a filter such as "info,thalweg_raft=debug". Default: info.
 logLevel: ""
-# More environment variables of the nodes, as in a pod. Settings belong into `config`.
+# Additional environment variables for the nodes, in the format of a pod spec. Put Thalweg settings in `config` instead.
 env: []
 
 accessKey:
-  # A secret with the cluster's first access key, which may do everything: `credentials` is a file of AWS credentials.
-  # Default: NAME-access-key, which the installation makes and later upgrades keep.
+  # A Secret with the cluster's first access key, which has full access. Its `credentials` entry is an AWS credentials
+  # file.
+  # Default: NAME-access-key, which is generated at installation and kept across upgrades.
   secretName: ""
 
 sealing:
-  # A secret whose `keys` seal the cluster's secrets on the nodes' volumes: one key a line, the newest last.
-  # Default: NAME-sealing-key, which a new installation makes and upgrades keep.
+  # A Secret whose `keys` entry contains the sealing keys, one per line with the newest last. They encrypt the cluster's
+  # secrets on the nodes' volumes.
+  # Default: NAME-sealing-key, which is generated for a new installation and kept across upgrades.
   secretName: ""
-  # With false, the secrets on the volumes are not encrypted. A cluster that has been sealed cannot go back to that.
+  # If false, the secrets on the volumes are not encrypted. You cannot disable sealing once a cluster uses it.
   enabled: true
 
 metricsToken:
-  # A secret whose `token` Prometheus has to send to read the metrics. The service monitor does that by itself.
-  # Default: NAME-metrics-token, which a new installation makes and upgrades keep.
+  # A Secret whose `token` entry Prometheus must send to read the metrics. The ServiceMonitor sends it automatically.
+  # Default: NAME-metrics-token, which is generated for a new installation and kept across upgrades.
   secretName: ""
-  # With false, every pod that reaches the nodes can read the metrics.
+  # If false, any pod that can reach the nodes can read the metrics.
   enabled: true
 
 persistence:
-  # Of each node's volume. Growing it later: see docs/operating/kubernetes.md.
+  # The size of each node's volume. To grow the volumes later, see docs/operating/kubernetes.md.
   size: 20Gi
   # Default: the cluster's default storage class.
   storageClass: ""
 
-# A node's caches and queues follow its memory limit. Give it at least 256Mi, and 2Mi for each of its replicas:
-# with less, it may be killed under load.
+# A node sizes its caches and queues from its memory limit. Allow at least 256Mi, plus 2Mi per replica on the node.
+# With less memory, the node may be killed under load.
 resources:
   requests:
     cpu: 250m
@@ -66,119 +68,120 @@ resources:
   limits:
     memory: 2Gi
 
-# How long a node may take to stop: it hands over its leaders and answers open requests first.
+# How long a node may take to shut down. It first transfers leadership of its shards and completes in-flight requests.
 terminationGracePeriodSeconds: 90
 
-# Before an upgrade, a job makes sure that all nodes run and all shards have their replicas, because an upgrade restarts nodes.
+# An upgrade restarts the nodes, so a job first checks that all nodes are running and all shards are fully replicated.
 upgradeCheck:
-  # With false, an upgrade starts all the same, for example one that brings a node back. Upgrades with `--reuse-values` keep
-  # this, so set it to true afterwards.
+  # Set to false to skip the check, for example for an upgrade that repairs a failed node. `--reuse-values` preserves
+  # this value, so set it back to true afterwards.
   enabled: true
 
 service:
-  # The one address that clients of the Kinesis API need. Clients of the gRPC API need those of the pods too.
+  # The only address that Kinesis API clients need. gRPC clients must also be able to reach the individual pods.
   type: ClusterIP
   annotations: {}
-  # Of a load balancer: who makes it, and from which addresses it takes clients, for example ["10.0.0.0/8"].
+  # For the type LoadBalancer: its implementation, and the client address ranges it accepts, such as ["10.0.0.0/8"].
   loadBalancerClass: ""
   loadBalancerSourceRanges: []
-  # The port on each machine with the types NodePort and LoadBalancer. Default: Kubernetes chooses one.
+  # The node port for the types NodePort and LoadBalancer. Default: Kubernetes chooses one.
   nodePort: null
 
 ingress:
   # The host name at which an ingress controller serves the Kinesis API. Empty: no ingress.
   host: ""
   className: ""
-  # With `tls.clients` other than optional, the controller has to be told to use HTTPS.
+  # Unless `tls.clients` is optional, add the annotation that makes your ingress controller connect with HTTPS.
   annotations: {}
-  # A secret with the certificate for that host.
+  # A Secret with the certificate for that host.
   tlsSecretName: ""
 
 external:
-  # Lets gRPC clients outside of the cluster in: each pod gets a service of its own, and the name POD.DOMAIN, at which
-  # all clients then connect to it. Your DNS, for example external-dns, has to lead these names to the services.
+  # Set a domain to expose the nodes to gRPC clients outside Kubernetes. Each pod gets its own Service, and all clients
+  # connect to it as POD.DOMAIN. Your DNS (for example external-dns) must resolve these names to the Services.
   domain: ""
   type: LoadBalancer
   annotations: {}
-  # As for `service`.
+  # These have the same meaning as under `service`.
   loadBalancerClass: ""
   loadBalancerSourceRanges: []
 
 tls:
   enabled: true
-  # A secret with tls.crt, tls.key and ca.crt, as cert-manager writes it, for the names in docs/operating/kubernetes.md.
-  # Default: NAME-tls, which the installation makes and upgrades renew. Nodes read changed files by themselves.
+  # A Secret with tls.crt, tls.key and ca.crt, in the format that cert-manager writes. The certificate must cover the
+  # names listed in docs/operating/kubernetes.md.
+  # Default: NAME-tls, which is generated at installation and renewed by upgrades. Nodes reload changed files.
   secretName: ""
-  # An issuer of cert-manager, for example {name: streams, kind: ClusterIssuer}, which then makes the certificate and renews
-  # it. It has to be a private authority: nodes trust every certificate of it that contains the name thalweg-node.
+  # A cert-manager issuer that issues and renews the certificate, for example {name: streams, kind: ClusterIssuer}. It
+  # must be a private CA, because nodes trust every certificate from it that contains the name thalweg-node.
   issuerRef: {}
-  # More host names and IP addresses at which clients reach the nodes, for a certificate that the chart or the issuer makes.
+  # Additional host names and IP addresses to include in a certificate that the chart or the issuer generates.
   hosts: []
-  # How nodes reach each other: "required" with TLS only, "optional" while a running cluster is moved to TLS.
+  # TLS between nodes: "required", or "optional" while you migrate a running cluster to TLS.
   nodes: required
-  # Which clients port 4567 serves: "optional" all, "required" those with TLS, "certificate" those with a certificate
-  # of the same authority.
+  # TLS for clients on port 4567: "optional" also accepts plaintext, "required" accepts only TLS, and "certificate" also
+  # requires a client certificate from the same CA.
   clients: optional
 
 apply:
-  # Streams, queues, triggers and the rest, as `thalweg export` prints them: as YAML, or with
-  # --set-file apply.definitions=FILE. A job applies them after each installation and upgrade.
+  # Definitions of streams, queues, triggers and other resources, in the format of `thalweg export`. Write them here as
+  # YAML, or use --set-file apply.definitions=FILE. A job applies them after each installation and upgrade.
   definitions: null
-  # A secret with the variables that they name.
+  # A Secret with the environment variables that the definitions refer to.
   secretName: ""
-  # Delete all that they lack, also streams with their records. It needs `allowLoss`.
+  # Delete everything that is not in the definitions, including streams and their records. Requires `allowLoss`.
   prune: false
   # Allow steps that delete records or positions, such as a shorter retention.
   allowLoss: false
 
 backup:
-  # When to make a backup of all streams, for example "0 3 * * *". Empty: never.
+  # The cron schedule for backing up all streams, for example "0 3 * * *". Empty: disabled.
   schedule: ""
-  # Where to, for example s3://my-bucket/thalweg, or a folder below /backups with `claimName`.
+  # The backup location, for example s3://my-bucket/thalweg, or a directory under /backups if `claimName` is set.
   to: ""
-  # A secret with the variables for that storage, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  # A Secret with environment variables for that storage, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
   secretName: ""
   # A volume claim, mounted at /backups.
   claimName: ""
 
-# Backups that the nodes make by themselves, often enough for a standby. See docs/operating/standby.md.
+# Scheduled backups that the nodes run themselves, frequently enough to feed a standby. See docs/operating/standby.md.
 backupSchedule:
-  # Where to, for example s3://backups/site-a. Empty: the chart leaves the cluster's schedule as it is.
+  # The backup location, for example s3://backups/site-a. Empty: the chart does not change the cluster's schedule.
   to: ""
   every: 30s
-  # How far back they are kept. A shorter time than before needs `apply.allowLoss`.
+  # How long backups are kept. Reducing this time requires `apply.allowLoss`.
   keep: 24h
-  # The connection with the address and the key, from `apply.definitions`. Empty: the one named `default`.
+  # The connection in `apply.definitions` with the storage's address and credentials. Empty: the one named `default`.
   connection: ""
 
 standby:
-  # The `backupSchedule.to` of the other site. This cluster loads its backups until `thalweg standby open`.
+  # The `backupSchedule.to` of the source cluster. This cluster loads its backups until `thalweg standby promote`.
   follow: ""
   connection: ""
-  # The id of the other cluster, if several have backups there.
+  # The ID of the source cluster, if several clusters write backups to that location.
   sourceCluster: ""
 
 sql:
-  # Pods that compute scheduled queries (`thalweg sql worker`), with the cluster's first access key.
+  # The number of pods that run scheduled queries (`thalweg sql worker`). They use the cluster's first access key.
   workers: 0
-  # For sorting, grouping and joining in each of them. Keep it at half of the limit or below.
+  # The memory that each worker may use for sorting, grouping and joining. Use at most half of its memory limit.
   memory: 512MiB
   resources:
     requests: {cpu: 100m, memory: 256Mi}
     limits: {memory: 1536Mi}
 
 networkPolicy:
-  # Only the cluster's own nodes reach the peer port, which gives full control.
+  # Allow only the cluster's own nodes to reach the peer port, which gives full control of the cluster.
   enabled: true
-  # Who reaches the port for clients, 4567, as peers of a network policy, for example
+  # The NetworkPolicy peers that may reach the client port, 4567. For example:
   #   - podSelector: {matchLabels: {streams: "yes"}}
   #   - ipBlock: {cidr: 10.0.0.0/8}
-  # Default: everybody.
+  # Default: no restriction.
   clients: []
 
 admissionPolicy:
-  # Refuses `kubectl scale` and autoscalers when they would stop nodes, because only `helm upgrade` drains them first.
-  # Needs Kubernetes 1.30 and the right to create cluster-wide objects.
+  # Prevent `kubectl scale` and autoscalers from scaling down, because only `helm upgrade` drains nodes first.
+  # Requires Kubernetes 1.30 or later, and permission to create cluster-scoped objects.
   enabled: false
 
 serviceMonitor:
@@ -188,14 +191,14 @@ serviceMonitor:
   labels: {}
 
 alerts:
-  # Rules for the Prometheus operator. They need the service monitor.
+  # Create alert rules for the Prometheus operator. Requires `serviceMonitor.enabled`.
   enabled: false
   labels: {}
-  # Where readers of an alert find docs/operations.md, which says what to do.
+  # The URL of docs/operations.md, which each alert links to as its runbook.
   page: docs/operations.md
 
 dashboard:
-  # For Grafana's sidecar, which finds it by this label. It needs the service monitor.
+  # Create a dashboard, which Grafana's sidecar discovers by the labels below. Requires `serviceMonitor.enabled`.
   enabled: false
   labels:
     grafana_dashboard: "1"
@@ -208,23 +211,23 @@ tolerations: []
 affinity: {}
 priorityClassName: ""
 
-# The user and group of all pods. With `assigned`, the platform chooses them, as OpenShift demands.
+# The user and group ID of all pods. Set to `assigned` to let the platform choose them, which OpenShift requires.
 runAsUser: 65532
 
-# Of nodes and backups, for example for access to a cloud's storage. Default: that of the namespace.
-# Deliveries use its role if config.outgoing_token_file names its token: see docs/operating/kubernetes.md.
+# The service account for nodes and backup jobs, for example to access cloud storage. Default: the namespace's default.
+# Deliveries use its role if config.outgoing_token_file points to its token: see docs/operating/kubernetes.md.
 serviceAccount:
   name: ""
-  # Makes it, by default under the name of the other objects.
+  # Create the service account. Its name defaults to NAME.
   create: false
   annotations: {}
 
-# More volumes of the nodes' pods, and where they are mounted.
+# Additional volumes and volume mounts for the nodes' pods.
 volumes: []
 volumeMounts: []
 
-# For everything else: what to change in each object, by the fields of Kubernetes. A list replaces the chart's, and null
-# removes a field. For example
+# Kubernetes fields to merge into each generated object, for anything that the values above do not cover. A list
+# replaces the chart's list, and null removes a field. For example:
 #   statefulSet: {spec: {template: {spec: {runtimeClassName: gvisor}}}}
 merge:
   statefulSet: {}
@@ -242,7 +245,7 @@ merge:
   disruptionBudget: {}
   serviceAccount: {}
   certificate: {}
-  # Those before installations and upgrades.
+  # The jobs that run as install and upgrade hooks.
   jobs: {}
   backup: {}
   sqlWorkers: {}

@@ -10,8 +10,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Only {{ $value }} nodes of Thalweg answer"
-          description: See why the other nodes do not run, and bring them back with their disks.
+          summary: "Only {{ $value }} Thalweg nodes are responding"
+          description: Find out why the other nodes are down, and restart them with their existing disks.
           runbook_url: docs/operations.md#thalwegnodesmissing
       - alert: ThalwegNodeNotReady
         expr: thalweg_ready == 0
@@ -27,8 +27,8 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} shards have no leader that {{ $labels.instance }} reaches"
-          description: Bring back the nodes that have the other replicas.
+          summary: "{{ $value }} shards have no leader that {{ $labels.instance }} can reach"
+          description: Bring the nodes that hold the other replicas back online.
           runbook_url: docs/operations.md#thalwegshardswithoutleader
       # Records are written and read without it. Nothing expires, so the disks fill up.
       - alert: ThalwegControllerWithoutLeader
@@ -36,8 +36,8 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "The controller of the cluster has no leader"
-          description: Bring back the nodes that vote in the controller.
+          summary: "The cluster's controller has no leader"
+          description: Bring the controller's voting nodes back online.
           runbook_url: docs/operations.md#thalwegcontrollerwithoutleader
       # Rebuilding begins when a node has been away for 5 minutes, and should end 10 minutes later.
       - alert: ThalwegShardsUnderReplicated
@@ -45,15 +45,15 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} shards lack replicas"
-          description: Add the nodes that are missing. Do not stop another node before all shards are whole.
+          summary: "{{ $value }} shards are under-replicated"
+          description: Restart or replace the missing nodes. Do not stop another node until all shards are fully replicated.
           runbook_url: docs/operations.md#thalwegshardsunderreplicated
       - alert: ThalwegDiskFullSoon
         expr: thalweg_disk_full_in_seconds < 86400 and thalweg_disk_takes_writes == 1
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "The disk of {{ $labels.instance }} is full in {{ $value | humanizeDuration }}"
+          summary: "The disk of {{ $labels.instance }} will be full in {{ $value | humanizeDuration }}"
           description: Grow the disk, add nodes, or shorten the retention of large streams.
           runbook_url: docs/operations.md#thalwegdiskfullsoon
       - alert: ThalwegLogTakesNoWrites
@@ -70,22 +70,22 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The record store of {{ $labels.instance }} accepts no records"
+          summary: "The record store of {{ $labels.instance }} is not accepting writes"
           description: Read the reason in the node's log, and grow the disk if it is full.
           runbook_url: docs/operations.md#thalwegstoretakesnowrites
       - alert: ThalwegStoreDamaged
         expr: thalweg_store_damaged == 1
         labels: {severity: critical}
         annotations:
-          summary: "Files of the record store of {{ $labels.instance }} are damaged"
-          description: Replace the disk, or set rebuild_damaged_store, while the other nodes are well.
+          summary: "The record store of {{ $labels.instance }} has damaged files"
+          description: Check that the other nodes are healthy, then replace the disk or set rebuild_damaged_store.
           runbook_url: docs/operations.md#thalwegstoredamaged
       - alert: ThalwegDiskReturnsWrongBytes
         expr: increase(thalweg_corrupt_entries_total[1h]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has found damaged entries"
-          description: Other nodes restore the entries. Replace the disk before it damages more.
+          description: The entries are repaired from other replicas. Replace the disk before it corrupts more data.
           runbook_url: docs/operations.md#thalwegdiskreturnswrongbytes
       # A repair takes seconds while a node with an intact copy answers.
       - alert: ThalwegDamageNotRepaired
@@ -93,8 +93,8 @@ groups:
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} gets no intact copy of a damaged entry"
-          description: Bring back the nodes that have the other replicas. Do not delete their disks.
+          summary: "{{ $labels.instance }} cannot obtain an intact copy of a damaged entry"
+          description: Bring the nodes that hold the other replicas back online. Do not delete their disks.
           runbook_url: docs/operations.md#thalwegdamagenotrepaired
       # Errors that a client cannot cause: for wrong requests and exceeded limits there are other reasons.
       - alert: ThalwegRequestsFail
@@ -107,7 +107,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} fails {{ $value | humanizePercentage }} of the requests"
+          summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.instance }} are failing"
           description: Look for other alerts first, then for `request failed` in the node's log.
           runbook_url: docs/operations.md#thalwegrequestsfail
       # The reasons that are left out are normal steps of the protocol. Others come with elections, and end within seconds.
@@ -117,8 +117,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.request }} of Kafka's clients keeps failing with {{ $labels.reason }}"
-          description: Look for other alerts first, then for `a request of Kafka failed` in the logs of the nodes.
+          summary: "Kafka {{ $labels.request }} requests keep failing with {{ $labels.reason }}"
+          description: Look for other alerts first, then for `a Kafka request failed` in the nodes' logs.
           runbook_url: docs/operations.md#thalwegkafkaclientsfail
       # Records are kept for a day at least, so such a consumer has fallen far behind.
       - alert: ThalwegConsumerLosesRecords
@@ -126,16 +126,16 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Records of {{ $labels.stream }} expire within an hour, unread by {{ $labels.consumer }}"
-          description: Lengthen the retention of the stream, then make the consumer faster.
+          summary: "Records in {{ $labels.stream }} that {{ $labels.consumer }} has not read will expire within an hour"
+          description: Increase the stream's retention, then make the consumer faster.
           runbook_url: docs/operations.md#thalwegconsumerlosesrecords
       - alert: ThalwegGroupLosesRecords
         expr: min by (stream, group) (thalweg_consumer_group_loses_records_in_seconds) < 3600
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Records of {{ $labels.stream }} expire within an hour, unhandled by the consumer group {{ $labels.group }}"
-          description: Lengthen the retention of the stream, then start more workers or make them faster.
+          summary: "Records in {{ $labels.stream }} that the consumer group {{ $labels.group }} has not processed will expire within an hour"
+          description: Increase the stream's retention, then start more workers or make them faster.
           runbook_url: docs/operations.md#thalweggrouplosesrecords
       - alert: ThalwegGroupBehind
         # Deliveries collect records for as long as they are told.
@@ -157,7 +157,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The consumer group {{ $labels.group }} of {{ $labels.stream }} has records and no workers"
+          summary: "The consumer group {{ $labels.group }} of {{ $labels.stream }} has a backlog but no workers"
           description: Start its workers, or delete the group if it is not needed.
           runbook_url: docs/operations.md#thalweggroupwithoutworkers
       # Another node reports a reader when a leader changes. The range bridges that gap, which would restart the wait.
@@ -165,8 +165,8 @@ groups:
         expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{state="lost-records"}[2m])) == 1
         labels: {severity: critical}
         annotations:
-          summary: "Records of {{ $labels.stream }} have expired, unhandled by the {{ $labels.kind }} {{ $labels.reader }}"
-          description: "Lengthen the retention of the stream, and see `thalweg status` for why the reader is behind."
+          summary: "Records in {{ $labels.stream }} expired before the {{ $labels.kind }} {{ $labels.reader }} processed them"
+          description: "Increase the stream's retention, and run `thalweg status` to see why the reader is behind."
           runbook_url: docs/operations.md#thalwegrecordsexpired
       - alert: ThalwegJobFails
         expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{kind!="delivery",state="failing"}[2m])) == 1
@@ -174,7 +174,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The {{ $labels.kind }} {{ $labels.reader }} keeps failing"
-          description: "`thalweg status` says why. Nothing is lost until retention ends."
+          description: "`thalweg status` shows the cause. No records are lost until they expire from the stream."
           runbook_url: docs/operations.md#thalwegjobfails
       - alert: ThalwegJobBehind
         expr: >-
@@ -192,7 +192,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The {{ $labels.kind }} {{ $labels.reader }} has been paused for an hour"
-          description: "Resume it, or delete it. Its records expire with the retention of the stream."
+          description: "Resume or delete it. Records continue to expire from the stream while it is paused."
           runbook_url: docs/operations.md#thalwegjobpaused
       - alert: ThalwegJobsHeld
         expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{state="held"}[2m])) == 1
@@ -200,7 +200,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The {{ $labels.kind }} {{ $labels.reader }} is held, because the cluster may be a copy"
-          description: "`thalweg status` gives the reason. If this cluster is to run the jobs, run `thalweg admin confirm-move`."
+          description: "`thalweg status` gives the reason. If this cluster should run the jobs, run `thalweg admin confirm-move`."
           runbook_url: docs/operations.md#thalwegjobsheld
       - alert: ThalwegOwnershipDisputed
         expr: max(thalweg_ownership_disputed) == 1
@@ -215,23 +215,23 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The delivery {{ $labels.reader }} writes records to its error output"
-          description: "`thalweg deliver describe {{ $labels.reader }}` says why."
+          summary: "The delivery {{ $labels.reader }} is writing records to its error output"
+          description: "`thalweg deliver describe {{ $labels.reader }}` shows the cause."
           runbook_url: docs/operations.md#thalwegdeliveryrefusesrecords
       - alert: ThalwegTriggerHasDeadLetters
         expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{kind="trigger",state="dead-letters"}[2m])) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The trigger {{ $labels.reader }} has given up records"
-          description: "`thalweg trigger describe {{ $labels.reader }}` names the stream that has them."
+          summary: "The trigger {{ $labels.reader }} has dead-lettered records"
+          description: "`thalweg trigger describe {{ $labels.reader }}` shows its dead-letter stream."
           runbook_url: docs/operations.md#thalwegtriggerhasdeadletters
       - alert: ThalwegQueueWithoutWorkers
         expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{kind="queue",state="no-workers"}[2m])) == 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The queue {{ $labels.reader }} has records and no workers"
+          summary: "The queue {{ $labels.reader }} has a backlog but no workers"
           description: "Start its workers, or delete the queue if it is not needed."
           runbook_url: docs/operations.md#thalwegqueuewithoutworkers
       - alert: ThalwegScheduleBehind
@@ -240,15 +240,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The schedule {{ $labels.reader }} is behind"
-          description: "Start `thalweg sql worker`, or more of them."
+          description: "Start `thalweg sql worker`, or add workers if one is already running."
           runbook_url: docs/operations.md#thalwegschedulebehind
       - alert: ThalwegDeliveryFails
         expr: sum by (delivery) (increase(thalweg_delivery_failures_total[10m])) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The delivery {{ $labels.delivery }} waits for its destination"
-          description: "`thalweg deliver describe {{ $labels.delivery }}` says why. Nothing is lost until retention ends."
+          summary: "The delivery {{ $labels.delivery }} cannot write to its destination"
+          description: "`thalweg deliver describe {{ $labels.delivery }}` shows the cause. No records are lost until they expire from the stream."
           runbook_url: docs/operations.md#thalwegdeliveryfails
       - alert: ThalwegQueueHasDeadLetters
         expr: sum by (queue) (thalweg_queue_dead_letters) > 0
@@ -256,22 +256,22 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The queue {{ $labels.queue }} has {{ $value }} dead letters"
-          description: "`thalweg queue dead-letters {{ $labels.queue }}` says why. They expire with the stream's retention."
+          description: "`thalweg queue dead-letters {{ $labels.queue }}` shows why they failed. They expire with the stream's retention."
           runbook_url: docs/operations.md#thalwegqueuehasdeadletters
       - alert: ThalwegQueueFull
         expr: sum by (queue) (thalweg_queue_full_shards) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The queue {{ $labels.queue }} hands out no new records of {{ $value }} shards"
-          description: Too many records are in flight or dead. Mend the workers, then restore or drop the dead letters.
+          summary: "The queue {{ $labels.queue }} has stopped delivering new records from {{ $value }} shards"
+          description: Too many records are in flight or dead-lettered. Fix the workers, then restore or drop the dead letters.
           runbook_url: docs/operations.md#thalwegqueuefull
       - alert: ThalwegStreamFull
         expr: max by (stream) (thalweg_stream_full) == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The stream {{ $labels.stream }} has reached its limit in bytes, and refuses writes"
+          summary: "The stream {{ $labels.stream }} has reached its size limit and is rejecting writes"
           description: Raise its `--max-size`, or trim it.
           runbook_url: docs/operations.md#thalwegstreamfull
       - alert: ThalwegTieringBehind
@@ -279,8 +279,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Records of {{ $labels.stream }} have been due to be tiered for {{ $value | humanizeDuration }}"
-          description: They stay on the disks, which fill up. `thalweg tiering describe` shows the cause.
+          summary: "Tiering of {{ $labels.stream }} is {{ $value | humanizeDuration }} behind"
+          description: Records remain on the local disks, which may fill up. `thalweg tiering describe` shows the cause.
           runbook_url: docs/operations.md#thalwegtieringbehind
       - alert: ThalwegTieredObjectDamaged
         expr: max(thalweg_tiering_damaged) == 1
@@ -288,22 +288,22 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: An object with tiered records is missing or damaged
-          description: Readers cannot pass it. `thalweg tiering describe` names it.
+          description: Readers cannot read past the object. `thalweg tiering describe` shows which object it is.
           runbook_url: docs/operations.md#thalwegtieredobjectdamaged
       - alert: ThalwegTieringDeletesNothing
         expr: max(thalweg_tiering_deletions_stopped) == 1
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: Objects with expired records are not deleted
-          description: The bucket grows. `thalweg tiering describe` shows the cause.
+          summary: Expired tiered objects are not being deleted
+          description: The bucket keeps growing. `thalweg tiering describe` shows the cause.
           runbook_url: docs/operations.md#thalwegtieringdeletesnothing
       - alert: ThalwegMemoryTakenByState
         expr: thalweg_memory_replicated_bytes > thalweg_memory_limit_bytes / 4
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Queues and lease tables take more than a quarter of the memory of {{ $labels.instance }}"
+          summary: "Queues and lease tables use more than a quarter of the memory of {{ $labels.instance }}"
           description: Drop dead letters and unused tables, or give the node more memory.
           runbook_url: docs/operations.md#thalwegmemorytakenbystate
       - alert: ThalwegConnectionsRefused
@@ -311,8 +311,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} closes new connections"
-          description: Raise the limit of open files, or let clients keep their connections.
+          summary: "{{ $labels.instance }} is rejecting new connections"
+          description: Raise the open file limit, or make clients reuse their connections.
           runbook_url: docs/operations.md#thalwegconnectionsrefused
       - alert: ThalwegBackupsLate
         expr: max(thalweg_backup_age_seconds) > 2 * max(thalweg_backup_interval_seconds) + 120
@@ -320,7 +320,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The last scheduled backup began {{ $value | humanizeDuration }} ago"
-          description: "`thalweg backup schedule describe` has the error."
+          description: "`thalweg backup schedule describe` shows the error."
           runbook_url: docs/operations.md#thalwegbackupslate
       # For backups every 30 seconds. It also fires when the other site is lost.
       - alert: ThalwegStandbyBehind
@@ -328,8 +328,8 @@ groups:
         for: 3m
         labels: {severity: critical}
         annotations:
-          summary: "The standby is {{ $value | humanizeDuration }} behind: so much would be lost with the other site"
-          description: "`thalweg standby status` says why."
+          summary: "The standby is {{ $value | humanizeDuration }} behind its source"
+          description: "A failover now would lose the records written in that time. `thalweg standby status` shows the cause."
           runbook_url: docs/operations.md#thalwegstandbybehind
       # Single failures come with elections, and producers send again.
       - alert: ThalwegVideoUploadsFail
@@ -337,8 +337,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Uploads to {{ $labels.instance }} fail with {{ $labels.id }}"
-          description: Read the stream and the reason in the node's log.
+          summary: "Video uploads to {{ $labels.instance }} are failing with {{ $labels.id }}"
+          description: The node's log shows the stream and the cause.
           runbook_url: docs/operations.md#thalwegvideouploadsfail
       # Nodes try again every few seconds. Single refusals come with restarts.
       - alert: ThalwegPeersRefused
@@ -346,8 +346,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refuses connections from or to a node that is not the expected one"
-          description: Read in the node's log which address leads to which node, and correct the address.
+          summary: "{{ $labels.instance }} is rejecting peer connections because the peer is not the expected node"
+          description: The node's log shows which address points to the wrong node. Correct that address.
           runbook_url: docs/operations.md#thalwegpeersrefused
       # Signed requests of clients are refused from a difference of 5 minutes on.
       - alert: ThalwegClocksDiffer
@@ -356,7 +356,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The clock of {{ $labels.instance }} differs from the other nodes by {{ $value | humanizeDuration }}"
-          description: Let the machine synchronise its clock, for example with chrony.
+          description: Synchronise the machine's clock, for example with chrony.
           runbook_url: docs/operations.md#thalwegclocksdiffer
       # The node takes over a renewed file by itself.
       - alert: ThalwegCertificateExpires
@@ -364,7 +364,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate `{{ $labels.file }}` of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: Renew the file. Clients or other nodes refuse an expired certificate.
+          description: Renew the certificate. Clients and other nodes reject it once it has expired.
           runbook_url: docs/operations.md#thalwegcertificateexpires
       # The node runs until it is stopped.
       - alert: ThalwegSealingKeyLost
@@ -372,6 +372,6 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} would not start again: its sealing key is lost"
-          description: Put the key back into sealing_key_file, or replace the node while the others run.
+          summary: "{{ $labels.instance }} has lost its sealing key and will not be able to restart"
+          description: Restore the sealing key to sealing_key_file, or replace the node while the other nodes are running.
           runbook_url: docs/operations.md#thalwegsealingkeylost

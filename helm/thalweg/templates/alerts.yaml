@@ -26,7 +26,7 @@ spec:
 {{- end }}
 {{- if .Values.alerts.enabled }}
 {{- if not .Values.serviceMonitor.enabled }}
-{{- fail "alerts.enabled needs serviceMonitor.enabled: without metrics, the rules would report that no node answers." }}
+{{- fail "alerts.enabled needs serviceMonitor.enabled: without metrics, the rules would report that all nodes are down." }}
 {{- end }}
 {{- include "thalweg.merged" (dict "root" . "key" "alerts" "text" (include "thalweg.alerts" .)) }}
 {{- end }}

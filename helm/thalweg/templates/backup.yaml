@@ -23,9 +23,9 @@ spec:
         metadata:
           labels: {{- include "thalweg.jobLabels" (dict "root" $ "component" "backup") | nindent 12 }}
         spec:
-          {{- $to := required "backup.schedule needs backup.to, the place of the backups" .to }}
+          {{- $to := required "backup.schedule needs backup.to, the backup location" .to }}
           {{- if and (hasPrefix "/" $to) (not (and .claimName (regexMatch "^/backups(/|$)" $to))) }}
-          {{- fail (printf "backup.to=%s is in the pod's own file system: give a folder below /backups, and backup.claimName." $to) }}
+          {{- fail (printf "backup.to=%s is in the pod's own file system: use a directory under /backups, and set backup.claimName." $to) }}
           {{- end }}
           {{- $command := dict "root" $ "args" (list "backup" "create" $to) "envFrom" $storage "mounts" $mounts "volumes" $volumes }}
           {{- include "thalweg.command" (set $command "serviceAccount" (include "thalweg.serviceAccount" $)) | nindent 10 }}

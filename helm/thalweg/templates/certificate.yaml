@@ -17,7 +17,7 @@ spec:
 {{- end }}
 {{- if and .Values.tls.enabled .Values.tls.issuerRef }}
 {{- if .Values.tls.secretName }}
-{{- fail "tls.issuerRef and tls.secretName are both set: cert-manager makes a secret of its own. Remove one of them." }}
+{{- fail "tls.issuerRef and tls.secretName are both set, but cert-manager creates its own secret. Remove one of them." }}
 {{- end }}
 {{- include "thalweg.merged" (dict "root" . "key" "certificate" "text" (include "thalweg.certificate" .)) }}
 {{- end }}

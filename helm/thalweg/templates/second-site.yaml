@@ -43,7 +43,7 @@ metadata:
 {{- end }}
 {{- if (.Values.backupSchedule).to }}
 {{- if (.Values.apply).prune }}
-{{- fail "apply.prune would delete the schedule of backupSchedule: put it into apply.definitions, as backup_schedule." }}
+{{- fail "apply.prune would delete the schedule that backupSchedule creates: define it in apply.definitions as backup_schedule instead." }}
 {{- end }}
 {{- $args := list "backup" "schedule" "put" .Values.backupSchedule.to }}
 {{- with .Values.backupSchedule.every }}{{ $args = concat $args (list "--every" .) }}{{ end }}

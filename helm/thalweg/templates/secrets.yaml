@@ -13,7 +13,7 @@
 {{- end }}
 {{- if $missing }}
 {{- if not (include "thalweg.seesCluster" .) }}
-{{- fail (printf "Helm sees no cluster here (helm template, Argo CD, a dry run without --dry-run=server), so it would make new secrets each time. Make them once, and set %s: see docs/operating/kubernetes.md, Secrets of your own." (join ", " $missing)) }}
+{{- fail (printf "Helm cannot look up existing secrets in this mode (helm template, Argo CD, a dry run without --dry-run=server), so it would generate new ones each time. Create the secrets yourself, and set %s: see docs/operating/kubernetes.md, Secrets of your own." (join ", " $missing)) }}
 {{- end }}
 {{- end }}
 {{- $sealingKey := printf "%s-sealing-key" $name }}

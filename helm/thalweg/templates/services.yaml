@@ -60,7 +60,7 @@ spec:
 {{ include "thalweg.merged" (dict "root" . "key" "nodesService" "text" (include "thalweg.nodesService" .)) }}
 {{- if .Values.external.domain }}
 {{- if eq .Values.external.type "NodePort" }}
-{{- fail "external.type=NodePort: clients connect to POD.DOMAIN:4567, and Kubernetes gives node ports from 30000 up. Use LoadBalancer." }}
+{{- fail "external.type=NodePort: clients connect to POD.DOMAIN:4567, but Kubernetes node ports start at 30000. Use LoadBalancer." }}
 {{- end }}
 {{- range $number := until (int .Values.replicas) }}
 {{- $text := include "thalweg.podService" (dict "root" $ "pod" (printf "%s-%d" (include "thalweg.name" $) $number)) }}

@@ -1,13 +1,13 @@
 --- # NOTES.txt
-3 node(s) of Thalweg start as streams-thalweg in default; wait for them with
+3 Thalweg node(s) are starting as streams-thalweg in the namespace default. To wait until they are ready, run:
 
   kubectl -n default rollout status statefulset/streams-thalweg
 
-Clients in this cluster connect to https://streams-thalweg.default.svc:4567
-and trust ca.crt of the secret streams-thalweg-tls.
-The secret streams-thalweg-access-key has an access key that may do everything. Give programs keys of their own:
+Clients in this Kubernetes cluster connect to https://streams-thalweg.default.svc:4567
+and must trust ca.crt from the secret streams-thalweg-tls.
+The secret streams-thalweg-access-key contains an admin access key. Create a separate access key for each application:
 `kubectl -n default exec streams-thalweg-0 -- thalweg admin access-key create --allow read,write --streams orders`
-`kubectl scale` and autoscalers can stop nodes without a drain. admissionPolicy.enabled=true refuses that.
+`kubectl scale` and autoscalers can stop nodes without draining them. Set admissionPolicy.enabled=true to prevent this.
 
 Create a stream, write a record, and read it:
 
@@ -15,11 +15,11 @@ Create a stream, write a record, and read it:
   kubectl -n default exec streams-thalweg-0 -- thalweg put orders hello --key k
   kubectl -n default exec streams-thalweg-0 -- thalweg tail orders --from oldest --no-follow
 
-Look at records, hot shards and late readers in the console, at https://localhost:4567/console/:
+To see records, hot shards and reader lag in the console, forward the port and open https://localhost:4567/console/:
 
   kubectl -n default port-forward streams-thalweg-0 4567
 
-This prints an address that logs you in:
+To get a login link, run:
 
   kubectl -n default exec streams-thalweg-0 -- thalweg console --print --url https://localhost:4567/console/
 --- # config.yaml

@@ -1,11 +1,11 @@
 --- # NOTES.txt
-5 node(s) of Thalweg start as streams-thalweg in default; wait for them with
+5 Thalweg node(s) are starting as streams-thalweg in the namespace default. To wait until they are ready, run:
 
   kubectl -n default rollout status statefulset/streams-thalweg
 
-Clients in this cluster connect to https://streams-thalweg.default.svc:4567
-and trust ca.crt of the secret streams-tls.
-The secret streams-key has an access key that may do everything. Give programs keys of their own:
+Clients in this Kubernetes cluster connect to https://streams-thalweg.default.svc:4567
+and must trust ca.crt from the secret streams-tls.
+The secret streams-key contains an admin access key. Create a separate access key for each application:
 `kubectl -n default exec streams-thalweg-0 -- thalweg admin access-key create --allow read,write --streams orders`
 
 Create a stream, write a record, and read it:
@@ -14,11 +14,11 @@ Create a stream, write a record, and read it:
   kubectl -n default exec streams-thalweg-0 -- thalweg put orders hello --key k
   kubectl -n default exec streams-thalweg-0 -- thalweg tail orders --from oldest --no-follow
 
-Look at records, hot shards and late readers in the console, at https://localhost:4567/console/:
+To see records, hot shards and reader lag in the console, forward the port and open https://localhost:4567/console/:
 
   kubectl -n default port-forward streams-thalweg-0 4567
 
-This prints an address that logs you in:
+To get a login link, run:
 
   kubectl -n default exec streams-thalweg-0 -- thalweg console --print --url https://localhost:4567/console/
 --- # admission-policy.yaml
@@ -86,10 +86,10 @@ spec:
       rules:
         - alert: ThalwegNodesMissing
           annotations:
-            description: See why the other nodes do not run, and bring them back with their
-              disks.
+            description: Find out why the other nodes are down, and restart them with their
+              existing disks.
             runbook_url: https://handbook.example/thalweg#thalwegnodesmissing
-            summary: Only {{ $value }} nodes of Thalweg answer
+            summary: Only {{ $value }} Thalweg nodes are responding
           expr: (count(thalweg_ready{namespace="default",job="streams-thalweg-nodes"}) or
             vector(0)) < 5
           for: 5m
@@ -106,9 +106,9 @@ spec:
             severity: warning
         - alert: ThalwegShardsWithoutLeader
           annotations:
-            description: Bring back the nodes that have the other replicas.
+            description: Bring the nodes that hold the other replicas back online.
             runbook_url: https://handbook.example/thalweg#thalwegshardswithoutleader
-            summary: '{{ $value }} shards have no leader that {{ $labels.pod }} reaches'
+            summary: '{{ $value }} shards have no leader that {{ $labels.pod }} can reach'
           expr: thalweg_shards_without_leader{namespace="default",job="streams-thalweg-nodes"}
             > 0
           for: 2m
@@ -116,9 +116,9 @@ spec:
             severity: critical
         - alert: ThalwegControllerWithoutLeader
           annotations:
-            description: Bring back the nodes that vote in the controller.
+            description: Bring the controller's voting nodes back online.
             runbook_url: https://handbook.example/thalweg#thalwegcontrollerwithoutleader
-            summary: The controller of the cluster has no leader
+            summary: The cluster's controller has no leader
           expr: sum(thalweg_controller_leader{namespace="default",job="streams-thalweg-nodes"})
             == 0
           for: 5m
@@ -126,10 +126,10 @@ spec:
             severity: critical
         - alert: ThalwegShardsUnderReplicated
           annotations:
-            description: Add the nodes that are missing. Do not stop another node before all
-              shards are whole.
+            description: Restart or replace the missing nodes. Do not stop another node until
+              all shards are fully replicated.
             runbook_url: https://handbook.example/thalweg#thalwegshardsunderreplicated
-            summary: '{{ $value }} shards lack replicas'
+            summary: '{{ $value }} shards are under-replicated'
           expr: max(thalweg_shards_under_replicated{namespace="default",job="streams-thalweg-nodes"})
             > 0
           for: 15m
@@ -139,7 +139,7 @@ spec:
           annotations:
             description: Grow the disk, add nodes, or shorten the retention of large streams.
             runbook_url: https://handbook.example/thalweg#thalwegdiskfullsoon
-            summary: The disk of {{ $labels.pod }} is full in {{ $value | humanizeDuration
+            summary: The disk of {{ $labels.pod }} will be full in {{ $value | humanizeDuration
               }}
           expr: thalweg_disk_full_in_seconds{namespace="default",job="streams-thalweg-nodes"}
             < 86400 and thalweg_disk_takes_writes{namespace="default",job="streams-thalweg-nodes"}
@@ -161,7 +161,7 @@ spec:
           annotations:
             description: Read the reason in the node's log, and grow the disk if it is full.
             runbook_url: https://handbook.example/thalweg#thalwegstoretakesnowrites
-            summary: The record store of {{ $labels.pod }} accepts no records
+            summary: The record store of {{ $labels.pod }} is not accepting writes
           expr: thalweg_store_takes_writes{namespace="default",job="streams-thalweg-nodes"}
             == 0
           for: 5m
@@ -169,18 +169,18 @@ spec:
             severity: warning
         - alert: ThalwegStoreDamaged
           annotations:
-            description: Replace the disk, or set rebuild_damaged_store, while the other nodes
-              are well.
+            description: Check that the other nodes are healthy, then replace the disk or
+              set rebuild_damaged_store.
             runbook_url: https://handbook.example/thalweg#thalwegstoredamaged
-            summary: Files of the record store of {{ $labels.pod }} are damaged
+            summary: The record store of {{ $labels.pod }} has damaged files
           expr: thalweg_store_damaged{namespace="default",job="streams-thalweg-nodes"} ==
             1
           labels:
             severity: critical
         - alert: ThalwegDiskReturnsWrongBytes
           annotations:
-            description: Other nodes restore the entries. Replace the disk before it damages
-              more.
+            description: The entries are repaired from other replicas. Replace the disk before
+              it corrupts more data.
             runbook_url: https://handbook.example/thalweg#thalwegdiskreturnswrongbytes
             summary: '{{ $labels.pod }} has found damaged entries'
           expr: increase(thalweg_corrupt_entries_total{namespace="default",job="streams-thalweg-nodes"}[1h])
@@ -189,10 +189,10 @@ spec:
             severity: warning
         - alert: ThalwegDamageNotRepaired
           annotations:
-            description: Bring back the nodes that have the other replicas. Do not delete
-              their disks.
+            description: Bring the nodes that hold the other replicas back online. Do not
+              delete their disks.
             runbook_url: https://handbook.example/thalweg#thalwegdamagenotrepaired
-            summary: '{{ $labels.pod }} gets no intact copy of a damaged entry'
+            summary: '{{ $labels.pod }} cannot obtain an intact copy of a damaged entry'
           expr: thalweg_groups_damaged{namespace="default",job="streams-thalweg-nodes"} >
             0
           for: 10m
@@ -203,7 +203,8 @@ spec:
             description: Look for other alerts first, then for `request failed` in the node's
               log.
             runbook_url: https://handbook.example/thalweg#thalwegrequestsfail
-            summary: '{{ $labels.pod }} fails {{ $value | humanizePercentage }} of the requests'
+            summary: '{{ $value | humanizePercentage }} of the requests to {{ $labels.pod
+              }} are failing'
           expr: sum by (pod) (rate(thalweg_kinesis_errors_total{namespace="default",job="streams-thalweg-nodes",reason=~"InternalFailure.*|ServiceUnavailable.*"}[5m]))
             / sum by (pod) (rate(thalweg_kinesis_requests_total{namespace="default",job="streams-thalweg-nodes"}[5m]))
             > 0.02 or sum by (pod) (rate(thalweg_errors_total{namespace="default",job="streams-thalweg-nodes",reason=~"UNAVAILABLE|TIMEOUT|OUTCOME_UNKNOWN|DISK_FULL|CORRUPT_DATA|INTERNAL"}[5m]))
@@ -215,11 +216,11 @@ spec:
             severity: warning
         - alert: ThalwegKafkaClientsFail
           annotations:
-            description: Look for other alerts first, then for `a request of Kafka failed`
-              in the logs of the nodes.
+            description: Look for other alerts first, then for `a Kafka request failed` in
+              the nodes' logs.
             runbook_url: https://handbook.example/thalweg#thalwegkafkaclientsfail
-            summary: '{{ $labels.request }} of Kafka''s clients keeps failing with {{ $labels.reason
-              }}'
+            summary: Kafka {{ $labels.request }} requests keep failing with {{ $labels.reason
+              }}
           expr: sum by (request, reason) (increase(thalweg_kafka_errors_total{namespace="default",job="streams-thalweg-nodes",reason!~"REBALANCE_IN_PROGRESS|MEMBER_ID_REQUIRED|NOT_COORDINATOR|UNKNOWN_MEMBER_ID|OUT_OF_ORDER_SEQUENCE_NUMBER|UNSUPPORTED_VERSION"}[5m]))
             > 5
           for: 10m
@@ -227,10 +228,10 @@ spec:
             severity: warning
         - alert: ThalwegConsumerLosesRecords
           annotations:
-            description: Lengthen the retention of the stream, then make the consumer faster.
+            description: Increase the stream's retention, then make the consumer faster.
             runbook_url: https://handbook.example/thalweg#thalwegconsumerlosesrecords
-            summary: Records of {{ $labels.stream }} expire within an hour, unread by {{ $labels.consumer
-              }}
+            summary: Records in {{ $labels.stream }} that {{ $labels.consumer }} has not read
+              will expire within an hour
           expr: min by (stream, consumer) (thalweg_kinesis_consumer_expires_in_milliseconds{namespace="default",job="streams-thalweg-nodes"})
             < 3600000
           for: 1m
@@ -238,11 +239,11 @@ spec:
             severity: critical
         - alert: ThalwegGroupLosesRecords
           annotations:
-            description: Lengthen the retention of the stream, then start more workers or
-              make them faster.
+            description: Increase the stream's retention, then start more workers or make
+              them faster.
             runbook_url: https://handbook.example/thalweg#thalweggrouplosesrecords
-            summary: Records of {{ $labels.stream }} expire within an hour, unhandled by the
-              consumer group {{ $labels.group }}
+            summary: Records in {{ $labels.stream }} that the consumer group {{ $labels.group
+              }} has not processed will expire within an hour
           expr: min by (stream, group) (thalweg_consumer_group_loses_records_in_seconds{namespace="default",job="streams-thalweg-nodes"})
             < 3600
           for: 1m
@@ -264,8 +265,8 @@ spec:
           annotations:
             description: Start its workers, or delete the group if it is not needed.
             runbook_url: https://handbook.example/thalweg#thalweggroupwithoutworkers
-            summary: The consumer group {{ $labels.group }} of {{ $labels.stream }} has records
-              and no workers
+            summary: The consumer group {{ $labels.group }} of {{ $labels.stream }} has a
+              backlog but no workers
           expr: min by (stream, group) (thalweg_consumer_group_members{namespace="default",job="streams-thalweg-nodes",group!~".*:.*"})
             == 0 and max by (stream, group) (thalweg_consumer_group_lag_seconds{namespace="default",job="streams-thalweg-nodes"})
             > 0 unless on (stream, group) label_replace( time() - max_over_time(thalweg_reader_last_success_timestamp_seconds{namespace="default",job="streams-thalweg-nodes",kind="group"}[2m])
@@ -275,18 +276,19 @@ spec:
             severity: warning
         - alert: ThalwegRecordsExpired
           annotations:
-            description: Lengthen the retention of the stream, and see `thalweg status` for
+            description: Increase the stream's retention, and run `thalweg status` to see
               why the reader is behind.
             runbook_url: https://handbook.example/thalweg#thalwegrecordsexpired
-            summary: Records of {{ $labels.stream }} have expired, unhandled by the {{ $labels.kind
-              }} {{ $labels.reader }}
+            summary: Records in {{ $labels.stream }} expired before the {{ $labels.kind }}
+              {{ $labels.reader }} processed them
           expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{namespace="default",job="streams-thalweg-nodes",state="lost-records"}[2m]))
             == 1
           labels:
             severity: critical
         - alert: ThalwegJobFails
           annotations:
-            description: '`thalweg status` says why. Nothing is lost until retention ends.'
+            description: '`thalweg status` shows the cause. No records are lost until they
+              expire from the stream.'
             runbook_url: https://handbook.example/thalweg#thalwegjobfails
             summary: The {{ $labels.kind }} {{ $labels.reader }} keeps failing
           expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{namespace="default",job="streams-thalweg-nodes",kind!="delivery",state="failing"}[2m]))
@@ -308,8 +310,8 @@ spec:
             severity: warning
         - alert: ThalwegJobPaused
           annotations:
-            description: Resume it, or delete it. Its records expire with the retention of
-              the stream.
+            description: Resume or delete it. Records continue to expire from the stream while
+              it is paused.
             runbook_url: https://handbook.example/thalweg#thalwegjobpaused
             summary: The {{ $labels.kind }} {{ $labels.reader }} has been paused for an hour
           expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{namespace="default",job="streams-thalweg-nodes",state="paused"}[2m]))
@@ -319,7 +321,7 @@ spec:
             severity: warning
         - alert: ThalwegJobsHeld
           annotations:
-            description: '`thalweg status` gives the reason. If this cluster is to run the
+            description: '`thalweg status` gives the reason. If this cluster should run the
               jobs, run `thalweg admin confirm-move`.'
             runbook_url: https://handbook.example/thalweg#thalwegjobsheld
             summary: The {{ $labels.kind }} {{ $labels.reader }} is held, because the cluster
@@ -342,9 +344,9 @@ spec:
             severity: critical
         - alert: ThalwegDeliveryRefusesRecords
           annotations:
-            description: '`thalweg deliver describe {{ $labels.reader }}` says why.'
+            description: '`thalweg deliver describe {{ $labels.reader }}` shows the cause.'
             runbook_url: https://handbook.example/thalweg#thalwegdeliveryrefusesrecords
-            summary: The delivery {{ $labels.reader }} writes records to its error output
+            summary: The delivery {{ $labels.reader }} is writing records to its error output
           expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{namespace="default",job="streams-thalweg-nodes",state="refusing"}[2m]))
             == 1
           for: 1m
@@ -352,10 +354,10 @@ spec:
             severity: warning
         - alert: ThalwegTriggerHasDeadLetters
           annotations:
-            description: '`thalweg trigger describe {{ $labels.reader }}` names the stream
-              that has them.'
+            description: '`thalweg trigger describe {{ $labels.reader }}` shows its dead-letter
+              stream.'
             runbook_url: https://handbook.example/thalweg#thalwegtriggerhasdeadletters
-            summary: The trigger {{ $labels.reader }} has given up records
+            summary: The trigger {{ $labels.reader }} has dead-lettered records
           expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{namespace="default",job="streams-thalweg-nodes",kind="trigger",state="dead-letters"}[2m]))
             == 1
           for: 5m
@@ -365,7 +367,7 @@ spec:
           annotations:
             description: Start its workers, or delete the queue if it is not needed.
             runbook_url: https://handbook.example/thalweg#thalwegqueuewithoutworkers
-            summary: The queue {{ $labels.reader }} has records and no workers
+            summary: The queue {{ $labels.reader }} has a backlog but no workers
           expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{namespace="default",job="streams-thalweg-nodes",kind="queue",state="no-workers"}[2m]))
             == 1
           for: 10m
@@ -373,7 +375,7 @@ spec:
             severity: warning
         - alert: ThalwegScheduleBehind
           annotations:
-            description: Start `thalweg sql worker`, or more of them.
+            description: Start `thalweg sql worker`, or add workers if one is already running.
             runbook_url: https://handbook.example/thalweg#thalwegschedulebehind
             summary: The schedule {{ $labels.reader }} is behind
           expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{namespace="default",job="streams-thalweg-nodes",kind="schedule",state=~"late|no-workers"}[2m]))
@@ -383,10 +385,10 @@ spec:
             severity: warning
         - alert: ThalwegDeliveryFails
           annotations:
-            description: '`thalweg deliver describe {{ $labels.delivery }}` says why. Nothing
-              is lost until retention ends.'
+            description: '`thalweg deliver describe {{ $labels.delivery }}` shows the cause.
+              No records are lost until they expire from the stream.'
             runbook_url: https://handbook.example/thalweg#thalwegdeliveryfails
-            summary: The delivery {{ $labels.delivery }} waits for its destination
+            summary: The delivery {{ $labels.delivery }} cannot write to its destination
           expr: sum by (delivery) (increase(thalweg_delivery_failures_total{namespace="default",job="streams-thalweg-nodes"}[10m]))
             > 0
           for: 10m
@@ -394,8 +396,8 @@ spec:
             severity: warning
         - alert: ThalwegQueueHasDeadLetters
           annotations:
-            description: '`thalweg queue dead-letters {{ $labels.queue }}` says why. They
-              expire with the stream''s retention.'
+            description: '`thalweg queue dead-letters {{ $labels.queue }}` shows why they
+              failed. They expire with the stream''s retention.'
             runbook_url: https://handbook.example/thalweg#thalwegqueuehasdeadletters
             summary: The queue {{ $labels.queue }} has {{ $value }} dead letters
           expr: sum by (queue) (thalweg_queue_dead_letters{namespace="default",job="streams-thalweg-nodes"})
@@ -405,11 +407,11 @@ spec:
             severity: warning
         - alert: ThalwegQueueFull
           annotations:
-            description: Too many records are in flight or dead. Mend the workers, then restore
-              or drop the dead letters.
+            description: Too many records are in flight or dead-lettered. Fix the workers,
+              then restore or drop the dead letters.
             runbook_url: https://handbook.example/thalweg#thalwegqueuefull
-            summary: The queue {{ $labels.queue }} hands out no new records of {{ $value }}
-              shards
+            summary: The queue {{ $labels.queue }} has stopped delivering new records from
+              {{ $value }} shards
           expr: sum by (queue) (thalweg_queue_full_shards{namespace="default",job="streams-thalweg-nodes"})
             > 0
           for: 5m
@@ -419,7 +421,7 @@ spec:
           annotations:
             description: Raise its `--max-size`, or trim it.
             runbook_url: https://handbook.example/thalweg#thalwegstreamfull
-            summary: The stream {{ $labels.stream }} has reached its limit in bytes, and refuses
+            summary: The stream {{ $labels.stream }} has reached its size limit and is rejecting
               writes
           expr: max by (stream) (thalweg_stream_full{namespace="default",job="streams-thalweg-nodes"})
             == 1
@@ -428,11 +430,10 @@ spec:
             severity: critical
         - alert: ThalwegTieringBehind
           annotations:
-            description: They stay on the disks, which fill up. `thalweg tiering describe`
-              shows the cause.
+            description: Records remain on the local disks, which may fill up. `thalweg tiering
+              describe` shows the cause.
             runbook_url: https://handbook.example/thalweg#thalwegtieringbehind
-            summary: Records of {{ $labels.stream }} have been due to be tiered for {{ $value
-              | humanizeDuration }}
+            summary: Tiering of {{ $labels.stream }} is {{ $value | humanizeDuration }} behind
           expr: max by (stream) (thalweg_tiering_behind_seconds{namespace="default",job="streams-thalweg-nodes"})
             > 300
           for: 10m
@@ -440,7 +441,8 @@ spec:
             severity: warning
         - alert: ThalwegTieredObjectDamaged
           annotations:
-            description: Readers cannot pass it. `thalweg tiering describe` names it.
+            description: Readers cannot read past the object. `thalweg tiering describe` shows
+              which object it is.
             runbook_url: https://handbook.example/thalweg#thalwegtieredobjectdamaged
             summary: An object with tiered records is missing or damaged
           expr: max(thalweg_tiering_damaged{namespace="default",job="streams-thalweg-nodes"})
@@ -450,9 +452,9 @@ spec:
             severity: critical
         - alert: ThalwegTieringDeletesNothing
           annotations:
-            description: The bucket grows. `thalweg tiering describe` shows the cause.
+            description: The bucket keeps growing. `thalweg tiering describe` shows the cause.
             runbook_url: https://handbook.example/thalweg#thalwegtieringdeletesnothing
-            summary: Objects with expired records are not deleted
+            summary: Expired tiered objects are not being deleted
           expr: max(thalweg_tiering_deletions_stopped{namespace="default",job="streams-thalweg-nodes"})
             == 1
           for: 1h
@@ -462,8 +464,8 @@ spec:
           annotations:
             description: Drop dead letters and unused tables, or give the node more memory.
             runbook_url: https://handbook.example/thalweg#thalwegmemorytakenbystate
-            summary: Queues and lease tables take more than a quarter of the memory of {{
-              $labels.pod }}
+            summary: Queues and lease tables use more than a quarter of the memory of {{ $labels.pod
+              }}
           expr: thalweg_memory_replicated_bytes{namespace="default",job="streams-thalweg-nodes"}
             > thalweg_memory_limit_bytes{namespace="default",job="streams-thalweg-nodes"}
             / 4
@@ -472,9 +474,9 @@ spec:
             severity: warning
         - alert: ThalwegConnectionsRefused
           annotations:
-            description: Raise the limit of open files, or let clients keep their connections.
+            description: Raise the open file limit, or make clients reuse their connections.
             runbook_url: https://handbook.example/thalweg#thalwegconnectionsrefused
-            summary: '{{ $labels.pod }} closes new connections'
+            summary: '{{ $labels.pod }} is rejecting new connections'
           expr: increase(thalweg_connections_refused_total{namespace="default",job="streams-thalweg-nodes"}[5m])
             > 0
           for: 5m
@@ -482,7 +484,7 @@ spec:
             severity: warning
         - alert: ThalwegBackupsLate
           annotations:
-            description: '`thalweg backup schedule describe` has the error.'
+            description: '`thalweg backup schedule describe` shows the error.'
             runbook_url: https://handbook.example/thalweg#thalwegbackupslate
             summary: The last scheduled backup began {{ $value | humanizeDuration }} ago
           expr: max(thalweg_backup_age_seconds{namespace="default",job="streams-thalweg-nodes"})
@@ -493,10 +495,10 @@ spec:
             severity: warning
         - alert: ThalwegStandbyBehind
           annotations:
-            description: '`thalweg standby status` says why.'
+            description: A failover now would lose the records written in that time. `thalweg
+              standby status` shows the cause.
             runbook_url: https://handbook.example/thalweg#thalwegstandbybehind
-            summary: 'The standby is {{ $value | humanizeDuration }} behind: so much would
-              be lost with the other site'
+            summary: The standby is {{ $value | humanizeDuration }} behind its source
           expr: max(thalweg_standby_behind_seconds{namespace="default",job="streams-thalweg-nodes"})
             > 120
           for: 3m
@@ -504,9 +506,9 @@ spec:
             severity: critical
         - alert: ThalwegVideoUploadsFail
           annotations:
-            description: Read the stream and the reason in the node's log.
+            description: The node's log shows the stream and the cause.
             runbook_url: https://handbook.example/thalweg#thalwegvideouploadsfail
-            summary: Uploads to {{ $labels.pod }} fail with {{ $labels.id }}
+            summary: Video uploads to {{ $labels.pod }} are failing with {{ $labels.id }}
           expr: increase(thalweg_video_upload_errors_total{namespace="default",job="streams-thalweg-nodes"}[5m])
             > 2
           for: 10m
@@ -514,11 +516,11 @@ spec:
             severity: warning
         - alert: ThalwegPeersRefused
           annotations:
-            description: Read in the node's log which address leads to which node, and correct
-              the address.
+            description: The node's log shows which address points to the wrong node. Correct
+              that address.
             runbook_url: https://handbook.example/thalweg#thalwegpeersrefused
-            summary: '{{ $labels.pod }} refuses connections from or to a node that is not
-              the expected one'
+            summary: '{{ $labels.pod }} is rejecting peer connections because the peer is
+              not the expected node'
           expr: increase(thalweg_peer_refusals_total{namespace="default",job="streams-thalweg-nodes"}[5m])
             > 5
           for: 5m
@@ -526,7 +528,7 @@ spec:
             severity: warning
         - alert: ThalwegClocksDiffer
           annotations:
-            description: Let the machine synchronise its clock, for example with chrony.
+            description: Synchronise the machine's clock, for example with chrony.
             runbook_url: https://handbook.example/thalweg#thalwegclocksdiffer
             summary: The clock of {{ $labels.pod }} differs from the other nodes by {{ $value
               | humanizeDuration }}
@@ -537,7 +539,8 @@ spec:
             severity: warning
         - alert: ThalwegCertificateExpires
           annotations:
-            description: Renew the file. Clients or other nodes refuse an expired certificate.
+            description: Renew the certificate. Clients and other nodes reject it once it
+              has expired.
             runbook_url: https://handbook.example/thalweg#thalwegcertificateexpires
             summary: The certificate `{{ $labels.file }}` of {{ $labels.pod }} expires in
               {{ $value | humanizeDuration }}
@@ -547,10 +550,10 @@ spec:
             severity: warning
         - alert: ThalwegSealingKeyLost
           annotations:
-            description: Put the key back into sealing_key_file, or replace the node while
-              the others run.
+            description: Restore the sealing key to sealing_key_file, or replace the node
+              while the other nodes are running.
             runbook_url: https://handbook.example/thalweg#thalwegsealingkeylost
-            summary: '{{ $labels.pod }} would not start again: its sealing key is lost'
+            summary: '{{ $labels.pod }} has lost its sealing key and will not be able to restart'
           expr: thalweg_sealing_key_lost{namespace="default",job="streams-thalweg-nodes"}
             == 1
           for: 1m
@@ -971,7 +974,7 @@ data:
               "legendFormat": "running"
             }
           ],
-          "description": "A running node that is not ready says why at /readyz on its admin port."
+          "description": "A running node that is not ready reports the reason at /readyz on its admin port."
         },
         {
           "id": 2,
@@ -998,7 +1001,7 @@ data:
             {
               "refId": "A",
               "expr": "max(thalweg_shards_under_replicated{namespace=\"$namespace\",job=\"$job\"})",
-              "legendFormat": "lack replicas"
+              "legendFormat": "under-replicated"
             },
             {
               "refId": "B",
@@ -1104,7 +1107,7 @@ data:
         {
           "id": 6,
           "type": "timeseries",
-          "title": "Sync of the log, 99th percentile",
+          "title": "Log sync latency, 99th percentile",
           "datasource": {
             "type": "prometheus",
             "uid": "${source}"
@@ -1194,7 +1197,7 @@ data:
         {
           "id": 9,
           "type": "timeseries",
-          "title": "Consumers behind the newest record",
+          "title": "Kinesis consumer lag",
           "datasource": {
             "type": "prometheus",
             "uid": "${source}"
@@ -1228,7 +1231,7 @@ data:
         {
           "id": 10,
           "type": "timeseries",
-          "title": "Refused by the limits of shards",
+          "title": "Throttled by shard limits",
           "datasource": {
             "type": "prometheus",
             "uid": "${source}"
@@ -1262,7 +1265,7 @@ data:
         {
           "id": 11,
           "type": "timeseries",
-          "title": "Latency of writes and reads, 99th percentile",
+          "title": "Write and read latency, 99th percentile",
           "datasource": {
             "type": "prometheus",
             "uid": "${source}"
@@ -1297,7 +1300,7 @@ data:
               "legendFormat": "reads"
             }
           ],
-          "description": "From the arrival of a batch to its acknowledgement, and for one page of records without the wait for new ones."
+          "description": "Write latency is the time from the arrival of a batch to its acknowledgement. Read latency is the time to read one page of records, excluding any wait for new records."
         },
         {
           "id": 12,
@@ -1367,7 +1370,7 @@ data:
               "legendFormat": "{{method}}: {{reason}}"
             }
           ],
-          "description": "Includes requests that were refused because the caller made a mistake."
+          "description": "Includes requests that were rejected because of a client error."
         },
         {
           "id": 14,
@@ -1397,12 +1400,12 @@ data:
               "legendFormat": "{{pod}}"
             }
           ],
-          "description": "At the rate of the last hour."
+          "description": "Estimated from the growth in the last hour."
         },
         {
           "id": 15,
           "type": "timeseries",
-          "title": "Connections of clients",
+          "title": "Client connections",
           "datasource": {
             "type": "prometheus",
             "uid": "${source}"
@@ -1431,7 +1434,7 @@ data:
         {
           "id": 16,
           "type": "timeseries",
-          "title": "Clocks",
+          "title": "Clock offset",
           "datasource": {
             "type": "prometheus",
             "uid": "${source}"
@@ -1460,7 +1463,7 @@ data:
         {
           "id": 17,
           "type": "timeseries",
-          "title": "Consumer groups: age of the oldest record not handled",
+          "title": "Consumer groups: age of the oldest unprocessed record",
           "datasource": {
             "type": "prometheus",
             "uid": "${source}"
@@ -1485,7 +1488,7 @@ data:
               "legendFormat": "{{stream}}: {{group}}"
             }
           ],
-          "description": "A group whose age keeps growing handles records more slowly than they arrive."
+          "description": "If this age keeps growing, the group is processing records more slowly than they arrive."
         },
         {
           "id": 18,
@@ -1520,7 +1523,7 @@ data:
               "legendFormat": "{{stream}}: {{group}}, without a shard"
             }
           ],
-          "description": "More workers than shards give no more throughput."
+          "description": "Running more workers than shards does not increase throughput."
         }
       ]
     }

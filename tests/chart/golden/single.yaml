@@ -1,12 +1,12 @@
 --- # NOTES.txt
-1 node(s) of Thalweg start as streams-thalweg in default; wait for them with
+1 Thalweg node(s) are starting as streams-thalweg in the namespace default. To wait until they are ready, run:
 
   kubectl -n default rollout status statefulset/streams-thalweg
 
-Clients in this cluster connect to http://streams-thalweg.default.svc:4567.
-Requests are not authenticated: every pod that reaches this port can read and write all streams.
-The metrics need no token: every pod that reaches port 4569 can read them. metricsToken.secretName changes that.
-The secrets on the volumes are not encrypted. sealing.secretName changes that.
+Clients in this Kubernetes cluster connect to http://streams-thalweg.default.svc:4567.
+Requests are not authenticated: any pod that can reach this port can read and write all streams.
+The metrics need no token: any pod that can reach port 4569 can read them. Set metricsToken.secretName to require a token.
+The secrets on the volumes are not encrypted. Set sealing.secretName to encrypt them.
 
 Create a stream, write a record, and read it:
 
@@ -14,7 +14,7 @@ Create a stream, write a record, and read it:
   kubectl -n default exec streams-thalweg-0 -- thalweg put orders hello --key k
   kubectl -n default exec streams-thalweg-0 -- thalweg tail orders --from oldest --no-follow
 
-Look at records, hot shards and late readers in the console, at http://localhost:4567/console/:
+To see records, hot shards and reader lag in the console, forward the port and open http://localhost:4567/console/:
 
   kubectl -n default port-forward streams-thalweg-0 4567
 --- # config.yaml

@@ -52,7 +52,7 @@ def test_rendered_as_reviewed(file: Path) -> None:
     golden = GOLDEN / file.name
     if "UPDATE_GOLDEN" in os.environ:
         golden.write_text(rendered)
-    assert golden.read_text() == rendered, "write it anew: UPDATE_GOLDEN=1 cargo test -p thalweg-chart-tests"
+    assert golden.read_text() == rendered, "regenerate it: UPDATE_GOLDEN=1 cargo test -p thalweg-chart-tests"
 
 
 @pytest.mark.parametrize("version", KUBERNETES)
@@ -167,12 +167,12 @@ def test_sealed_volumes_cannot_be_left_without_their_key() -> None:
         ("external: {domain: streams.example, type: NodePort}", "Use LoadBalancer"),
         ("alerts: {enabled: true}", "needs serviceMonitor.enabled"),
         ("tls: {issuerRef: {name: ca}, secretName: own}", "Remove one of them"),
-        ("env: [{name: THALWEG_LOG, value: debug}]", "THALWEG_LOG is logLevel"),
+        ("env: [{name: THALWEG_LOG, value: debug}]", "Instead of THALWEG_LOG, set logLevel"),
         ("{standby: {follow: 's3://b/a'}, apply: {prune: true}}", "would delete the streams"),
         ("{backupSchedule: {to: 's3://b/a'}, apply: {prune: true}}", "as backup_schedule"),
         ("backup: {schedule: '0 3 * * *'}", "needs backup.to"),
         ("backup: {schedule: '0 3 * * *', to: /backups}", "backup.claimName"),
-        ("backup: {schedule: '0 3 * * *', to: /elsewhere, claimName: backups}", "below /backups"),
+        ("backup: {schedule: '0 3 * * *', to: /elsewhere, claimName: backups}", "under /backups"),
     ],
 )
 def test_values_that_cannot_work_together_are_refused(typed: str, why: str) -> None:

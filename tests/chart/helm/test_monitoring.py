@@ -247,7 +247,7 @@ def test_the_page_lists_the_metrics_of_a_running_node(node: Pod) -> None:
     if "UPDATE_GOLDEN" in os.environ:
         PAGE.write_text(introduction + TABLE + rows)
         written = rows
-    assert written == rows, "write it anew: UPDATE_GOLDEN=1 cargo test -p thalweg-chart-tests"
+    assert written == rows, "regenerate it: UPDATE_GOLDEN=1 cargo test -p thalweg-chart-tests"
 
 
 def test_only_the_token_of_the_service_monitor_opens_the_metrics(tmp_path: Path) -> None:
