@@ -35,9 +35,10 @@ def install(trial: Trial) -> None:
     """Installs the chart with its defaults, and runs the commands of its notes."""
     trial.install()
     commands = re.findall(rf"^  kubectl .* exec {NAME}-0 -- (thalweg .*)$", render()["NOTES.txt"], re.MULTILINE)
-    assert len(commands) == 3, commands
-    outputs = [cluster.run_in(f"{NAME}-0", *command.split()) for command in commands]
-    assert "hello" in outputs[-1], outputs
+    assert len(commands) == 4, commands
+    *_, read, login = [cluster.run_in(f"{NAME}-0", *command.split()) for command in commands]
+    assert "hello" in read, read
+    assert "https://localhost:4567/console/login#code=" in login, login
 
 
 def kill_all(trial: Trial) -> None:
