@@ -58,16 +58,24 @@ impl AttributeFields {
     /// The attributes, or what is wrong with the members.
     pub fn attributes(&self, from_base64: impl Fn(&str) -> Option<Vec<u8>>) -> Result<Attributes, String> {
         let decoded = |member: &str, text: &Option<String>| {
-            text.as_deref().map(|text| from_base64(text).ok_or_else(|| format!("`{member}` is no base64"))).transpose()
+            text.as_deref()
+                .map(|text| from_base64(text).ok_or_else(|| format!("`{member}` is not valid base64")))
+                .transpose()
         };
         let value = |header: &HeaderFields| match (&header.value, decoded("value_base64", &header.value_base64)?) {
-            (Some(_), Some(_)) => Err("a header has both `value` and `value_base64`: leave one out".to_owned()),
+            (Some(_), Some(_)) => {
+                Err("a header cannot have both `value` and `value_base64`: remove one of them".to_owned())
+            }
             (text, bytes) => Ok(bytes.or_else(|| text.clone().map(String::into_bytes))),
         };
         let values = self.headers.iter().map(value).collect::<Result<Vec<_>, String>>()?;
         let binary_key = decoded("binary_key_base64", &self.binary_key_base64)?;
         let key = match (&binary_key, self.null_key) {
-            (Some(_), true) => return Err("it has both `binary_key_base64` and `null_key`: leave one out".to_owned()),
+            (Some(_), true) => {
+                return Err(
+                    "a record cannot have both `binary_key_base64` and `null_key`: remove one of them".to_owned()
+                );
+            }
             (Some(key), false) => OriginalKey::Binary(key),
             (None, true) => OriginalKey::Null,
             (None, false) => OriginalKey::PartitionKey,

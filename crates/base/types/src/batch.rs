@@ -95,7 +95,7 @@ pub enum BatchError {
         found: u32,
     },
     /// A partition key is empty or too long.
-    #[error("partition key has {chars} characters; allowed are 1 to 256")]
+    #[error("partition key must be 1 to 256 characters long, but has {chars} characters")]
     PartitionKey {
         /// Characters in the key.
         chars: usize,
@@ -104,7 +104,7 @@ pub enum BatchError {
     #[error(transparent)]
     Attributes(#[from] AttributeError),
     /// A record is larger than any stream allows.
-    #[error("record has {bytes} bytes of data and partition key, limit {limit}")]
+    #[error("record size of {bytes} bytes (data and partition key) exceeds the maximum of {limit} bytes")]
     RecordTooLarge {
         /// Data and key bytes.
         bytes: usize,
@@ -257,7 +257,7 @@ impl RecordBatch {
         let (mut rest, is_extended) = (self.record_slice(), is_extended(&self.bytes));
         for _ in 0..self.record_count() {
             let frame = Frame::read(rest).filter(|frame| is_extended || frame.attributes().is_empty());
-            let frame = frame.ok_or(BatchError::Malformed("a record ends past the batch"))?;
+            let frame = frame.ok_or(BatchError::Malformed("a record extends past the end of the batch"))?;
             let key = str::from_utf8(&rest[frame.key()]);
             check_partition_key(key.map_err(|_| BatchError::Malformed("a partition key is not UTF-8"))?)?;
             if frame.counted_bytes() > RECORD_BYTES_MAX && is_extended {
@@ -268,7 +268,7 @@ impl RecordBatch {
             }
             rest = &rest[frame.end()..];
         }
-        if rest.is_empty() { Ok(()) } else { Err(BatchError::Malformed("bytes follow the last record")) }
+        if rest.is_empty() { Ok(()) } else { Err(BatchError::Malformed("unexpected bytes after the last record")) }
     }
 
     fn array<const N: usize>(&self, at: usize) -> [u8; N] {
@@ -320,15 +320,15 @@ fn check_header(bytes: &[u8]) -> Result<(), BatchError> {
     }
     let uncompressed_len = compression::uncompressed_len(bytes);
     if bytes.len().max(uncompressed_len + offset_bytes(bytes)) > BATCH_BYTES_MAX {
-        return Err(BatchError::Malformed("longer than any batch may be"));
+        return Err(BatchError::Malformed("it exceeds the maximum batch size"));
     }
     if record_area(bytes).end > uncompressed_len {
-        return Err(BatchError::Malformed("it is longer than without compression"));
+        return Err(BatchError::Malformed("its compressed size exceeds its uncompressed size"));
     }
     let word = |at: usize| u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"));
     let wide = |at: usize| u128::from_le_bytes(bytes[at..at + 16].try_into().expect("sixteen bytes"));
     if word(8) as usize != bytes.len() {
-        return Err(BatchError::Malformed("its length disagrees with the bytes received"));
+        return Err(BatchError::Malformed("its length field does not match the number of bytes received"));
     }
     if !(1..=BATCH_RECORDS_MAX).contains(&(record_count(bytes) as usize)) {
         return Err(BatchError::Malformed("its record count is out of range"));
@@ -498,7 +498,7 @@ mod tests {
         let mut bytes = packed(&[Record::new("k", vec![7; 1000])]).into_compressed().bytes().to_vec();
         bytes[compression::RECORD_BYTES_AT..][..4].copy_from_slice(&u32::MAX.to_le_bytes());
         finish_header(&mut bytes, compression::MAGIC_COMPRESSED);
-        assert_eq!(RecordBatch::parse(bytes.into()), Err(BatchError::Malformed("longer than any batch may be")));
+        assert_eq!(RecordBatch::parse(bytes.into()), Err(BatchError::Malformed("it exceeds the maximum batch size")));
     }
 
     /// Otherwise a page of a few records could have any number of bytes.
@@ -513,8 +513,8 @@ mod tests {
             finish_header(&mut padded, compression::MAGIC_COMPRESSED);
             RecordBatch::parse(padded.into()).unwrap_err()
         };
-        assert_eq!(refusal(1), BatchError::Malformed("its records are more than one Zstandard frame"));
-        assert_eq!(refusal(2000), BatchError::Malformed("it is longer than without compression"));
+        assert_eq!(refusal(1), BatchError::Malformed("its records span more than one Zstandard frame"));
+        assert_eq!(refusal(2000), BatchError::Malformed("its compressed size exceeds its uncompressed size"));
     }
 
     #[test]

@@ -78,7 +78,7 @@ pub fn is_masked(address: &str) -> bool {
 
 /// An address was copied from a description, and its secret is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the address has `{MASK}` in place of its password or token: give the whole address")]
+#[error("the address contains `{MASK}` in place of its password or token: specify the complete address")]
 pub struct MaskedAddress;
 
 /// The address that a change means. A caller that sends back what was described keeps the `stored` one. The secret never

@@ -21,7 +21,7 @@ pub struct SequenceNumber(U256);
 
 /// The string is not a sequence number of this layout.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{}` is not a sequence number: expected 56 digits as an append or read returned them", visible(.given))]
+#[error("`{}` is not a sequence number: expected 56 digits, as returned by a write or a read", visible(.given))]
 pub struct SequenceNumberError {
     /// The given string, cut to 140 characters.
     pub given: String,

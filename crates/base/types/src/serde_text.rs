@@ -21,7 +21,7 @@ where
     type Value = T;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} as text", std::any::type_name::<T>())
+        write!(f, "{} as a string", std::any::type_name::<T>())
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<T, E> {

@@ -16,7 +16,7 @@ pub struct StreamName(Arc<str>);
 
 /// The string is not a stream name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{}` is not a stream name: use 1 to 128 characters of a-z A-Z 0-9 _ . -", visible(.given))]
+#[error("invalid stream name `{}`: use 1 to 128 characters from a-z A-Z 0-9 _ . -", visible(.given))]
 pub struct StreamNameError {
     /// The given string, cut to 140 characters.
     pub given: String,
@@ -107,7 +107,7 @@ mod tests {
             assert!(error.to_string().contains("1 to 128 characters"), "{error}");
         }
         let pasted = "orders\r".parse::<StreamName>().unwrap_err();
-        assert!(pasted.to_string().starts_with("`orders\\r` is not"), "{pasted}");
+        assert!(pasted.to_string().starts_with("invalid stream name `orders\\r`"), "{pasted}");
     }
 
     #[test]

@@ -63,16 +63,19 @@ pub struct Marks<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AttributeError {
     /// Too many headers.
-    #[error("a record may have {HEADERS_MAX} headers, and this one has more")]
+    #[error("the record has more than the maximum of {HEADERS_MAX} headers")]
     HeaderCount,
     /// A name is too long.
-    #[error("the name of a header has {bytes} bytes; it may have {HEADER_NAME_BYTES_MAX}")]
+    #[error("header name of {bytes} bytes exceeds the maximum of {HEADER_NAME_BYTES_MAX} bytes")]
     HeaderName {
         /// Its length.
         bytes: usize,
     },
     /// All together are too long.
-    #[error("the headers of a record may have {ATTRIBUTE_BYTES_MAX} bytes together: put large values into its data")]
+    #[error(
+        "the record's headers exceed the maximum total size of {ATTRIBUTE_BYTES_MAX} bytes: move large values into the \
+         record's data"
+    )]
     TooLarge,
     /// The bytes are no attributes.
     #[error("the headers of a record are malformed")]

@@ -95,7 +95,7 @@ pub(super) fn decompress(batch: &[u8]) -> Result<Bytes, BatchError> {
     let (length, frame) = (uncompressed_len(batch) - HEADER_BYTES, &batch[record_area(batch)]);
     // Further frames may be empty. Then they would be bytes that no limit counts.
     if find_frame_compressed_size(frame).is_ok_and(|bytes| bytes < frame.len()) {
-        return Err(BatchError::Malformed("its records are more than one Zstandard frame"));
+        return Err(BatchError::Malformed("its records span more than one Zstandard frame"));
     }
     let records = DECOMPRESSOR.with_borrow_mut(|zstd| zstd.decompress(frame, length));
     match records {

@@ -94,7 +94,7 @@ impl<'a> BatchOffsets<'a> {
     }
 }
 
-const MALFORMED: BatchError = BatchError::Malformed("its offsets do not fit its records");
+const MALFORMED: BatchError = BatchError::Malformed("its offsets do not match its records");
 
 /// Encodes runs. `partitions` has that of each record, or nothing if all are of one.
 pub(super) fn encode(runs: &[Run], partitions: &[Partition]) -> Vec<u8> {
