@@ -14,7 +14,7 @@ use crate::{Catalog, NodeState, Reshard, ReshardPhase, Shard, ShardState, Stream
 
 /// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("catalog is broken: {0}")]
+#[error("catalog is inconsistent: {0}")]
 pub struct Broken(String);
 
 type Check = Result<(), Broken>;
@@ -34,7 +34,7 @@ impl Catalog {
         }
         for stream in self.streams() {
             let found = self.stream_by_id(stream.id).is_some_and(|found| found.name == stream.name);
-            must(found, || format!("{:?} does not lead to `{}`", stream.id, stream.name))?;
+            must(found, || format!("{:?} does not resolve to `{}`", stream.id, stream.name))?;
             // The lease tables of a standby have an id that its source never gives.
             must(stream.id < self.next_stream || stream.name.is_internal(), || {
                 format!("{:?} is not below the next id", stream.id)
@@ -44,14 +44,14 @@ impl Catalog {
         }
         for (id, key) in &self.access_keys {
             let good = *id == key.id && key.check().is_ok();
-            must(good, || format!("access key `{id}` breaks its rules"))?;
+            must(good, || format!("access key `{id}` is invalid"))?;
         }
         let good = self.places.iter().all(|(name, place)| *name == place.name && place.check().is_ok());
-        must(good, || "a place breaks its rules".to_owned())?;
+        must(good, || "a connection is invalid".to_owned())?;
         let good = self.schemas.iter().all(|(name, schema)| *name == schema.name && schema.check().is_ok());
-        must(good, || "a schema breaks its rules".to_owned())?;
+        must(good, || "a schema is invalid".to_owned())?;
         let good = self.functions.iter().all(|(name, function)| *name == function.name && function.check().is_ok());
-        must(good, || "a function breaks its rules".to_owned())?;
+        must(good, || "a function is invalid".to_owned())?;
         must(self.access_keys.len() <= ACCESS_KEYS_MAX, || format!("{} access keys", self.access_keys.len()))?;
         self.reshards().try_for_each(|reshard| self.check_reshard(reshard))
     }
@@ -61,7 +61,7 @@ impl Catalog {
         let hosts: Vec<NodeId> = shard.hosts().collect();
         let distinct: BTreeSet<NodeId> = hosts.iter().copied().collect();
         must(!shard.replicas.is_empty(), || format!("{} has no replicas", at()))?;
-        must(hosts.len() == distinct.len(), || format!("{} is twice on a node: {hosts:?}", at()))?;
+        must(hosts.len() == distinct.len(), || format!("{} has two replicas on one node: {hosts:?}", at()))?;
         must(shard.previous.is_empty() || !shard.settled, || format!("{} is settled and moving", at()))?;
         let gone = |id: &NodeId| self.node(*id).is_none_or(|node| node.state == NodeState::Removed);
         let kept = stream.status == StreamStatus::Deleting || !hosts.iter().any(gone);
@@ -136,7 +136,7 @@ fn check_ranges(stream: &Stream) -> Check {
 fn check_lineage(stream: &Stream) -> Check {
     for shard in stream.shards.iter() {
         must(shard.id < stream.next_shard, || format!("{} of `{}` is not below the next id", shard.id, stream.name))?;
-        must(shard.created_at.0 % 1000 == 0, || format!("{} was created within a second", shard.id))?;
+        must(shard.created_at.0 % 1000 == 0, || format!("the creation time of {} is not a whole second", shard.id))?;
         for parent in shard.parents.iter().filter_map(|id| stream.shards.get(*id)) {
             let end = parent.ending().unwrap_or(parent.starting());
             let later = !shard.is_visible() || shard.opened_at >= parent.opened_at;

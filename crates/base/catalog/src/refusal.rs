@@ -35,11 +35,14 @@ pub(crate) const RECORD_BYTES_MAX_LEAST: u32 = 1024;
 #[allow(missing_docs, reason = "the message names every field")]
 pub enum Refusal {
     // Nodes and cluster.
-    #[error("this cluster is `{cluster_id}`, formed already; start the node in an empty directory to form another")]
+    #[error(
+        "cluster `{cluster_id}` has already been formed; to form a new cluster, start the node with an empty data \
+         directory"
+    )]
     ClusterFormed { cluster_id: String },
     #[error(
-        "the secret of the cluster was replaced within the last 10 minutes, and the one before it is still valid; replace \
-         it again when `thalweg admin events` shows `secret_retired`"
+        "the cluster secret was replaced less than 10 minutes ago, and the previous secret is still valid; try again \
+         when `thalweg admin events` shows `secret_retired`"
     )]
     SecretReplaced,
     #[error("node id 0 is not allowed; ids start at 1")]
@@ -47,124 +50,141 @@ pub enum Refusal {
     #[error("node {node} is not registered")]
     NodeUnknown { node: NodeId },
     #[error(
-        "node {node} was removed from the cluster for good, and its id is never reused: to add this machine, start \
+        "node {node} was permanently removed from the cluster, and its id cannot be reused: to add this machine, start \
          it with a new --node-id and an empty --data-dir"
     )]
     NodeRemoved { node: NodeId },
-    #[error("node id {node} belongs to another data directory; start this one under a new id")]
+    #[error("node id {node} belongs to another data directory; start this node with a new id")]
     NodeIncarnation { node: NodeId },
     #[error("cannot {change:?} node {node}: it is {state:?}")]
     NodeChange { node: NodeId, state: NodeState, change: NodeChange },
     #[error("node {node} still holds {replicas} replicas{}; drain it and wait until it is empty", controller_note(*.votes))]
     NodeInUse { node: NodeId, replicas: u32, votes: bool },
-    #[error("bad set of nodes: {problem}")]
+    #[error("invalid set of nodes: {problem}")]
     Nodes { problem: NodesProblem },
 
     // Streams.
-    #[error("stream `{stream}` exists already")]
+    #[error("stream `{stream}` already exists")]
     StreamExists { stream: StreamName },
     #[error("stream `{stream}` does not exist")]
     StreamUnknown { stream: StreamName },
-    #[error("stream `{stream}` is {}, it has to be {wanted}", .status.as_str())]
+    #[error("stream `{stream}` is {}, but must be {wanted}", .status.as_str())]
     StreamStatus { stream: StreamName, status: StreamStatus, wanted: String },
     #[error("{problem}")]
     Site { problem: SiteProblem },
     #[error("stream `{stream}` is being restored; its shards do not have all their records yet")]
     StreamLoading { stream: StreamName },
-    #[error("stream `{stream}` has the lease tables, and only its replicas can be changed; see `thalweg table`")]
+    #[error("stream `{stream}` stores the lease tables, and only its replicas can be changed; see `thalweg table`")]
     StreamInternal { stream: StreamName },
-    #[error("the definition of the stream is not valid: {problem}")]
+    #[error("invalid stream definition: {problem}")]
     Definition { problem: String },
-    #[error("stream `{stream}` was deleted and created again since")]
+    #[error("stream `{stream}` has been deleted and recreated in the meantime")]
     StreamReplaced { stream: StreamName },
-    #[error("stream `{stream}` with the id {id} is gone; the one of that name now has the id {current}")]
+    #[error("stream `{stream}` with id {id} no longer exists; the current stream with that name has id {current}")]
     StreamIncarnation { stream: StreamName, id: StreamId, current: StreamId },
-    #[error("stream `{stream}` has {consumers} fan-out consumers; deregister them first, or delete it with them")]
+    #[error(
+        "stream `{stream}` has {consumers} fan-out consumers; deregister them first, or delete them together with the \
+         stream"
+    )]
     StreamHasConsumers { stream: StreamName, consumers: usize },
-    #[error("a stream has 1 to {SHARDS_PER_STREAM_MAX} shards; {given} would be too {}", few_or_many(*.given))]
+    #[error("a stream must have 1 to {SHARDS_PER_STREAM_MAX} shards; {given} would be too {}", few_or_many(*.given))]
     ShardCount { given: u32 },
-    #[error("the cluster may have {limit} open shards and has {open}; this would add {added}")]
+    #[error("the cluster has {open} open shards, and adding {added} would exceed the maximum of {limit}")]
     ShardLimit { open: u32, limit: u32, added: u32 },
     #[error(
-        "with this change the catalog could grow to {bytes} bytes, and it may have {limit}; delete streams, consumers, tags or policies first, or wait for closed shards to expire"
+        "this change could grow the catalog to {bytes} bytes, which exceeds the maximum of {limit}; delete streams, \
+         consumers, tags or policies first, or wait for closed shards to expire"
     )]
     CatalogFull { bytes: u64, limit: u64 },
-    #[error("replication {given} is not allowed; choose 1 to {REPLICATION_MAX}")]
+    #[error("replication factor {given} is out of range; choose 1 to {REPLICATION_MAX}")]
     Replication { given: u32 },
-    #[error("record limit of {given} bytes is not allowed; choose {RECORD_BYTES_MAX_LEAST} to {RECORD_BYTES_MAX}")]
+    #[error(
+        "maximum record size of {given} bytes is out of range; choose {RECORD_BYTES_MAX_LEAST} to {RECORD_BYTES_MAX}"
+    )]
     RecordBytesMax { given: u32 },
     #[error("retention of {hours} hours is too short; the minimum is {RETENTION_HOURS_MIN}")]
     RetentionTooShort { hours: u32 },
     #[error("retention of {hours} hours is too long; the maximum is {RETENTION_HOURS_MAX}")]
     RetentionTooLong { hours: u32 },
-    #[error("retention of {hours} hours is shorter than the present {current}; use decrease")]
+    #[error(
+        "cannot increase the retention to {hours} hours, because it is currently {current} hours; decrease it instead"
+    )]
     RetentionWouldFall { hours: u32, current: u32 },
-    #[error("retention of {hours} hours is longer than the present {current}; use increase")]
+    #[error(
+        "cannot decrease the retention to {hours} hours, because it is currently {current} hours; increase it instead"
+    )]
     RetentionWouldRise { hours: u32, current: u32 },
 
     // Settings.
-    #[error("{given} tags are too many; {TAGS_MAX} are allowed")]
+    #[error("too many tags: {given} exceeds the maximum of {TAGS_MAX}")]
     TooManyTags { given: usize },
     #[error(
-        "`{}` cannot be the key of a tag: use 1 to {TAG_KEY_CHARS_MAX} letters, digits, spaces or `_ . / = + - % @ :`, \
-         and do not begin with `aws:`",
+        "invalid tag key `{}`: use 1 to {TAG_KEY_CHARS_MAX} letters, digits, spaces or `_ . / = + - % @ :`, and do not \
+         begin with `aws:`",
         .key.escape_debug()
     )]
     TagKey { key: String },
     #[error(
-        "`{}` cannot be the value of the tag `{}`: use at most {TAG_VALUE_CHARS_MAX} letters, digits, spaces or \
-         `_ . / = + - % @ :`",
+        "invalid value `{}` for tag `{}`: use at most {TAG_VALUE_CHARS_MAX} letters, digits, spaces or `_ . / = + - % \
+         @ :`",
         .value.escape_debug(), .key.escape_debug()
     )]
     TagValue { key: String, value: String },
-    #[error("the name of an encryption key has 1 to {ENCRYPTION_KEY_CHARS_MAX} characters, not {chars}")]
+    #[error("an encryption key name must be 1 to {ENCRYPTION_KEY_CHARS_MAX} characters long, not {chars}")]
     EncryptionKey { chars: usize },
-    #[error("a resource policy has 1 to {POLICY_BYTES_MAX} bytes, not {bytes}")]
+    #[error("a resource policy must be 1 to {POLICY_BYTES_MAX} bytes long, not {bytes}")]
     Policy { bytes: usize },
-    #[error("a limit of 0 would let nothing through; leave it out to set none")]
+    #[error("a limit of 0 would block all traffic; omit the limit if you do not want one")]
     ZeroLimit,
-    #[error("warm throughput of {given} MiB/s is not allowed; choose at most {WARM_MIBPS_MAX}")]
+    #[error("warm throughput of {given} MiB/s exceeds the maximum of {WARM_MIBPS_MAX} MiB/s")]
     WarmThroughput { given: u32 },
-    #[error("a size limit of {given} bytes is not allowed; choose at least 1 KiB")]
+    #[error("a size limit of {given} bytes is too small; choose at least 1 KiB")]
     SizeLimit { given: u64 },
-    #[error("only on-demand streams have a warm throughput")]
+    #[error("warm throughput can be set only on on-demand streams")]
     WarmThroughputMode,
-    #[error("warm throughput needs the account's commitment to a minimum throughput")]
+    #[error("warm throughput requires a minimum throughput commitment in the account settings")]
     WarmThroughputCommitment,
-    #[error("only on-demand streams can have their records placed by the service")]
+    #[error("automatic record distribution is available only for on-demand streams")]
     DistributionMode,
-    #[error("the mode of stream `{stream}` was changed {MODE_CHANGES_PER_DAY_MAX} times within 24 hours; wait")]
+    #[error(
+        "the mode of stream `{stream}` has already been changed {MODE_CHANGES_PER_DAY_MAX} times in the last 24 hours; \
+         try again later"
+    )]
     ModeChanges { stream: StreamName },
-    #[error("there are {count} on-demand streams already; the limit is {limit}")]
+    #[error("there are already {count} on-demand streams; the limit is {limit}")]
     OnDemandStreams { count: u32, limit: u32 },
-    #[error("{wanted} replicas need as many nodes that take replicas, and the cluster has {nodes}: add nodes first")]
+    #[error("{wanted} replicas require {wanted} active nodes, but the cluster has {nodes}: add nodes first")]
     TooFewNodes { wanted: u32, nodes: u32 },
-    #[error("the shards of the on-demand stream `{stream}` are split and merged by the service alone")]
+    #[error(
+        "cannot split or merge the shards of on-demand stream `{stream}` manually; switch it to provisioned mode first"
+    )]
     OnDemandReshard { stream: StreamName },
-    #[error("stream `{stream}` has {open} open shards; choose {least} to {most}")]
+    #[error("stream `{stream}` has {open} open shards, so the target shard count must be between {least} and {most}")]
     ScalingBounds { stream: StreamName, open: u32, target: u32, least: u32, most: u32 },
-    #[error("stream `{stream}` was scaled {count} times within 24 hours; wait")]
+    #[error("stream `{stream}` has already been scaled {count} times in the last 24 hours; try again later")]
     ScalingsPerDay { stream: StreamName, count: usize },
 
     // Video.
-    #[error("stream `{stream}` is not a video stream, and cannot become one: choose another name")]
+    #[error("stream `{stream}` is not a video stream, and cannot be converted to one: choose another name")]
     NotVideo { stream: StreamName },
-    #[error("the stream has the version {version}, not {seen}: describe it again")]
+    #[error("the stream is at version {version}, not {seen}: describe it again, and retry with the current version")]
     VideoVersion { seen: u64, version: u64 },
-    #[error("a device name or a media type has at most {VIDEO_TEXT_CHARS_MAX} characters, and no control characters")]
+    #[error(
+        "a device name or media type must have at most {VIDEO_TEXT_CHARS_MAX} characters, and no control characters"
+    )]
     VideoText,
     #[error(
-        "a video stream is provisioned with exactly one shard, which keeps its fragments in order: for more throughput, \
-         give each camera a stream of its own"
+        "a video stream must be provisioned with exactly one shard, which keeps its fragments in order: for more \
+         throughput, use a separate stream for each camera"
     )]
     VideoShards,
-    #[error("limits on throughput would make a video stream lose pictures: limit its size instead")]
+    #[error("throughput limits would cause a video stream to lose frames: set a size limit instead")]
     VideoLimits,
-    #[error("a video stream writes records of up to 1 MiB: allow at least that size")]
+    #[error("a video stream contains records of up to 1 MiB: set the maximum record size to at least 1 MiB")]
     VideoRecordBytes,
 
     // Consumers.
-    #[error("`{name}` is not a consumer name: use 1 to {CONSUMER_NAME_CHARS_MAX} characters of a-z A-Z 0-9 _ . -")]
+    #[error("invalid consumer name `{name}`: use 1 to {CONSUMER_NAME_CHARS_MAX} characters from a-z A-Z 0-9 _ . -")]
     ConsumerName { name: String },
     #[error("stream `{stream}` already has a consumer `{consumer}`")]
     ConsumerExists { stream: StreamName, consumer: String },
@@ -174,28 +194,35 @@ pub enum Refusal {
     ConsumerLimit { stream: StreamName, limit: usize },
 
     // Consumer groups.
-    #[error(
-        "`{name}` is not a name of a consumer group: use 1 to {GROUP_NAME_CHARS_MAX} characters of a-z A-Z 0-9 _ . -"
-    )]
+    #[error("invalid consumer group name `{name}`: use 1 to {GROUP_NAME_CHARS_MAX} characters from a-z A-Z 0-9 _ . -")]
     GroupName { name: String },
-    #[error("stream `{stream}` already has a consumer group `{group}`, which starts elsewhere; seek to move it")]
+    #[error(
+        "stream `{stream}` already has a consumer group `{group}` with a different start position; use `thalweg group \
+         seek` to move it"
+    )]
     GroupExists { stream: StreamName, group: String },
     #[error(
-        "the consumer group `{group}` of stream `{stream}` has another filter, or none; delete it, or use a new name"
+        "consumer group `{group}` of stream `{stream}` already exists with a different filter, or without one; delete \
+         the group, or use a new name"
     )]
     GroupFilter { stream: StreamName, group: String },
     #[error(
-        "the consumer group `{group}` of stream `{stream}` is one of another protocol: Kafka's clients and Thalweg's \
-         workers cannot share a group, so use a new name"
+        "consumer group `{group}` of stream `{stream}` uses another protocol: Kafka clients and Thalweg workers cannot \
+         share a group, so use a new name"
     )]
     GroupProtocol { stream: StreamName, group: String },
-    #[error("a group of Kafka's clients has offsets by partition: move all of it, or use `kafka-consumer-groups`")]
+    #[error(
+        "cannot seek a Kafka consumer group in a single shard, because its offsets are stored per partition: seek the \
+         whole group, or use `kafka-consumer-groups`"
+    )]
     KafkaGroupShard,
-    #[error("a topic has 1 to {PARTITIONS_MAX} partitions, not {given}")]
+    #[error("a topic must have 1 to {PARTITIONS_MAX} partitions, not {given}")]
     Partitions { given: u32 },
-    #[error("a topic with {partitions} partitions cannot have {shards} shards: each shard needs a partition")]
+    #[error(
+        "a topic with {partitions} partitions cannot have {shards} shards: each shard needs at least one partition"
+    )]
     TopicShards { partitions: u32, shards: u32 },
-    #[error("cannot split {shard}: it has one partition of the topic, and a partition stays whole")]
+    #[error("cannot split {shard}: it contains only one partition of the topic, and a partition cannot be split")]
     OnePartition { shard: ShardId },
     #[error("an offset gap of {given} exceeds the maximum of {OFFSET_GAP_MAX}; choose a smaller one, or leave it out")]
     OffsetGap { given: u64 },
@@ -205,102 +232,104 @@ pub enum Refusal {
     GroupLimit { stream: StreamName, limit: usize },
 
     // Jobs and places.
-    #[error("`{name}` is not a name for this: use 1 to {chars_max} characters of a-z A-Z 0-9 _ . -")]
+    #[error("invalid name `{name}`: use 1 to {chars_max} characters from a-z A-Z 0-9 _ . -")]
     JobName { name: String, chars_max: usize },
     /// `stream` is empty if it is not that of the request, because the caller may have no right to know it.
     #[error(
-        "`{name}` exists already, for {}; choose another name, or change that one",
+        "`{name}` already exists for {}; choose another name, or change the existing one",
         if .stream.is_empty() { "another stream".to_owned() } else { format!("stream `{}`", .stream) }
     )]
     JobExists { name: String, stream: String },
-    #[error("stream `{stream}` has no `{name}`")]
+    #[error("stream `{stream}` has no job named `{name}`")]
     JobUnknown { name: String, stream: String },
-    #[error("somebody else has changed it: you saw version {seen}, and it has version {version}; look at it again")]
+    #[error(
+        "the job was changed concurrently: expected version {seen}, but found version {version}; describe it again, \
+         and retry"
+    )]
     JobVersion { seen: u64, version: u64 },
-    #[error("its definition has {bytes} bytes; it may have {DEFINITION_BYTES_MAX}")]
+    #[error("job definition of {bytes} bytes exceeds the maximum of {DEFINITION_BYTES_MAX} bytes")]
     JobDefinition { bytes: usize },
     #[error("stream `{stream}` already has the maximum of {limit} deliveries, triggers and queues")]
     JobLimit { stream: StreamName, limit: usize },
-    #[error("`{name}` is not a name for a connection: use 1 to {PLACE_NAME_CHARS_MAX} characters of a-z A-Z 0-9 _ . -")]
+    #[error("invalid connection name `{name}`: use 1 to {PLACE_NAME_CHARS_MAX} characters from a-z A-Z 0-9 _ . -")]
     PlaceName { name: String },
-    #[error("the connection has texts of {bytes} bytes in all; it may have {PLACE_BYTES_MAX}")]
+    #[error("the connection's settings total {bytes} bytes, which exceeds the maximum of {PLACE_BYTES_MAX}")]
     PlaceBytes { bytes: usize },
     #[error("there is no connection `{name}`")]
     PlaceUnknown { name: String },
     #[error("the cluster already has the maximum of {PLACES_MAX} connections; delete one that is not needed")]
     PlaceLimit,
-    #[error(
-        "the cluster needs the connection `{name}` for its {purpose}; change the connection instead of deleting it"
-    )]
+    #[error("connection `{name}` is in use for {purpose}; change the connection instead of deleting it")]
     PlaceInUse { name: String, purpose: String },
-    #[error("the address of the storage has {bytes} bytes, and may have 1 to {STORAGE_ADDRESS_BYTES_MAX}")]
+    #[error("a storage address must be 1 to {STORAGE_ADDRESS_BYTES_MAX} bytes long, not {bytes}")]
     StorageAddress { bytes: usize },
 
     // Tiering.
     #[error(
-        "the cluster has no storage for tiered records: give it one with `thalweg tiering create s3://BUCKET/PREFIX`"
+        "the cluster has no storage for tiered records: configure it with `thalweg tiering create s3://BUCKET/PREFIX`"
     )]
     NoTiering,
-    #[error("streams are tiered or have been, so the cluster needs the storage; `thalweg tiering change` can move it")]
+    #[error(
+        "the tiering location is still in use, because streams are or have been tiered; to move it, use `thalweg \
+         tiering change`"
+    )]
     TieringInUse,
-    #[error("{given_secs} seconds are not allowed here; choose 1 second to 365 days")]
+    #[error("a duration of {given_secs} seconds is out of range; choose 1 second to 365 days")]
     TieringDuration { given_secs: u64 },
     #[error(
-        "a tiered stream cannot drop its oldest records at its size limit, because those are the tiered ones and take no \
-         disk space: let it refuse writes, or remove the limit"
+        "a tiered stream cannot drop its oldest records at its size limit, because those records are in object storage \
+         and use no disk space: configure it to refuse writes when full, or remove the limit"
     )]
     TieringDrops,
 
     // Schemas.
     #[error(
-        "`{name}` is not a name for a schema: use DATABASE/TABLE, each with 1 to {SCHEMA_NAME_CHARS_MAX} characters of \
-         a-z 0-9 _ . -"
+        "invalid schema name `{name}`: use DATABASE/TABLE, each with 1 to {SCHEMA_NAME_CHARS_MAX} characters from a-z \
+         0-9 _ . -"
     )]
     SchemaName { name: String },
     #[error(
-        "the names and types of the columns have {bytes} bytes, and may have {SCHEMA_BYTES_MAX}: leave columns out, or \
-         use string for nested ones, which then contain JSON"
+        "the column names and types total {bytes} bytes, which exceeds the maximum of {SCHEMA_BYTES_MAX}: remove \
+         columns, or declare nested columns as `string` to store them as JSON"
     )]
     SchemaBytes { bytes: usize },
     #[error("the cluster already has the maximum of {SCHEMAS_MAX} schemas; delete one that is not needed")]
     SchemaLimit,
 
     // Functions.
-    #[error("`{name}` is not a name for a function: use 1 to {FUNCTION_NAME_CHARS_MAX} characters of a-z A-Z 0-9 _ -")]
+    #[error("invalid function name `{name}`: use 1 to {FUNCTION_NAME_CHARS_MAX} characters from a-z A-Z 0-9 _ -")]
     FunctionName { name: String },
-    #[error("the address and the secret of the function have {bytes} bytes, and may have {FUNCTION_BYTES_MAX}")]
+    #[error("the function's address and secret total {bytes} bytes, which exceeds the maximum of {FUNCTION_BYTES_MAX}")]
     FunctionBytes { bytes: usize },
     #[error("the cluster already has the maximum of {FUNCTIONS_MAX} functions; delete one that is not needed")]
     FunctionLimit,
 
     // Access keys.
-    #[error(
-        "`{id}` is not the id of an access key: use 1 to {ACCESS_KEY_ID_CHARS_MAX} characters of a-z A-Z 0-9 _ . -"
-    )]
+    #[error("invalid access key id `{id}`: use 1 to {ACCESS_KEY_ID_CHARS_MAX} characters from a-z A-Z 0-9 _ . -")]
     AccessKeyId { id: String },
-    #[error("the secret of an access key has 1 to {ACCESS_KEY_SECRET_CHARS_MAX} visible ASCII characters")]
+    #[error("an access key's secret must consist of 1 to {ACCESS_KEY_SECRET_CHARS_MAX} visible ASCII characters")]
     AccessKeySecret,
     #[error(
-        "`{action}` names no actions: use 1 to {ACTION_CHARS_MAX} letters, `*` and `?`, without the service, as in \
-         `Describe*`"
+        "invalid action pattern `{action}`: use 1 to {ACTION_CHARS_MAX} letters, `*` and `?`, without a service \
+         prefix, as in `Describe*`"
     )]
     AllowedAction { action: String },
-    #[error("an access key allows at most {ALLOWED_ACTIONS_MAX} patterns of actions, not {count}")]
+    #[error("an access key can have at most {ALLOWED_ACTIONS_MAX} action patterns, not {count}")]
     AllowedActions { count: usize },
     #[error(
-        "`{pattern}` names no streams: use 1 to {STREAM_PATTERN_CHARS_MAX} characters of a-z A-Z 0-9 _ . - @, `*` and \
-         `?`, as in `orders*`"
+        "invalid stream pattern `{pattern}`: use 1 to {STREAM_PATTERN_CHARS_MAX} characters from a-z A-Z 0-9 _ . - @, \
+         `*` and `?`, as in `orders*`"
     )]
     AllowedStream { pattern: String },
-    #[error("an access key has at most {ALLOWED_STREAMS_MAX} patterns of streams, not {count}")]
+    #[error("an access key can have at most {ALLOWED_STREAMS_MAX} stream patterns, not {count}")]
     AllowedStreams { count: usize },
-    #[error("a description has at most {DESCRIPTION_CHARS_MAX} characters, not {chars}")]
+    #[error("description of {chars} characters exceeds the maximum of {DESCRIPTION_CHARS_MAX}")]
     Description { chars: usize },
-    #[error("access key `{id}` exists already")]
+    #[error("access key `{id}` already exists")]
     AccessKeyExists { id: String },
     #[error("access key `{id}` does not exist")]
     AccessKeyUnknown { id: String },
-    #[error("there are {ACCESS_KEYS_MAX} access keys; delete one first")]
+    #[error("the cluster already has the maximum of {ACCESS_KEYS_MAX} access keys; delete one first")]
     AccessKeyLimit,
 
     // Shards.
@@ -308,35 +337,39 @@ pub enum Refusal {
     ShardUnknown { stream: StreamName, shard: ShardId },
     #[error("{shard} of stream `{stream}` has already been split or merged; choose an open shard")]
     ShardClosed { stream: StreamName, shard: ShardId },
-    #[error("{shard} of stream `{stream}` is part of {reshard}; wait until that has ended")]
+    #[error("{shard} of stream `{stream}` is part of {reshard}; wait until the reshard has finished")]
     ShardBusy { stream: StreamName, shard: ShardId, reshard: ReshardId },
     #[error("{shard} of stream `{stream}` is still opening; wait until it is open")]
     ShardOpening { stream: StreamName, shard: ShardId },
-    #[error("{shard} of stream `{stream}` is not closed past its retention")]
+    #[error("{shard} of stream `{stream}` is still open or within its retention period")]
     ShardNotExpired { stream: StreamName, shard: ShardId },
-    #[error("cannot split {shard} at {at}: choose a hash key above {low} plus one and below {high}")]
+    #[error("cannot split {shard} at {at}: choose a hash key greater than {low} + 1 and less than {high}")]
     SplitPoint { shard: ShardId, at: HashKey, low: HashKey, high: HashKey },
     #[error(
-        "{shard} and {adjacent} are not adjacent: the second has to begin right after the end of the first, at {wanted}"
+        "{shard} and {adjacent} are not adjacent: the second shard must start directly after the first, at hash key \
+         {wanted}"
     )]
     NotAdjacent { shard: ShardId, adjacent: ShardId, wanted: HashKey },
     #[error("node {node} has no replica of {shard}; choose one of {}", listed(.replicas))]
     NotReplica { shard: ShardId, node: NodeId, replicas: Vec<NodeId> },
-    #[error("the group's voters are {voters:?}, wanted are {wanted:?}")]
+    #[error("the Raft group's voters are {voters:?}, but should be {wanted:?}")]
     ReplicasDiffer { voters: Vec<NodeId>, wanted: Vec<NodeId> },
     #[error("the group's voters belong to placement {placement}, but the shard has placement {wanted}")]
     PlacementDiffers { placement: u64, wanted: u64 },
 
     // Reshards.
-    #[error("{reshard} has ended or never began")]
+    #[error("{reshard} has already finished or was never started")]
     ReshardUnknown { reshard: ReshardId },
     #[error("{reshard} may have sealed its parents and can no longer be aborted")]
     ReshardSealing { reshard: ReshardId },
     #[error("{reshard} has not started to seal its parents")]
     ReshardNotSealing { reshard: ReshardId },
-    #[error("{reshard} needs the last sequence number of {shard}, below those of its children")]
+    #[error(
+        "{reshard} requires an ending sequence number for {shard} that is lower than the sequence numbers of its \
+         children"
+    )]
     ReshardEnding { reshard: ReshardId, shard: ShardId },
-    #[error("stream `{stream}` is being scaled to {target} shards; wait until that has ended")]
+    #[error("stream `{stream}` is being scaled to {target} shards; wait until scaling has finished")]
     ScalingRuns { stream: StreamName, target: u32 },
     #[error("stream `{stream}` is not being scaled")]
     NoScaling { stream: StreamName },
@@ -348,8 +381,8 @@ pub enum Refusal {
     #[error("{shard} of stream `{stream}` was created after the rollback, and needs no replacement")]
     ShardNotStale { stream: StreamName, shard: ShardId },
     #[error(
-        "this cluster is a standby that is not open, so it has no open shards to replace; `thalweg standby open` creates \
-         new shards in any case"
+        "this cluster is a standby that has not been promoted, so it has no open shards to replace; `thalweg standby \
+         open` always creates new shards"
     )]
     RollbackOfStandby,
 }
@@ -358,15 +391,15 @@ pub enum Refusal {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[allow(missing_docs, reason = "the message names every field")]
 pub enum NodesProblem {
-    #[error("{given} sets were given, {wanted} are needed")]
+    #[error("expected {wanted} replica sets, but got {given}")]
     Sets { given: usize, wanted: usize },
-    #[error("{given} nodes were given, {wanted} are needed")]
+    #[error("expected {wanted} nodes, but got {given}")]
     Count { given: usize, wanted: usize },
     #[error("no node was given")]
     Empty,
-    #[error("node {0} is named twice")]
+    #[error("node {0} is listed twice")]
     Twice(NodeId),
-    #[error("node {node} is {state:?}, only active nodes take part")]
+    #[error("node {node} is {state:?}, but only active nodes can be used")]
     NotActive { node: NodeId, state: NodeState },
     #[error("node {0} is not registered")]
     Unknown(NodeId),
@@ -477,7 +510,7 @@ impl Refusal {
 }
 
 fn controller_note(votes: bool) -> &'static str {
-    if votes { " and votes in the controller" } else { "" }
+    if votes { " and is a controller voter" } else { "" }
 }
 
 fn few_or_many(given: u32) -> &'static str {

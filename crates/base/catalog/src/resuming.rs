@@ -19,16 +19,17 @@ impl Catalog {
         let name = resource.name();
         match resource {
             JobResource::Place { place, .. } if place.lacks_secret => Some(format!(
-                "its connection `{name}` is from a backup, which has no secrets: set the secret again with \
-                 `thalweg connection put {name}`, and then resume"
+                "its connection `{name}` was restored from a backup, and backups contain no secrets: set the secret \
+                 again with `thalweg connection put {name}`, and then resume"
             )),
             // Without access keys, a function that has no secret accepts every runtime.
             JobResource::Function { function, .. }
                 if function.lacks_secret && self.demands().contains(Demand::AccessKey) =>
             {
                 Some(format!(
-                    "its function `{name}` is from a backup, which has no secrets, so its runtimes are refused: run \
-                     `thalweg function change {name} --new-secret`, give the runtimes that secret, and then resume"
+                    "its function `{name}` rejects all runtimes, because it was restored from a backup, and backups \
+                     contain no secrets: run `thalweg function change {name} --new-secret`, configure the runtimes \
+                     with the new secret, and then resume"
                 ))
             }
             _ => None,
@@ -61,7 +62,10 @@ fn masked_address(job: &Job, used: &[&JobResource]) -> Option<String> {
     };
     let own = job.masked_address().map(|address| format!("its address {address}"));
     let masked = own.or_else(|| used.iter().find_map(of_resource))?;
-    Some(format!("{masked} is from a backup, which has no secrets: set the whole address again, and then resume"))
+    Some(format!(
+        "{masked} was restored from a backup, and backups contain no secrets: set the complete address again, and then \
+         resume"
+    ))
 }
 
 /// The nodes send no unsigned call.
@@ -69,8 +73,8 @@ fn missing_webhook_secret(name: &str, job: &Job) -> Option<String> {
     let is_webhook = job.kind == JobKind::Trigger && job.settings()["protocol"] == "webhook";
     (is_webhook && job.secret.is_none()).then(|| {
         format!(
-            "it has no secret to sign its calls, because a backup contains none: run `thalweg trigger change {name} \
-             --secret-file FILE` (or --new-secret), with each --header that it had, and then resume"
+            "it has no signing secret, because backups contain no secrets: run `thalweg trigger change {name} \
+             --secret-file FILE` (or --new-secret), repeating any --header options, and then resume"
         )
     })
 }

@@ -119,7 +119,7 @@ impl JobResource {
 
     /// Decodes the result of [`JobResource::encode_all`].
     pub fn decode_all(bytes: &[u8]) -> Result<Vec<JobResource>, DecodeError> {
-        from_bytes("list of places, functions and schemas", bytes)
+        from_bytes("list of connections, functions and schemas", bytes)
     }
 
     /// What messages call it.

@@ -177,11 +177,11 @@ pub(super) fn check_definition(definition: &StreamDefinition) -> Result<(), Refu
     let refuse = |problem: &str| Err(Refusal::Definition { problem: problem.to_owned() });
     let ids: BTreeSet<ShardId> = definition.shards.iter().map(|shard| shard.id).collect();
     if ids.len() != definition.shards.len() || ids.last().is_some_and(|last| last.0 > SHARD_IDS_END) {
-        return refuse("its shards do not have ids of their own");
+        return refuse("its shard ids are duplicated or out of range");
     }
     let leaves: BTreeSet<ShardId> = definition.leaves().map(|shard| shard.id).collect();
     if definition.shards.iter().any(|shard| shard.closed.is_none() != leaves.contains(&shard.id)) {
-        return refuse("a shard is open and has children, or is closed and has none");
+        return refuse("an open shard has children, or a closed shard has none");
     }
     let job_count = definition.groups.iter().filter(|group| group.job.is_some()).count();
     if definition.groups.len() - job_count > GROUPS_MAX || job_count > JOBS_MAX {

@@ -65,7 +65,9 @@ impl Catalog {
             (None, None) => {}
             (Some(named), Some(known)) if named.id == known.id => {}
             (Some(other), _) => return Err(wrong_status(other, "deleted")),
-            (None, Some(_)) => return Err(Refusal::Definition { problem: "its stream had another name".to_owned() }),
+            (None, Some(_)) => {
+                return Err(Refusal::Definition { problem: "the stream previously had a different name".to_owned() });
+            }
         }
         let common = definition.as_new_stream();
         check_settings(&common)?;

@@ -177,7 +177,10 @@ fn a_dead_node_is_told_and_when_it_is_rebuilt() {
     let now = UnixMillis(5);
     world.apply(&Command::ChangeNode { node: NodeId(2), change: NodeChange::MarkDead, now });
     let replicas = world.catalog.replicas_on(NodeId(2));
-    assert!(replicas > 0 && world.last_line().contains(&format!("its {replicas} replicas are rebuilt on others")));
+    assert!(
+        replicas > 0
+            && world.last_line().contains(&format!("its {replicas} replicas are being rebuilt on other nodes"))
+    );
     while world.catalog.replicas_on(NodeId(2)) > 0 {
         assert!(!world.last_line().starts_with("node_emptied"));
         for command in crate::repair::repair(&world.catalog, &world.observed(), 2, |_, _| true) {
@@ -186,7 +189,7 @@ fn a_dead_node_is_told_and_when_it_is_rebuilt() {
         let moving: Vec<Command> = world.catalog.shards().filter(|(_, shard)| !shard.settled).map(settled).collect();
         moving.iter().for_each(|command| world.apply(command));
     }
-    assert_eq!(world.last_line(), "node_emptied all replicas of dead node 2 are rebuilt|");
+    assert_eq!(world.last_line(), "node_emptied all replicas of dead node 2 have been rebuilt|");
 }
 
 fn settled((stream, shard): (&crate::Stream, &crate::Shard)) -> Command {
@@ -212,11 +215,12 @@ fn the_trouble_of_a_consumer_group_is_told_once_however_many_nodes_notice_it() {
     world.now += TROUBLE_REST_MS;
     world.ask(&note(GroupTrouble::Stalled { shard: ShardId(1), member: None }));
     let expected = [
-        "group_stalled consumer group billing has handled no record of shardId-000000000003 for minutes, and some \
-         wait|worker host-7 was the last to read the shard",
-        "group_loses_records records of shardId-000000000001 expire within an hour, unhandled by consumer group billing|",
-        "group_stalled consumer group billing has handled no record of shardId-000000000001 for minutes, and some \
-         wait|no worker reads the shard",
+        "group_stalled consumer group billing has made no progress in shardId-000000000003 for several minutes, \
+         although records are waiting|worker host-7 was the last to read the shard",
+        "group_loses_records records in shardId-000000000001 that consumer group billing has not processed will expire \
+         within an hour|",
+        "group_stalled consumer group billing has made no progress in shardId-000000000001 for several minutes, \
+         although records are waiting|no worker is reading the shard",
     ];
     assert_eq!(world.lines()[told as usize..], expected);
     let unknown = CatalogOperation::NoteGroup {

@@ -215,14 +215,16 @@ impl EventKind {
             EventKind::NodeDraining { node } => format!("node {node} is being drained"),
             EventKind::NodeInService { node } => format!("node {node} is back in service"),
             EventKind::NodeDead { node, replicas } => {
-                format!("node {node} is dead; its {replicas} replicas are rebuilt on others")
+                format!("node {node} is dead; its {replicas} replicas are being rebuilt on other nodes")
             }
             EventKind::NodeReturned { node } => format!("node {node} was dead and has returned"),
-            EventKind::NodeEmptied { node, dead: true } => format!("all replicas of dead node {node} are rebuilt"),
+            EventKind::NodeEmptied { node, dead: true } => {
+                format!("all replicas of dead node {node} have been rebuilt")
+            }
             EventKind::NodeEmptied { node, dead: false } => format!("node {node} is drained: it has no replicas left"),
-            EventKind::NodeRemoved { node } => format!("node {node} is removed for good"),
+            EventKind::NodeRemoved { node } => format!("node {node} was permanently removed"),
             EventKind::ClusterRecovered { founder, lost_nodes, shards_lost, shards_uncertain } => format!(
-                "recovered from node {founder}{}: {} lost, {} perhaps without the newest records",
+                "recovered from node {founder}{}: {} lost, {} possibly missing the newest records",
                 if lost_nodes.is_empty() { String::new() } else { format!(" without nodes {}", listed(lost_nodes)) },
                 counted(*shards_lost),
                 counted(*shards_uncertain)
@@ -235,33 +237,33 @@ impl EventKind {
                 "all shards of the snapshot are closed, and their children are open".to_owned()
             }
             EventKind::FeatureLevelRaised { to } => {
-                format!("all nodes have the features of level {to}; older versions cannot join any more")
+                format!("the cluster now uses feature level {to}; older versions can no longer join")
             }
             EventKind::DemandsChanged { demands } if demands.is_empty() => {
-                "clients need no credentials any more".to_owned()
+                "clients no longer need credentials".to_owned()
             }
             EventKind::DemandsChanged { demands } => format!("clients need {}", listed(demands)),
             EventKind::ReplicasMissing { node, shards, .. } => {
                 let lacking = match node {
                     Some(node) => format!("without the replica on node {node}"),
-                    None => "with fewer replicas than wanted".to_owned(),
+                    None => "with fewer replicas than configured".to_owned(),
                 };
                 let least =
                     self.replicas().map(|(wanted, present)| format!(", at least {present} of {wanted} present"));
                 format!("under-replicated: {} {lacking}{}", counted(*shards), least.unwrap_or_default())
             }
             EventKind::ReplicasBack { node: Some(node) } => format!("the replicas on node {node} are complete again"),
-            EventKind::ReplicasBack { node: None } => "every shard has as many replicas as wanted".to_owned(),
-            EventKind::VotersChanged { voters } => format!("nodes {} vote in the controller", listed(voters)),
+            EventKind::ReplicasBack { node: None } => "all shards are fully replicated".to_owned(),
+            EventKind::VotersChanged { voters } => format!("the controller's voters are now nodes {}", listed(voters)),
             EventKind::StreamCreated { shards, mode, .. } => {
                 let mode = if *mode == StreamMode::OnDemand { ", on demand" } else { "" };
                 format!("created with {}{mode}", counted(*shards))
             }
             EventKind::StreamDeleted { .. } => "deleted".to_owned(),
             EventKind::StreamTrimmed { limit_bytes: None, before, .. } => {
-                format!("trimmed: the records before Unix time {} are deleted", before.secs())
+                format!("trimmed: the records before Unix time {} were deleted", before.secs())
             }
-            EventKind::StreamTrimmed { .. } => "drops its oldest records".to_owned(),
+            EventKind::StreamTrimmed { .. } => "dropping its oldest records".to_owned(),
             EventKind::StreamNoted { note, .. } => note.what(),
             EventKind::StreamChanged { settings, .. } => format!("changed: {}", settings.join(", ")),
             EventKind::RetentionChanged { from_hours, to_hours, .. } => {
@@ -269,7 +271,7 @@ impl EventKind {
             }
             EventKind::Resharded { kind, children, .. } => format!("{} into {}", done(kind), listed(children)),
             EventKind::ReshardGivenUp { kind, .. } => format!("aborted: {}", begun(kind)),
-            EventKind::ScalingStarted { from, target, .. } => format!("scales from {from} to {}", counted(*target)),
+            EventKind::ScalingStarted { from, target, .. } => format!("scaling from {from} to {}", counted(*target)),
             EventKind::ScalingEnded { target, open, .. } if target == open => format!("scaled to {}", counted(*open)),
             EventKind::ScalingEnded { target, open, .. } => {
                 format!("scaling to {target} stopped at {}", counted(*open))
@@ -280,9 +282,9 @@ impl EventKind {
             EventKind::AccessKeyCreated { id } => format!("access key {id} created"),
             EventKind::AccessKeyDeleted { id } => format!("access key {id} deleted"),
             EventKind::SecretReplaced => {
-                "the secret of the cluster was replaced; the former one is valid for 10 more minutes".to_owned()
+                "the cluster secret was replaced; the previous secret remains valid for 10 minutes".to_owned()
             }
-            EventKind::SecretRetired => "the former secret of the cluster is not valid any more".to_owned(),
+            EventKind::SecretRetired => "the previous cluster secret is no longer valid".to_owned(),
             EventKind::AccountChanged => "account settings changed".to_owned(),
             EventKind::Incident { incident } => incident.what.clone(),
             EventKind::Site { event } => event.what(),
@@ -293,27 +295,29 @@ impl EventKind {
     pub fn why(&self) -> String {
         match self {
             EventKind::Resharded { cause: ReshardCause::OnDemand(why), .. } => why.to_string(),
-            EventKind::ReshardGivenUp { .. } => "most nodes of a shard, old or new, were lost".to_owned(),
+            EventKind::ReshardGivenUp { .. } => "a parent or child shard lost a majority of its replicas".to_owned(),
             EventKind::ReplicasMissing { node: None, .. } => "there are too few nodes".to_owned(),
-            EventKind::ReplicasMissing { silent: true, .. } => "the node does not answer".to_owned(),
-            EventKind::ReplicasMissing { .. } => "they have yet to catch up with their leaders".to_owned(),
+            EventKind::ReplicasMissing { silent: true, .. } => "the node is not responding".to_owned(),
+            EventKind::ReplicasMissing { .. } => "the replicas are still catching up with their leaders".to_owned(),
             EventKind::GroupInTrouble { trouble: GroupTrouble::Stalled { member, .. }, .. } => match member {
                 Some(member) => format!("worker {member} was the last to read the shard"),
-                None => "no worker reads the shard".to_owned(),
+                None => "no worker is reading the shard".to_owned(),
             },
             EventKind::RolledBack { .. } => {
                 "an operator confirmed that all disks were rolled back to a snapshot".to_owned()
             }
             EventKind::DemandsChanged { .. } => "the settings of the nodes changed".to_owned(),
             EventKind::ClusterRecovered { lost_nodes, .. } if lost_nodes.is_empty() => {
-                "the nodes could not elect a leader, and an operator let them continue".to_owned()
+                "the nodes could not elect a leader, and an operator forced a recovery".to_owned()
             }
-            EventKind::ClusterRecovered { .. } => "most nodes were lost, and an operator gave them up".to_owned(),
+            EventKind::ClusterRecovered { .. } => {
+                "a majority of the nodes was lost, and an operator recovered the cluster without them".to_owned()
+            }
             EventKind::StreamTrimmed { limit_bytes: Some(limit_bytes), .. } => at_limit(*limit_bytes),
             EventKind::StreamNoted { note, .. } => note.why(),
             EventKind::Incident { incident } => incident.why.clone(),
             EventKind::Site { event } => event.why(),
-            EventKind::NodeDead { .. } => "out of contact for too long, or removed while out of contact".to_owned(),
+            EventKind::NodeDead { .. } => "unreachable for too long, or removed while unreachable".to_owned(),
             _ => String::new(),
         }
     }
@@ -338,13 +342,16 @@ fn begun(kind: &ReshardKind) -> String {
 fn in_trouble(group: &str, trouble: &GroupTrouble) -> String {
     match trouble {
         GroupTrouble::Stalled { shard, .. } => {
-            format!("consumer group {group} has handled no record of {shard} for minutes, and some wait")
+            format!(
+                "consumer group {group} has made no progress in {shard} for several minutes, although records are \
+                 waiting"
+            )
         }
         GroupTrouble::LosesRecords { shard } => {
-            format!("records of {shard} expire within an hour, unhandled by consumer group {group}")
+            format!("records in {shard} that consumer group {group} has not processed will expire within an hour")
         }
         GroupTrouble::LostRecords { shard } => {
-            format!("records of {shard} have expired, unhandled by consumer group {group}")
+            format!("records in {shard} expired before consumer group {group} processed them")
         }
     }
 }

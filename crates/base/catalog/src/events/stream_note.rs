@@ -72,7 +72,7 @@ impl fmt::Display for UnhandledRecords {
             (records, true) => write!(f, "at least {records} record{plural}")?,
             (records, false) => write!(f, "{records} record{plural}")?,
         }
-        write!(f, " that the {noun} `{name}` has not handled")
+        write!(f, " that the {noun} `{name}` has not processed")
     }
 }
 
@@ -93,7 +93,7 @@ impl StreamNote {
     /// What happened, for people.
     pub fn what(&self) -> String {
         match self {
-            StreamNote::Full { .. } => "is full, and refuses writes".to_owned(),
+            StreamNote::Full { .. } => "is full and rejects writes".to_owned(),
             StreamNote::Abandoned { object } => format!("lost: {object}"),
             StreamNote::Lost { readers, .. } => {
                 format!("lost: {}", readers.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))

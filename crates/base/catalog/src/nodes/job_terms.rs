@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_types::NodeId;
 
 /// Why jobs do nothing while they are [held](JobTerms::is_held), and the remedy.
-pub const JOBS_HELD: &str = "jobs are held, because this cluster may be a copy or has been replaced, which `thalweg status` \
-    shows as its ownership. If this cluster is to run the jobs, run `thalweg admin confirm-move`";
+pub const JOBS_HELD: &str = "jobs are held, because this cluster may be a copy or has been replaced (see the ownership \
+                             state in `thalweg status`). If this cluster should run the jobs, run `thalweg admin \
+                             confirm-move`";
 
 /// The settings of a node that say what its jobs may use outside the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -66,8 +67,8 @@ impl OutgoingSettings {
         }
         (!lacking.is_empty()).then(|| {
             format!(
-                "this node lacks {}, which other nodes have, so jobs that need it pass this node over: give all nodes the \
-                 same settings",
+                "this node lacks {}, which other nodes have, so it cannot run the jobs that depend on those settings: \
+                 use the same settings on all nodes",
                 lacking.join(" and ")
             )
         })

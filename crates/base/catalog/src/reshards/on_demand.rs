@@ -115,7 +115,9 @@ impl fmt::Display for ScalingReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             ScalingReason::Hot { rate, held_ms } => write!(f, "{rate} for {}", Span(*held_ms)),
-            ScalingReason::Cold { peak, held_ms } => write!(f, "together at most {peak} for {}", Span(*held_ms)),
+            ScalingReason::Cold { peak, held_ms } => {
+                write!(f, "combined traffic of at most {peak} for {}", Span(*held_ms))
+            }
             ScalingReason::Warm { mibps } => write!(f, "warm throughput of {mibps} MiB/s"),
         }
     }

@@ -58,7 +58,7 @@ struct Gone {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangesError {
     /// Some changes in between were not received.
-    #[error("changes since revision {since} do not fit a catalog of revision {revision}")]
+    #[error("cannot apply the changes since revision {since} to a catalog at revision {revision}")]
     Gap {
         /// The revision to which the changes apply.
         since: u64,
@@ -66,7 +66,7 @@ pub enum ChangesError {
         revision: u64,
     },
     /// The catalogs of sender and receiver differ, or one of them cannot read all of it.
-    #[error("the catalog of revision {revision} differs from its sender's")]
+    #[error("the catalog at revision {revision} differs from the sender's catalog")]
     Differs {
         /// The revision that results from the changes.
         revision: u64,

@@ -20,7 +20,7 @@ pub(crate) const SHARD_BYTES_MAX: u64 = 1_024;
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
     /// They are not an encoded value of this type.
-    #[error("not an encoded {what}: {source}")]
+    #[error("cannot decode the {what}: {source}")]
     Malformed {
         /// The expected type.
         what: &'static str,
@@ -28,7 +28,7 @@ pub enum DecodeError {
         source: serde_json::Error,
     },
     /// Written by a later version of this program.
-    #[error("catalog format {found} is not known; this program reads format {FORMAT}")]
+    #[error("unsupported catalog format {found}; this version reads format {FORMAT}")]
     Format {
         /// The format that the bytes name.
         found: u32,
@@ -101,7 +101,7 @@ impl Changes {
 
     /// Decodes the result of [`Changes::encode`].
     pub fn decode(bytes: &[u8]) -> Result<Changes, DecodeError> {
-        from_bytes("change of a catalog", bytes)
+        from_bytes("catalog change", bytes)
     }
 }
 

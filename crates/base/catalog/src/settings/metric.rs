@@ -58,7 +58,7 @@ impl fmt::Display for ShardMetric {
 
 /// The name is not one of a shard-level metric.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("no shard-level metric is called `{given}`")]
+#[error("unknown shard-level metric `{given}`")]
 pub struct ShardMetricError {
     /// The given name, cut to 140 characters.
     pub given: String,

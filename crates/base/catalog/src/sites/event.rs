@@ -50,19 +50,23 @@ impl SiteEvent {
 
     pub(crate) fn what(&self) -> String {
         match self {
-            SiteEvent::ScheduleSet { to, every_secs } => format!("backups go to {to} every {every_secs} s"),
-            SiteEvent::ScheduleDeleted => "the schedule of backups is deleted".to_owned(),
-            SiteEvent::BackupsFail { .. } => "scheduled backups fail".to_owned(),
-            SiteEvent::BackupsWork => "scheduled backups work again".to_owned(),
+            SiteEvent::ScheduleSet { to, every_secs } => format!("backups to {to} are scheduled every {every_secs} s"),
+            SiteEvent::ScheduleDeleted => "the backup schedule was deleted".to_owned(),
+            SiteEvent::BackupsFail { .. } => "scheduled backups are failing".to_owned(),
+            SiteEvent::BackupsWork => "scheduled backups are working again".to_owned(),
             SiteEvent::Follows { from } => format!("the cluster is a standby, and follows the backups in {from}"),
-            SiteEvent::Stopped => "the cluster is no standby any more".to_owned(),
-            SiteEvent::LoadingFails { .. } => "the standby cannot go on".to_owned(),
-            SiteEvent::LoadingWorks => "the standby goes on".to_owned(),
-            SiteEvent::Reloads => "the standby loads shards again on other nodes".to_owned(),
-            SiteEvent::Opening { force: false } => "the standby is being opened".to_owned(),
-            SiteEvent::Opening { force: true } => "the standby is being opened, even if it lacks records".to_owned(),
-            SiteEvent::Opened { backup: Some(id) } => format!("the standby is open, as of backup {id}"),
-            SiteEvent::Opened { backup: None } => "the standby is open, and has loaded no whole backup".to_owned(),
+            SiteEvent::Stopped => "the cluster is no longer a standby".to_owned(),
+            SiteEvent::LoadingFails { .. } => "the standby cannot load backups".to_owned(),
+            SiteEvent::LoadingWorks => "the standby has resumed loading backups".to_owned(),
+            SiteEvent::Reloads => "the standby is reloading shards on other nodes".to_owned(),
+            SiteEvent::Opening { force: false } => "the standby is being promoted".to_owned(),
+            SiteEvent::Opening { force: true } => {
+                "the standby is being promoted by force, even if records are missing".to_owned()
+            }
+            SiteEvent::Opened { backup: Some(id) } => format!("the standby was promoted with the data of backup {id}"),
+            SiteEvent::Opened { backup: None } => {
+                "the standby was promoted before it had loaded a complete backup".to_owned()
+            }
             SiteEvent::Disputed { location, dispute: Dispute::Displaced } => {
                 format!("another cluster owns the {} location", location.name())
             }
@@ -75,14 +79,14 @@ impl SiteEvent {
             SiteEvent::TakenOver { location } => {
                 format!("this cluster has taken over the {} location", location.name())
             }
-            SiteEvent::SourceRuns => "the source of this open standby is running".to_owned(),
+            SiteEvent::SourceRuns => "the source of this promoted standby is still running".to_owned(),
         }
     }
 
     pub(crate) fn why(&self) -> String {
         match self {
             SiteEvent::BackupsFail { why } | SiteEvent::LoadingFails { why } => why.clone(),
-            SiteEvent::Reloads => "their node is dead or draining".to_owned(),
+            SiteEvent::Reloads => "the node that held them is dead or draining".to_owned(),
             _ => String::new(),
         }
     }

@@ -11,33 +11,33 @@ use crate::{Refusal, RefusalKind};
 #[allow(missing_docs, reason = "the message names every field")]
 pub enum SiteProblem {
     #[error(
-        "backups cannot be made every {secs} s: choose {} s to {} h",
+        "a backup interval of {secs} s is out of range: choose {} s to {} h",
         BACKUP_EVERY_SECS.start(), BACKUP_EVERY_SECS.end() / 3600
     )]
     Every { secs: u32 },
     #[error(
-        "backups cannot be kept for {secs} s: choose {} s to {} days",
+        "a backup retention of {secs} s is out of range: choose {} s to {} days",
         BACKUP_KEEP_SECS.start(), BACKUP_KEEP_SECS.end() / 86_400
     )]
     Keep { secs: u32 },
-    #[error("this cluster is no standby: `thalweg standby follow LOCATION` makes it one")]
+    #[error("this cluster is not a standby: to make it one, run `thalweg standby follow LOCATION`")]
     NoStandby,
-    #[error("a standby begins without streams, and this cluster has {streams}: delete them, or use a new cluster")]
+    #[error("a standby must start without streams, but this cluster has {streams}: delete them, or use a new cluster")]
     HasStreams { streams: usize },
     #[error(
-        "this cluster is a standby, and gets its streams and lease tables from backups: `thalweg standby open` lets it take \
-         over"
+        "this cluster is a standby, so its streams and lease tables come from backups: to promote it, run `thalweg \
+         standby open`"
     )]
     NotOpen,
     #[error("this cannot be done while the standby is {}: see `thalweg standby status`", .phase.name())]
     Phase { phase: StandbyPhase },
     #[error("this standby follows cluster {follows}: to follow another one, run `thalweg standby stop` first")]
     OtherCluster { follows: String },
-    #[error("this is no id of a cluster: `thalweg status` at the other site shows it")]
+    #[error("invalid cluster id: run `thalweg status` on the source cluster to see its id")]
     ClusterId,
     #[error("the standby has begun to load a newer backup")]
     OlderBackup,
-    #[error("the standby has not loaded all that it knows of")]
+    #[error("the standby has not finished loading all known streams")]
     Incomplete,
 }
 

@@ -140,7 +140,7 @@ impl StreamDefinition {
 
     /// Decodes the result of [`StreamDefinition::encode`].
     pub fn decode(bytes: &[u8]) -> Result<StreamDefinition, crate::DecodeError> {
-        crate::revisions::encoding::from_bytes("definition of a stream", bytes)
+        crate::revisions::encoding::from_bytes("stream definition", bytes)
     }
 
     /// Shards without children. Their ranges tile the hash space.

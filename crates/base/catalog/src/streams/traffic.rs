@@ -67,8 +67,8 @@ impl fmt::Display for Heat {
     /// What follows "it takes".
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Heat::PartOfLimits(part) => write!(f, "{:.0} % of what its limits allow", part * 100.0),
-            Heat::TimesOthers(times) if *times >= 100.0 => f.write_str("nearly all that is written to the stream"),
+            Heat::PartOfLimits(part) => write!(f, "{:.0} % of its throughput limit", part * 100.0),
+            Heat::TimesOthers(times) if *times >= 100.0 => f.write_str("nearly all of the stream's write traffic"),
             Heat::TimesOthers(times) => write!(f, "{times:.0} times the mean of the other shards"),
         }
     }

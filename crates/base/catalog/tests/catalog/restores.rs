@@ -160,9 +160,9 @@ fn a_damaged_definition_is_refused_with_the_reason() {
         begin(&mut cluster(&["a"]), &bad, "b").unwrap_err().to_string()
     };
     assert!(refused(&|bad| bad.shards.truncate(3)).contains("hash space"));
-    assert!(refused(&|bad| bad.shards[0].closed = None).contains("is open and has children"));
-    assert!(refused(&|bad| bad.shards[1].id = ShardId(0)).contains("ids of their own"));
-    assert!(refused(&|bad| bad.shards[2].created_at.0 += 1).contains("within a second"));
+    assert!(refused(&|bad| bad.shards[0].closed = None).contains("an open shard has children"));
+    assert!(refused(&|bad| bad.shards[1].id = ShardId(0)).contains("ids are duplicated"));
+    assert!(refused(&|bad| bad.shards[2].created_at.0 += 1).contains("not a whole second"));
     let group = ConsumerGroup {
         name: "b/c".to_owned(),
         generation: 1,
