@@ -12,7 +12,7 @@ pub fn encoded_len(message: &impl prost::Message) -> usize {
 
 /// The stream and shard that a message names.
 pub fn shard_ref(message: Option<&v1::ShardRef>) -> Result<(StreamId, ShardId), WireError> {
-    let shard = message.ok_or_else(|| invalid("`shard` is missing: name a stream id and a shard number"))?;
+    let shard = message.ok_or_else(|| invalid("`shard` is missing: specify a stream id and a shard number"))?;
     Ok((StreamId(shard.stream_id), ShardId(shard.shard)))
 }
 
@@ -34,7 +34,7 @@ pub fn producer_tag(tag: &v1::ProducerTag) -> Result<(ProducerId, u64), WireErro
         .try_into()
         .map_err(|_| invalid(format!("`producer_id` has {} bytes; it must have 16", tag.producer_id.len())))?;
     if tag.sequence == 0 {
-        return Err(invalid("a producer's `sequence` begins at 1"));
+        return Err(invalid("a producer's `sequence` must be at least 1"));
     }
     Ok((ProducerId(u128::from_be_bytes(id)), tag.sequence))
 }

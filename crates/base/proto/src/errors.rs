@@ -34,7 +34,7 @@ const META_REQUEST_ID: &str = "request_id";
 const META_UNDER_WAY: &str = "under_way";
 
 const UNKNOWN_METHOD: &str =
-    "not all nodes are upgraded: the node that answered does not know this call; upgrade all nodes, and try again";
+    "not all nodes are upgraded: the node that responded does not support this call; upgrade all nodes, and try again";
 
 macro_rules! reasons {
     ($($(#[$doc:meta])* $variant:ident = $text:literal => $code:ident, perhaps_applied: $perhaps:literal;)*) => {
@@ -218,7 +218,7 @@ impl WireError {
 /// Refuses `what` until the cluster uses the features of this version: until then, the older version may be installed
 /// again, and its replicas could not read the result. `Unavailable` has clients try again at once.
 pub fn not_upgraded(reason: Reason, what: &str) -> WireError {
-    let cause = "not all nodes are upgraded, or the way back is still open";
+    let cause = "not all nodes are upgraded, or the rollback window has not ended yet";
     let remedy = "upgrade them, and try again after `rollback_window`";
     WireError::new(reason, format!("{what} need a newer version on all nodes: {remedy} ({cause})"))
         .with(META_NOT_UPGRADED, "true")

@@ -12,7 +12,8 @@ use thalweg_types::StreamId;
 use crate::errors::{Reason, WireError};
 
 /// Stands for the problem of a job, which may quote a record, if the caller may not read its stream.
-pub const PROBLEM_HIDDEN: &str = "its last attempt has failed; a key that may read the stream sees why";
+pub const PROBLEM_HIDDEN: &str =
+    "its last attempt failed; to see the error, use an access key that is allowed to read the stream";
 
 /// What a message does with the records of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,9 +103,7 @@ impl CallerPermit {
         match &self.0 {
             Allowed::Everything => Ok(()),
             Allowed::ByRules(permit) => check(&**permit),
-            Allowed::Nothing => {
-                Err(WireError::new(Reason::PermissionDenied, "the node has not decided what this call may do"))
-            }
+            Allowed::Nothing => Err(WireError::new(Reason::PermissionDenied, "the node has not authorized this call")),
         }
     }
 }

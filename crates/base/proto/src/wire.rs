@@ -29,14 +29,14 @@ macro_rules! words {
             match v1::$ours::try_from(word) {
                 Ok(v1::$ours::Unspecified) => Ok(None),
                 $(Ok(v1::$ours::$word) => Ok(Some($ours::$word)),)*
-                Err(_) => Err(invalid(format!("{word} is no {} that this version knows", $what))),
+                Err(_) => Err(invalid(format!("unsupported {} value {word}", $what))),
             }
         }
     };
 }
 
 words!(to_mode, mode, StreamMode, "stream mode", [Provisioned, OnDemand]);
-words!(to_when_full, when_full, WhenFull, "choice for a full stream", [Refuse, DropOldest]);
+words!(to_when_full, when_full, WhenFull, "`when_full`", [Refuse, DropOldest]);
 words!(to_distribution, distribution, Distribution, "distribution", [UserPartitionKey, Auto]);
 words!(
     to_metric,
@@ -236,7 +236,7 @@ fn limits(message: Option<v1::Limits>) -> Result<Option<LimitsProfile>> {
                 read_calls_per_second: custom.read_calls_per_second,
             }))
         }
-        Err(_) => return Err(invalid(format!("{} are no limits that this version knows", message.kind))),
+        Err(_) => return Err(invalid(format!("unsupported limits preset {}", message.kind))),
     })
 }
 
