@@ -86,7 +86,7 @@ impl TlsFiles {
             parsed.certificates.push(("certificate", facts("certificate", file, &chain[0])?));
             let key = CertifiedKey::from_der(chain, key, &provider()).map_err(|error| match error {
                 rustls::Error::InconsistentKeys(_) => {
-                    FileError::new("key", key_file, format!("it does not belong to the certificate {}", file.display()))
+                    FileError::new("key", key_file, format!("it does not match the certificate {}", file.display()))
                 }
                 other => FileError::new("key", key_file, other),
             })?;
@@ -110,27 +110,27 @@ fn facts(what: &'static str, file: &Path, certificate: &CertificateDer<'_>) -> R
 
 /// The certificates of a PEM file, at least one.
 fn certificates(what: &'static str, file: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, FileError> {
-    let pem = text::decode(pem).map_err(|_| FileError::new(what, file, "it is not text: give PEM files"))?;
+    let pem = text::decode(pem).map_err(|_| FileError::new(what, file, "it is not a text file: use PEM files"))?;
     let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     match parsed {
         Ok(certificates) if certificates.is_empty() => {
-            Err(FileError::new(what, file, "it contains no certificate: give PEM files"))
+            Err(FileError::new(what, file, "it contains no certificate: use PEM files"))
         }
         Ok(certificates) => Ok(certificates),
-        Err(error) => Err(FileError::new(what, file, format!("{error}; give PEM files"))),
+        Err(error) => Err(FileError::new(what, file, format!("{error}; use PEM files"))),
     }
 }
 
 fn private_key(file: &Path, pem: &[u8]) -> Result<PrivateKeyDer<'static>, FileError> {
     let refused = |why: String| FileError::new("key", file, why);
-    let pem = text::decode(pem).map_err(|_| refused("it is not text: give PEM files".to_owned()))?;
+    let pem = text::decode(pem).map_err(|_| refused("it is not a text file: use PEM files".to_owned()))?;
     if pem.contains("ENCRYPTED") {
         let file = file.display();
         return Err(refused(format!(
             "it is protected by a passphrase; store it without one: openssl pkey -in {file} -out NEW_FILE"
         )));
     }
-    PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|error| refused(format!("{error}; give PEM files")))
+    PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|error| refused(format!("{error}; use PEM files")))
 }
 
 #[cfg(test)]
@@ -165,10 +165,10 @@ mod tests {
         let (certificate, key) = (made.certificate_pem.as_bytes(), made.key_pem.as_bytes());
         let half = &certificate[..certificate.len() / 2];
         for (certificate, key, named, remedy) in [
-            (certificate, &[0x30, 0x82, 0xff][..], "key.pem", "give PEM files"),
-            (certificate, other.key_pem.as_bytes(), "key.pem", "does not belong to the certificate certificate.pem"),
+            (certificate, &[0x30, 0x82, 0xff][..], "key.pem", "use PEM files"),
+            (certificate, other.key_pem.as_bytes(), "key.pem", "does not match the certificate certificate.pem"),
             (certificate, b"-----BEGIN ENCRYPTED PRIVATE KEY-----\n", "key.pem", "openssl pkey"),
-            (half, key, "certificate.pem", "give PEM files"),
+            (half, key, "certificate.pem", "use PEM files"),
             (b"", key, "certificate.pem", "contains no certificate"),
         ] {
             let error = load(certificate, key).unwrap_err();

@@ -78,7 +78,7 @@ impl Dialler {
             let mut loaded = loaded.lock();
             if let Some(loaded) = &*loaded {
                 if let Refresh::Kept(error) = loaded.refresh() {
-                    tracing::warn!(%error, "the changed TLS files cannot be used; the last good ones stay in use");
+                    tracing::warn!(%error, "cannot load the changed TLS files; continuing with the previous ones");
                 }
                 return Ok(loaded.current().as_ref().clone());
             }
@@ -107,7 +107,7 @@ impl Dialler {
         let mut told = self.told.lock();
         if told.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
             *told = Some(Instant::now());
-            tracing::warn!(%error, "this node cannot use TLS with another one");
+            tracing::warn!(%error, "cannot establish a TLS connection to another node");
         }
     }
 
@@ -185,7 +185,8 @@ fn trusted_by_this_machine() -> Result<rustls::RootCertStore, String> {
     let mut roots = rustls::RootCertStore::empty();
     roots.add_parsable_certificates(found.certs);
     match roots.is_empty() {
-        true => Err("this machine trusts no authority: give the PEM file of the cluster's authority (--tls-authority)"
+        true => Err("this machine has no trusted certificate authorities: specify the PEM file of the cluster's \
+                     certificate authority (--tls-authority)"
             .to_owned()),
         false => Ok(roots),
     }

@@ -60,16 +60,18 @@ pub enum DirectoryError {
         error: io::Error,
     },
     /// The name of a certificate is no file name, or is the authority's.
-    #[error("`{0}` cannot name a certificate: use letters, digits, dots and hyphens, and not `{AUTHORITY}`")]
+    #[error(
+        "invalid certificate name `{0}`: use letters, digits, dots and hyphens; the name `{AUTHORITY}` is reserved"
+    )]
     Name(String),
     /// There is an authority, but not its key.
     #[error(
-        "{} is missing, which signs the certificates: run this where the key of the authority is kept, or give a new \
-         directory", .0.display()
+        "the certificate authority's private key {} is missing: run this command where that key is \
+         stored, or specify a new directory", .0.display()
     )]
     NoAuthorityKey(PathBuf),
     /// There is no certificate to renew.
-    #[error("{} has no certificate to renew: make one with `thalweg certs create`", .0.display())]
+    #[error("{} contains no certificate to renew: create one with `thalweg certs create`", .0.display())]
     Empty(PathBuf),
     /// The certificate cannot be signed.
     #[error(transparent)]

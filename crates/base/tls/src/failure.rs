@@ -96,12 +96,13 @@ fn plain_name(name: &str) -> String {
 fn text(peer: &str, fault: &HandshakeFault) -> String {
     match fault {
         HandshakeFault::Plain => format!(
-            "{peer} does not speak TLS: use http://{peer}, or give that node a certificate (`tls.certificate`, `tls.key`)"
+            "{peer} does not speak TLS: use http://{peer}, or configure a certificate on that node (`tls.certificate`, \
+             `tls.key`)"
         ),
         HandshakeFault::Closed => format!("{peer} closed the connection during the TLS handshake"),
         HandshakeFault::UnknownAuthority => format!(
-            "the certificate of {peer} is signed by an authority that is not trusted here: give the PEM file of the \
-             authority that signed it (`tls.authority`, --tls-authority)"
+            "the certificate of {peer} is signed by an authority that is not trusted here: specify the PEM file of \
+             that certificate authority (`tls.authority`, --tls-authority)"
         ),
         HandshakeFault::Expired => {
             format!("the certificate of {peer} has expired: renew it, or correct the clock of this machine")
@@ -110,15 +111,17 @@ fn text(peer: &str, fault: &HandshakeFault) -> String {
             format!("the certificate of {peer} is not valid yet: correct the clock of this machine")
         }
         HandshakeFault::OtherName { names } if names.is_empty() => format!(
-            "the certificate of {peer} is for another name: connect to a name that it contains, or renew it with this one"
+            "the certificate of {peer} does not match the host name: connect to a name that the certificate lists, or \
+             reissue it with this host name"
         ),
         HandshakeFault::OtherName { names } => format!(
-            "the certificate of {peer} is for {} only: connect to one of these names, or renew it with this one",
+            "the certificate of {peer} is valid only for {}: connect to one of these names, or reissue the certificate \
+             with this host name",
             names.join(", ")
         ),
         HandshakeFault::Refused(alert) => format!(
-            "{peer} refuses the certificate of this side ({alert}): give one that its authority signed (`tls.certificate` \
-             and `tls.key`, --tls-certificate and --tls-key)"
+            "{peer} rejected the client certificate ({alert}): use a certificate signed by the cluster's certificate \
+             authority (`tls.certificate` and `tls.key`, or --tls-certificate and --tls-key)"
         ),
         HandshakeFault::Other(why) => format!("the TLS handshake with {peer} failed: {why}"),
     }

@@ -30,18 +30,19 @@ const LOCAL_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 #[derive(Debug, thiserror::Error)]
 pub enum IssueError {
     /// A name is neither a DNS name nor an IP address.
-    #[error("`{0}` is no name for a certificate: give a DNS name, such as node-1.example.com, or an IP address")]
+    #[error("invalid certificate host name `{0}`: specify a DNS name, such as node-1.example.com, or an IP address")]
     Name(String),
     /// The authority's certificate is of another tool, whose signatures need that tool.
     #[error(
-        "the authority was made by another tool: sign certificates with that tool, or create them in a new directory"
+        "the certificate authority was created by another tool: sign certificates with that tool, or create them in a \
+         new directory"
     )]
     Foreign,
     /// The certificate or key of the authority is damaged, or something else is wrong with it.
-    #[error("the authority cannot sign: {0}")]
+    #[error("cannot sign with the certificate authority: {0}")]
     Authority(#[from] rcgen::Error),
     /// The system gives no random numbers.
-    #[error("the system gives no random numbers")]
+    #[error("the system's random number generator is unavailable")]
     NoRandomness,
 }
 

@@ -17,14 +17,16 @@ pub fn for_clients(credentials: &TlsMaterial) -> Result<ServerConfig, String> {
 
 /// As [`for_clients`], for clients that show a certificate. The verifier judges it after the handshake.
 pub fn for_clients_with_certificates(credentials: &TlsMaterial) -> Result<(ServerConfig, ClientVerifier), String> {
-    let authority = credentials.authority.clone().ok_or("an authority is needed to judge certificates of clients")?;
+    let authority =
+        credentials.authority.clone().ok_or("a certificate authority is required to verify client certificates")?;
     let verifier = ClientVerifier::for_clients(authority)?;
     Ok((config(credentials, Arc::new(verifier.clone()))?, verifier))
 }
 
 /// For other nodes: they must show a certificate of the authority that contains `node_name`.
 pub fn for_nodes(credentials: &TlsMaterial, node_name: &ServerName<'static>) -> Result<ServerConfig, String> {
-    let authority = credentials.authority.clone().ok_or("an authority is needed to recognise other nodes")?;
+    let authority =
+        credentials.authority.clone().ok_or("a certificate authority is required to authenticate other nodes")?;
     config(credentials, Arc::new(ClientVerifier::for_nodes(authority, node_name.clone())?))
 }
 
