@@ -28,7 +28,7 @@ struct Keys {
 
 /// Bytes that the key does not open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("they are sealed with another key, or damaged")]
+#[error("the data is sealed with a different sealing key, or is damaged")]
 pub struct Unopened;
 
 impl SealingKey {

@@ -71,13 +71,15 @@ fn parse(text: &str) -> Result<Vec<SealingKey>, String> {
     let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
     let keys = lines.map(|(number, line)| match line.chars().count() {
         KEY_CHARS_MIN.. => Ok(SealingKey::new(line.as_bytes())),
-        _ => Err(format!("the key in line {} has less than {KEY_CHARS_MIN} characters; {REMEDY}", number + 1)),
+        _ => {
+            Err(format!("the sealing key on line {} is shorter than {KEY_CHARS_MIN} characters; {REMEDY}", number + 1))
+        }
     });
     let keys = keys.collect::<Result<Vec<_>, _>>()?;
-    if keys.is_empty() { Err(format!("the file has no key; {REMEDY}")) } else { Ok(keys) }
+    if keys.is_empty() { Err(format!("the file contains no sealing key; {REMEDY}")) } else { Ok(keys) }
 }
 
-const REMEDY: &str = "`openssl rand -hex 32` makes one";
+const REMEDY: &str = "generate one with `openssl rand -hex 32`";
 
 #[cfg(test)]
 mod tests {
@@ -87,7 +89,9 @@ mod tests {
     fn keys_are_read_as_people_save_them() {
         let (first, second) = ("0a".repeat(32), "+/=".repeat(15));
         assert_eq!(parse(&format!("\u{feff}# old\r\n{first}\r\n\r\n  {second} ")).unwrap().len(), 2);
-        assert!(parse(&format!("{first}\nsecret")).unwrap_err().starts_with("the key in line 2 has less than 32"));
+        assert!(
+            parse(&format!("{first}\nsecret")).unwrap_err().starts_with("the sealing key on line 2 is shorter than 32")
+        );
         assert!(parse("\n# none\n").unwrap_err().contains("openssl rand -hex 32"));
     }
 }

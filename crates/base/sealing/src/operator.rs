@@ -13,10 +13,9 @@ pub fn open_secret(secret: String, sealing_key_file: Option<&Path>) -> Result<St
     if !is_sealed(&secret) {
         return Ok(secret);
     }
-    let file = sealing_key_file.ok_or(
-        "the secret is sealed: set THALWEG_SEALING_KEY_FILE to the file that the node has as `sealing_key_file`",
-    )?;
+    let file = sealing_key_file
+        .ok_or("the secret is sealed: set THALWEG_SEALING_KEY_FILE to the path of the node's `sealing_key_file`")?;
     let keys = SealingKeys::read(file).map_err(|error| error.to_string())?;
     keys.open_text(OPERATOR_FILE, &secret)
-        .ok_or_else(|| format!("the secret is sealed with a key that {} does not have", file.display()))
+        .ok_or_else(|| format!("the secret is sealed with a key that is not in {}", file.display()))
 }
