@@ -36,8 +36,8 @@ const PROBE_AFTER: Duration = Duration::from_secs(30);
 /// Why a call was cancelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the destination is slow, and other calls need the memory of this one: it is tried again. Check the destination, \
-     or raise `memory_bytes`"
+    "the destination is slow, so this call was cancelled to free memory for other calls, and will be retried. Check \
+     the destination, or raise `memory_bytes`"
 )]
 pub struct Recalled;
 
