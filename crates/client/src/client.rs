@@ -43,7 +43,7 @@ struct Inner {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConnectError {
     /// No endpoint was given.
-    #[error("no endpoint was given: name at least one node as host:port")]
+    #[error("no endpoint was given: specify at least one node as host:port")]
     NoEndpoint,
     /// An endpoint is neither `host:port` nor a URL of that form.
     #[error("{}", endpoint::why_not(.given))]

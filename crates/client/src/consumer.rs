@@ -63,8 +63,8 @@ pub enum ConsumeError {
     Routing(#[from] RoutingError),
     /// The checkpoint belongs to an earlier stream of the same name.
     #[error(
-        "the checkpoint is of another stream of the name `{stream}` ({checkpoint:?}, and this is {found:?}); \
-         begin without it, at the trim horizon for example"
+        "the checkpoint belongs to a different stream that was also named `{stream}` ({checkpoint:?}, but the current \
+         stream is {found:?}); start without the checkpoint, for example at the trim horizon"
     )]
     OtherStream {
         /// The name.
@@ -83,7 +83,7 @@ pub enum ConsumeError {
         error: WireError,
     },
     /// No replica has an intact copy of the records at this place.
-    #[error("what was read from {shard} is damaged: {what}")]
+    #[error("the data read from {shard} is damaged: {what}")]
     Damaged {
         /// The shard.
         shard: ShardId,

@@ -49,10 +49,10 @@ pub enum DeadLetterError {
     #[error("cannot use the dead-letter stream")]
     Call(#[from] CallError),
     /// The letters cannot be read.
-    #[error("cannot read the letters")]
+    #[error("cannot read the dead letters")]
     Consume(#[from] ConsumeError),
     /// The record of a letter without data cannot be read.
-    #[error("cannot read the record of a letter that was too large for its data")]
+    #[error("cannot read an original record that was too large to be included in its dead letter")]
     Read(#[from] ReadError),
     /// The records cannot be written.
     #[error("cannot write records to `{0}`")]
@@ -61,13 +61,16 @@ pub enum DeadLetterError {
     #[error("nothing was put back: {}", Vec::from_iter(.0.iter().map(ToString::to_string)).join("; "))]
     UnknownOrigins(Vec<UnknownOrigin>),
     /// A stream that letters name does not exist, or the cluster did not answer. Nothing was put back.
-    #[error("nothing was put back: cannot check the stream `{0}`, which letters name")]
+    #[error("nothing was put back: cannot check the stream `{0}`, which the dead letters refer to")]
     Origin(StreamName, #[source] CallError),
     /// The letters name too many streams and groups to check them. Nothing was put back.
-    #[error("the letters name more than {} groups: put them into a stream of their own", plan::ORIGINS_MAX)]
+    #[error(
+        "the dead letters come from more than {} consumer groups: put them into a separate stream",
+        plan::ORIGINS_MAX
+    )]
     TooManyOrigins,
     /// The receiver of a trigger is down, busy or set up wrongly.
-    #[error("{reason}; it has taken {taken} records, and the other letters go on waiting")]
+    #[error("{reason}; the receiver accepted {taken} records, and the remaining dead letters are still pending")]
     ReceiverDown {
         /// Records that it has taken before.
         taken: u64,
@@ -171,7 +174,7 @@ impl DeadLetters {
             false => Vec::new(),
         };
         if let Some(unknown) = put_back.iter().find(|shard| shard.state == crate::GroupShardState::Unknown) {
-            let text = format!("the leader of {} does not answer; try again", unknown.shard);
+            let text = format!("the leader of {} is not responding; try again", unknown.shard);
             return Err(CallError::Refused(WireError::new(Reason::Unavailable, text)).into());
         }
         let put_back = put_back.into_iter().filter_map(|shard| Some((shard.shard, shard.position?))).collect();

@@ -62,9 +62,17 @@ fn from_variables(read: impl Fn(&'static str) -> Option<OsString>) -> Result<Opt
     let identity = match (file(CERTIFICATE), file(CERTIFICATE_KEY)) {
         (Some(certificate), Some(key)) => Some((certificate, key)),
         (None, None) => None,
-        (Some(_), None) => return Err(refused(CERTIFICATE, format!("needs {CERTIFICATE_KEY}, the file with its key"))),
+        (Some(_), None) => {
+            return Err(refused(
+                CERTIFICATE,
+                format!("requires {CERTIFICATE_KEY}, the path of the certificate's private key"),
+            ));
+        }
         (None, Some(_)) => {
-            return Err(refused(CERTIFICATE_KEY, format!("needs {CERTIFICATE}, the file that it belongs to")));
+            return Err(refused(
+                CERTIFICATE_KEY,
+                format!("requires {CERTIFICATE}, the path of the matching certificate"),
+            ));
         }
     };
     options.tls = TlsFiles { identity, authority: file(AUTHORITY) };

@@ -113,7 +113,7 @@ impl Follow {
     }
 
     async fn open(&self) -> Result<Streaming<FollowResponse>, CallError> {
-        let needs = self.request.end.is_some().then_some((FeatureLevel::JOBS, "filtered reads with an end"));
+        let needs = self.request.end.is_some().then_some((FeatureLevel::JOBS, "filtered reads with an end position"));
         let follow = |line| {
             let request =
                 FollowRequest { positions: self.positions.values().copied().collect(), ..self.request.clone() };

@@ -58,13 +58,13 @@ pub struct RecordPosition {
 pub enum ProduceError {
     // Certainly not written.
     /// The record's partition key is empty or too long.
-    #[error("partition key has {chars} characters; allowed are 1 to 256")]
+    #[error("partition key must be 1 to 256 characters long, but has {chars} characters")]
     PartitionKey {
         /// Characters in the key.
         chars: usize,
     },
     /// The record is larger than its stream allows.
-    #[error("record has {bytes} bytes of data and partition key, limit {limit}")]
+    #[error("record size of {bytes} bytes (data and partition key) exceeds the maximum of {limit} bytes")]
     TooLarge {
         /// Bytes of its data, key and headers.
         bytes: usize,
@@ -87,7 +87,7 @@ pub enum ProduceError {
     #[error("refused: {0}")]
     Refused(WireError),
     /// The record was not written before its deadline.
-    #[error("not written within {waited:?}; the last error: {last}")]
+    #[error("not written within {waited:?}; last error: {last}")]
     DeadlineExceeded {
         /// The delivery deadline.
         waited: Duration,
@@ -127,7 +127,7 @@ impl ProduceError {
     }
 
     fn task_ended() -> ProduceError {
-        ProduceError::OutcomeUnknown { last: "the producer's task ended".to_owned() }
+        ProduceError::OutcomeUnknown { last: "the producer's background task has stopped".to_owned() }
     }
 }
 

@@ -77,7 +77,7 @@ fn said_unreachable(stream: &StreamName, waited: Duration, last: &str, refused: 
     match refused {
         true => last.to_owned(),
         false => {
-            format!("the routing of stream `{stream}` did not become known within {waited:?}; the last error: {last}")
+            format!("cannot get routing information for stream `{stream}` within {waited:?}; last error: {last}")
         }
     }
 }
@@ -222,7 +222,7 @@ impl Routing {
 
     /// For a caller that knows a later stream of this name than any node that answered.
     fn outdated(&self, waited: Duration) -> RoutingError {
-        let last = "the nodes that answered know only an earlier stream of this name".to_owned();
+        let last = "the nodes that responded only know an earlier stream with this name".to_owned();
         RoutingError::Unreachable { stream: self.stream().clone(), waited, last, refusal: None }
     }
 

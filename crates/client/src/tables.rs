@@ -103,14 +103,14 @@ impl Tables {
         };
         match answer.refused {
             false => Ok(answer.body),
-            true => Err(Refusal::from_json(&answer.body).ok_or_else(|| bad_answer("an unknown refusal"))?.into()),
+            true => Err(Refusal::from_json(&answer.body).ok_or_else(|| bad_answer("an unknown error"))?.into()),
         }
     }
 
     /// As [`Tables::call`], with values in place of bytes.
     pub async fn call_json(&self, operation: Operation, request: &Json) -> Result<Json, TableError> {
         let answer = self.call(operation, request.to_string().into()).await?;
-        Ok(serde_json::from_slice(&answer).map_err(|_| bad_answer("no JSON"))?)
+        Ok(serde_json::from_slice(&answer).map_err(|_| bad_answer("invalid JSON"))?)
     }
 
     /// The names of all tables, in order.
@@ -158,5 +158,5 @@ impl Tables {
 }
 
 fn bad_answer(what: &str) -> CallError {
-    CallError::BadAnswer(format!("the lease tables answered with {what}"))
+    CallError::BadAnswer(format!("the lease tables returned {what}"))
 }

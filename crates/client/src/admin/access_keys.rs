@@ -69,16 +69,16 @@ impl Cluster {
             return Ok(made);
         }
         let id = &made.id;
-        let cause = "a node or the controller has a version that does not know restricted access keys";
+        let cause = "a node or the controller runs a version that does not support restricted access keys";
         if was_there {
-            let text = format!("{cause}: the access key {id} was there before, and stays as it was");
+            let text = format!("{cause}: the access key {id} already existed, and was not changed");
             return Err(CallError::Refused(WireError::new(Reason::Unavailable, text)));
         }
         let (reason, then) = match self.delete_access_key(id).await {
-            Ok(()) => (Reason::Unavailable, "was deleted again".to_owned()),
-            Err(error) => (Reason::OutcomeUnknown, format!("has to be deleted by hand: {error}")),
+            Ok(()) => (Reason::Unavailable, "has therefore been deleted".to_owned()),
+            Err(error) => (Reason::OutcomeUnknown, format!("must be deleted manually: {error}")),
         };
-        let text = format!("{cause}: the access key {id} may do everything, and {then}");
+        let text = format!("{cause}: the access key {id} was created with full permissions, and {then}");
         Err(CallError::Refused(WireError::new(reason, text)))
     }
 
@@ -90,8 +90,10 @@ impl Cluster {
         let (id, secret) = key.import.unwrap_or_else(|| (String::new(), Secret::new("")));
         let mut named = key.allowed.iter().flatten().filter_map(|action| action.split_once(':'));
         let needs = match named.any(|(action, _)| AccessKey::NAMED_ACTIONS.contains(&action)) {
-            true => Some((FeatureLevel::MANAGED_JOBS, "rights for single functions and places")),
-            false => streams.is_some().then_some((FeatureLevel::NAMED_PEERS, "keys that are limited to streams")),
+            true => Some((FeatureLevel::MANAGED_JOBS, "permissions for individual functions and connections")),
+            false => streams
+                .is_some()
+                .then_some((FeatureLevel::NAMED_PEERS, "access keys that are restricted to specific streams")),
         };
         let request = v1::CreateAccessKeyRequest {
             id,

@@ -348,7 +348,7 @@ impl Backups {
         let left = deadline.saturating_duration_since(Instant::now());
         let mut loads = stub::loads(self.client.pool().call_channel(&connection, Some(left)));
         let outcome = tokio::time::timeout(left, loads.load_batches(request)).await;
-        let answer = settle(&self.client, &connection, outcome, || format!("{address} gave no answer in time"));
+        let answer = settle(&self.client, &connection, outcome, || format!("{address} did not respond in time"));
         Ok(answer.map_err(CallError::Refused)?.next_index)
     }
 

@@ -212,7 +212,7 @@ impl Cluster {
         // A node of an earlier version does not know that nodes can be left out.
         match plan.survivors.iter().find(|survivor| left_out.contains(survivor)) {
             Some(kept) => {
-                Err(CallError::BadAnswer(format!("node {kept} cannot be left out: not all nodes are upgraded")))
+                Err(CallError::BadAnswer(format!("node {kept} cannot be excluded: not all nodes are upgraded")))
             }
             None => Ok(plan),
         }
@@ -263,7 +263,7 @@ impl Cluster {
     pub async fn confirm_rollback(&self, offset_gap: Option<u64>) -> Result<(), CallError> {
         let request = v1::ConfirmRollbackRequest { request_id: self.client.random().seed().max(1), offset_gap };
         let call = |line| async move {
-            let line = version::checked(line, Some((FeatureLevel::OWNERSHIP, "confirmations of a rollback"))).await?;
+            let line = version::checked(line, Some((FeatureLevel::OWNERSHIP, "rollback confirmations"))).await?;
             stub::cluster(line).confirm_rollback(request).await
         };
         self.client.call(Idempotency::IdempotentAndSlow, call).await.map(drop)
@@ -292,7 +292,7 @@ impl Cluster {
         let call = |line| async move { stub::cluster(line).update_account(request).await };
         match self.client.call(Idempotency::Idempotent, call).await?.revision {
             // A node of an earlier version sends 0. A catalog with nodes has a higher revision.
-            0 => Err(CallError::BadAnswer("the node does not say which revision it shows".to_owned())),
+            0 => Err(CallError::BadAnswer("the node did not report its catalog revision".to_owned())),
             revision => Ok(revision),
         }
     }

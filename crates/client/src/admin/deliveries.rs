@@ -77,8 +77,8 @@ impl Deliveries {
         start: GroupStart,
         paused: bool,
     ) -> Result<Delivery, CallError> {
-        let needs =
-            needs_of(&settings).or(paused.then_some((FeatureLevel::MANAGED_JOBS, "deliveries that begin paused")));
+        let needs = needs_of(&settings)
+            .or(paused.then_some((FeatureLevel::MANAGED_JOBS, "deliveries that are created paused")));
         let request = v1::CreateDeliveryRequest {
             paused,
             name: name.to_owned(),
@@ -168,8 +168,8 @@ impl Deliveries {
     /// Creates a place outside the cluster, or replaces the one of the same name.
     pub async fn put_place(&self, place: Place, secret: &str) -> Result<Place, CallError> {
         let has_options = !place.role.is_empty() || !place.profile.is_empty() || place.no_checksums;
-        let needs =
-            has_options.then_some((FeatureLevel::MANAGED_JOBS, "places with a role, a profile or no checksums"));
+        let needs = has_options
+            .then_some((FeatureLevel::MANAGED_JOBS, "connections with a role, a profile or disabled checksums"));
         let request = v1::PutPlaceRequest { place: Some(place), secret: secret.to_owned() };
         Ok(call!(self, Idempotent, put_place, request, needs)?.place.unwrap_or_default())
     }

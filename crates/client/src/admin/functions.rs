@@ -92,7 +92,7 @@ impl Functions {
             async move { stub.invoke_function(request).await }
         };
         let outcome = self.ask(Idempotency::NotIdempotent, INVOKE_TIMEOUT, invoke).await?.outcome;
-        outcome.ok_or_else(|| WireError::new(Reason::Internal, "the answer of the node has no outcome"))
+        outcome.ok_or_else(|| WireError::new(Reason::Internal, "the node's response contains no outcome"))
     }
 
     /// For runtimes: waits some seconds for an invocation.
@@ -124,7 +124,7 @@ impl Functions {
     where
         Fut: Future<Output = Result<Response<T>, Status>>,
     {
-        let (pool, mut last) = (self.client.pool(), WireError::new(Reason::Unavailable, "no node is known"));
+        let (pool, mut last) = (self.client.pool(), WireError::new(Reason::Unavailable, "no node address is known"));
         for address in self.node.clone().map_or_else(|| pool.addresses(), |node| vec![node]) {
             let call = |line| call(stub::functions(line));
             last = match ask_line_at(&self.client, &address, "answer", Instant::now() + limit, call).await {

@@ -89,7 +89,7 @@ pub enum ShardStart {
 }
 
 /// An older node would move the group in all shards.
-const SHARD_MOVES: (FeatureLevel, &str) = (FeatureLevel::INCIDENTS, "moves in one shard");
+const SHARD_MOVES: (FeatureLevel, &str) = (FeatureLevel::INCIDENTS, "seeks in a single shard");
 
 fn to_shard_start(shard: ShardId, start: ShardStart) -> v1::ShardStart {
     use v1::shard_start::At;

@@ -53,7 +53,7 @@ impl Client {
             let request = request.clone();
             async move { stub::history(line).get_history(request).await }
         };
-        let silent = "no voter of the controller answers with a history: they are down, or of an older version";
+        let silent = "no controller voter returned the metrics history: the voters are down, or run an older version";
         merged(self.ask_each(addresses, ask).await?)
             .ok_or_else(|| CallError::Refused(WireError::new(Reason::Unavailable, silent)))
     }

@@ -11,17 +11,18 @@ impl ClusterDescription {
         let lacks_majority = 2 * voters().filter(|node| !node.connected).count() >= voters().count().max(1);
         let of_nodes = nodes().flat_map(|node| absence(node).into_iter().chain(reported_by(node)));
         if self.controller_leader.is_none() || lacks_majority {
-            let first = "the controller has no leader, so nothing can be created or changed, and this node may not know the \
-                         state of the others";
+            let first = "the controller has no leader, so nothing can be created or changed, and this node's view of \
+                         the other nodes may be out of date";
             let all = std::iter::once(first.to_owned()).chain(self.no_leader.iter().cloned());
             return all.chain(of_nodes).collect();
         }
         let mut problems: Vec<_> = of_nodes.collect();
         // On one node, no shard can have the three replicas that streams get by default.
-        problems.extend(self.under_replicated_shards.filter(|shards| *shards > 0 && nodes().count() > 1).map(|shards| {
+        problems
+            .extend(self.under_replicated_shards.filter(|shards| *shards > 0 && nodes().count() > 1).map(|shards| {
             format!(
-                "replicas are missing in {shards} shard{}. They catch up by themselves on nodes that run; `thalweg stream \
-                 check` says which node is needed",
+                "replicas are missing in {shards} shard{}. Replicas on running nodes catch up automatically; `thalweg \
+                 stream check` shows which node is needed",
                 if shards == 1 { "" } else { "s" }
             )
         }));
@@ -36,12 +37,12 @@ fn reported_by(node: &NodeDescription) -> impl Iterator<Item = String> {
 fn absence(NodeDescription { id, state, connected, .. }: &NodeDescription) -> Option<String> {
     match (state, connected) {
         (NodeState::Dead, _) => Some(format!(
-            "node {id} has been out of contact for too long, and its replicas are rebuilt elsewhere. Start it again, or if \
-             its disk is lost, run `thalweg admin remove {id}`"
+            "node {id} has been out of contact for too long, so the cluster rebuilds its replicas on other nodes. \
+             Restart the node or, if its disk is lost, run `thalweg admin remove {id}`"
         )),
         (_, false) => Some(format!(
-            "node {id} is out of contact. See whether it runs and its peer port can be reached, and stop no other node \
-             meanwhile"
+            "node {id} is out of contact. Check that it is running and that its peer port is reachable, and do not \
+             stop any other node in the meantime"
         )),
         _ => None,
     }

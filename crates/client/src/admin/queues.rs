@@ -47,7 +47,7 @@ pub(crate) use call_queues;
 
 fn needs_of(timing: Option<QueueTiming>) -> Needs {
     (timing.unwrap_or_default() != QueueTiming::default())
-        .then_some((FeatureLevel::MANAGED_JOBS, "delays and time limits of queues"))
+        .then_some((FeatureLevel::MANAGED_JOBS, "queue delays and time limits"))
 }
 
 fn known(queue: Option<QueueSummary>) -> Result<QueueSummary, CallError> {

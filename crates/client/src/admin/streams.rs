@@ -278,7 +278,9 @@ impl Streams {
             stream_id: self.stream_id(),
         };
         let child = call!(self, NotIdempotent, merge_shards, request)?.child;
-        Ok(child.ok_or_else(|| CallError::BadAnswer("a merge without a child".to_owned()))?.try_into()?)
+        Ok(child
+            .ok_or_else(|| CallError::BadAnswer("the child shard of the merge is missing".to_owned()))?
+            .try_into()?)
     }
 
     /// Starts to split and merge until the stream has `target` shards of about equal size.

@@ -50,7 +50,7 @@ macro_rules! call {
 
 fn needs_of(settings: Option<&TriggerSettings>, has_credentials: bool) -> Needs {
     let is_new = has_credentials || settings.is_some_and(|settings| settings.batch_bytes.is_some());
-    is_new.then_some((FeatureLevel::MANAGED_JOBS, "headers, second secrets and limits in bytes of triggers"))
+    is_new.then_some((FeatureLevel::MANAGED_JOBS, "triggers with headers, a second secret or a batch size in bytes"))
 }
 
 fn known(trigger: Option<Trigger>) -> Result<Trigger, CallError> {

@@ -101,7 +101,9 @@ impl Pages {
                 return Ok(Some(page));
             }
             if Instant::now() >= give_up_at {
-                let text = format!("no replica that answers has all records: the newest were missing for {patience:?}");
+                let text = format!(
+                    "no reachable replica has all records: the newest records were still missing after {patience:?}"
+                );
                 return Err(ConsumeError::Refused { shard, error: WireError::new(Reason::Unavailable, text) });
             }
             tokio::time::sleep(LAGGING_PAUSE).await;

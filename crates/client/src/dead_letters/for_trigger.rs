@@ -71,7 +71,7 @@ impl DeadLetters {
             return Ok(None);
         };
         let reason = if record.data.len() + record.attributes.counted_bytes() > CALLED_BYTES_MAX {
-            "a record of more than 4 MB can only be put back into a stream".to_owned()
+            "a record larger than 4 MB can only be put back into a stream".to_owned()
         } else {
             let call = self.client.triggers().call(&trigger.name, record).await?;
             if call.is_down {

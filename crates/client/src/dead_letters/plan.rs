@@ -42,7 +42,7 @@ pub struct PutBackPlan {
 
 /// A stream that letters name, and that is not known to have given up their records.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("letters name the stream `{stream}` and `{}`, but {why}", visible(.group))]
+#[error("dead letters refer to stream `{stream}` and reader `{}`, but {why}", visible(.group))]
 #[non_exhaustive]
 pub struct UnknownOrigin {
     /// The stream.
@@ -66,7 +66,7 @@ impl PutBackPlan {
     /// One line for each stream that is read or written, such as ``write 3 records to `orders` ``.
     pub fn steps(&self) -> Vec<String> {
         let records = |count: u64| format!("{count} record{}", if count == 1 { "" } else { "s" });
-        let reads = self.reads.iter().map(|(stream, count)| format!("read {} of `{stream}`", records(*count)));
+        let reads = self.reads.iter().map(|(stream, count)| format!("read {} from `{stream}`", records(*count)));
         let writes = self.writes.iter().map(|(stream, count)| format!("write {} to `{stream}`", records(*count)));
         reads.chain(writes).collect()
     }
@@ -124,8 +124,12 @@ impl DeadLetters {
                 }),
             };
         match (doubt.as_ref().err().and_then(CallError::reason), trigger) {
-            (Some(Reason::PermissionDenied), Some(_)) => Ok(Some("this access key lacks ListTriggers to check that")),
-            (Some(Reason::PermissionDenied), None) => Ok(Some("this access key lacks ListGroups to check that")),
+            (Some(Reason::PermissionDenied), Some(_)) => {
+                Ok(Some("this access key lacks ListTriggers, which is required to verify their origin"))
+            }
+            (Some(Reason::PermissionDenied), None) => {
+                Ok(Some("this access key lacks ListGroups, which is required to verify their origin"))
+            }
             _ => doubt,
         }
     }
@@ -136,6 +140,6 @@ impl DeadLetters {
             return Ok(Some("the stream has no such trigger"));
         };
         let writes_here = trigger.settings.is_some_and(|settings| settings.dead_letters == self.stream.to_string());
-        Ok((!writes_here).then_some("that trigger does not write its dead letters here"))
+        Ok((!writes_here).then_some("that trigger does not use this dead-letter stream"))
     }
 }

@@ -17,7 +17,12 @@ pub(crate) struct Appenders(Mutex<HashMap<StreamName, Arc<Producer>>>);
 
 /// Why some records of an append are not known to be written.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("{failed} of {total} records got no sequence number; the first: {first}", failed = self.failed(), total = self.outcomes.len(), first = self.first())]
+#[error(
+    "{failed} of {total} records were not acknowledged; first error: {first}",
+    failed = self.failed(),
+    total = self.outcomes.len(),
+    first = self.first()
+)]
 pub struct AppendError {
     /// The outcome of each record, in the given order. At least one failed.
     pub outcomes: Vec<Result<RecordPosition, ProduceError>>,

@@ -58,7 +58,7 @@ pub(super) fn is_too_new(error: &ProduceError) -> bool {
 
 /// The error of a record whose attributes the cluster does not know.
 pub(super) fn refusal() -> ProduceError {
-    ProduceError::Refused(not_upgraded(Reason::InvalidArgument, "records with headers or a producer's time"))
+    ProduceError::Refused(not_upgraded(Reason::InvalidArgument, "records with headers or a producer timestamp"))
 }
 
 #[cfg(test)]

@@ -84,12 +84,12 @@ async fn forward(
 
 fn describe(ended: Result<(), Status>, connection: &Connection, pool: &Pool) -> String {
     match ended {
-        Ok(()) => format!("{} ended the append stream", connection.address),
+        Ok(()) => format!("{} closed the append stream", connection.address),
         Err(status) => {
             if is_broken_connection(&status) {
                 pool.forget(connection);
             }
-            format!("the connection to {} broke: {}", connection.address, status.message())
+            format!("the connection to {} was lost: {}", connection.address, status.message())
         }
     }
 }

@@ -95,7 +95,7 @@ impl ShardQueue {
             failing: false,
             backoff: Backoff::seeded(seed),
             resume_at: now,
-            last_error: "no answer has come".to_owned(),
+            last_error: "no response was received".to_owned(),
             disk_full: None,
             attributes_refused: None,
         }
@@ -288,7 +288,7 @@ impl ShardQueue {
     /// again under a new producer id. Otherwise that could write the batch twice.
     fn forgotten_by_shard(&mut self, at: usize, now: Instant, fresh: impl FnOnce() -> ProducerId) {
         if self.unacked[at].perhaps_applied {
-            return self.give_up(at, &unknown("the shard no longer remembers this producer"));
+            return self.give_up(at, &unknown("the shard no longer has deduplication state for this producer"));
         }
         self.identity = fresh();
         for (sequence, batch) in (1..).zip(&mut self.unacked) {

@@ -245,14 +245,14 @@ impl ProducerState {
         match answer.outcome {
             Some(Outcome::Appended(appended)) => self.appended(request, asked, &appended, now),
             Some(Outcome::Failed(failure)) => self.failed(request, asked.shard, failure, now),
-            None => self.lost(request, asked.shard, true, "an answer without an outcome", now),
+            None => self.lost(request, asked.shard, true, "the response contains no outcome", now),
         }
     }
 
     fn appended(&mut self, request: u64, asked: SentRequest, answer: &AppendResponse, now: Instant) {
         let SentRequest { shard, address, known_term } = asked;
         let Ok(first) = sequence_number(&answer.first_sequence_number) else {
-            return self.lost(request, shard, true, "an answer without a sequence number", now);
+            return self.lost(request, shard, true, "the response contains no sequence number", now);
         };
         self.suspects.remove(&address);
         let Some(shard_queue) = self.shard_queues.get_mut(&shard) else { return };

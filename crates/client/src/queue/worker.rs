@@ -74,7 +74,7 @@ impl Queue {
         handle: impl Fn(QueueRecord) -> F,
     ) -> Result<(), WorkError> {
         if self.dead_letters {
-            let text = "a worker handles no dead letters: restore them, or receive them one by one";
+            let text = "a worker cannot process dead letters: restore them to the queue, or receive them individually";
             return Err(WorkError::Refused(WireError::new(Reason::InvalidArgument, text)));
         }
         let (mut run, mut running, mut stop) = (Run::new(self), FuturesUnordered::new(), pin!(stop));
@@ -141,7 +141,7 @@ async fn handle_all<E: Display, F: Future<Output = Result<(), Unhandled<E>>>>(
         let handled = match guarded(async { handle(record).await }, time_limit).await {
             Ok(handled) => handled,
             Err(failure) => {
-                tracing::warn!(failure, "a job has failed");
+                tracing::warn!(failure, "a job failed");
                 return (received.receipt, Some(Rejection::Failed { reason: reason(&failure) }));
             }
         };
@@ -160,7 +160,7 @@ async fn handle_all<E: Display, F: Future<Output = Result<(), Unhandled<E>>>>(
 async fn guarded<T>(handler: impl Future<Output = T>, time_limit: Duration) -> Result<T, String> {
     // A panic would otherwise end the other jobs too.
     let caught = AssertUnwindSafe(handler).catch_unwind();
-    let late = |_| format!("the job has passed its time limit of {time_limit:?}");
+    let late = |_| format!("the job exceeded its time limit of {time_limit:?}");
     let ended = if time_limit.is_zero() {
         caught.await
     } else {
@@ -168,7 +168,7 @@ async fn guarded<T>(handler: impl Future<Output = T>, time_limit: Duration) -> R
     };
     ended.map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
-        format!("the handler has panicked: {}", text.unwrap_or("no text"))
+        format!("the handler panicked: {}", text.unwrap_or("no message"))
     })
 }
 
@@ -256,13 +256,13 @@ impl<'q> Run<'q> {
                 return;
             }
             Err(error) => {
-                tracing::debug!(%error, "cannot receive records; the worker tries again");
+                tracing::debug!(%error, "cannot receive records; retrying");
                 self.error = self.error.take().or(refusal(error));
                 return;
             }
         };
         if full && !self.is_full {
-            tracing::warn!(queue = self.queue.name, "the queue is full, and hands out no new records of some shards");
+            tracing::warn!(queue = self.queue.name, "the queue is full, so some shards deliver no new records");
         }
         (self.has_received, self.is_full, self.visibility) = (true, full, Duration::from_millis(visibility_ms));
         records.iter().for_each(|record| self.extend_after(record.receipt.clone(), self.visibility / 3));

@@ -29,8 +29,9 @@ impl TryFrom<v1::WatchRoutingResponse> for Image {
     type Error = WireError;
 
     fn try_from(wire: v1::WatchRoutingResponse) -> Result<Image, WireError> {
-        let stream =
-            wire.stream.ok_or_else(|| WireError::new(Reason::Internal, "a routing image without its stream"))?;
+        let stream = wire
+            .stream
+            .ok_or_else(|| WireError::new(Reason::Internal, "the routing information contains no stream"))?;
         let shards = wire.shards.into_iter().map(ShardDescription::try_from).collect::<Result<Vec<_>, _>>()?;
         let nodes = wire.nodes.into_iter().map(|node| (NodeId(node.node_id), node.public_address)).collect();
         let image = Image::new(wire.revision, stream.try_into()?, shards, nodes);

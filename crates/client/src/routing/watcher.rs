@@ -85,7 +85,7 @@ impl Watcher {
         let request = WatchRoutingRequest { stream_name: self.core.stream.to_string() };
         let mut stub = stub::cluster(self.pool.call_channel(connection, None));
         let answer = timeout(FIRST_IMAGE_TIMEOUT, stub.watch_routing(request)).await;
-        let answer = answer.map_err(|_| unavailable(format!("{} sent no routing image", connection.address)))?;
+        let answer = answer.map_err(|_| unavailable(format!("{} sent no routing information", connection.address)))?;
         let mut images = answer.map_err(|status| WireError::from_status(&status))?.into_inner();
         let first = timeout(FIRST_IMAGE_TIMEOUT, images.message()).await;
         self.take(received(first.unwrap_or(Ok(None)))?)?;
@@ -158,7 +158,7 @@ fn unavailable(text: String) -> WireError {
 }
 
 fn received(message: Result<Option<WatchRoutingResponse>, tonic::Status>) -> Result<WatchRoutingResponse, WireError> {
-    let ended = || unavailable("the routing watch ended without an image".to_owned());
+    let ended = || unavailable("the routing watch ended without returning routing information".to_owned());
     message.map_err(|status| WireError::from_status(&status))?.ok_or_else(ended)
 }
 

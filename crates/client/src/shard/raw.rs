@@ -70,7 +70,10 @@ impl RawAppender {
     pub async fn append(&self, shard: ShardId, batch: &RecordBatch, timeout: Duration) -> Result<Appended, CallError> {
         let image = self.routing.known(timeout).await.map_err(|error| error.into_call_error(timeout))?;
         let Some(address) = image.leader_address(shard) else {
-            return Err(CallError::Refused(WireError::new(Reason::Unavailable, format!("{shard} has no leader now"))));
+            return Err(CallError::Refused(WireError::new(
+                Reason::Unavailable,
+                format!("{shard} currently has no leader"),
+            )));
         };
         let node_stream = self.node_stream(address).await?;
         let request = AppendRequest {
@@ -135,7 +138,7 @@ impl NodeStream {
                 client.pool().forget(&connection);
             }
             if let Some(node_stream) = running.upgrade() {
-                let why = ended.map_or_else(|| "the node ended it".to_owned(), |status| status.message().to_owned());
+                let why = ended.map_or_else(|| "the node closed it".to_owned(), |status| status.message().to_owned());
                 node_stream.fail(&format!("the append stream to {} ended: {why}", connection.address));
             }
         });
@@ -150,7 +153,7 @@ impl NodeStream {
         let (reply, outcome) = oneshot::channel();
         match &mut *self.waiting.lock() {
             Some(waiting) => waiting.insert(id, reply),
-            None => return Err(WireError::new(Reason::Unavailable, "the append stream ended before")),
+            None => return Err(WireError::new(Reason::Unavailable, "the append stream is already closed")),
         };
         let request = AppendStreamRequest { request_id: id, append: Some(append) };
         // If the stream has ended, its end resolves the reply.
@@ -162,7 +165,7 @@ impl NodeStream {
                 if let Some(waiting) = &mut *self.waiting.lock() {
                     waiting.remove(&id);
                 }
-                Err(WireError::new(Reason::Timeout, format!("no answer within {timeout:?}")))
+                Err(WireError::new(Reason::Timeout, format!("no response within {timeout:?}")))
             }
         }
     }
@@ -190,7 +193,7 @@ fn outcome(outcome: Option<Outcome>) -> Result<Appended, WireError> {
             record_count: appended.record_count,
         }),
         Some(Outcome::Failed(failure)) => Err(failed(failure)),
-        None => Err(WireError::new(Reason::Internal, "an answer without an outcome")),
+        None => Err(WireError::new(Reason::Internal, "the response contains no outcome")),
     }
 }
 

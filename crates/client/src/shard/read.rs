@@ -148,7 +148,7 @@ pub enum ReadError {
         error: WireError,
     },
     /// The answer is damaged or does not fit the protocol.
-    #[error("invalid answer for {shard}: {what}")]
+    #[error("invalid response for {shard}: {what}")]
     BadAnswer {
         /// The shard.
         shard: ShardId,
@@ -377,7 +377,7 @@ struct PageRequest<'a> {
 impl PageRequest<'_> {
     /// As [`Self::fetch`], where an answer above the limit is an error.
     async fn fetch_whole(&self) -> Result<v1::ReadResponse, ReadError> {
-        let what = || format!("it has more than {} bytes", self.limit);
+        let what = || format!("the response exceeds {} bytes", self.limit);
         self.fetch().await?.ok_or_else(|| ReadError::BadAnswer { shard: self.shard, what: what() })
     }
 
@@ -490,8 +490,9 @@ fn without_leader(last: WireError) -> WireError {
     if !matches!(last.reason, Reason::NotLeader | Reason::Unavailable | Reason::OutcomeUnknown) {
         return last;
     }
-    let cause = "this read needs the shard's leader, and none answers; see whether a majority of its replicas runs";
-    WireError { message: format!("{cause} (the last error: {})", last.message), ..last }
+    let cause = "this read requires the shard's leader, but no leader is responding; check that a majority of the \
+                 shard's replicas are running";
+    WireError { message: format!("{cause} (last error: {})", last.message), ..last }
 }
 
 /// Whether this client refused an answer because of its length. An error that a node sends has details.

@@ -90,7 +90,7 @@ pub enum TailError {
         shard: ShardId,
     },
     /// Another tail of this name started less than 5 s ago.
-    #[error("{shard} has another subscription of this subscriber: {error}")]
+    #[error("this subscriber is already subscribed to {shard}: {error}")]
     AlreadySubscribed {
         /// The shard.
         shard: ShardId,
@@ -106,7 +106,7 @@ pub enum TailError {
         error: WireError,
     },
     /// The shard has the maximum of subscribers.
-    #[error("{shard} has no room for a subscriber: {error}")]
+    #[error("{shard} has reached its subscriber limit: {error}")]
     LimitExceeded {
         /// The shard.
         shard: ShardId,
@@ -122,7 +122,7 @@ pub enum TailError {
         error: WireError,
     },
     /// No replica has an intact copy of the records at this place.
-    #[error("what was read from {shard} is damaged: {what}")]
+    #[error("the data read from {shard} is damaged: {what}")]
     Damaged {
         /// The shard.
         shard: ShardId,
@@ -388,7 +388,7 @@ impl Tail {
                 return self.note(TailFailure::Damaged { address, what: error.message });
             }
             TailFailure::Failed { address, error } => {
-                tracing::debug!(%shard, address, %error, "tail broke");
+                tracing::debug!(%shard, address, %error, "tail interrupted");
                 if self.failing_since.get_or_insert_with(Instant::now).elapsed() >= TROUBLE_AFTER {
                     let message = format!("{shard}: {}", error.message);
                     self.trouble = Some(self.client.read_trouble.show(WireError { message, ..error.clone() }));
@@ -409,7 +409,7 @@ impl Tail {
                 }
             }
             TailFailure::Succeeded(leader) => {
-                tracing::debug!(%shard, leader, "tail goes on at the newer leader");
+                tracing::debug!(%shard, leader, "tail continues on the new leader");
                 self.route.follow(Some(leader));
                 return Ok(());
             }

@@ -104,7 +104,7 @@ impl Leader {
         let routing = self.client.routing(&self.stream);
         let image = routing.known(deadline.saturating_duration_since(Instant::now())).await;
         let image = image.map_err(|error| WireError::new(Reason::Unavailable, error.to_string()))?;
-        let opening = || WireError::new(Reason::Unavailable, "the shard of the lease tables is being opened");
+        let opening = || WireError::new(Reason::Unavailable, "the shard that stores the lease tables is still opening");
         let shard = image.open_shards().next().ok_or_else(opening)?.id;
         let named = ShardRef { stream_id: image.stream_id().0, shard: shard.0 };
         let ask = async |address: &str| {
@@ -113,7 +113,7 @@ impl Leader {
                 biased;
                 answer = ask_line_at(&self.client, address, "answer", Instant::now() + ATTEMPT_MAX, asking) => answer,
                 () = replaced(&routing, shard, address) => {
-                    Err(WireError::new(Reason::OutcomeUnknown, format!("{address} was replaced as leader, and is silent")))
+                    Err(WireError::new(Reason::OutcomeUnknown, format!("former leader {address} is not responding")))
                 }
             }
         };

@@ -52,7 +52,7 @@ impl WriteQueue {
         {
             let mut state = self.0.lock();
             if state.waiting.len() >= WAITING_MAX {
-                let text = format!("{WAITING_MAX} writes to lease tables wait already; try again");
+                let text = format!("{WAITING_MAX} writes to lease tables are already pending; try again");
                 return Err(CallError::Refused(WireError::new(Reason::Throttled, text)));
             }
             state.waiting.push_back(PendingWrite { call, may_share, queued_at: Instant::now(), answer });
@@ -60,7 +60,7 @@ impl WriteQueue {
                 tokio::spawn(self.clone().send_all(leader.clone()));
             }
         }
-        answered.await.unwrap_or_else(|_| Err(bad_answer("too few answers")))
+        answered.await.unwrap_or_else(|_| Err(bad_answer("too few results")))
     }
 
     async fn send_all(self: Arc<Self>, leader: Arc<Leader>) {

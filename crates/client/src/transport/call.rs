@@ -66,7 +66,7 @@ where
     let connection = client.pool().connection_by(address, deadline).await?;
     let asking = call(client.pool().call_channel(&connection, None));
     let outcome = tokio::time::timeout_at(deadline, asking).await;
-    settle(client, &connection, outcome, || format!("{address} gave no {what} in time"))
+    settle(client, &connection, outcome, || format!("{address} sent no {what} in time"))
 }
 
 /// After this time without an answer, an idempotent call is tried at another node.
@@ -158,8 +158,8 @@ impl Attempts {
         };
         let outcome = tokio::time::timeout(limit, call(client.pool().call_channel(connection, Some(limit)))).await;
         let late = || {
-            let late = format!("{} gave no answer within {limit:.1?}", connection.address);
-            self.last.as_ref().map_or(late.clone(), |last| format!("{late}; before that: {last}"))
+            let late = format!("{} did not respond within {limit:.1?}", connection.address);
+            self.last.as_ref().map_or(late.clone(), |last| format!("{late}; previous error: {last}"))
         };
         let answer = settle(client, connection, outcome, late)?;
         client.pool().prefer(&connection.address);

@@ -98,7 +98,7 @@ impl Pool {
     /// As [`Pool::connection`], until `deadline`. The next caller starts an attempt that was given up anew.
     pub(crate) async fn connection_by(&self, address: &str, deadline: Instant) -> Result<Connection, Unreachable> {
         let late =
-            |_| Unreachable { address: address.to_owned(), why: "not connected in time".to_owned(), permanent: false };
+            |_| Unreachable { address: address.to_owned(), why: "connection timed out".to_owned(), permanent: false };
         timeout_at(deadline, self.connection(address)).await.map_err(late)?
     }
 
@@ -164,7 +164,7 @@ pub(crate) async fn open(
     let connecting = options.connector.connect(tuned(endpoint));
     match tokio::time::timeout(options.connect_timeout, connecting).await {
         Ok(connected) => connected.map_err(failed),
-        Err(_) => Err(unreachable(format!("no answer within {:?}", options.connect_timeout))),
+        Err(_) => Err(unreachable(format!("no response within {:?}", options.connect_timeout))),
     }
 }
 

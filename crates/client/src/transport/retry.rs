@@ -23,7 +23,7 @@ pub enum CallError {
     #[error("{0}")]
     Refused(WireError),
     /// No node could be reached; nothing was sent.
-    #[error("no node could be reached within {waited:.1?}; the last error: {last}")]
+    #[error("no node could be reached within {waited:.1?}; last error: {last}")]
     Unreachable {
         /// How long the call was tried.
         waited: Duration,
@@ -31,7 +31,7 @@ pub enum CallError {
         last: String,
     },
     /// A node's answer does not fit the protocol.
-    #[error("a node sent an invalid answer: {0}")]
+    #[error("a node sent an invalid response: {0}")]
     BadAnswer(String),
 }
 
@@ -93,7 +93,7 @@ impl Interceptor for CallHeaders {
         let method = method.map(|method| format!("/{}/{}", method.service(), method.method()));
         let token = self.credentials.as_ref().zip(method).and_then(|(key, method)| key.token(&method));
         if let Some(token) = token {
-            let shown = token.parse().map_err(|_| Status::unauthenticated("the access key's id is not ASCII text"))?;
+            let shown = token.parse().map_err(|_| Status::unauthenticated("the access key id is not valid ASCII"))?;
             request.metadata_mut().insert(TOKEN_HEADER, shown);
         }
         if let Some(voucher) = self.credentials.as_ref().and_then(Credentials::voucher) {

@@ -67,9 +67,9 @@ pub(super) async fn run(
                 error
             }
         };
-        tracing::debug!(address, %error, "the call of a worker ended");
+        tracing::debug!(address, %error, "the worker's call ended");
         if !has_answered && started.elapsed() >= client.request_timeout() {
-            let text = format!("no node answers at {}: {}", addresses.join(", "), error.message);
+            let text = format!("no node is responding at {}: {}", addresses.join(", "), error.message);
             inbox.end(Some(WorkError::Refused(WireError::new(Reason::Unavailable, text))));
             return;
         }
@@ -183,7 +183,7 @@ impl Call<'_> {
                 self.leases.lock().begin(lease, ShardId(shard), token);
             }
             Some(What::Batch(batch)) => {
-                let unknown = || WireError::new(Reason::Internal, "a batch belongs to no lease");
+                let unknown = || WireError::new(Reason::Internal, "received a batch for an unknown lease");
                 let (shard, token) = self.leases.lock().shard(batch.lease).ok_or_else(unknown)?;
                 let sub_sequence_numbers = batch.records.iter().map(|record| record.sub_sequence_number).collect();
                 let (records, attributes) = consumed(shard, batch.records)?;

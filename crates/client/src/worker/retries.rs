@@ -67,9 +67,11 @@ impl Retries {
     /// What is wrong with these settings for a worker of `stream`.
     pub(super) fn problem(&self, stream: &StreamName) -> Option<&'static str> {
         match &self.dead_letters {
-            Some(letters) if letters == stream => Some("dead letters would be handled again: give them another stream"),
+            Some(letters) if letters == stream => Some(
+                "the dead-letter stream must differ from the source stream, or dead letters would be processed again",
+            ),
             None if self.rules.age_max.is_some() => {
-                Some("`max_age` needs `dead_letters`, a stream for the old records")
+                Some("`max_age` requires `dead_letters`, the stream that receives records older than that age")
             }
             _ => None,
         }

@@ -196,7 +196,7 @@ impl<E> Run<E> {
             Ended::Handled(Err(Unhandled::Failed(error))) => (Answer::Failed((self.describe)(&error)), Some(error)),
             Ended::Handled(Err(Unhandled::Refused(error))) => (Answer::Refused((self.describe)(&error)), Some(error)),
             Ended::Written(Err(error)) => {
-                tracing::warn!(%error, "a dead letter is not written");
+                tracing::warn!(%error, "cannot write a dead letter");
                 if is_permanent(&error) {
                     self.error.get_or_insert(RunError::Work(WorkError::Refused(error)));
                 }

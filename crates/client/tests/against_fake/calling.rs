@@ -148,7 +148,7 @@ async fn a_key_that_a_cluster_of_an_earlier_version_did_not_restrict_is_not_give
     fake.look().restricts_keys = false;
     for id in [None, Some("theirs")] {
         let error = calls.create_access_key(wanted(id, Some("List*"))).await.unwrap_err();
-        assert!(!error.perhaps_applied() && error.to_string().contains("deleted again"), "{error}");
+        assert!(!error.perhaps_applied() && error.to_string().contains("has therefore been deleted"), "{error}");
         assert_eq!(fake.look().access_keys.len(), 0, "no request can be signed with it");
     }
     calls.create_access_key(wanted(Some("theirs"), None)).await.unwrap();

@@ -221,9 +221,12 @@ async fn a_record_larger_than_the_stream_allows_is_refused_alone() {
     let small = producer.send(record(0)).await.unwrap();
     let refused = large.await.unwrap_err();
     assert_eq!(refused, ProduceError::TooLarge { bytes: 1_048_577, limit: 1_048_576 }, "the key counts");
-    assert_eq!(refused.to_string(), "record has 1048577 bytes of data and partition key, limit 1048576");
+    assert_eq!(
+        refused.to_string(),
+        "record size of 1048577 bytes (data and partition key) exceeds the maximum of 1048576 bytes"
+    );
     let long_key = producer.send(Record::new("k".repeat(1_000), "x")).await.unwrap_err();
-    assert_eq!(long_key.to_string(), "partition key has 1000 characters; allowed are 1 to 256");
+    assert_eq!(long_key.to_string(), "partition key must be 1 to 256 characters long, but has 1000 characters");
     small.await.unwrap();
 }
 

@@ -113,7 +113,7 @@ impl ShardSurvivors {
                 Err(error) => refusal = Some(error),
             }
         }
-        let nothing = || WireError::new(Reason::Unavailable, "no node that answers has it");
+        let nothing = || WireError::new(Reason::Unavailable, "no reachable node has a replica of the shard");
         longest.ok_or_else(|| ReadError::Refused { shard: self.shard, error: refusal.unwrap_or_else(nothing) })
     }
 

@@ -67,14 +67,14 @@ impl MoveEffect {
 impl fmt::Display for MoveEffect {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.again.text(self.is_counted), self.skipped.text(self.is_counted)) {
-            (None, None) => f.write_str("it gets no record again"),
-            (Some(again), None) => write!(f, "it gets {again} again"),
-            (None, Some(skipped)) => write!(f, "it passes over {skipped}"),
-            (Some(again), Some(skipped)) => write!(f, "it gets {again} again and passes over {skipped}"),
+            (None, None) => f.write_str("it reprocesses no records"),
+            (Some(again), None) => write!(f, "it reprocesses {again}"),
+            (None, Some(skipped)) => write!(f, "it skips {skipped}"),
+            (Some(again), Some(skipped)) => write!(f, "it reprocesses {again} and skips {skipped}"),
         }?;
         match self.unknown_shards {
             0 => Ok(()),
-            missing => write!(f, " ({missing} of {} shards did not answer)", self.shards),
+            missing => write!(f, " ({missing} of {} shards did not respond)", self.shards),
         }
     }
 }
@@ -130,12 +130,12 @@ mod tests {
     fn a_move_says_what_comes_again_and_what_is_passed_over() {
         let present = [shard(0, 0, false, 0), shard(1, 5, false, 50)];
         let effect = |first, second| MoveEffect::of(&present, &[first, second]).to_string();
-        assert_eq!(effect(shard(0, 0, false, 0), shard(1, 5, false, 50)), "it gets no record again");
+        assert_eq!(effect(shard(0, 0, false, 0), shard(1, 5, false, 50)), "it reprocesses no records");
         let both = effect(shard(0, 3, false, 30), shard(1, 4, false, 40));
-        assert_eq!(both, "it gets 3 records (30 B) again and passes over 1 record (10 B)");
+        assert_eq!(both, "it reprocesses 3 records (30 B) and skips 1 record (10 B)");
         let many = effect(shard(0, 900, true, 5_000_000), shard(1, 5, false, 50));
-        assert!(many.starts_with("it gets about ") && many.ends_with(" of records again"), "{many}");
+        assert!(many.starts_with("it reprocesses about ") && many.ends_with(" of records"), "{many}");
         let silent = GroupShard { state: GroupShardState::Unknown, ..shard(1, 0, false, 0) };
-        assert_eq!(effect(shard(0, 0, false, 0), silent), "it gets no record again (1 of 2 shards did not answer)");
+        assert_eq!(effect(shard(0, 0, false, 0), silent), "it reprocesses no records (1 of 2 shards did not respond)");
     }
 }

@@ -76,15 +76,24 @@ impl fmt::Display for Advice {
         match self {
             Advice::Split { lower_part, .. } => {
                 let lower = (lower_part * 100.0).round();
-                write!(f, "A split helps: the two new shards would get about {lower} % and {} %.", 100.0 - lower)
+                write!(
+                    f,
+                    "A split would help: the two new shards would receive about {lower} % and {} % of the traffic.",
+                    100.0 - lower
+                )
             }
             Advice::SpreadKey { part_of_limits } => {
                 match part_of_limits {
-                    Some(part) => write!(f, "This key alone takes {:.0} % of what a shard may take. ", part * 100.0)?,
-                    None => f.write_str("This key alone is most of the shard. ")?,
+                    Some(part) => write!(
+                        f,
+                        "This partition key alone uses {:.0} % of a shard's throughput limit. ",
+                        part * 100.0
+                    )?,
+                    None => f.write_str("This partition key alone accounts for most of the shard's traffic. ")?,
                 }
                 f.write_str(
-                    "No split helps, because one key stays in one shard. Let its producers spread it over several keys",
+                    "A split would not help, because a partition key always maps to one shard. Change the producers to \
+                     spread these records over several partition keys",
                 )?;
                 f.write_str(if part_of_limits.is_some() { ", or raise the stream's limits." } else { "." })
             }

@@ -18,7 +18,7 @@ impl ShardQueue {
             _ => None,
         };
         let hung: Vec<u64> = self.unacked.iter().filter_map(hung).collect();
-        hung.into_iter().for_each(|request| self.lost(request, true, "no answer in time", now, limits));
+        hung.into_iter().for_each(|request| self.lost(request, true, "the request timed out", now, limits));
         while let Some(at) = self.first_unacked(|batch| batch.deadline <= now) {
             let batch = &self.unacked[at];
             let doubtful = batch.perhaps_applied || !batch.is_waiting();
@@ -43,7 +43,7 @@ impl ShardQueue {
 
     /// Prepares to send all sent batches again, to `leader`. Returns the requests whose answers no longer count.
     pub(in crate::producer) fn leave_for(&mut self, leader: String) -> Vec<u64> {
-        "its leader did not answer, and another one leads".clone_into(&mut self.last_error);
+        "the shard's leader did not respond, and has been replaced".clone_into(&mut self.last_error);
         self.disk_full = None;
         self.pipelining = false;
         self.address = Some(leader);
@@ -94,7 +94,7 @@ impl ShardQueue {
     /// Gives up the batches that are perhaps applied, because the shard can no longer be asked.
     pub(in crate::producer) fn give_up_doubtful(&mut self) {
         while let Some(at) = self.first_unacked(|batch| batch.perhaps_applied) {
-            self.give_up(at, &unknown("the shard is gone"));
+            self.give_up(at, &unknown("the shard no longer exists"));
         }
     }
 

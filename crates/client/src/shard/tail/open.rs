@@ -82,7 +82,7 @@ impl TailAttempt {
         let share = self.client.tail_connections().share(&address);
         let opened = match timeout(OPEN_TIMEOUT, self.open(&share, stream)).await {
             Ok(opened) => opened,
-            Err(_) => Err(unavailable(format!("{address} did not begin to answer within {OPEN_TIMEOUT:?}"))),
+            Err(_) => Err(unavailable(format!("{address} did not start responding within {OPEN_TIMEOUT:?}"))),
         };
         match opened {
             Ok(pages) => {
@@ -146,14 +146,14 @@ impl OpenTail {
             Ok(Ok(Some(TailResponse { page: Some(page) }))) => {
                 let was_in_doubt = std::mem::replace(&mut self.in_doubt, may_lack_records(&page));
                 if was_in_doubt && self.in_doubt {
-                    return Err(self.failed(unavailable(format!("{} may lack what is new", self.address))));
+                    return Err(self.failed(unavailable(format!("{} may be missing the newest records", self.address))));
                 }
                 Ok(page)
             }
-            Ok(Ok(Some(_))) => Err(self.damaged("a tail message without a page".to_owned())),
-            Ok(Ok(None)) => Err(self.failed(unavailable(format!("{} ended the tail", self.address)))),
+            Ok(Ok(Some(_))) => Err(self.damaged("a tail message contains no page".to_owned())),
+            Ok(Ok(None)) => Err(self.failed(unavailable(format!("{} closed the tail stream", self.address)))),
             Ok(Err(status)) => Err(self.failed(wire_error(&self.client, &self.share, &status))),
-            Err(_) => Err(self.failed(unavailable(format!("{} was silent for {SILENCE_MAX:?}", self.address)))),
+            Err(_) => Err(self.failed(unavailable(format!("{} sent nothing for {SILENCE_MAX:?}", self.address)))),
         }
     }
 
