@@ -57,18 +57,21 @@ impl Config {
             take_url(address, between_nodes)?;
         }
         take_url(&mut self.public_address, for_clients)?;
-        take_url(&mut self.admin_address, Err("TLS, which the admin port does not have"))
+        take_url(&mut self.admin_address, Err("TLS, which the admin port does not support"))
     }
 
     fn check(&self) -> Result<(), ConfigError> {
         let refuse = |message: &str| Err(ConfigError(message.to_owned()));
         if self.node_id == NodeIdSetting::Missing {
             return refuse(
-                "`node_id` is missing: give each node a number from 1 that no other disk ever had, or `auto` (--node-id)",
+                "`node_id` is missing: set --node-id to `auto`, or to a positive number that no other data directory \
+                 has ever used",
             );
         }
         if self.data_dir.as_os_str().is_empty() {
-            return refuse("`data_dir` is missing: say where this node keeps its data (--data-dir)");
+            return refuse(
+                "`data_dir` is missing: specify the directory in which this node stores its data (--data-dir)",
+            );
         }
         addresses::check(self).map_err(ConfigError)?;
         self.check_advertised()?;
@@ -77,7 +80,9 @@ impl Config {
             return refuse(&refusal);
         }
         if self.memory_bytes.is_some_and(|bytes| bytes < thalweg_memory::MEMORY_BYTES_MIN) {
-            return refuse("`memory_bytes` must be at least 256MiB: a node with less cannot take the largest requests");
+            return refuse(
+                "`memory_bytes` must be at least 256MiB: with less memory, a node cannot process the largest requests",
+            );
         }
         if self.on_demand_merge_after < self.on_demand_split_after {
             return refuse("`on_demand_merge_after` must be at least as long as `on_demand_split_after`");
@@ -101,8 +106,8 @@ impl Config {
             let (key, address) = advertised.as_ref().map_or((key, listened), |advertised| (advertise, advertised));
             if is_unspecified(address) {
                 return Err(ConfigError(format!(
-                    "`{key}` {address} means every address of this machine: set `{advertise}` to the host:port at \
-                     which {who} reach it"
+                    "`{key}` {address} is a wildcard address: set `{advertise}` to the host:port at which {who} can \
+                     reach this node"
                 )));
             }
         }
@@ -114,7 +119,7 @@ impl Config {
 fn take_url(address: &mut String, tls: Result<(), &str>) -> Result<(), ConfigError> {
     let Some((scheme, rest)) = address.split_once("://") else { return Ok(()) };
     if let (true, Err(why)) = (scheme.trim().eq_ignore_ascii_case("https"), tls) {
-        return Err(ConfigError(format!("`{address}` asks for {why}")));
+        return Err(ConfigError(format!("`{address}` specifies {why}")));
     }
     *address = rest.trim().trim_end_matches('/').to_owned();
     Ok(())

@@ -283,7 +283,7 @@ impl Core {
         let mut membership = self.controller.membership();
         let disk = async {
             match health.wait_for(|health| matches!(health, Health::Failed(_))).await.as_deref() {
-                Ok(Health::Failed(reason)) => format!("storage failed and takes no more writes: {reason}"),
+                Ok(Health::Failed(reason)) => format!("storage failed and no longer accepts writes: {reason}"),
                 _ => std::future::pending().await,
             }
         };
@@ -335,7 +335,7 @@ impl Core {
             let _ = task.await;
         }
         if let Err(error) = on_log(&self.log, NodeLog::close).await {
-            tracing::warn!(%error, "the log was not closed cleanly; the next start recovers it");
+            tracing::warn!(%error, "the log was not closed cleanly; it will be recovered at the next start");
         }
     }
 
@@ -343,7 +343,7 @@ impl Core {
     /// index, so that the next start applies almost nothing again.
     async fn save_state(&self) {
         if let Err(error) = on_log(&self.log, NodeLog::flush).await {
-            tracing::warn!(%error, "the state was not saved; the next start applies more of the log again");
+            tracing::warn!(%error, "cannot save the state; the next start will replay more of the log");
         }
     }
 
@@ -364,7 +364,9 @@ impl Core {
         });
         let all = join_all(moving);
         if tokio::time::timeout(HAND_OVER_TIMEOUT, all).await.is_err() {
-            tracing::warn!("not all leaders were transferred in time; their groups will elect new ones");
+            tracing::warn!(
+                "not all leadership transfers finished in time; the remaining groups will elect new leaders"
+            );
         }
     }
 }
@@ -386,7 +388,7 @@ async fn unfence_groups_after_loss(log: &NodeLog, confirmed: impl Future<Output 
     }
     let next = confirmed.await.next_group();
     match on_log(log, move |log| log.fence_unknown_below(next)).await {
-        Ok(()) => tracing::info!(from = %next, "groups from this id on are not fenced"),
+        Ok(()) => tracing::info!(from = %next, "groups with this id or higher are not fenced"),
         Err(error) => tracing::warn!(error, "new groups stay fenced on this node until the next start"),
     }
 }

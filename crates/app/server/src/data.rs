@@ -28,8 +28,8 @@ const DAMAGE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The log keeps at least this many segments free, whatever `reserve_bytes` says.
 const RESERVE_SEGMENTS_MIN: u64 = 4;
 /// What can be done about a damaged record store.
-pub(crate) const REBUILD_HINT: &str = "If other nodes have replicas of all its shards, start the node with \
-    THALWEG_REBUILD_DAMAGED_STORE=true to get its data back from them";
+pub(crate) const REBUILD_HINT: &str = "If all of this node's shards have replicas on other nodes, start it with \
+                                       THALWEG_REBUILD_DAMAGED_STORE=true to rebuild its data from those replicas";
 
 /// Refuses sizes with which the log would never take a record, because the whole disk is smaller than its
 /// reserve and one segment. A node that has data may start all the same: it still votes, and serves what it has.
@@ -47,7 +47,7 @@ pub(crate) fn check_sizes(config: &Config) -> Result<(), StartError> {
     if let Ok(None) = identity::kept(&RealDisk, &config.data_dir) {
         return Err(refused);
     }
-    tracing::warn!("{refused}. The node starts all the same, because it has data");
+    tracing::warn!("{refused}. The node starts anyway, because it already contains data");
     Ok(())
 }
 
@@ -58,12 +58,12 @@ pub(crate) fn check_writable(config: &Config) -> Result<(), StartError> {
     let existing = absolute.ancestors().find(|path| path.symlink_metadata().is_ok()).unwrap_or(Path::new("/"));
     let (shown, held) = (dir.display(), existing.display());
     let why = if !existing.is_dir() {
-        format!("{held} is not a directory: give another --data-dir")
+        format!("{held} is not a directory: specify a different --data-dir")
     } else if let Err(error) = tempfile::tempfile_in(existing) {
         // The file had no name, so nothing is left of it.
         format!(
-            "this user cannot write to {held} ({error}): give {shown} to the user that runs the node, or name another one \
-             with --data-dir"
+            "this user cannot write to {held} ({error}): make {shown} writable by the user that runs the node, or \
+             specify a different --data-dir"
         )
     } else {
         return Ok(());
@@ -85,7 +85,9 @@ pub(crate) async fn damage_to_rebuild(log: &NodeLog, identity: &dyn IdentityStor
         let has_peers = || identity.load().is_ok_and(|identity| identity.has_peers());
         if let Some(damage) = log.store_damage().filter(|_| has_peers()) {
             match RocksStore::check_put_aside(&rebuild.dir, rebuild.free_bytes()) {
-                Ok(()) => return format!("the record store is damaged, and the next start rebuilds it: {damage}"),
+                Ok(()) => {
+                    return format!("the record store is damaged, and will be rebuilt at the next start: {damage}");
+                }
                 Err(why) if obstacle.as_ref() != Some(&why) => {
                     tracing::error!(damage, "the record store is damaged, and a restart cannot rebuild it: {why}");
                     obstacle = Some(why);
@@ -165,7 +167,8 @@ impl Data {
             tracing::error!(
                 damage,
                 groups = report.fenced_groups,
-                "acknowledged bytes may be missing here: replicas are fenced until their peers have sent them again"
+                "acknowledged data may be missing on this node: its replicas are fenced until they have recovered the \
+                 data from their peers"
             );
         }
         Ok(Data { identity: Arc::new(identity), log, sealing, damaged: report.damaged.is_some() })

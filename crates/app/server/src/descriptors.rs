@@ -56,15 +56,15 @@ pub(crate) fn raise_limit() {
     if let Some(raised) = raised(limit)
         && let Err(error) = setrlimit(Resource::Nofile, raised)
     {
-        tracing::warn!(%error, "the limit of open files cannot be raised");
+        tracing::warn!(%error, "cannot raise the open file limit");
     }
     let files = open_files_max();
     if files < PLENTY {
         tracing::warn!(
             files,
             clients = DescriptorShare::Clients.end(files),
-            "this process may open few files, so it refuses connections early; raise the hard limit: \
-             `ulimit -Hn 65536`, or LimitNOFILE=65536 in the systemd unit"
+            "the open file limit is low, so this node can accept only a few connections; raise the hard limit with \
+             `ulimit -Hn 65536`, or with LimitNOFILE=65536 in the systemd unit"
         );
     }
 }
@@ -122,7 +122,7 @@ impl Refusals {
         let mut told = told.lock();
         if told.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
             *told = Some(Instant::now());
-            tracing::warn!(refused, open_files_max = open_files_max(), why, "connections are refused");
+            tracing::warn!(refused, open_files_max = open_files_max(), why, "refusing new connections");
         }
     }
 

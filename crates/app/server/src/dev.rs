@@ -111,13 +111,13 @@ pub enum DevError {
     #[error(transparent)]
     Start(#[from] StartError),
     /// The data directory cannot be made.
-    #[error("cannot make a data directory: {0}")]
+    #[error("cannot create a data directory: {0}")]
     DataDir(std::io::Error),
     /// The certificate for TLS cannot be made.
-    #[error("cannot make a certificate: {0}")]
+    #[error("cannot create a certificate: {0}")]
     Certificate(DirectoryError),
     /// The directory has the data of more nodes; a part of them may have no majority.
-    #[error("{dir} has the data of {found} nodes: start it with --nodes {found}, or give another --data-dir")]
+    #[error("{dir} contains the data of {found} nodes: start with --nodes {found}, or specify a different --data-dir")]
     Nodes {
         /// The data directory.
         dir: String,

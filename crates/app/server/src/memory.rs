@@ -19,8 +19,8 @@ pub(crate) fn shortage(memory_bytes: u64) -> Option<String> {
     let (has, needs) = (memory_bytes / MIB, MEMORY_BYTES_MIN / MIB);
     (memory_bytes < MEMORY_BYTES_MIN).then(|| {
         format!(
-            "this node may use {has} MiB of memory and needs {needs} MiB: the system may end it under load. Raise the \
-             memory limit of its container or service, or use a larger machine"
+            "this node is limited to {has} MiB of memory, but needs {needs} MiB, so it may run out of memory under \
+             load. Raise the memory limit of its container or service, or use a larger machine"
         )
     })
 }
@@ -30,8 +30,9 @@ fn replica_shortage(memory_bytes: u64, replicas: u64) -> Option<String> {
     let needed = 2 * replicas * REPLICA_BYTES;
     (memory_bytes < needed).then(|| {
         format!(
-            "this node may use {} MiB of memory, and its {replicas} replicas take up to {} MiB when they get records: the \
-             system may end it then. Raise its memory limit to {} MiB, add nodes, or use fewer shards",
+            "this node is limited to {} MiB of memory, and its {replicas} replicas can use up to {} MiB when they \
+             receive records, so it may run out of memory. Raise its memory limit to {} MiB, add nodes, or use fewer \
+             shards",
             memory_bytes / MIB,
             replicas * REPLICA_BYTES / MIB,
             needed / MIB

@@ -95,7 +95,7 @@ const FIRST_SYNC_BUCKET: usize = 6;
 impl Collector for Sources {
     fn encode(&self, mut to: DescriptorEncoder<'_>) -> Encoded {
         let version = [([("version", env!("CARGO_PKG_VERSION"))], 1)];
-        gauges(&mut to, "build_info", "Always 1; its label names the version of this node", None, version)?;
+        gauges(&mut to, "build_info", "Always 1; the label contains this node's version", None, version)?;
         self.encode_storage(&mut to)?;
         self.encode_shards(&mut to)?;
         self.encode_connections(&mut to)?;
@@ -114,24 +114,24 @@ impl Sources {
         counter(to, "store_moves", "Rounds in which entries were moved to the record store", None, stats.moves)?;
         counter(to, "corrupt_entries", "Entries whose stored bytes were found damaged", None, stats.corrupt_entries)?;
         let gauges = [
-            ("wal_queued", "Bytes of entries that wait to be written", stats.queued_bytes),
+            ("wal_queued", "Bytes of entries waiting to be written", stats.queued_bytes),
             ("wal_hot_tail", "Bytes of entries that are only in the write-ahead log", stats.hot_tail_bytes),
             ("wal", "Size of the write-ahead log on disk", stats.wal_bytes),
             (
                 "wal_kept",
-                "Size of log segments to which the record store refers instead of copying them",
+                "Size of the log segments that the record store references instead of copying",
                 stats.kept_bytes,
             ),
             ("cache", "Size of the recent entries in memory", stats.cache_bytes),
             ("store", "Size of the record store on disk", stats.store_bytes),
-            ("disk_free", "Free space of the disk", stats.free_bytes),
+            ("disk_free", "Free disk space", stats.free_bytes),
             ("disk_reserve", "Free space below which records are refused", stats.reserve_bytes),
         ];
         for (name, help, value) in gauges {
             gauge(to, name, help, bytes, value as i64)?;
         }
-        let help =
-            "Time until only the reserve is free, at the rate of the last hour; +Inf while the disk does not fill";
+        let help = "Estimated time until free space drops to the reserve, at the last hour's rate; +Inf if usage is \
+                    not growing";
         gauge(to, "disk_full_in", help, Some(&Unit::Seconds), self.disk_forecast.seconds_left())?;
         let takes_writes = i64::from(*self.log.health().borrow() == Health::Ok);
         gauge(
@@ -142,10 +142,16 @@ impl Sources {
             takes_writes,
         )?;
         let takes_moves = i64::from(self.log.store_refusal().borrow().is_none());
-        gauge(to, "store_takes_writes", "0 while the record store accepts no records from the log", None, takes_moves)?;
+        gauge(
+            to,
+            "store_takes_writes",
+            "1 while the record store accepts records from the log, otherwise 0",
+            None,
+            takes_moves,
+        )?;
         let damaged = i64::from(self.log.store_damage().is_some());
         gauge(to, "store_damaged", "1 if the record store has found damage in its own files", None, damaged)?;
-        let help = "1 if the next start of the node would fail, because `sealing_key_file` does not open its secrets";
+        let help = "1 if the node would fail to restart, because `sealing_key_file` cannot decrypt its secrets";
         gauge(to, "sealing_key_lost", help, None, i64::from(self.sealing_keys.is_lost()))?;
         self.encode_sync_latency(to, &stats.sync_micros)
     }
@@ -167,7 +173,7 @@ impl Sources {
         counter(
             to,
             "append_duplicates",
-            "Record batches acknowledged that were sent again",
+            "Retried record batches that were acknowledged as duplicates",
             None,
             shards.duplicates.get(),
         )?;
@@ -179,7 +185,7 @@ impl Sources {
             bytes,
             shards.append_bytes.get(),
         )?;
-        counter(to, "read_pages", "Answers with records to readers", None, shards.read_pages.get())?;
+        counter(to, "read_pages", "Pages of records sent to readers", None, shards.read_pages.get())?;
         counter(
             to,
             "read",
@@ -187,26 +193,20 @@ impl Sources {
             bytes,
             shards.read_bytes.get(),
         )?;
-        gauge(to, "tail_readers", "Open calls that follow a shard", None, shards.tail_readers())?;
-        gauge(
-            to,
-            "subscriptions",
-            "Open calls that follow a shard for a named consumer",
-            None,
-            shards.subscriptions(),
-        )?;
-        let help = "From the arrival of a record batch to its acknowledgement";
+        gauge(to, "tail_readers", "Open calls that tail a shard", None, shards.tail_readers())?;
+        gauge(to, "subscriptions", "Open calls that tail a shard for a named consumer", None, shards.subscriptions())?;
+        let help = "Time from the arrival of a record batch to its acknowledgement";
         latencies(to, "append", help, &shards.append_latency)?;
-        latencies(to, "commit", "From proposing a record batch to its commit", &shards.commit_latency)?;
-        let help = "Duration of reads of records, without the wait for new ones";
+        latencies(to, "commit", "Time from proposing a record batch to its commit", &shards.commit_latency)?;
+        let help = "Duration of record reads, excluding time spent waiting for new records";
         latencies(to, "read", help, &shards.read_latency)?;
         let errors = shards.errors().map(|(reason, count)| ([("reason", reason.as_str())], count));
-        counters(to, "errors", "Calls answered with an error", errors)
+        counters(to, "errors", "Calls that returned an error", errors)
     }
 
     fn encode_connections(&self, to: &mut DescriptorEncoder<'_>) -> Encoded {
-        gauge(to, "connections", "Open connections of clients", None, self.connections.open() as i64)?;
-        let help = "Connections closed at once, at the limit of open files or of connections";
+        gauge(to, "connections", "Open client connections", None, self.connections.open() as i64)?;
+        let help = "Connections closed immediately, because the open file limit or the connection limit was reached";
         counter(to, "connections_refused", help, None, self.refusals.count())
     }
 }

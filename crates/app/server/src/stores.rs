@@ -57,12 +57,13 @@ fn open_store(address: &StorageAddress, place: Option<&Place>, outside: &Outside
         }
         (Location::Folder(_), _) if address.place().is_some() => {
             let forms = "s3://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///FOLDER";
-            return Err(refused(format!("`{}` is no address of storage: write {forms}", address.url.escape_debug())));
+            return Err(refused(format!("invalid storage address `{}`: use {forms}", address.url.escape_debug())));
         }
         (Location::Folder(folder), _) => folder.to_string_lossy().into_owned(),
     };
     let root = outside.folder.clone();
-    let root = root.ok_or_else(|| refused("this node has no folder for objects: set `outgoing_dir`".to_owned()))?;
+    let root = root
+        .ok_or_else(|| refused("this node has no folder in which to store objects: set `outgoing_dir`".to_owned()))?;
     // `..` is encoded, so that the folder stays within the root.
     let folder: PathBuf = as_typed(&path).parts().fold(root, |folder, part| folder.join(part.as_ref()));
     Location::Folder(folder).create(&S3Access::default())

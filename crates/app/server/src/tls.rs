@@ -154,7 +154,7 @@ impl Tls {
                 Refresh::Unchanged => {}
                 Refresh::Renewed => tracing::info!("new connections use the changed TLS files"),
                 Refresh::Kept(error) => {
-                    tracing::warn!(%error, "the changed TLS files cannot be used; the last good ones stay in use");
+                    tracing::warn!(%error, "cannot load the changed TLS files; continuing with the previous ones");
                 }
             }
         }

@@ -62,7 +62,7 @@ async fn the_largest_records_are_taken_whatever_sizes_a_node_was_given() {
 async fn a_reserve_that_no_disk_has_is_refused_by_name() {
     let dir = tempfile::tempdir().unwrap();
     let refused = start(dir.path(), Config { reserve_bytes: u64::MAX, ..Config::default() }).await.err().unwrap();
-    assert!(refused.contains("`reserve_bytes`") && refused.contains("has"), "{refused}");
+    assert!(refused.contains("`reserve_bytes`") && refused.contains("is too small"), "{refused}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -295,9 +295,9 @@ async fn record(archive: &Path) {
     jobs::fill(&client).await;
     node.stop().await;
     let (node, client) = Recorded::start(&data_dir).await;
-    // The node has other ports now. Releases that do not know this call hold no jobs.
+    // The node has other ports now. Releases that do not support this call hold no jobs.
     if let Err(refused) = client.cluster().confirm_move().await {
-        assert!(refused.to_string().contains("does not know this call"), "{refused}");
+        assert!(refused.to_string().contains("does not support this call"), "{refused}");
     }
     fill_log(&client).await;
     jobs::fill_log(&client).await;

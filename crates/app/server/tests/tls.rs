@@ -182,7 +182,7 @@ async fn a_client_without_the_certificate_that_is_demanded_is_told_so() {
         options
     };
     let error = error_of(showing("other")).await;
-    assert!(error.contains("valid certificate of the cluster's authority"), "{error}");
+    assert!(error.contains("valid certificate signed by the cluster's certificate authority"), "{error}");
     Client::connect(showing("tls")).unwrap().cluster().describe().await.unwrap();
     futures::future::join_all(nodes.into_iter().map(Node::shutdown)).await;
 }

@@ -69,8 +69,8 @@ fn differing_auth(auth: Auth, demands: &Demands) -> Option<String> {
                 .to_owned(),
         ),
         Auth::Optional => Some(
-            "`auth` is `optional` on this node, so it serves callers without an access key, which other nodes refuse: \
-             set `auth` to the same value on all nodes"
+            "`auth` is `optional` on this node, so it accepts clients without an access key, while other nodes reject \
+             them: set `auth` to the same value on all nodes"
                 .to_owned(),
         ),
     }
@@ -86,16 +86,16 @@ fn differing_tls(config: &Config, demands: &Demands) -> Option<String> {
     match client_tls(config) {
         own if own == wanted => None,
         ClientTls::Certificate => Some(format!(
-            "`tls.clients` is `certificate` on this node, so it refuses clients without one, which other nodes serve: set \
-             `tls.clients` to the same value on all nodes, such as `{value}`"
+            "`tls.clients` is `certificate` on this node, so it rejects clients without a certificate, while other \
+             nodes accept them: set `tls.clients` to the same value on all nodes, such as `{value}`"
         )),
         ClientTls::AsCluster if config.tls.is_some() => Some(format!(
-            "`tls.clients` is not set on this node, but its cluster requires {needed} of clients, so this node requires \
-             it too: set `tls.clients` to `{value}`, as on the other nodes"
+            "`tls.clients` is not set on this node, but its cluster requires clients to use {needed}, so this node \
+             requires it too: set `tls.clients` to `{value}`, as on the other nodes"
         )),
         _ => Some(format!(
-            "this node serves clients without {needed}, which other nodes refuse: set `tls.clients` to `{value}`, with a \
-             certificate for this node"
+            "this node accepts clients without {needed}, while other nodes reject them: configure a certificate for \
+             this node, and set `tls.clients` to `{value}`"
         )),
     }
 }
@@ -145,6 +145,6 @@ mod tests {
     fn a_node_that_is_stricter_than_its_cluster_is_not_told_that_it_is_laxer() {
         let demands = demands_of(&config(Auth::Off, Some(ClientTls::Required)));
         let told = differing_tls(&config(Auth::Off, Some(ClientTls::Certificate)), &demands).unwrap();
-        assert!(told.contains("refuses clients without one"), "{told}");
+        assert!(told.contains("rejects clients without a certificate"), "{told}");
     }
 }

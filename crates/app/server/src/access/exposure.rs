@@ -37,7 +37,9 @@ pub(crate) fn warn_of_files(config: &Config) {
     let given = files.into_iter().filter_map(|(setting, file)| Some((setting, file?)));
     for (setting, file) in given.filter(|(_, file)| is_public(file) == Some(true)) {
         let file = file.display();
-        tracing::warn!("every user of this machine can read `{setting}` {file}: `chmod o= {file}` changes that");
+        tracing::warn!(
+            "every user of this machine can read `{setting}` {file}: restrict access with `chmod o= {file}`"
+        );
     }
 }
 

@@ -51,7 +51,7 @@ impl GivenKey {
         }
         let mut failures = 0;
         while let Err(error) = self.create(&client, &image).await {
-            tracing::warn!(%error, key = self.id, "cannot create the access key of `access_key_file` yet");
+            tracing::warn!(%error, key = self.id, "cannot create the access key from `access_key_file` yet");
             tokio::time::sleep(PAUSES.pause(failures)).await;
             failures += 1;
         }
@@ -63,8 +63,9 @@ impl GivenKey {
         if let Some(known) = known {
             if known.secret != self.secret {
                 tracing::warn!(
-                    "the cluster has access key {} with another secret than `access_key_file`, and keeps it: delete it \
-                     with `thalweg admin access-key delete {}` and start the node again to use that of the file",
+                    "access key {} already exists, and its secret differs from the one in `access_key_file`, so the \
+                     file is ignored: to use the file's secret, run `thalweg admin access-key delete {}` and restart \
+                     the node",
                     self.id,
                     self.id,
                 );

@@ -191,8 +191,12 @@ impl GrpcAccess {
             return Err(WireError::new(Reason::Unavailable, UNDECIDED));
         }
         let peer = vouched_peer(&catalog, voucher.to_str().unwrap_or_default(), key.as_deref(), self.clock.now());
-        let refusal =
-            || WireError::new(Reason::Unauthenticated, format!("no node of this cluster has signed `{PEER_HEADER}`"));
+        let refusal = || {
+            WireError::new(
+                Reason::Unauthenticated,
+                format!("the `{PEER_HEADER}` header is not signed by a node of this cluster"),
+            )
+        };
         request.extensions_mut().insert(peer.ok_or_else(refusal)?);
         Ok(())
     }
@@ -201,7 +205,7 @@ impl GrpcAccess {
         let connection = request.extensions().get::<CallerAddress>();
         let key = self.identify(request.uri().path(), request.headers(), connection).await?;
         if key.is_none() && is_from_page(request.headers()) {
-            return Err(WireError::new(Reason::PermissionDenied, "web pages may not call the gRPC API"));
+            return Err(WireError::new(Reason::PermissionDenied, "the gRPC API does not accept calls from web pages"));
         }
         if let Some(shown) = request.headers().get(GRANT_HEADER).filter(|_| key.as_deref() == Some(NODE_KEY)) {
             return self.confine(Grant::read(shown.to_str().unwrap_or_default()), request).await;
@@ -263,8 +267,8 @@ impl GrpcAccess {
         };
         if !is_derived(&key) {
             return Err(refused(format!(
-                "this node has not found its cluster, and then only the operator's key may recover it, not `{key}`: give \
-                 the command this node's file `operator-credentials` with --credentials"
+                "this node has not found its cluster, so recovery requires the operator's access key, not `{key}`: \
+                 pass this node's `operator-credentials` file with --credentials"
             )));
         }
         self.check_first_use(RECOVERY, headers).map(|()| Some(key))
@@ -285,7 +289,10 @@ impl GrpcAccess {
         let claim = shown(headers).and_then(CallToken::parse).map_or("", |token| token.claim);
         match methods::kind(method) != methods::Kind::Change || self.access.is_first_use(claim) {
             true => Ok(()),
-            false => Err(WireError::new(Reason::Unauthenticated, "the credentials of a change are valid for one call")),
+            false => Err(WireError::new(
+                Reason::Unauthenticated,
+                "this token has already been used: each call that makes a change requires a new token",
+            )),
         }
     }
 
@@ -359,7 +366,7 @@ fn refused(why: NotAuthorized) -> WireError {
 
 /// The call that continues a cluster after the loss of most nodes.
 const RECOVERY: &str = "/thalweg.v1.ClusterService/RecoverCluster";
-const UNDECIDED: &str = "this node does not know its cluster and the access keys yet; try again";
+const UNDECIDED: &str = "this node has not loaded its cluster's access keys yet; try again";
 
 /// Whether a node of the cluster may have a version whose Kinesis front calls without credentials.
 fn has_nodes_without_credentials(catalog: &Catalog) -> bool {

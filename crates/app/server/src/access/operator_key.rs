@@ -141,7 +141,7 @@ mod tests {
         let (_, secret) = thalweg_input::access_key::parse(&saved).unwrap();
         assert_eq!(open_secret(secret.clone(), Some(&keys)).unwrap(), "open-sesame");
         assert!(open_secret(secret.clone(), None).unwrap_err().contains("THALWEG_SEALING_KEY_FILE"));
-        assert!(open_secret(secret, Some(&other)).unwrap_err().contains("does not have"));
+        assert!(open_secret(secret, Some(&other)).unwrap_err().contains("a key that is not in"));
         assert_eq!(open_secret("plain".to_owned(), None).unwrap(), "plain");
     }
 }

@@ -21,14 +21,14 @@ impl<'a> HostPort<'a> {
         };
         let Some(port) = port.filter(|port| !port.is_empty()) else {
             return Err(format!(
-                "has no port: write host:port, such as {}:4568",
+                "has no port: use host:port, such as {}:4568",
                 if host.is_empty() { "node-1" } else { host }
             ));
         };
         if host.is_empty() {
-            return Err("has no host: write host:port, such as 127.0.0.1:4567".to_owned());
+            return Err("has no host: use host:port, such as 127.0.0.1:4567".to_owned());
         }
-        let port = port.parse().map_err(|_| format!("has the port `{port}`, but ports are numbers up to 65535"))?;
+        let port = port.parse().map_err(|_| format!("has the invalid port `{port}`: use a number up to 65535"))?;
         Ok(HostPort { host, port })
     }
 
@@ -59,7 +59,10 @@ pub(super) fn check(config: &Config) -> Result<(), String> {
     for (one, other) in [(public, peer), (public, admin), (peer, admin)] {
         if one.1.excludes(&other.1) {
             let port = one.1.port;
-            return Err(format!("`{}` and `{}` both have port {port}: give each a port of its own", one.0, other.0));
+            return Err(format!(
+                "`{}` and `{}` both use port {port}: choose a different port for each",
+                one.0, other.0
+            ));
         }
     }
     let seeds = config.seeds.iter().map(|seed| ("seeds", seed));
@@ -67,12 +70,13 @@ pub(super) fn check(config: &Config) -> Result<(), String> {
     let advertised = advertised.into_iter().filter_map(|(key, address)| Some((key, address.as_ref()?)));
     for (key, address) in seeds.chain(advertised) {
         if parse(key, address)?.port == 0 {
-            return Err(format!("`{key}` {address} has port 0: write the port at which the node is reached"));
+            return Err(format!("`{key}` {address} has port 0: specify the port at which the node can be reached"));
         }
     }
     match (&config.advertise_public, &config.advertise_peer) {
         (Some(public), Some(peer)) if public == peer => Err(format!(
-            "`advertise_public` and `advertise_peer` are both {public}: clients and nodes use different ports of a node"
+            "`advertise_public` and `advertise_peer` are both {public}: clients and other nodes must connect to \
+             different ports"
         )),
         _ => Ok(()),
     }

@@ -104,7 +104,7 @@ fn the_addresses_of_a_node_itself_may_be_given_as_urls() {
     for (place, key) in ["public_address", "peer_address", "admin_address"].into_iter().enumerate() {
         assert_eq!(own(load(key, "http://127.0.0.1:7000/").unwrap())[place], "127.0.0.1:7000");
         let error = load(key, "https://127.0.0.1:7000").unwrap_err();
-        assert!(error.contains("asks for TLS"), "{key}: {error}");
+        assert!(error.contains("specifies TLS"), "{key}: {error}");
     }
 }
 
@@ -140,7 +140,7 @@ fn a_flag_is_read_as_what_its_setting_is() {
     for (key, text, remedy) in [
         ("node_dead_after", "300", "300s"),
         ("cache_bytes", "much", "64KiB"),
-        ("node_id", "0", "a number from 1, or `auto`"),
+        ("node_id", "0", "a positive integer or `auto`"),
         ("auth", "maybe", "optional"),
         ("rebuild_damaged_store", "perhaps", "bool"),
     ] {

@@ -32,7 +32,7 @@ impl Layers {
             if let (Some(path), Some(replaced)) = (file, find(&in_file, &key))
                 && find(&layers.values, &key) != Some(replaced)
             {
-                tracing::warn!("{source} replaces `{key}` of {}", path.display());
+                tracing::warn!("{source} overrides `{key}` in {}", path.display());
             }
         }
         for (key, text) in flags {
@@ -107,7 +107,9 @@ fn explain(path: &str, error: &str, sources: &BTreeMap<String, String>) -> Confi
     let error = error.lines().next().unwrap_or_default();
     let missing = error.strip_prefix("missing field `").and_then(|rest| rest.split('`').next());
     ConfigError(match missing {
-        Some(missing) => format!("`{path}.{missing}` is missing, which the other keys of `{path}` need{place}"),
+        Some(missing) => {
+            format!("`{path}.{missing}` is missing, but is required by the other `{path}` settings{place}")
+        }
         None => format!("`{path}`: {error}{place}"),
     })
 }

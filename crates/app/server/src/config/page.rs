@@ -7,7 +7,7 @@ use super::Setting;
 const OPENING: &str = "\
 # Settings of a node
 
-Each setting of `thalweg server` can be given in three ways. A flag wins over an environment variable, and a variable over the file (`--config FILE`, in TOML). The node logs which variables replace another value of the file.
+You can specify each setting of `thalweg server` as a flag, as an environment variable, or in a TOML configuration file (`--config FILE`). Flags override environment variables, and environment variables override the file. The node logs a warning when a variable overrides a different value in the file.
 
 | setting `node_dead_after` | |
 |---|---|
@@ -15,11 +15,11 @@ Each setting of `thalweg server` can be given in three ways. A flag wins over an
 | environment variable | `THALWEG_NODE_DEAD_AFTER=10min` |
 | file | `node_dead_after = \"10min\"` |
 
-A key within a table, such as `tls.key`, is `--tls-key` and `THALWEG_TLS_KEY`. A duration needs its unit (`30s`, `1h 30min`). A size is a number of bytes, or has a unit (`64MiB`). `thalweg server --check` says whether a node can start with its settings.
+A setting inside a TOML table, such as `tls.key`, becomes `--tls-key` and `THALWEG_TLS_KEY`. Durations require a unit (`30s`, `1h 30min`). Sizes are in bytes unless they have a unit (`64MiB`). To validate the settings without starting the node, run `thalweg server --check`.
 
-The log goes to stderr, as JSON unless that is a terminal. `THALWEG_LOG` filters it, for example `warn` or `info,thalweg_raft=debug`; the default is `info`.
+The node logs to stderr, in JSON format unless stderr is a terminal. Set the log filter with `THALWEG_LOG`, for example `warn` or `info,thalweg_raft=debug`. The default is `info`.
 
-| setting | default | bound | meaning |
+| setting | default | allowed values | description |
 |---|---|---|---|
 ";
 

@@ -138,134 +138,141 @@ fn at_least<T: SettingValue>(min: &T) -> String {
 const MIB: u64 = 1024 * 1024;
 
 settings! {
-    /// This node's id: 1 or above, never given to another disk. `auto` takes the id that the data directory
-    /// has, and a new id for a new directory.
+    /// This node's id: a positive integer that no other data directory has ever used. `auto` uses the id that is stored
+    /// in the data directory, or generates one for a new directory.
     node_id: NodeIdSetting = NodeIdSetting::Missing, bound = "required";
-    /// Where this node keeps its data. The directory is made if it is missing.
+    /// The directory in which this node stores its data. It is created if it does not exist.
     data_dir: PathBuf = PathBuf::new(), bound = "required";
-    /// Where to listen for clients. Port 0 picks a free one.
+    /// The listen address for clients. Port 0 picks a free port.
     public_address: String as "HOST:PORT" = "127.0.0.1:4567".to_owned();
-    /// Where to listen for other nodes.
+    /// The listen address for other nodes.
     peer_address: String as "HOST:PORT" = "127.0.0.1:4568".to_owned();
-    /// Where to listen for requests about health and metrics.
+    /// The listen address for health checks and metrics.
     admin_address: String as "HOST:PORT" = "127.0.0.1:4569".to_owned();
     /// The address at which clients reach this node, if it differs from `public_address`.
     advertise_public: Option<String> as "HOST:PORT" = None, bound = "required if `public_address` is 0.0.0.0 or [::]";
-    /// The domain in which nodes reach each other's ports for clients, if `advertise_public` has names for clients
-    /// elsewhere: `node-1.streams.example:4567` is then called at `node-1.DOMAIN:4567`.
+    /// The internal domain through which nodes reach each other's public ports. Set it if `advertise_public` is a name
+    /// for external clients: nodes then connect to `node-1.DOMAIN:4567` instead of `node-1.streams.example:4567`.
     inner_domain: String as "DOMAIN" = String::new();
     /// The address at which other nodes reach this node, if it differs from `peer_address`.
     advertise_peer: Option<String> as "HOST:PORT" = None, bound = "required if `peer_address` is 0.0.0.0 or [::]";
-    /// Peer addresses of the nodes to form or join a cluster with; this node's own may be among them. A new
-    /// node without seeds forms a cluster alone.
+    /// Peer addresses of the nodes with which to form or join a cluster. The list can include this node's own address.
+    /// A new node without seeds forms a single-node cluster.
     seeds: Vec<String> as "HOST:PORT,..." = Vec::new();
-    /// The failure domain of this node. The replicas of a shard are spread over zones.
+    /// The failure domain of this node. The replicas of a shard are spread across zones.
     zone: String as "ZONE" = String::new();
-    /// Whether Kinesis requests must be signed with an access key of this cluster, and gRPC calls must show one.
-    /// All nodes need the same value. If at least as many have `required` as `off`, those with `off`
-    /// require keys too.
+    /// Whether clients must authenticate with an access key of this cluster. Use the same value on all nodes. If at
+    /// least as many nodes have `required` as have `off`, the nodes with `off` also require access keys.
     auth: Auth = Auth::Off;
-    /// File with an access key, as AWS tools save it, that the cluster gets when the node starts. The key may do
-    /// everything.
+    /// An AWS credentials file with an access key that is added to the cluster when the node starts. This access key
+    /// has full permissions.
     access_key_file: Option<PathBuf> as "FILE" = None;
-    /// The web console at `/console/` on the public port. With `read` it shows what the viewer's access key may read; with
-    /// `full` it also makes the changes that the key may make.
+    /// The mode of the web console at `/console/` on the public port. `read` shows what the viewer's access key is
+    /// allowed to read. `full` also lets viewers make the changes that their access key allows.
     console: ConsoleMode = ConsoleMode::Read;
-    /// Whether Kafka's clients are served on the public port. Give all nodes the same value.
+    /// Whether the public port accepts Kafka clients. Use the same value on all nodes.
     kafka: bool = true;
-    /// Origins of web pages that may call this node without an access key through its own machine, such as
-    /// `https://app.example`, or `*` for all. Pages of this machine always may. The console also answers under
-    /// the host names of these origins.
+    /// Origins of web pages that are allowed to call this node from its own machine without an access key, such as
+    /// `https://app.example`, or `*` for all origins. Pages served from this machine are always allowed. The console is
+    /// also served under the host names of these origins.
     web_origins: Vec<String> as "ORIGIN,..." = Vec::new();
-    /// Hosts that the nodes may call for deliveries and triggers, such as `minio:9000`, `*.amazonaws.com` or `10.0.0.0/8`. Without
-    /// any, they call none.
+    /// Hosts that nodes are allowed to connect to for deliveries and triggers, such as `minio:9000`, `*.amazonaws.com`
+    /// or `10.0.0.0/8`. If the list is empty, no hosts are allowed.
     outgoing_hosts: Vec<String> as "HOST,..." = Vec::new();
-    /// An HTTP proxy for these calls, such as `http://proxy:3128`, perhaps with `USER:PASSWORD@`. `HTTPS_PROXY` is not used.
+    /// An HTTP proxy for outgoing calls, such as `http://proxy:3128`, optionally with `USER:PASSWORD@` before the host.
+    /// `HTTPS_PROXY` is ignored.
     outgoing_proxy: Option<String> as "URL" = None;
-    /// Hosts that are called without the proxy, written as in `outgoing_hosts`.
+    /// Hosts that bypass the proxy, in the same format as `outgoing_hosts`.
     outgoing_no_proxy: Vec<String> as "HOST,..." = Vec::new();
-    /// File with the token for which STS gives the keys of connections with a role, such as that of a service account of Kubernetes.
+    /// A file with a web identity token, such as a Kubernetes service account token. Connections that specify a role
+    /// exchange it at STS for temporary credentials.
     outgoing_token_file: Option<PathBuf> as "FILE" = None;
-    /// The address of STS, if it is not that of AWS for the region of the connection. `outgoing_hosts` must allow either.
+    /// The STS endpoint. The default is the AWS endpoint for the connection's region. In both cases, `outgoing_hosts`
+    /// must allow the endpoint.
     outgoing_sts_url: Option<String> as "URL" = None;
-    /// File of credentials, as AWS tools save it, with the keys of connections with a profile. It is read for each request.
+    /// An AWS credentials file for connections that specify a profile. It is read again for each request.
     outgoing_credentials_file: Option<PathBuf> as "FILE" = None;
-    /// A folder to which the nodes deliver records. All of them need the same one, such as a shared file system.
+    /// A folder to which nodes can deliver records. All nodes must use the same folder, for example on a shared file
+    /// system.
     outgoing_dir: Option<PathBuf> as "FOLDER" = None;
-    /// For tests: as long as the cluster has no default connection, a bucket is a folder in `outgoing_dir`.
+    /// For tests: store each bucket as a folder in `outgoing_dir`, as long as the cluster has no default connection.
     buckets_as_folders: bool = false;
-    /// Whether deliveries and triggers go on when the whole cluster starts at other addresses. Without it they are held until
-    /// `thalweg admin confirm-move`, because the cluster may be a copy.
+    /// Whether deliveries and triggers continue automatically when the whole cluster starts at different addresses. If
+    /// `false`, they are held until you run `thalweg admin confirm-move`, because the cluster may be a copy.
     confirm_move: bool = false;
-    /// File with a token. With it, the admin port answers requests for anything but health only if they have the
-    /// header `Authorization: Bearer TOKEN`.
+    /// A file with a bearer token. If set, all requests to the admin port except health checks require the header
+    /// `Authorization: Bearer TOKEN`.
     metrics_token_file: Option<PathBuf> as "FILE" = None;
-    /// File with keys, one a line, that seal the secrets in the data directory. The last key seals, all of them open.
-    /// A node whose secrets are sealed does not start without their key.
+    /// A file with sealing keys, one per line, that encrypt the secrets in the data directory. The last key is used to
+    /// encrypt, and all keys are tried to decrypt. A node whose secrets are sealed does not start without their sealing
+    /// key.
     sealing_key_file: Option<PathBuf> as "FILE" = None;
-    /// Which shards have metrics with their own labels `stream` and `shard`: `all` that are used through this node, or
-    /// only those of streams with `EnableEnhancedMonitoring` (`monitored`), so that the number of series does not grow
-    /// with the number of shards.
+    /// Which shards have their own metric series, with the labels `stream` and `shard`. `all` covers every shard that
+    /// is accessed through this node. `monitored` covers only streams with `EnableEnhancedMonitoring`, so that the
+    /// number of series does not grow with the number of shards.
     shard_metrics: ShardMetrics = ShardMetrics::All;
-    /// The region of Kinesis requests that name none.
+    /// The region for Kinesis requests that do not specify one.
     region: String as "REGION" = GatewayConfig::default().region;
-    /// The account in all Kinesis ARNs.
+    /// The account id in all Kinesis ARNs.
     account: String as "DIGITS" = GatewayConfig::default().account, bound = "12 digits";
-    /// With `shared`, a Kinesis request finds all streams from any region. With `separate`, it finds only the
-    /// streams of the region that it is signed for.
+    /// With `shared`, a Kinesis request can access all streams, regardless of its region. With `separate`, it can
+    /// access only the streams in the region for which it is signed.
     regions: Regions = GatewayConfig::default().regions;
-    /// How often Kinesis control operations may be called: `kinesis` applies the rates of the service. The
-    /// limits of shards are settings of their streams.
+    /// Rate limits for Kinesis control plane operations: `kinesis` applies the same limits as AWS. Shard throughput
+    /// limits are configured per stream.
     account_limits: AccountLimits = GatewayConfig::default().account_limits;
-    /// The URL at which clients of Kinesis Video reach the nodes through a proxy, such as `https://video.example`. Without
-    /// it, they are told the address that they have called, or `advertise_public` if that has no port.
+    /// The URL at which Kinesis Video clients reach the nodes through a proxy, such as `https://video.example`. By
+    /// default, clients are directed to the address that they called, or to `advertise_public` if the called address
+    /// has no port.
     video_endpoint: Option<String> as "URL" = None, bound = "without a path";
     /// Certificates for TLS, and which connections need it.
     tls: Option<TlsSettings> = None;
     /// How long a node may be out of contact before its replicas are rebuilt on other nodes.
     #[serde(with = "duration::setting")]
     node_dead_after: Duration = Duration::from_secs(300), at_least = Duration::from_secs(1);
-    /// How long all nodes must have run a newer version before the cluster uses its new features. After that, the
-    /// older version cannot join any more.
+    /// How long all nodes must have run a newer version before the cluster enables its new features. After that, you
+    /// can no longer roll back to the older version.
     #[serde(with = "duration::setting")]
     rollback_window: Duration = Duration::from_secs(3_600);
     /// How long a shard of an on-demand stream must be hot before it is split.
     #[serde(with = "duration::setting")]
     on_demand_split_after: Duration = Duration::from_secs(180), at_least = Duration::from_secs(1);
-    /// How long two neighbouring shards of an on-demand stream must be cold before they are merged.
+    /// How long two adjacent shards of an on-demand stream must have low traffic before they are merged.
     #[serde(with = "duration::setting")]
     on_demand_merge_after: Duration = Duration::from_secs(1_800), bound = "at least `on_demand_split_after`";
-    /// Splits and merges that may begin within a minute, of all on-demand streams together. 0 leaves every
-    /// stream as it is.
+    /// The maximum number of splits and merges that start per minute, across all on-demand streams. 0 disables
+    /// automatic scaling.
     on_demand_reshards_per_minute: usize = 30;
-    /// How often leaders look for records past retention.
+    /// How often shard leaders check for expired records.
     #[serde(with = "duration::setting")]
     retention_interval: Duration = Duration::from_secs(60), at_least = Duration::from_secs(1);
-    /// Whether a node whose record store is damaged puts the store aside and gets all data back from other
-    /// nodes. Without it such a node refuses to start. Do not set it if a stream has a single replica: what only
-    /// this node had would be lost.
+    /// Whether a node with a damaged record store moves the store aside and rebuilds its data from other nodes. If
+    /// `false`, such a node refuses to start. Do not enable this if any stream has a single replica, because data that
+    /// exists only on this node would be lost.
     rebuild_damaged_store: bool = false;
-    /// Whether the record store writes past the page cache, so that its writes do not slow down the log. It does so only
-    /// where the file system takes such writes. Turn it off if the log says that the record store cannot write although
-    /// the disk has room.
+    /// Whether the record store bypasses the page cache, so that its writes do not slow down the write-ahead log. This
+    /// applies only if the file system supports direct I/O. Turn it off if the node reports that the record store
+    /// cannot write although the disk has free space.
     direct_io: bool = true;
-    /// Memory that this node may use. The bounds of its caches, queues and requests follow it. By default, the memory
-    /// limit of its container, or else the memory of the machine.
+    /// This node's memory budget, from which the limits for its caches, queues and requests are derived. The default is
+    /// the container's memory limit or, if there is none, the machine's memory.
     #[serde(default, deserialize_with = "size::optional")]
     memory_bytes: Option<u64> = None, bound = "at least 256MiB";
-    /// Memory for recent records, which followers and tail readers read. At most a quarter of `memory_bytes`.
+    /// The size of the cache of recent records, which serves followers and tailing readers. It is capped at a quarter
+    /// of `memory_bytes`.
     #[serde(with = "size::setting")]
     cache_bytes: u64 = 128 * MIB;
-    /// Disk space that appends leave free. Less than four segments counts as four segments.
+    /// Disk space to keep free. The node rejects new records when free space falls below this value. Values smaller
+    /// than four segments are raised to four segments.
     #[serde(with = "size::setting")]
-    reserve_bytes: u64 = 256 * MIB, bound = "together with one segment smaller than the disk";
-    /// Size of a segment of the write-ahead log. A segment holds several of the largest batches. More than 2 GiB
-    /// counts as 2 GiB.
+    reserve_bytes: u64 = 256 * MIB, bound = "smaller than the disk size minus one segment";
+    /// The size of a write-ahead log segment. A segment must hold several batches of the maximum size. The value is
+    /// capped at 2 GiB.
     #[serde(with = "size::setting")]
     segment_bytes: u64 = 64 * MIB, at_least = 48 * MIB;
-    /// Size of the write-ahead log above which committed records are moved to the record store at once. Less than
-    /// a segment counts as one segment, more than 16 GiB as 16 GiB. The log takes records up to 3.5 times this
-    /// size, and at least 1.75 GiB.
+    /// The write-ahead log size above which committed records are moved to the record store immediately. The value is
+    /// clamped to between one segment and 16 GiB. The log accepts records until it reaches 3.5 times this size or 1.75
+    /// GiB, whichever is larger.
     #[serde(with = "size::setting")]
     hot_tail_bytes: u64 = 256 * MIB;
 }

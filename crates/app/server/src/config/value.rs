@@ -215,34 +215,35 @@ impl SettingValue for Option<TlsSettings> {
     const KEYS: &'static [TableKey] = &[
         TableKey {
             key: "certificate",
-            about: "PEM file with this node's certificate for TLS, followed by its chain. With it, the public port also \
-                    answers TLS.",
+            about: "PEM file with this node's TLS certificate, followed by its chain. If set, the public port also \
+                    accepts TLS connections.",
             placeholder: "FILE",
         },
-        TableKey { key: "key", about: "PEM file with the private key of that certificate.", placeholder: "FILE" },
+        TableKey { key: "key", about: "PEM file with the private key for `tls.certificate`.", placeholder: "FILE" },
         TableKey {
             key: "authority",
-            about: "PEM file with the authorities that sign the certificates of this cluster's nodes. With it, nodes use \
-                    TLS with each other, and accept only nodes that show such a certificate.",
+            about: "PEM file with the certificate authorities that sign this cluster's node certificates. If set, \
+                    nodes connect to each other with mutual TLS, and accept only nodes that present such a \
+                    certificate.",
             placeholder: "FILE",
         },
         TableKey {
             key: "nodes",
-            about: "With `optional`, nodes without TLS are accepted and connected to as well, while a running cluster is \
-                    being moved to TLS. Otherwise `required`.",
+            about: "Whether connections between nodes must use TLS. The default is `required`. Use `optional` to also \
+                    allow unencrypted connections while you migrate a running cluster to TLS.",
             placeholder: "optional|required",
         },
         TableKey {
             key: "clients",
-            about: "Which clients the public port serves. With `required`, only those that use TLS; with `certificate`, \
-                    only those that also show a certificate of the authority; with `optional`, all. By default, those \
-                    that the other nodes serve.",
+            about: "Which clients the public port accepts: all clients (`optional`), only clients that use TLS \
+                    (`required`), or only clients that also present a certificate signed by `tls.authority` \
+                    (`certificate`). By default, the node applies the same requirement as the other nodes.",
             placeholder: "optional|required|certificate",
         },
         TableKey {
             key: "node_name",
-            about: "The DNS name by which nodes recognise the certificates of other nodes, if it is not `thalweg-node`. \
-                    Certificates of clients must not contain it.",
+            about: "The DNS name that identifies a certificate as a node certificate. The default is `thalweg-node`. \
+                    Client certificates must not contain this name.",
             placeholder: "NAME",
         },
     ];

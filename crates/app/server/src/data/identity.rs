@@ -55,8 +55,8 @@ impl IdentityFile {
     fn check(&self, identity: &Identity, node: NodeId) -> io::Result<()> {
         if identity.node != node {
             return Err(io::Error::other(format!(
-                "{} belongs to node {}, not to node {node}: start it with --node-id {} or give another --data-dir. If the \
-                 volumes of the two nodes are swapped, swap them back",
+                "{} belongs to node {}, not to node {node}: start it with --node-id {} or specify a different \
+                 --data-dir. If the volumes of the two nodes are swapped, swap them back",
                 self.dir.display(),
                 identity.node,
                 identity.node,
@@ -65,9 +65,8 @@ impl IdentityFile {
         let has_log = self.disk.list(&self.dir.join("wal")).is_ok_and(|files| !files.is_empty());
         if identity.cluster.is_some() && !has_log {
             return Err(io::Error::other(format!(
-                "{} has the identity of node {node} but not its log: the data is lost. Start with an empty \
-                 --data-dir and a --node-id that was never used, and remove the old node with \
-                 `thalweg admin remove {node}`",
+                "{} contains the identity of node {node} but not its log: the data is lost. Start with an empty \
+                 --data-dir and an unused --node-id, and remove the old node with `thalweg admin remove {node}`",
                 self.dir.display(),
             )));
         }
@@ -110,8 +109,9 @@ impl IdentityStore for IdentityFile {
         {
             let opened = self.sealing.key().and_then(|key| thalweg_sealing::open(&key, FILE, catalog));
             let opened = opened.and_then(|plain| String::from_utf8(plain).ok());
-            *catalog =
-                opened.ok_or_else(|| io::Error::other(format!("the catalog in {FILE} is sealed with another key")))?;
+            *catalog = opened.ok_or_else(|| {
+                io::Error::other(format!("the catalog in {FILE} is sealed with a different sealing key"))
+            })?;
         }
         Ok(identity)
     }

@@ -30,7 +30,7 @@ pub enum NodeIdSetting {
 
 /// Why a text is no node id.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a node id is a number from 1, or `auto`")]
+#[error("a node id must be a positive integer or `auto`")]
 pub struct NodeIdError;
 
 impl NodeIdSetting {
@@ -83,7 +83,7 @@ impl Serialize for NodeIdSetting {
 impl<'de> Deserialize<'de> for NodeIdSetting {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         #[derive(Deserialize)]
-        #[serde(untagged, expecting = "a node id is a number from 1, or `auto`")]
+        #[serde(untagged, expecting = "a node id must be a positive integer or `auto`")]
         enum Written {
             Number(u64),
             Text(String),

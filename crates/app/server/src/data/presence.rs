@@ -16,8 +16,8 @@ pub(crate) async fn lost(data_dir: &Path) -> String {
         let dir = data_dir.to_owned();
         if let Ok(Some(part)) = tokio::task::spawn_blocking(move || missing_part(&dir)).await {
             return format!(
-                "{} was deleted or moved while the node ran: put it back, or start with an empty data directory and an \
-                 unused node id",
+                "{} was deleted or moved while the node was running: restore it, or start with an empty data directory \
+                 and an unused node id",
                 part.display()
             );
         }

@@ -40,15 +40,18 @@ pub enum SealingError {
     #[error(transparent)]
     KeyFile(#[from] KeyFileError),
     /// The data needs a key, and none is given.
-    #[error("the secrets in {} are sealed: set `sealing_key_file` to the file with their key", dir.display())]
+    #[error(
+        "the secrets in {} are sealed: set `sealing_key_file` to the file that contains their sealing key",
+        dir.display()
+    )]
     Missing {
         /// The data directory.
         dir: PathBuf,
     },
     /// The data needs another key.
     #[error(
-        "the secrets in {} are sealed with a key that `sealing_key_file` {} does not have: add that key to the file, in \
-         a line above the newest",
+        "the secrets in {} are sealed with a key that is not in `sealing_key_file` {}: add that key to the file, on a \
+         line above the newest key",
         dir.display(), path.display()
     )]
     Wrong {
@@ -59,8 +62,8 @@ pub enum SealingError {
     },
     /// The file with the data key is gone, and only it opens the data.
     #[error(
-        "{} is missing, and the secrets in this directory are sealed with the key in it: put the file back from a copy of \
-         the directory, or start the node with an empty directory, so that the others send it everything",
+        "{} is missing, but it contains the key that seals the secrets in this directory: restore the file from a copy \
+         of the directory, or start the node with an empty directory to rebuild its data from the other nodes",
         path.display()
     )]
     Lost {
@@ -68,7 +71,7 @@ pub enum SealingError {
         path: PathBuf,
     },
     /// The data key cannot be read or saved.
-    #[error("the key of the sealed secrets, {}: {error}", path.display())]
+    #[error("cannot use {}, the key file for the sealed secrets: {error}", path.display())]
     DataKey {
         /// The file.
         path: PathBuf,
@@ -121,7 +124,7 @@ fn data_key(config: &Config, disk: &dyn Disk, drawn: Option<&DataKey>) -> Result
         let sealed = keys.seal(DATA_KEY_FILE, &data_key);
         let failed = |error| SealingError::DataKey { path: dir.join(DATA_KEY_FILE), error };
         replace_file(disk, dir, DATA_KEY_FILE, sealed.as_bytes()).map_err(failed)?;
-        tracing::info!("the secrets of the cluster on this disk are sealed with the newest key of `sealing_key_file`");
+        tracing::info!("the cluster's secrets on this disk are sealed with the newest key in `sealing_key_file`");
     }
     Ok(Some(SealingKey::new(&data_key)))
 }

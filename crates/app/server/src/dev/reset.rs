@@ -53,11 +53,11 @@ impl DevLink {
 
     async fn request(self) -> Result<(), String> {
         if *self.phase.lock() == Phase::Starting {
-            return Err("the cluster is still starting: wait until /health answers 200".to_owned());
+            return Err("the cluster is still starting: wait until /health returns 200".to_owned());
         }
         let (reply, result) = oneshot::channel();
-        self.requests.try_send(reply).map_err(|_| "too many calls wait for a reset: try again")?;
-        result.await.map_err(|_| "the cluster is ending")?
+        self.requests.try_send(reply).map_err(|_| "too many reset requests are pending: try again")?;
+        result.await.map_err(|_| "the cluster is shutting down")?
     }
 }
 
@@ -97,7 +97,8 @@ impl DevCluster {
         let mut requests = self.resets.requests.lock().await;
         let mut callers = Vec::new();
         while requests.recv_many(&mut callers, WAITING_MAX).await > 0 {
-            let result = self.reset(&create).await.map_err(|why| format!("the reset is incomplete; repeat it: {why}"));
+            let result =
+                self.reset(&create).await.map_err(|why| format!("the reset is incomplete, so run it again: {why}"));
             for caller in callers.drain(..) {
                 let _ = caller.send(result.clone());
             }

@@ -30,7 +30,7 @@ pub(super) fn watch(core: &Core) -> watch::Receiver<Option<&'static str>> {
             let why = is_due.then_some("is cut off from the other nodes");
             sender.send_if_modified(|known| std::mem::replace(known, why) != why);
         }
-        sender.send_replace(Some("stops"));
+        sender.send_replace(Some("is shutting down"));
     });
     receiver
 }

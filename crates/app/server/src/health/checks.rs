@@ -176,7 +176,7 @@ impl Inner {
     fn save_filled(&self) {
         let is_due = self.filled.load(Ordering::Relaxed) && self.sources.filling.is_due();
         if let Err(error) = if is_due { self.sources.filling.end() } else { Ok(()) } {
-            tracing::warn!(%error, "cannot save that this node has its replicas");
+            tracing::warn!(%error, "cannot persist that this node has received its replicas");
         }
     }
 
@@ -215,8 +215,9 @@ impl Inner {
         }
         if let Some((group, first)) = damaged.first_key_value() {
             let count = damaged.len();
-            restoring.damage =
-                format!("; {count} wait for peers to repair damaged entries, group {group} first: {first}");
+            restoring.damage = format!(
+                "; {count} are waiting for peers to repair damaged entries, starting with group {group}: {first}"
+            );
         }
         restoring
     }

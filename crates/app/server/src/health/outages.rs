@@ -71,10 +71,9 @@ impl Outages {
         let has_lasted = |since: Instant| now.duration_since(since) >= PATIENCE;
         let problems = [
             refusal(&sample.health),
-            sample
-                .store_refusal
-                .as_ref()
-                .map(|why| format!("the record store takes no writes, and the log fills up: {why}")),
+            sample.store_refusal.as_ref().map(|why| {
+                format!("the record store is rejecting writes, and the write-ahead log is filling up: {why}")
+            }),
             sample.store_damage.as_ref().map(|damage| format!("the record store is damaged: {damage}. {REBUILD_HINT}")),
             self.stalled.is_some_and(|(since, _)| has_lasted(since)).then(stalled),
             self.leaderless_since.is_some_and(has_lasted).then(|| leaderless(sample.shards_without_leader)),
@@ -87,8 +86,8 @@ fn refusal(health: &Health) -> Option<String> {
     match health {
         Health::Ok => None,
         Health::DiskFull { need_bytes, .. } => Some(format!(
-            "the disk is full, so this node accepts no records: less than its reserve of {} is free. Enlarge the disk, \
-             or delete records with `thalweg stream trim`",
+            "the disk is full, so this node accepts no records: free space is below the reserve of {}. Enlarge the \
+             disk, or delete records with `thalweg stream trim`",
             size::format(*need_bytes)
         )),
         Health::LogFull { reason } => Some(format!(
@@ -113,7 +112,7 @@ fn leaderless(shards: usize) -> String {
         1 => "1 shard has no leader and accepts no records".to_owned(),
         _ => format!("{shards} shards have no leader and accept no records"),
     };
-    format!("{what}. `thalweg stream check` shows the streams, and the nodes that they need")
+    format!("{what}. `thalweg stream check` shows the affected streams, and the nodes that they need")
 }
 
 #[cfg(test)]
@@ -149,7 +148,7 @@ mod tests {
     fn a_failing_record_store_is_a_problem_before_and_after_the_log_is_full() {
         let refusing = Sample { store_refusal: Some("no space".to_owned()), ..WELL };
         let full = Sample { health: Health::LogFull { reason: "no space".to_owned() }, ..refusing.clone() };
-        assert!(after(&[refusing]).starts_with("the record store takes no writes"));
+        assert!(after(&[refusing]).starts_with("the record store is rejecting writes"));
         assert!(after(&[full]).starts_with("the log is full"));
         assert!(after(&[Sample { store_damage: Some("a table".to_owned()), ..WELL }]).contains("is damaged: a table"));
     }

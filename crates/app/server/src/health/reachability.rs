@@ -54,10 +54,10 @@ pub(crate) fn until_found(
     address: String,
     is_found: impl Fn() -> bool + Send + 'static,
 ) -> watch::Receiver<Option<String>> {
-    let (sender, receiver) = watch::channel(Some(format!("its address {address} is not tried yet")));
+    let (sender, receiver) = watch::channel(Some(format!("this node's address {address} has not been checked yet")));
     tokio::spawn(async move {
         while let Some(why) = connect(&address).await.filter(|_| !is_found()) {
-            sender.send_replace(Some(format!("its address {address} does not lead to it yet: {why}")));
+            sender.send_replace(Some(format!("this node is not reachable at {address} yet: {why}")));
             tokio::select! {
                 () = sleep(START_INTERVAL) => {}
                 () = sender.closed() => return,
@@ -120,7 +120,7 @@ async fn check(
 async fn connect(address: &str) -> Option<String> {
     match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
         Ok(connected) => connected.err().map(|error| error.to_string()),
-        Err(_) => Some(format!("no answer within {CONNECT_TIMEOUT:?}")),
+        Err(_) => Some(format!("no response within {CONNECT_TIMEOUT:?}")),
     }
 }
 
@@ -132,7 +132,7 @@ fn is_unreachable_for_all(groups: &RaftGroups) -> bool {
 
 fn not_reached(address: &str) -> String {
     format!(
-        "no other node reaches this one at its peer address {address}, so its replicas fall behind: correct \
+        "no other node can reach this node at its peer address {address}, so its replicas are falling behind: correct \
          `advertise_peer`, or open that port to the other nodes"
     )
 }
@@ -140,8 +140,8 @@ fn not_reached(address: &str) -> String {
 /// Entries of a shard that the cluster has lost, and this node had.
 fn withdrawn(file: &Path) -> String {
     format!(
-        "this node had to withdraw committed entries, because a leader without them was elected; their records are in \
-         `{}`: write those that are missing again, and remove the file",
+        "this node had to withdraw committed entries, because the newly elected leader did not have them; their \
+         records are saved in `{}`: write any missing records again, and then delete the file",
         file.display()
     )
 }
@@ -150,12 +150,12 @@ fn unreachable(me: NodeId, failing: &BTreeMap<NodeId, Failing>) -> Vec<String> {
     let lasting = failing.iter().filter(|(_, failing)| failing.times >= FAILURES_MIN);
     let told = lasting.map(|(node, Failing { address, why, .. })| match *node == me {
         true => format!(
-            "this node's own address for clients {address} cannot be reached from here ({why}): if it cannot be reached \
-             from elsewhere either, writes to the shards that this node leads fail; correct `advertise_public`"
+            "this node cannot reach its own public address {address} ({why}): if clients cannot reach it either, \
+             writes to the shards that this node leads will fail; correct `advertise_public`"
         ),
         false => format!(
-            "node {node} cannot be reached at its address for clients {address} ({why}), so requests through this node \
-             fail for the shards that node {node} leads: correct `advertise_public` of node {node}, or open that port"
+            "node {node} cannot be reached at its public address {address} ({why}), so requests through this node fail \
+             for the shards that node {node} leads: correct `advertise_public` on node {node}, or open that port"
         ),
     });
     told.collect()
@@ -174,8 +174,11 @@ mod tests {
         };
         assert_eq!(of(&[(2, failing(1))]), [""; 0], "a node may be starting");
         let told = of(&[(1, failing(2)), (2, failing(7)), (3, failing(1))]).join("\n");
-        for part in ["this node's own address for clients 10.0.0.9:1", "node 2 cannot be reached", "`advertise_public`"]
-        {
+        for part in [
+            "this node cannot reach its own public address 10.0.0.9:1",
+            "node 2 cannot be reached",
+            "`advertise_public`",
+        ] {
             assert!(told.contains(part), "{part}: {told}");
         }
         assert!(!told.contains("node 3"), "{told}");
@@ -187,7 +190,8 @@ mod tests {
         let address = listener.local_addr().unwrap().to_string();
         drop(listener);
         let mut found = until_found(address.clone(), || false);
-        let waits = |why: &Option<String>| why.as_ref().is_some_and(|why| why.contains("does not lead to it yet"));
+        let waits =
+            |why: &Option<String>| why.as_ref().is_some_and(|why| why.contains("this node is not reachable at"));
         found.wait_for(waits).await.unwrap();
         let _listener = tokio::net::TcpListener::bind(&address).await.unwrap();
         found.wait_for(Option::is_none).await.unwrap();

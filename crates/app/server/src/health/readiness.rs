@@ -263,14 +263,18 @@ impl fmt::Display for NotReady {
             NotReady::LogFailed(reason) => write!(f, "storage failed: {reason}; restart the node"),
             NotReady::Refused(reason) => write!(f, "refused by the cluster: {reason}"),
             NotReady::Joining(reason) => write!(f, "not a member yet: {reason}"),
-            NotReady::KeyPending => f.write_str("the access key of `access_key_file` is not created yet"),
+            NotReady::KeyPending => f.write_str("the access key from `access_key_file` has not been created yet"),
             NotReady::Restoring(restoring) => restoring.fmt(f),
             NotReady::Refilling(refill) => refill.fmt(f),
             NotReady::CutOff(Reach { shards: 0, .. }) => {
-                f.write_str("cut off: the controller's leader does not answer")
+                f.write_str("cut off: the controller's leader is not responding")
             }
             NotReady::CutOff(Reach { shards, led, .. }) => {
-                write!(f, "cut off: the leaders of {led} of {shards} open shards answer; are most nodes lost?")
+                write!(
+                    f,
+                    "cut off: only {led} of {shards} open shards have a reachable leader; check that a majority of the \
+                     nodes is running"
+                )
             }
         }
     }
@@ -293,7 +297,11 @@ impl fmt::Display for Restoring {
         if *closed > 0 {
             write!(f, "{closed} of {replicas} replicas are not open yet{damage}")
         } else if *fenced > 0 {
-            write!(f, "{fenced} replicas are fenced: they lost acknowledged bytes and wait for their peers{damage}")
+            write!(
+                f,
+                "{fenced} replicas are fenced: they lost acknowledged data and are waiting to recover it from their \
+                 peers{damage}"
+            )
         } else {
             write!(f, "{behind} replicas have not caught up with their leaders yet")
         }

@@ -64,13 +64,13 @@ fn a_node_is_ready_in_exactly_the_states_in_which_it_can_serve() {
         (
             "started again: fenced",
             restoring(Restoring { fenced: 1, ..none() }),
-            "1 replicas are fenced: they lost acknowledged bytes and wait for their peers",
+            "1 replicas are fenced: they lost acknowledged data and are waiting to recover it from their peers",
         ),
         ("started again: all replicas follow", restoring(none()), "ready"),
         (
             "started, and no leader is elected yet",
             reaching(Contact::NotYet, Reach { led: 0, ..HEALTHY }, Duration::ZERO),
-            "cut off: the leaders of 0 of 8",
+            "cut off: only 0 of 8",
         ),
         (
             "started, while the shards that are not lost are led",
@@ -81,16 +81,16 @@ fn a_node_is_ready_in_exactly_the_states_in_which_it_can_serve() {
         ("neither is one of the controller", reaching(Contact::Made, Reach { led: 0, ..NO_CONTROLLER }, long), "ready"),
         ("the controller does not answer", reaching(Contact::Made, NO_CONTROLLER, long), "ready"),
         ("cut off for a moment", reaching(Contact::Made, MOST_LOST, short), "ready"),
-        ("most nodes lost", reaching(Contact::Made, MOST_LOST, long), "cut off: the leaders of 1 of 8 open shards"),
+        ("most nodes lost", reaching(Contact::Made, MOST_LOST, long), "cut off: only 1 of 8 open shards"),
         (
             "most nodes lost, no stream",
             reaching(Contact::Made, Reach { shards: 0, led: 0, ..MOST_LOST }, long),
-            "cut off: the controller's leader does not",
+            "cut off: the controller's leader is not responding",
         ),
         (
             "only the controller answers, which reaches all others",
             reaching(Contact::Made, Reach { led: 3, nodes_up: 2, ..HEALTHY }, long),
-            "cut off: the leaders of 3 of 8",
+            "cut off: only 3 of 8",
         ),
         (
             "a new disk in place of a lost one",
@@ -106,7 +106,7 @@ fn a_node_is_ready_in_exactly_the_states_in_which_it_can_serve() {
         ("disk full", Facts { log: full, ..serving() }, "ready"),
         ("log failed", Facts { log: Health::Failed(text("sync")), ..serving() }, "storage failed: sync"),
         ("removed", Facts { membership: removed, ..serving() }, "refused by the cluster: node 4 was removed"),
-        ("formed, first key", Facts { lacks_key: true, ..serving() }, "the access key of `access_key_file` is not"),
+        ("formed, first key", Facts { lacks_key: true, ..serving() }, "the access key from `access_key_file` has not"),
         ("stopping", Facts { stopping: true, ..serving() }, "stopping"),
     ];
     for (state, facts, expected) in states {

@@ -44,23 +44,20 @@ struct Words {
 
 const KINESIS: Words = Words {
     label: "operation",
-    requests: ("kinesis_requests", "Kinesis requests answered"),
-    errors: (
-        "kinesis_errors",
-        "Kinesis requests answered with an error, and PutRecords requests of which records failed",
-    ),
+    requests: ("kinesis_requests", "Kinesis requests handled"),
+    errors: ("kinesis_errors", "Kinesis requests that returned an error, and PutRecords requests with failed records"),
 };
 
 const KAFKA: Words = Words {
     label: "request",
-    requests: ("kafka_requests", "Requests of Kafka's clients answered"),
-    errors: ("kafka_errors", "Errors in answers to Kafka's clients; one for each partition that has failed"),
+    requests: ("kafka_requests", "Kafka requests handled"),
+    errors: ("kafka_errors", "Errors returned to Kafka clients; each failed partition counts once"),
 };
 
 const GRPC: Words = Words {
     label: "method",
-    requests: ("grpc_requests", "gRPC calls answered; a stream counts once, when its answer begins"),
-    errors: ("grpc_errors", "gRPC calls refused or failed before their answer began"),
+    requests: ("grpc_requests", "gRPC calls handled; a streaming call counts once, when its response begins"),
+    errors: ("grpc_errors", "gRPC calls that were rejected or failed before their response began"),
 };
 
 impl Collector for CallMetrics {

@@ -17,7 +17,7 @@ impl Sources {
         self.encode_repairs(to)?;
         self.encode_health(to)?;
         let joined = i64::from(*self.membership.borrow() == Membership::Joined);
-        gauge(to, "joined", "1 once this node belongs to its cluster", None, joined)?;
+        gauge(to, "joined", "1 once this node has joined its cluster", None, joined)?;
         let revision = self.image.borrow().catalog.revision() as i64;
         gauge(to, "catalog_revision", "Revision of the catalog on this node", None, revision)
     }
@@ -27,33 +27,52 @@ impl Sources {
         let count =
             |which: fn(&ReplicaReport) -> bool| observed.values().filter(|replica| which(replica)).count() as i64;
         gauge(to, "replicas", "Shard replicas on this node", None, observed.len() as i64)?;
-        gauge(to, "replicas_leading", "Shard replicas on this node that lead", None, count(ReplicaReport::is_leading))?;
+        gauge(
+            to,
+            "replicas_leading",
+            "Shard replicas on this node that are leaders",
+            None,
+            count(ReplicaReport::is_leading),
+        )?;
         gauge(
             to,
             "replicas_leaderless",
-            "Shard replicas on this node that know no leader",
+            "Shard replicas on this node with no known leader",
             None,
             count(|r| r.leader.is_none()),
         )?;
         let is_fenced = |group: &&GroupId| self.groups.get(**group).is_some_and(|group| group.status().borrow().fenced);
         let fenced = observed.keys().chain([&GroupId::CONTROLLER]).filter(is_fenced).count();
-        let help = "Replicas on this node, also of the controller, that may lack acknowledged entries and do not vote";
+        let help = "Shard and controller replicas on this node that cannot vote, because they may lack acknowledged \
+                    entries";
         gauge(to, "replicas_fenced", help, None, fenced as i64)?;
         let behind = self.reports.borrow().values().filter(|report| report.behind).count();
-        let help = "Shard replicas here that do not follow their leaders closely";
+        let help = "Shard replicas on this node that lag behind their leaders";
         gauge(to, "replicas_behind", help, None, behind as i64)?;
         let behind = observed.keys().filter_map(|group| self.groups.get(*group)?.entries_behind()).max();
         let help = "Committed entries that the replica furthest behind has not applied yet";
         gauge(to, "replica_entries_behind", help, None, behind.unwrap_or(0) as i64)?;
-        gauge(to, "groups_awake", "Raft groups on this node whose timers run", None, self.groups.awake_count() as i64)
+        gauge(
+            to,
+            "groups_awake",
+            "Raft groups on this node whose timers are running",
+            None,
+            self.groups.awake_count() as i64,
+        )
     }
 
     fn encode_peers(&self, to: &mut DescriptorEncoder<'_>) -> Encoded {
         let catalog = self.image.borrow().catalog.clone();
         let others = catalog.nodes().filter(|node| node.id != self.node && node.state != NodeState::Removed);
-        gauge(to, "peers_expected", "Other nodes of the cluster", None, others.count() as i64)?;
-        gauge(to, "peers_up", "Other nodes that answer this node", None, self.groups.peers_up().borrow().len() as i64)?;
-        let help = "Connections between nodes refused because of the cluster or node at the other end";
+        gauge(to, "peers_expected", "Other nodes in the cluster", None, others.count() as i64)?;
+        gauge(
+            to,
+            "peers_up",
+            "Other nodes that respond to this node",
+            None,
+            self.groups.peers_up().borrow().len() as i64,
+        )?;
+        let help = "Peer connections rejected because of an unexpected cluster or node identity";
         counter(to, "peer_refusals", help, None, self.groups.peer_refusals())?;
         let help = "How far the clock of this node is ahead of the median of all nodes' clocks";
         gauge(to, "clock_offset", help, Some(&Unit::Seconds), self.agreed_clock.offset_ms() as f64 / 1e3)
@@ -61,32 +80,33 @@ impl Sources {
 
     fn encode_repairs(&self, to: &mut DescriptorEncoder<'_>) -> Encoded {
         let repairs = self.groups.repair_counts();
-        counter(to, "scrubbed", "Stored bytes read to find damage", Some(&Unit::Bytes), repairs.scrubbed_bytes)?;
+        counter(to, "scrubbed", "Stored bytes scanned for corruption", Some(&Unit::Bytes), repairs.scrubbed_bytes)?;
         counter(to, "repairs", "Damaged entries replaced by an intact copy", None, repairs.repaired)?;
-        let help = "Times that no node had an intact copy of a damaged entry";
+        let help = "Repair attempts that failed because no node had an intact copy of the entry";
         counter(to, "repairs_failed", help, None, repairs.failed)?;
-        let help = "Raft groups on this node that wait for an intact copy of a damaged entry";
+        let help = "Raft groups on this node that are waiting for an intact copy of a damaged entry";
         gauge(to, "groups_damaged", help, None, repairs.waiting as i64)
     }
 
     fn encode_health(&self, to: &mut DescriptorEncoder<'_>) -> Encoded {
         let ready = i64::from(self.checks.ready().is_ok());
-        gauge(to, "ready", "1 while this node can serve clients, as /readyz says", None, ready)?;
+        gauge(to, "ready", "1 while this node can serve clients, as reported by /readyz", None, ready)?;
         self.encode_obstacles(to)?;
         let image = self.image.borrow().clone();
         let reached = self.groups.peers_up().borrow().iter().copied().chain([self.node]).collect();
         let presence = Presence::new(&image, &reached);
         let lacking = presence.under_replicated();
-        let help = "Shards of the cluster with fewer replicas alive and caught up than wanted; every node reports the same value";
+        let help = "Shards in the cluster with fewer live, caught-up replicas than configured; every node reports the \
+                    same value";
         gauge(to, "shards_under_replicated", help, None, i64::from(lacking))?;
         let (wanted, present) = replicas_wanted_and_present(&image, presence);
-        let help = "Replicas that the shards of the cluster should have; every node reports the same value";
+        let help = "Configured number of replicas across all shards; every node reports the same value";
         gauge(to, "shard_replicas_wanted", help, None, i64::from(wanted))?;
-        let help = "Those of the wanted replicas that are alive and caught up; every node reports the same value";
+        let help = "Configured replicas that are live and caught up; every node reports the same value";
         gauge(to, "shard_replicas_present", help, None, i64::from(present))?;
-        let help = "Open shards of the cluster without a leader that answers this node";
+        let help = "Open shards in the cluster that have no leader reachable from this node";
         gauge(to, "shards_without_leader", help, None, self.checks.shards_without_leader() as i64)?;
-        let help = "1 on the node that leads the controller with the support of a majority";
+        let help = "1 on the controller's leader while it has a quorum";
         gauge(to, "controller_leader", help, None, i64::from(self.checks.leads_controller()))
     }
 
@@ -100,7 +120,7 @@ impl Sources {
             found.filter(|other| **other == obstacle).count() as i64
         };
         let counts = Obstacle::ALL.map(|obstacle| ([("why", obstacle.name())], count(obstacle)));
-        let help = "Voters that do not help to elect a leader of the controller, while it has none";
+        let help = "Controller voters that cannot take part in an election, while the controller has no leader";
         gauges(to, "controller_voters_blocked", help, None, counts)
     }
 
@@ -108,7 +128,7 @@ impl Sources {
         let certificates = self.tls.iter().flat_map(Tls::certificates);
         let ends = certificates
             .map(|(file, facts)| ([("file", file.to_owned()), ("subject", facts.subject)], facts.ends.secs() as i64));
-        let help = "When a certificate for TLS ends, in Unix time";
+        let help = "Expiry time of a TLS certificate, in Unix time";
         gauges(to, "certificate_expiry_timestamp", help, Some(&Unit::Seconds), ends)
     }
 }

@@ -32,8 +32,8 @@ impl Collector for DeliveryMetrics {
         let counts: [(&str, &str, Count); 4] = [
             ("records", "Records that this node has delivered", |delivered| delivered.records),
             ("bytes", "Bytes of records that this node has delivered, before compression", |delivered| delivered.bytes),
-            ("refused_records", "Records that went to the error output", |delivered| delivered.refused),
-            ("failures", "Attempts after which the delivery had to wait", |delivered| delivered.failures),
+            ("refused_records", "Records written to the error output", |delivered| delivered.refused),
+            ("failures", "Failed attempts after which the delivery backed off", |delivered| delivered.failures),
         ];
         for (name, help, count) in counts {
             let values = all.iter().map(|(delivery, delivered)| ([("delivery", delivery.clone())], count(delivered)));

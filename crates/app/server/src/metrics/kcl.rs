@@ -29,14 +29,14 @@ impl Collector for KclMetrics {
             let shard = subject.shard.filter(|_| self.shown == ShardMetrics::All);
             rows.entry(KclSubject { shard, ..subject }).and_modify(|sum| *sum = sum.with(row)).or_insert(row);
         }
-        let help = "How far a KCL application says that it is behind the newest record; the same on every node";
+        let help = "Lag behind the newest record, as reported by a KCL application; the same on every node";
         let lag = |row: &KclProgress| Some(row.millis_behind?.try_into().unwrap_or(i64::MAX));
         gauges(to, "lag_milliseconds", help, None, rows.iter().filter_map(|(of, row)| Some((labels(of), lag(row)?))))?;
-        let help = "Records that a KCL application says it has processed; every node counts all of them";
+        let help = "Records processed, as reported by a KCL application; every node counts all of them";
         counters(to, "records", help, rows.iter().map(|(of, row)| (labels(of), row.records)))?;
-        let help = "Operations of a KCL application that it says have failed; every node counts all of them";
+        let help = "Failed operations, as reported by a KCL application; every node counts all of them";
         counters(to, "failures", help, rows.iter().map(|(of, row)| (labels(of), row.failures)))?;
-        let help = "Reports of KCL applications for which this node had no room";
+        let help = "KCL metric reports that this node dropped because it had no capacity for them";
         counter(to, "dropped_reports", help, None, self.reports.dropped())
     }
 }

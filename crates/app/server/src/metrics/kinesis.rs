@@ -52,13 +52,13 @@ const SHARD_COUNTERS: [ShardCounter; 6] = [
     (
         ShardMetric::WriteProvisionedThroughputExceeded,
         "write_provisioned_throughput_exceeded",
-        "Records refused by the shard's limits",
+        "Records throttled by the shard's limits",
         |counts| counts.write_throttled,
     ),
     (
         ShardMetric::ReadProvisionedThroughputExceeded,
         "read_provisioned_throughput_exceeded",
-        "Reads refused by the shard's limits",
+        "Reads throttled by the shard's limits",
         |counts| counts.read_throttled,
     ),
 ];

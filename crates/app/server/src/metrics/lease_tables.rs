@@ -42,7 +42,7 @@ impl Collector for LeaseTableMetrics {
         gauges(
             &mut to,
             "items",
-            "Items of a table, on the nodes that have a replica",
+            "Items in a table, on the nodes that have a replica",
             None,
             each(|table| table.items),
         )?;
@@ -50,7 +50,8 @@ impl Collector for LeaseTableMetrics {
         gauges(&mut to, "size", help, Some(&Unit::Bytes), each(|table| table.bytes))?;
         let largest = usage.iter().map(|table| table.bytes).max().unwrap_or(0);
         let used = (largest as f64 / TABLE_BYTES_MAX as f64).max(tables.bytes() as f64 / TOTAL_BYTES_MAX as f64);
-        let help = "Part of its limit that the largest table or all tables take; from 0.83, new items are refused";
+        let help = "Fraction of the size limit used by the largest table or by all tables, whichever is higher; new \
+                    items are rejected from 0.83";
         gauge(&mut to, "used_ratio", help, None, used)
     }
 }

@@ -17,11 +17,17 @@ impl Collector for MemoryMetrics {
             Purpose::ALL.map(|purpose| ([("share", purpose.name())], value(self.0.share(purpose)) as i64))
         };
         let limit = i64::try_from(self.0.limit_bytes()).unwrap_or(i64::MAX);
-        gauge(&mut to, "limit", "Memory that this node may use", bytes, limit)?;
-        let help = "Estimated memory of queues and lease tables, by which the shares shrink";
+        gauge(&mut to, "limit", "Memory budget of this node", bytes, limit)?;
+        let help = "Estimated memory used by queues and lease tables, which is deducted from the shares";
         gauge(&mut to, "replicated", help, bytes, self.0.replicated_bytes() as i64)?;
-        gauges(&mut to, "share_limit", "Present size of a share of the memory", bytes, each(Share::limit_bytes))?;
-        gauges(&mut to, "share_used", "Reserved part of a share", bytes, each(Share::used_bytes))?;
-        gauges(&mut to, "share_waiting", "Reservations that wait for a share", None, each(Share::waiting))
+        gauges(
+            &mut to,
+            "share_limit",
+            "Current size of a share of the memory budget",
+            bytes,
+            each(Share::limit_bytes),
+        )?;
+        gauges(&mut to, "share_used", "Memory reserved from a share", bytes, each(Share::used_bytes))?;
+        gauges(&mut to, "share_waiting", "Reservations waiting for memory from a share", None, each(Share::waiting))
     }
 }

@@ -45,10 +45,10 @@ impl Collector for ProcessMetrics {
         let (to, seconds, bytes) = (&mut to, Some(&Unit::Seconds), Some(&Unit::Bytes));
         counter(to, "process_cpu", "CPU time that the process has used", seconds, figures.cpu_seconds)?;
         gauge(to, "process_start_time", "When the process started, in Unix time", seconds, figures.started)?;
-        gauge(to, "process_resident_memory", "Memory of the process in RAM", bytes, figures.resident_bytes as i64)?;
-        gauge(to, "process_virtual_memory", "Address space of the process", bytes, figures.virtual_bytes as i64)?;
+        gauge(to, "process_resident_memory", "Resident memory of the process", bytes, figures.resident_bytes as i64)?;
+        gauge(to, "process_virtual_memory", "Virtual memory of the process", bytes, figures.virtual_bytes as i64)?;
         gauge(to, "process_open_fds", "Open files and connections of the process", None, figures.open_files as i64)?;
-        gauge(to, "process_max_fds", "Open files that the process may have", None, figures.open_files_max)
+        gauge(to, "process_max_fds", "Open file limit of the process", None, figures.open_files_max)
     }
 }
 

@@ -17,22 +17,28 @@ use super::encode::{Encoded, counters, gauges};
 type Metric<T> = (&'static str, &'static str, fn(&T) -> u64);
 
 const SERVED: [Metric<Served>; 5] = [
-    ("received_records", "Records that this node has handed to workers", |served| served.received),
+    ("received_records", "Records that this node has delivered to workers", |served| served.received),
     ("acknowledged_records", "Records that workers have acknowledged at this node", |served| served.acknowledged),
-    ("rejected_records", "Records whose handling has failed", |served| served.rejected),
+    ("rejected_records", "Records that workers failed to process", |served| served.rejected),
     ("restored_dead_letters", "Dead letters that were made visible again", |served| served.restored),
-    ("empty_receives", "Receives that ended without a record", |served| served.empty_receives),
+    ("empty_receives", "Receive calls that returned no records", |served| served.empty_receives),
 ];
 
 const TALLIED: [Metric<QueueTally>; 4] = [
-    ("visible_records", "Records that wait for a worker, in the shards that this node leads", |tally| tally.visible),
-    ("in_flight_records", "Records that are being handled or wait for a retry, in those shards", |tally| {
-        tally.in_flight
+    ("visible_records", "Records waiting for a worker, in the shards that this node leads", |tally| tally.visible),
+    (
+        "in_flight_records",
+        "Records being processed or waiting for a retry, in the shards that this node leads",
+        |tally| tally.in_flight,
+    ),
+    ("dead_letters", "Dead letters in the shards that this node leads", |tally| {
+        tally.visible_dead_letters + tally.in_flight_dead_letters
     }),
-    ("dead_letters", "Dead letters in those shards", |tally| tally.visible_dead_letters + tally.in_flight_dead_letters),
-    ("full_shards", "Those shards that hand out no new records, because too many are open", |tally| {
-        tally.is_full.into()
-    }),
+    (
+        "full_shards",
+        "Shards led by this node that deliver no new records, because too many are unacknowledged",
+        |tally| tally.is_full.into(),
+    ),
 ];
 
 /// What a node has done for queues, and what they hold in the shards that it leads.

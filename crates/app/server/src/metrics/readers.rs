@@ -14,9 +14,11 @@ use super::encode::{Encoded, gauges};
 type Time = (&'static str, &'static str, fn(&ReaderHealth) -> u64);
 
 const TIMES: [Time; 3] = [
-    ("lag", "Age of the oldest record that waits for the reader", |reader| reader.millis_behind),
-    ("last_success_timestamp", "When the reader last handled a record; 0 for never", |reader| reader.last_success_ms),
-    ("last_error_timestamp", "When it last failed or refused one; 0 for never", |reader| reader.last_error_ms),
+    ("lag", "Age of the reader's oldest unprocessed record", |reader| reader.millis_behind),
+    ("last_success_timestamp", "When the reader last processed a record; 0 if never", |reader| reader.last_success_ms),
+    ("last_error_timestamp", "When the reader last failed or rejected a record; 0 if never", |reader| {
+        reader.last_error_ms
+    }),
 ];
 
 /// The readers that a node reports.
@@ -30,11 +32,17 @@ impl Collector for ReaderMetrics {
             let all = [reader.state()].into_iter().chain(reader.conditions.iter().skip(1).map(ReaderCondition::state));
             all.map(|state| (labels(reader, Some(("state", state.name()))), 1))
         });
-        gauges(&mut to, "state", "1 for each state that a reader is in; one node reports each reader", None, states)?;
+        gauges(
+            &mut to,
+            "state",
+            "1 for each state that a reader is in; each reader is reported by one node",
+            None,
+            states,
+        )?;
         let counts = readers.iter().flat_map(|reader| {
             reader.counts().map(|(outcome, records)| (labels(reader, Some(("outcome", outcome))), records as i64))
         });
-        let help = "Records of the reader by what has become of them, in the shards that have not expired";
+        let help = "The reader's records by outcome, in the shards that have not expired";
         gauges(&mut to, "records", help, None, counts)?;
         TIMES.into_iter().try_for_each(|(name, help, millis)| {
             let values = readers.iter().map(|reader| (labels(reader, None), (millis(reader) / 1_000) as i64));

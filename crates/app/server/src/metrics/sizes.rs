@@ -25,13 +25,13 @@ impl std::fmt::Debug for SizeMetrics {
 impl Collector for SizeMetrics {
     fn encode(&self, mut to: DescriptorEncoder<'_>) -> Encoded {
         let catalog = self.sizes.catalog();
-        let help = "Size of the stream's records on the disks, in the shards that this node leads";
+        let help = "Size of the stream's records on disk, in the shards that this node leads";
         let values = catalog.streams().filter(|stream| !stream.name.is_internal()).filter_map(|stream| {
             let bytes = self.sizes.led(stream).iter().map(|replica| replica.size().bytes).reduce(|a, b| a + b)?;
             Some(([label(stream)], bytes as i64))
         });
         gauges(&mut to, "size", help, Some(&Unit::Bytes), values)?;
-        let help = "Size of the objects with the stream's tiered records, in the shards that this node leads";
+        let help = "Size of the stream's tiered objects, in the shards that this node leads";
         let values = catalog.streams().filter(|_| catalog.tiering().is_some()).filter_map(|stream| {
             let bytes: u64 = self.sizes.led(stream).iter().map(|replica| replica.extent().tiered_bytes()).sum();
             (bytes > 0 || stream.settings.keep_local_secs.is_some()).then(|| ([label(stream)], bytes as i64))

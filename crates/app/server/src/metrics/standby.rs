@@ -29,13 +29,13 @@ impl Collector for StandbyMetrics {
         let mut seconds = |name, help, value: Option<i64>| {
             value.map_or(Ok(()), |value| gauge(&mut to, name, help, Some(&Unit::Seconds), value))
         };
-        let help = "Time since the last scheduled backup began, or the lag of the stream that is furthest behind in it. \
-            Every node of a cluster with a schedule reports it";
+        let help = "Time since the last scheduled backup began, or the lag of its most outdated stream. Reported by \
+                    every node of a cluster with a backup schedule";
         seconds("backup_age", help, catalog.backed_up_until().map(since))?;
         let every = catalog.backup_schedule().map(|schedule| schedule.settings.every_secs.into());
-        seconds("backup_interval", "Interval of the scheduled backups", every)?;
-        let help = "Age of the newest records that the standby has of every stream; newer ones would be lost with the source. \
-            Every node of a standby reports it until it is open";
+        seconds("backup_interval", "Interval between scheduled backups", every)?;
+        let help = "Age of the latest point up to which the standby has all streams; newer records would be lost if \
+                    the source failed. Reported by every node of a standby until it is promoted";
         seconds("standby_behind", help, catalog.closed_standby().map(|standby| since(standby.loaded_until())))
     }
 }

@@ -40,11 +40,17 @@ impl Collector for TieringMetrics {
         gauge(to, "deletions_stopped", help, None, i64::from(self.report.are_deletions_stopped()))?;
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let bytes = Some(&Unit::Bytes);
-        counter(to, "written", "Objects that this node has tiered", bytes, count(&counts.written_bytes))?;
+        counter(
+            to,
+            "written",
+            "Size of the tiered objects that this node has written",
+            bytes,
+            count(&counts.written_bytes),
+        )?;
         counter(
             to,
             "read",
-            "What this node has fetched for readers of tiered records",
+            "Bytes that this node has fetched for readers of tiered records",
             bytes,
             count(&counts.read_bytes),
         )?;

@@ -30,13 +30,13 @@ impl Collector for TriggerMetrics {
         let catalog = self.image.borrow().catalog.clone();
         let all = self.counts.all(|name| catalog.find_job(JobKind::Trigger, name).is_some());
         let counts: [(&str, &str, Count); 5] = [
-            ("calls", "Calls of the webhook or function that this node has made", |done| done.calls),
-            ("failed_calls", "Calls that failed as a whole or in part, or reached no receiver", |done| {
+            ("calls", "Webhook or function calls that this node has made", |done| done.calls),
+            ("failed_calls", "Calls that failed completely or partially, or did not reach the receiver", |done| {
                 done.failed_calls
             }),
-            ("records", "Records that the receiver has taken", |done| done.records),
+            ("records", "Records that the receiver has accepted", |done| done.records),
             ("filtered_records", "Records that matched no filter", |done| done.filtered),
-            ("dead_letters", "Records that were given up and written as dead letters", |done| done.dead_letters),
+            ("dead_letters", "Records written as dead letters", |done| done.dead_letters),
         ];
         for (name, help, count) in counts {
             let values = all.iter().map(|(trigger, done)| ([("trigger", trigger.clone())], count(done)));

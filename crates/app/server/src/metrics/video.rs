@@ -21,14 +21,14 @@ impl Collector for VideoMetrics {
     fn encode(&self, mut to: DescriptorEncoder<'_>) -> Encoded {
         let to = &mut to;
         let counts = self.0.video_counts();
-        gauge(to, "uploads", "Open requests of PutMedia", None, counts.uploads as i64)?;
-        gauge(to, "readers", "Open requests that read through the API of Kinesis Video", None, counts.readers as i64)?;
+        gauge(to, "uploads", "Open PutMedia requests", None, counts.uploads as i64)?;
+        gauge(to, "readers", "Open read requests in the Kinesis Video API", None, counts.readers as i64)?;
         counter(to, "incoming_fragments", "Fragments that PutMedia has persisted", None, counts.fragments)?;
         counter(to, "incoming_bytes", "Bytes that PutMedia has persisted", None, counts.incoming_bytes)?;
         counter(
             to,
             "outgoing_bytes",
-            "Bytes of video that the API of Kinesis Video has sent",
+            "Bytes of video sent through the Kinesis Video API",
             None,
             counts.outgoing_bytes,
         )?;

@@ -33,9 +33,9 @@ pub enum StartError {
     },
     /// The disk is too small for the sizes of the log.
     #[error(
-        "the disk of {dir} has {total_bytes} bytes in all, and with `reserve_bytes` {reserve_bytes} and \
-         `segment_bytes` {segment_bytes} it needs more than {needed_bytes}: no record would be accepted. \
-         Lower these settings, or use a larger disk"
+        "the disk that holds {dir} is too small to accept records: its size is {total_bytes} bytes, but \
+         `reserve_bytes` {reserve_bytes} and `segment_bytes` {segment_bytes} require more than {needed_bytes}. Lower \
+         these settings, or use a larger disk"
     )]
     Sizes {
         /// The setting of this name.
@@ -85,7 +85,9 @@ pub enum StartError {
 /// What to do about an address that cannot be listened on.
 fn remedy(error: &io::Error) -> &'static str {
     match error.kind() {
-        io::ErrorKind::AddrInUse => "; is another node running there? give another port, or port 0 for a free one",
+        io::ErrorKind::AddrInUse => {
+            "; is another node running there? Choose another port, or use port 0 to pick a free one"
+        }
         io::ErrorKind::AddrNotAvailable => "; this machine does not have that address",
         _ => "",
     }

@@ -68,13 +68,14 @@ async fn guard(State(admin): State<Admin>, request: Request, next: Next) -> Resp
     let shown = headers.get(header::AUTHORIZATION).map(HeaderValue::as_bytes);
     let shown = shown.and_then(|value| value.strip_prefix(b"Bearer ")).unwrap_or_default();
     if admin.token.as_ref().is_some_and(|token| !is_same(token.as_bytes(), shown)) {
-        let text = "this needs the header `Authorization: Bearer TOKEN`, with the token of `metrics_token_file`\n";
+        let text = "this endpoint requires the header `Authorization: Bearer TOKEN`, with the token from \
+                    `metrics_token_file`\n";
         return (StatusCode::UNAUTHORIZED, [(header::WWW_AUTHENTICATE, "Bearer")], text).into_response();
     }
     // A person who follows a link navigates; the script of a page does not.
     let is_navigation = headers.get("sec-fetch-mode").is_some_and(|mode| mode == "navigate");
     if is_from_page(headers) && !is_navigation {
-        return (StatusCode::FORBIDDEN, "this port does not answer web pages\n").into_response();
+        return (StatusCode::FORBIDDEN, "this port does not accept requests from web pages\n").into_response();
     }
     next.run(request).await
 }
@@ -87,15 +88,15 @@ fn is_same(token: &[u8], shown: &[u8]) -> bool {
 /// Answers all other paths: with a page of links for a browser, with a line of text for other clients.
 async fn index(State(admin): State<Admin>, method: Method, uri: Uri, headers: HeaderMap) -> Response {
     if !HtmlPage::is_wanted(&method, &headers) {
-        return (StatusCode::NOT_FOUND, "this port has /livez, /readyz and /metrics\n").into_response();
+        return (StatusCode::NOT_FOUND, "this port serves /livez, /readyz and /metrics\n").into_response();
     }
     let state = admin.checks.ready().map_or_else(|why| format!("not ready: {why}"), |()| "ready".to_owned());
     let page = HtmlPage::new(&format!("Thalweg node {}", admin.checks.node()))
         .text(&format!("This is the admin port of one node. The node is {state}."))
-        .link("/livez", "whether the process answers")
-        .link("/readyz", "whether the node can serve, or what it waits for")
-        .link("/metrics", "its metrics, for Prometheus")
-        .text("Clients talk to the public port, 4567 unless it is configured otherwise.");
+        .link("/livez", "whether the process is responding")
+        .link("/readyz", "whether the node is ready, or what it is waiting for")
+        .link("/metrics", "metrics in Prometheus format")
+        .text("Clients connect to the public port, which is 4567 by default.");
     page.into_response(if uri.path() == "/" { StatusCode::OK } else { StatusCode::NOT_FOUND })
 }
 

@@ -44,7 +44,7 @@ impl OpenRequests {
             }
         };
         if tokio::time::timeout(timeout, quiet).await.is_err() {
-            tracing::warn!(requests = *self.0.borrow(), "not every request was answered before the end");
+            tracing::warn!(requests = *self.0.borrow(), "some requests did not complete before shutdown");
         }
     }
 }

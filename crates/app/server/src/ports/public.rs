@@ -209,7 +209,7 @@ impl Serving {
         mut stop: watch::Receiver<bool>,
     ) {
         let Some(kafka) = self.kafka.clone() else {
-            return tracing::debug!("a client speaks Kafka's protocol, and the setting `kafka` is off");
+            return tracing::debug!("a Kafka client connected, but the `kafka` setting is off");
         };
         // The connection ends as soon as its request is answered.
         let _open = self.open.begin();
@@ -252,9 +252,9 @@ impl Serving {
         let mut connection = pin!(self.http.serve_connection(TokioIo::new(io), service));
         let limit = tokio::select! {
             ended = flusher.drive(connection.as_mut()) => return note_end(ended),
-            () = silent => return tracing::debug!("a connection did not reveal its protocol in time"),
+            () = silent => return tracing::debug!("timed out detecting the protocol of a connection"),
             () = judged_anew => {
-                tracing::debug!("a connection is closed, because the cluster demands something else of clients");
+                tracing::debug!("closing a connection, because the cluster's authentication requirements have changed");
                 ANSWERS_TIMEOUT
             }
             // [`serve`] limits this time.

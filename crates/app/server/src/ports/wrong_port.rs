@@ -31,7 +31,7 @@ impl OtherPort {
     pub(crate) fn refuse(&self, request: Request) -> Response {
         let image = self.image.borrow().clone();
         let public = image.public_address(self.node).map_or_else(
-            || "the public port, 4567 unless it is configured otherwise".to_owned(),
+            || "the public port (4567 by default)".to_owned(),
             |address| format!("{address}, the public port of this node"),
         );
         refuse(request, Reason::InvalidArgument, &format!("this port is for {}: use {public}", self.purpose))

@@ -122,6 +122,7 @@ fn problem(full_streams: usize) -> Option<String> {
         count => format!("{count} streams are full and refuse writes"),
     };
     Some(format!(
-        "{what}: `thalweg stream ls` shows which; make room with `thalweg stream trim` or `thalweg stream change --max-size`"
+        "{what}: see `thalweg stream ls`; free space with `thalweg stream trim`, or raise the limit with `thalweg \
+         stream change --max-size`"
     ))
 }

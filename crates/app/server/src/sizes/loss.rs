@@ -51,7 +51,7 @@ impl Sizes {
         if self.catalog().feature_level() >= FeatureLevel::MANAGED_JOBS
             && let Err(error) = (self.change)(CatalogOperation::NoteStream { stream: stream.clone(), note }).await
         {
-            tracing::warn!(%stream, %error, "cannot record that in the event log");
+            tracing::warn!(%stream, %error, "cannot write to the event log");
         }
     }
 

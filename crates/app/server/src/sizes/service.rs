@@ -52,7 +52,7 @@ impl Sizes {
         let now = self.clock.now();
         if request.before_ms > now.0.saturating_add(AHEAD_MS_MAX) {
             let now = thalweg_input::time::format(now);
-            let text = format!("the time of a trim must not be in the future; it is {now} in the cluster");
+            let text = format!("the trim time must not be in the future; the cluster's current time is {now}");
             return Err(WireError::new(Reason::InvalidArgument, text));
         }
         let before = UnixMillis(request.before_ms).min(now);

@@ -34,7 +34,7 @@ impl Lacking {
         match self {
             Lacking::Tls => "this port accepts only TLS connections: set `security.protocol` to SSL or SASL_SSL",
             Lacking::Certificate => {
-                "this port accepts only clients with a valid certificate of the cluster's authority"
+                "this port accepts only clients with a valid certificate signed by the cluster's certificate authority"
             }
         }
     }
@@ -43,12 +43,12 @@ impl Lacking {
     pub(crate) fn refuse(self, request: Request) -> Response {
         let why = match self {
             Lacking::Tls => {
-                "this port accepts only TLS connections: use https:// and trust the authority of the cluster \
+                "this port accepts only TLS connections: use https:// and trust the cluster's certificate authority \
                  (--tls-authority, AWS_CA_BUNDLE)"
             }
             Lacking::Certificate => {
-                "this port accepts only clients with a valid certificate of the cluster's authority: give one with its key \
-                 (--tls-certificate, --tls-key)"
+                "this port accepts only clients with a valid certificate signed by the cluster's certificate \
+                 authority: specify the certificate and its private key (--tls-certificate, --tls-key)"
             }
         };
         refuse(request, Reason::Unauthenticated, why)

@@ -21,7 +21,7 @@ impl Warnings {
             let reached = stage(days_left);
             let before = self.0.insert(file, reached).unwrap_or(0);
             if reached > before {
-                let (subject, remedy) = (&facts.subject, "renew it: the node takes over the new file by itself");
+                let (subject, remedy) = (&facts.subject, "renew it: the node reloads the file automatically");
                 match days_left < 0 {
                     true => {
                         tracing::error!(setting = format!("tls.{file}"), subject, remedy, "a certificate has expired")

@@ -31,7 +31,7 @@ impl Rule {
         let missing = own.map(|(_, facts)| &facts.missing_usages[..]).unwrap_or_default();
         let fault = self.node_name.as_ref().and_then(|name| fault(missing, credentials.has_name(name), name));
         let Some(fault) = fault else { return Ok(()) };
-        let text = format!("other nodes refuse the TLS certificate in {}: {fault}", self.certificate.display());
+        let text = format!("other nodes will reject the TLS certificate in {}: {fault}", self.certificate.display());
         if self.is_strict {
             return Err(text);
         }

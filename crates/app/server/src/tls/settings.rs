@@ -94,11 +94,11 @@ impl TlsSettings {
     /// Returns which setting is missing, if one is.
     pub(crate) fn check(&self) -> Result<(), String> {
         match self.authority {
-            None if matches!(self.clients, ClientTls::Required | ClientTls::Certificate) => {
-                Err("`tls.clients` needs `tls.authority`: nodes are clients of \
-                each other's public ports, and recognise each other by the certificates of that authority"
-                    .to_owned())
-            }
+            None if matches!(self.clients, ClientTls::Required | ClientTls::Certificate) => Err(
+                "`tls.clients` needs `tls.authority`: nodes connect to each other's public ports, and authenticate \
+                 with certificates signed by that authority"
+                    .to_owned(),
+            ),
             _ => self.node_name().map(|_| ()),
         }
     }
@@ -107,7 +107,9 @@ impl TlsSettings {
     pub(super) fn node_name(&self) -> Result<ServerName<'static>, String> {
         match ServerName::try_from(self.node_name.clone()) {
             Ok(name @ ServerName::DnsName(_)) => Ok(name),
-            _ => Err(format!("`tls.node_name` {:?} is not a DNS name, such as thalweg-node", self.node_name)),
+            _ => {
+                Err(format!("`tls.node_name` {:?} is not a DNS name: use a name such as thalweg-node", self.node_name))
+            }
         }
     }
 }

@@ -57,7 +57,7 @@ async fn greet(socket: TcpStream, tls: &Tls) -> io::Result<PeerSocket> {
 
 fn refuse(refusals: &Refusals, error: &io::Error) {
     tracing::debug!(%error, "a connection to the peer port failed its TLS handshake");
-    refusals.note("the caller of the peer port shows no certificate of a node (`tls.authority`)");
+    refusals.note("a client of the peer port did not present a node certificate (`tls.authority`)");
 }
 
 impl Connected for PeerSocket {

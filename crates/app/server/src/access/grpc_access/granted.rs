@@ -45,7 +45,7 @@ impl GrantPermit {
         if self.grant.has(resource) {
             return Ok(());
         }
-        let text = format!("the request was not authorized for `{resource}`, which it would use; try it again");
+        let text = format!("the request would use `{resource}`, but was not authorized for it; try again");
         Err(WireError::new(Reason::PermissionDenied, text))
     }
 }

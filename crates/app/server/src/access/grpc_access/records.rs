@@ -43,7 +43,7 @@ impl Permit for RecordPermit {
         let Some(stream) = catalog.stream_by_id(stream) else {
             return Err(WireError::new(
                 Reason::StreamNotFound,
-                "no stream has this id: it was deleted, or is very new",
+                "no stream has this id: the stream was deleted, or this node does not know about it yet",
             ));
         };
         let (actions, consumer) = match record_use {

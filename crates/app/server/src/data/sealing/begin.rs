@@ -32,8 +32,8 @@ pub(crate) async fn begin_when_understood(
     let is_understood = |catalog: &Arc<Catalog>| catalog.feature_level() >= FeatureLevel::NAMED_PEERS;
     if catalog.wait_for(|catalog| catalog.cluster().is_some()).await.is_ok_and(|catalog| !is_understood(&catalog)) {
         tracing::info!(
-            "the secrets on this disk are not sealed yet, because an earlier version may return and could not read them: \
-             see `rollback_window`"
+            "the secrets on this disk are not sealed yet, because the cluster can still be rolled back to a version \
+             that cannot read sealed secrets: see `rollback_window`"
         );
     }
     if catalog.wait_for(is_understood).await.is_err() {

@@ -49,12 +49,15 @@ fn tell(problem: Option<String>, told: Option<(String, Instant)>) -> Option<(Str
     match (problem, told) {
         (None, None) => None,
         (None, Some(_)) => {
-            tracing::info!("`sealing_key_file` opens the secrets of this node again");
+            tracing::info!("`sealing_key_file` can decrypt this node's secrets again");
             None
         }
         (Some(problem), Some((known, at))) if known == problem && at.elapsed() < LOG_INTERVAL => Some((known, at)),
         (Some(problem), _) => {
-            tracing::error!(problem, "this node runs, but it could not start again: put the key back before it ends");
+            tracing::error!(
+                problem,
+                "this node is running, but would fail to restart: restore the sealing key before the node stops"
+            );
             Some((problem, Instant::now()))
         }
     }
