@@ -95,7 +95,7 @@ pub enum OpenError {
         source: io::Error,
     },
     /// The log was written by a newer release.
-    #[error("segment {segment} has format version {version}, which this release does not read")]
+    #[error("segment {segment} has format version {version}, which this release cannot read")]
     Version {
         /// The segment.
         segment: u64,
@@ -160,7 +160,8 @@ fn find_damage(prefix: &ReplayedPrefix, listing: &Listing, fence: Option<&FenceS
     }
     let Some(fence) = fence else {
         // The fence file is created before any other file, so only an empty directory may lack it.
-        let lost = || MissingTail { segment, offset, reason: "the fence file is lost".into(), in_doubt: true };
+        let lost =
+            || MissingTail { segment, offset, reason: "the fence file is missing or damaged".into(), in_doubt: true };
         return (!listing.is_new()).then(lost);
     };
     if fence.segment > 0 && !listing.segments.contains(&fence.segment) {
@@ -168,7 +169,7 @@ fn find_damage(prefix: &ReplayedPrefix, listing: &Listing, fence: Option<&FenceS
     }
     if fence.durable_lsn > prefix.lsn {
         let (ends, saved) = (prefix.lsn, fence.durable_lsn);
-        return damaged(format!("the log ends at block {ends}, the fence file has block {saved}"));
+        return damaged(format!("the log ends at block {ends}, but the fence file records block {saved}"));
     }
     None
 }
@@ -178,7 +179,7 @@ fn integrity(found: &Option<MissingTail>, reported: Option<(u64, u64)>, prefix: 
         return Integrity::Damaged { segment, offset, reason, in_doubt };
     }
     if let Some((segment, offset)) = reported {
-        let reason = "an earlier start found damage that has not been made good".into();
+        let reason = "an earlier start found damage that has not been repaired".into();
         return Integrity::Damaged { segment, offset, reason, in_doubt: false };
     }
     let (segment, offset) = prefix.ended;
@@ -224,10 +225,10 @@ fn continue_log(
         make_durable(&files, segment, from, to).map_err(during(&files, "syncing the log's tail"))?;
     }
     let found = files.list().map_err(during(&files, "listing"))?.spares;
-    let mut spares = files.keep_spares(&found).map_err(during(&files, "tidying spare files"))?;
+    let mut spares = files.keep_spares(&found).map_err(during(&files, "cleaning up spare files"))?;
     let header = next_header(&files, &fence.now(), listing, &prefix);
     let made = files.create(&header, &mut spares).map_err(CreateError::source);
-    let NewSegment { file, chain, zero_ahead, .. } = made.map_err(during(&files, "making a segment"))?;
+    let NewSegment { file, chain, zero_ahead, .. } = made.map_err(during(&files, "creating a segment"))?;
 
     let first_segment = prefix.live.first().map_or(header.segment, |live| live.segment);
     let last_lsn = header.first_lsn - 1;
@@ -240,7 +241,7 @@ fn continue_log(
     remove_others(&files, listing, &prefix, cut_off, &mut spares).map_err(during(&files, "tidying"))?;
     // A start without the fence file begins with the oldest segment, which must not be one that was cut off.
     if slot.damage.is_some() {
-        files.sync_names().map_err(during(&files, "syncing the names of the segments"))?;
+        files.sync_names().map_err(during(&files, "syncing the segment directory"))?;
     }
 
     let open = Arc::new(OpenSegments::default());

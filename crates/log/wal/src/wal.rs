@@ -209,7 +209,7 @@ impl Wal {
                 self.unsynced = Some(made);
                 Err(AppendError::Exhausted { source })
             }
-            Err(error) => Err(AppendError::Failed { reason: self.fail("making a segment", &error) }),
+            Err(error) => Err(AppendError::Failed { reason: self.fail("creating a segment", &error) }),
         }
     }
 
@@ -230,7 +230,7 @@ impl Wal {
                 self.unsynced = Some(made);
                 AppendError::Exhausted { source }
             }
-            other => AppendError::Failed { reason: self.fail("making a segment", &other.source()) },
+            other => AppendError::Failed { reason: self.fail("creating a segment", &other.source()) },
         })
     }
 

@@ -65,7 +65,7 @@ impl FenceSlot {
 
 /// The fence file was written by a newer release.
 #[derive(Debug, thiserror::Error)]
-#[error("the fence file has format version {0}, which this release does not read")]
+#[error("the fence file has format version {0}, which this release cannot read")]
 pub(crate) struct FenceVersion(u32);
 
 #[cfg(test)]

@@ -93,7 +93,7 @@ impl Chain {
         let reason = match self.headers.get(&segment) {
             None => "it is missing",
             Some(None) => "its header is corrupt",
-            Some(Some(_)) => "it does not continue the one before",
+            Some(Some(_)) => "it does not continue from the previous segment",
         };
         MissingTail { segment, offset: 0, reason: reason.into(), in_doubt: false }
     }
@@ -165,8 +165,14 @@ impl Chain {
 /// Whether a segment ends before the block that the next segment continues.
 fn cut_short(end: &End, next: &SegmentHeader, segment: u64) -> Option<MissingTail> {
     let whole = end.lsn == next.prev_lsn && end.chain == next.prev_crc;
-    let reason =
-        || format!("block {} does not verify, segment {} continues block {}", end.lsn + 1, next.segment, next.prev_lsn);
+    let reason = || {
+        format!(
+            "block {} fails verification, but segment {} continues from block {}",
+            end.lsn + 1,
+            next.segment,
+            next.prev_lsn
+        )
+    };
     (!whole).then(|| MissingTail { segment, offset: end.offset, reason: reason(), in_doubt: false })
 }
 
@@ -177,7 +183,7 @@ impl ReplayedPrefix {
         self.seen_lsn = self.seen_lsn.max(later.lsn).max(later.durable_lsn);
         if later.durable_lsn > end.lsn {
             let reason = format!(
-                "block {} does not verify, but a later block shows that block {} was durable",
+                "block {} fails verification, but a later block shows that block {} was durable",
                 end.lsn + 1,
                 later.durable_lsn
             );

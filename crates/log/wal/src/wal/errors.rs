@@ -10,7 +10,7 @@ use std::io;
 pub enum AppendError {
     // Not applied: nothing of the block will ever be read back.
     /// The records do not fit into one segment.
-    #[error("block of {bytes} bytes is larger than a segment of the log takes ({limit})")]
+    #[error("block of {bytes} bytes exceeds the log segment capacity of {limit} bytes")]
     BlockTooLarge {
         /// Bytes of the block.
         bytes: u64,
@@ -25,7 +25,7 @@ pub enum AppendError {
     },
     /// The process has run out of a resource that becomes free again. The log continues when it does.
     // Perhaps applied until the next append, which overwrites the block.
-    #[error("the log waits for resources of the system: {source}")]
+    #[error("the log is waiting for system resources: {source}")]
     Exhausted {
         /// The error of the system.
         source: io::Error,
@@ -54,7 +54,7 @@ pub enum SyncError {
 #[derive(Debug, thiserror::Error)]
 pub enum FenceError {
     /// The process has run out of a resource that becomes free again. The fence file is unchanged.
-    #[error("the log waits for resources of the system: {source}")]
+    #[error("the log is waiting for system resources: {source}")]
     Exhausted {
         /// The error of the system.
         source: io::Error,
@@ -71,7 +71,7 @@ pub enum FenceError {
 #[derive(Debug, thiserror::Error)]
 pub enum ReleaseError {
     /// The process has run out of a resource that becomes free again. Nothing was released.
-    #[error("the log waits for resources of the system: {source}")]
+    #[error("the log is waiting for system resources: {source}")]
     Exhausted {
         /// The error of the system.
         source: io::Error,
