@@ -17,7 +17,7 @@ pub enum StorageError {
         need_bytes: u64,
     },
     /// The write-ahead log is full. Entries that are not applied or not moved keep its segments.
-    #[error("write-ahead log holds {wal_bytes} bytes, limit {limit_bytes}")]
+    #[error("the write-ahead log is full: it holds {wal_bytes} bytes, and its limit is {limit_bytes}")]
     LogFull {
         /// Bytes in the write-ahead log.
         wal_bytes: u64,
@@ -25,7 +25,7 @@ pub enum StorageError {
         limit_bytes: u64,
     },
     /// The writer's queue is full.
-    #[error("write queue holds {queued_bytes} bytes, limit {limit_bytes}")]
+    #[error("the write queue is full: it holds {queued_bytes} bytes, and its limit is {limit_bytes}")]
     Overloaded {
         /// Bytes in the queue.
         queued_bytes: u64,
@@ -33,7 +33,7 @@ pub enum StorageError {
         limit_bytes: u64,
     },
     /// An entry does not fit into a segment of the write-ahead log.
-    #[error("an entry has {bytes} bytes, limit {limit_bytes}")]
+    #[error("entry size of {bytes} bytes exceeds the maximum of {limit_bytes} bytes")]
     TooLarge {
         /// Bytes of the entry.
         bytes: u64,
@@ -51,7 +51,7 @@ pub enum StorageError {
         found: u64,
     },
     /// Applied entries are never truncated.
-    #[error("truncation of {group} after {index} would cut applied entries up to {applied}")]
+    #[error("truncating {group} after {index} would remove applied entries up to {applied}")]
     Applied {
         /// The group.
         group: GroupId,
@@ -69,7 +69,7 @@ pub enum StorageError {
         index: u64,
     },
     /// The record store refuses writes. The log goes on, and the mover tries the store again.
-    #[error("the record store takes no writes now: {reason}")]
+    #[error("the record store is rejecting writes: {reason}")]
     StoreRefuses {
         /// The store's error.
         reason: String,

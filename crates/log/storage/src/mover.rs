@@ -369,7 +369,10 @@ fn discard_lost_segments(shared: &Shared, groups: &[Arc<GroupMemory>], backlog: 
     }
     let discarded = shared.wal.lock().as_mut().map(thalweg_wal::Wal::discard_lost);
     match discarded {
-        Some(Err(error)) => tracing::warn!(%error, "cannot remove the segments that damage cut off"),
+        Some(Err(error)) => tracing::warn!(
+            %error,
+            "cannot remove the segments that follow the damaged part of the log"
+        ),
         _ => backlog.has_lost_segments = false,
     }
 }

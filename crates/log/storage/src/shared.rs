@@ -164,7 +164,7 @@ impl Shared {
         self.health.send_if_modified(|health| {
             let is_first = !matches!(health, Health::Failed(_));
             if is_first {
-                tracing::error!(%reason, "storage failed; nothing is written until restart");
+                tracing::error!(%reason, "storage failed; no writes are accepted until the node is restarted");
                 *health = Health::Failed(reason.clone());
             }
             is_first

@@ -23,7 +23,7 @@ use crate::{Health, Options, StorageError};
 const PADDING_BYTES: u64 = 8 * 1024;
 
 /// Why the record store takes no writes while a reclaim pass keeps the mover from writing.
-pub(crate) const PAUSED: &str = "it is giving back disk space, which runs short";
+pub(crate) const PAUSED: &str = "it is reclaiming disk space, which is running low";
 
 /// Sets the health by the free space of the disk and the log.
 pub(crate) fn update_health(shared: &Shared) {

@@ -33,7 +33,7 @@ impl GroupLog {
         }
         let free_bytes = disk.free_bytes(&dir)?.saturating_sub(shared.options.reserve_bytes);
         if files.len() >= FILES_MAX || free_bytes < content.len() as u64 {
-            return Err(io::Error::new(io::ErrorKind::StorageFull, format!("`{}` has no room", dir.display())));
+            return Err(io::Error::new(io::ErrorKind::StorageFull, format!("not enough space in `{}`", dir.display())));
         }
         // The name appears when the file is complete.
         let unfinished = dir.join("unfinished");

@@ -129,7 +129,7 @@ fn postpone(shared: &Shared, postponed: NumberedJobs, behind: AnsweredJobs) {
     shared.queue.put_back(jobs.into_iter().map(|(_, job)| job));
     let gives_up = || shared.driver == Driver::Manual || shared.resource_shortage.exceeds_closing_wait();
     if shared.queue.is_closed() && gives_up() {
-        shared.fail("the log was closed while it lacked descriptors or memory".into());
+        shared.fail("the log was closed while it was waiting for file descriptors or memory".into());
     }
 }
 
@@ -329,7 +329,7 @@ fn append_blocks(
             }
             Err(error) if positions.is_empty() => return Err(refusal(shared, error)),
             // A part of the batch is written, so it must not look refused.
-            Err(error) => return Err(shared.fail(format!("batch broken off: {error}"))),
+            Err(error) => return Err(shared.fail(format!("batch was only partially written: {error}"))),
         }
     }
     shared.resource_shortage.on_success();

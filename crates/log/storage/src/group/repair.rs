@@ -25,7 +25,7 @@ impl Repair {
 impl Drop for Repair {
     fn drop(&mut self) {
         if let Some(done) = self.done.take() {
-            done(Err(StorageError::Failed { reason: "the log ended before the entry was repaired".into() }));
+            done(Err(StorageError::Failed { reason: "the log was closed before the entry was repaired".into() }));
         }
     }
 }

@@ -216,7 +216,7 @@ pub(super) fn put_entries(
             Err(ReadError::Trimmed { first }) => next = first,
             Err(error) => {
                 // The entry stays in the write-ahead log, with its segment, until it is repaired.
-                tracing::warn!(group = %group.id, index = next, %error, "entry cannot be moved");
+                tracing::warn!(group = %group.id, index = next, %error, "cannot move an entry to the record store");
                 unreadable = Some(next);
                 break;
             }

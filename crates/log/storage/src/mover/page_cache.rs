@@ -38,7 +38,7 @@ impl PageCache {
         let Some(oldest) = shared.wal.lock().as_ref().map(Wal::oldest_segment) else { return };
         for segment in self.due(oldest, shared.counters.file_reads.load(Relaxed)) {
             if let Err(error) = shared.reader.drop_cache(segment) {
-                tracing::debug!(segment, %error, "a kept segment stays in the page cache");
+                tracing::debug!(segment, %error, "cannot evict a kept segment from the page cache");
             }
         }
     }

@@ -63,7 +63,7 @@ pub(crate) fn begin_if_due(shared: &Shared, groups: &[Arc<GroupMemory>], schedul
     let run = move || run_pass(&*store, room, || is_short.then(|| pauser.pause()));
     match std::thread::Builder::new().name("storage-reclaim".into()).spawn(run) {
         Ok(thread) => *running = Some(ReclaimPass { thread, reserved_bytes: if is_short { 0 } else { half } }),
-        Err(error) => tracing::warn!(%error, "cannot start a thread that returns the disk space of dropped entries"),
+        Err(error) => tracing::warn!(%error, "cannot start the thread that reclaims disk space from dropped entries"),
     }
 }
 

@@ -41,7 +41,10 @@ impl StoreOutage {
         let mut attempts = self.attempts.lock();
         let backoff = attempts.map_or(BACKOFF_MIN, |last| (2 * last.backoff).min(BACKOFF_MAX));
         if attempts.is_none() {
-            tracing::error!(%reason, "the record store takes no writes; the log continues as long as it has room");
+            tracing::error!(
+                %reason,
+                "the record store is rejecting writes; the write-ahead log accepts records until it is full"
+            );
         }
         let since = attempts.map_or(now, |last| last.since);
         *attempts = Some(Attempts { since, next: now + backoff, backoff });
@@ -53,7 +56,7 @@ impl StoreOutage {
     pub(crate) fn on_success(&self) {
         let attempts = self.attempts.lock().take();
         if let Some(attempts) = attempts {
-            tracing::info!(after = ?attempts.since.elapsed(), "the record store takes writes again");
+            tracing::info!(after = ?attempts.since.elapsed(), "the record store accepts writes again");
             self.reason.send_replace(None);
         }
     }

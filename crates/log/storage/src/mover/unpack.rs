@@ -288,7 +288,12 @@ fn copy_part(
         let references = match shared.store.references(group.id, next, to, REFERENCES_MAX, AtEntry::GoOn) {
             Ok(references) => references,
             Err(error) => {
-                tracing::warn!(group = %group.id, index = next, %error, "a kept segment cannot be unpacked yet");
+                tracing::warn!(
+                    group = %group.id,
+                    index = next,
+                    %error,
+                    "cannot copy a kept segment to the record store yet"
+                );
                 if let StoreError::Corrupt { index, .. } = error {
                     group.unreadable.send_replace(Some(index));
                 }

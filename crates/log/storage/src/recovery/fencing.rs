@@ -40,7 +40,10 @@ pub(crate) fn fence_all(
         if !checkpoint_fits(state) {
             (state.checkpoint, state.fence) = (None, Fence::Gap);
             if state.log.trimmed().is_some() {
-                tracing::error!(%group, "its checkpoint does not fit its log; its peers have to send it a snapshot and the log");
+                tracing::error!(
+                    %group,
+                    "the group's checkpoint does not match its log; its peers must send it a snapshot and the log"
+                );
                 records.extend(empty(*group, state));
                 changes.push(Change::DropGroup { group: *group });
             }

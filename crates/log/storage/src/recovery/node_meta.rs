@@ -26,7 +26,7 @@ const IN_DOUBT: u8 = 2;
 
 /// The error for metadata of a later format.
 pub(crate) const UNKNOWN_VERSION: &str =
-    "a version that this build does not know: a newer build wrote it, and has to be used again";
+    "unsupported format version: the data was written by a newer release, so start that release again";
 
 /// More than the terms of a group rise between two starts that find damage.
 const MARK_STEP: u64 = 1 << 20;
@@ -116,11 +116,15 @@ impl NodeMeta {
     pub(crate) fn mismatch(&self, log_relies_on: u64, log_durable_lsn: u64) -> Option<String> {
         if self.commit < log_relies_on {
             let commit = self.commit;
-            return Some(format!("the record store is at commit {commit}, the log relies on commit {log_relies_on}"));
+            return Some(format!(
+                "the record store is at commit {commit}, but the log requires commit {log_relies_on}"
+            ));
         }
         if log_durable_lsn < self.durable_lsn {
             let lsn = self.durable_lsn;
-            return Some(format!("the log ends at block {log_durable_lsn}, the record store remembers block {lsn}"));
+            return Some(format!(
+                "the log ends at block {log_durable_lsn}, but the record store has recorded block {lsn}"
+            ));
         }
         None
     }

@@ -111,7 +111,7 @@ impl RocksStore {
     fn with<T>(&self, call: impl FnOnce(&Database) -> Result<T, StoreError>) -> Result<T, StoreError> {
         match &*self.database.read() {
             Some(database) => call(database),
-            None => Err(StoreError::Failed("the record store could not be opened again yet".into())),
+            None => Err(StoreError::Failed("the record store has not been reopened yet".into())),
         }
     }
 

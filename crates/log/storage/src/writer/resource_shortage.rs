@@ -24,8 +24,9 @@ impl ResourceShortage {
             *since = Some(Instant::now());
             tracing::warn!(
                 %error,
-                "the log waits until this process gets what it lacks; nothing is lost. If it lacks open files, raise \
-                 their limit: `ulimit -n 65536`, or LimitNOFILE=65536 in the systemd unit"
+                "the log is paused until system resources become available; no data is lost. If the process has run \
+                 out of file descriptors, raise the limit with `ulimit -n 65536`, or with LimitNOFILE=65536 in the \
+                 systemd unit"
             );
         }
     }
@@ -34,7 +35,7 @@ impl ResourceShortage {
     pub(crate) fn on_success(&self) {
         let since = self.0.lock().take();
         if let Some(since) = since {
-            tracing::info!(after = ?since.elapsed(), "the log continues");
+            tracing::info!(after = ?since.elapsed(), "the log has resumed");
         }
     }
 

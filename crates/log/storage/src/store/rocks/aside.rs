@@ -36,7 +36,10 @@ pub(super) fn destination(dir: &Path, free_bytes: u64) -> Result<PathBuf, String
         return Err(format!("an earlier damaged store is still in {}; delete it if it is not needed", aside.display()));
     }
     if bytes_in(dir) > free_bytes {
-        return Err(format!("the disk has no room for a new store beside it; delete {}", dir.display()));
+        return Err(format!(
+            "there is not enough disk space for a new store next to the damaged one; delete {}",
+            dir.display()
+        ));
     }
     Ok(aside)
 }
@@ -51,7 +54,8 @@ pub(super) fn set_aside(dir: &Path, free_bytes: u64, reason: &str) -> Result<(),
     tracing::error!(
         reason,
         kept = %aside.display(),
-        "the record store is damaged and was set aside; delete it when all replicas here are up to date, or if space runs short"
+        "the record store is damaged and was set aside; delete the damaged copy when all replicas on this node have \
+         caught up, or if disk space runs low"
     );
     Ok(())
 }

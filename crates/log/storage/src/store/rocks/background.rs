@@ -74,7 +74,10 @@ impl EventListener for Listener {
             return;
         }
         if let Err(error) = status.result() {
-            tracing::warn!(%error, "a compaction failed; less disk space is returned until one succeeds");
+            tracing::warn!(
+                %error,
+                "a compaction failed; some disk space cannot be reclaimed until a compaction succeeds"
+            );
             self.0.record_damage(error);
         }
         self.0.compaction_failed.store(true, Relaxed);

@@ -187,7 +187,7 @@ impl Database {
         if let Err(error) =
             self.db.set_options_cf(&self.family(LOG), &[("disable_auto_compactions", &only.to_string())])
         {
-            tracing::warn!(%error, "cannot change when the record store compacts");
+            tracing::warn!(%error, "cannot change the record store's automatic compaction setting");
         }
     }
 
@@ -207,7 +207,10 @@ impl Database {
                 iterator.next();
             }
             if let Err(error) = iterator.status() {
-                tracing::warn!(%error, "a stored entry is damaged; less disk space is returned until it is repaired or dropped");
+                tracing::warn!(
+                    %error,
+                    "a stored entry is damaged; some disk space cannot be reclaimed until it is repaired or dropped"
+                );
                 return false;
             }
             next = iterator.key().map(<[u8]>::to_vec);

@@ -25,7 +25,7 @@ pub(super) fn check(dir: &Path) -> Result<(), StoreError> {
     if name.is_empty() || !bytes.chunks(BLOCK_BYTES).any(has_recycled_record) {
         return Ok(());
     }
-    Err(StoreError::Damaged(format!("Corruption: the list of files `{name}` has a record of an impossible type")))
+    Err(StoreError::Damaged(format!("Corruption: the manifest `{name}` contains a record of an invalid type")))
 }
 
 fn has_recycled_record(mut block: &[u8]) -> bool {
