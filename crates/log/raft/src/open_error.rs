@@ -21,7 +21,7 @@ pub enum OpenError {
 
 /// An entry whose bytes are damaged on this node, and why no other node has given it back.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("entry {index} is damaged on this node and no other node has given it back: {reason}")]
+#[error("entry {index} is damaged on this node, and no other node has supplied an intact copy: {reason}")]
 pub struct DamagedEntry {
     /// The entry.
     pub index: u64,

@@ -36,7 +36,7 @@ struct Anchor {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TimeUncertain {
     /// Most other nodes' clocks are unknown, or differ.
-    #[error("the clocks of most nodes are not known to agree yet")]
+    #[error("it is not yet confirmed that the clocks of a majority of nodes agree")]
     NotAgreed,
     /// The wall clock is further ahead of the monotonic clock than it can be.
     #[error("the wall clock jumped ahead; correct it, or restart the node if the clock is right")]

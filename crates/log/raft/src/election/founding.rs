@@ -90,7 +90,7 @@ async fn initialise(elections: &Arc<Elections>) {
     wait_for_majority(&elections.core, members).await;
     let initialise = async {
         if let Err(error) = elections.core.raft().initialize(first_members(members)).await {
-            tracing::debug!(group = %elections.core.id, %error, "group is initialised already");
+            tracing::debug!(group = %elections.core.id, %error, "group is already initialised");
         }
     };
     election::hold_first_election(elections, place, initialise).await;
@@ -177,7 +177,7 @@ async fn write_first_entry(core: &RaftCore, initial_members: &[NodeId]) {
         leader_commit: None,
     };
     let taken = core.raft().append_entries(append).await;
-    tracing::info!(group = %core.id, ?taken, "begins the log of the group, because the elected candidate is lost");
+    tracing::info!(group = %core.id, ?taken, "starting the group's log, because the elected candidate is unavailable");
 }
 
 /// Waits briefly until enough of the first members are connected to elect a leader.

@@ -54,9 +54,11 @@ impl HandOver {
             self.begin(to).await?;
         }
         match self.core.leading_term() {
-            Some(term) if !steps_down_within(&self.core, term, HAND_OVER_TIMEOUT).await => Err(
-                MembershipError::Refused(format!("no replica has taken over from this one yet; {to} was asked first")),
-            ),
+            Some(term) if !steps_down_within(&self.core, term, HAND_OVER_TIMEOUT).await => {
+                Err(MembershipError::Refused(format!(
+                    "no other replica has taken over leadership yet; {to} was asked first"
+                )))
+            }
             _ => Ok(()),
         }
     }
@@ -125,7 +127,7 @@ async fn check_caught_up(core: &RaftCore, node: NodeId) -> Result<(), Membership
     // Leadership may have moved since. Then the vote is that of another leader, and this node must not
     // use it.
     if metrics.state != ServerState::Leader || metrics.vote.leader_id.voted_for != core.node.id.0 {
-        return Err(MembershipError::Refused("this node does not lead the group any more".to_owned()));
+        return Err(MembershipError::Refused("this node no longer leads the group".to_owned()));
     }
     let heartbeat = heartbeat(metrics.vote, metrics.last_applied);
     match core.node.peers.ask(node, Request::Append(core.id, heartbeat)).await {
@@ -154,7 +156,11 @@ pub(crate) async fn ask_others_to_lead(fence: &ReplicaFence) {
         }
         announce_leader(core, node, node, term).await;
         if steps_down_within(core, term, TAKE_OVER_TIMEOUT).await {
-            tracing::warn!(group = %core.id, %node, "asked another replica to lead, because this one is damaged");
+            tracing::warn!(
+                group = %core.id,
+                %node,
+                "asked another replica to take over leadership, because this replica is damaged"
+            );
             return;
         }
     }

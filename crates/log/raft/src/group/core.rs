@@ -94,7 +94,7 @@ impl RaftCore {
         match tokio::time::timeout(WAKE_TIMEOUT, confirmed).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => Err(ProposeError::NotLeader { leader: None }),
-            Err(_) => Err(ProposeError::Unavailable { reason: "no majority answers".to_owned() }),
+            Err(_) => Err(ProposeError::Unavailable { reason: "a quorum is not responding".to_owned() }),
         }
     }
 

@@ -73,7 +73,7 @@ impl ReplicaFence {
         }
         self.is_up.store(false, Ordering::Release);
         self.refresh();
-        tracing::warn!(group = %self.core.id, "the replica has all lost entries again; the fence is lifted");
+        tracing::warn!(group = %self.core.id, "the replica has recovered all lost entries; the fence is lifted");
     }
 
     /// Publishes whether this replica is fenced, after that may have changed.

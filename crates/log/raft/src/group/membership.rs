@@ -88,7 +88,7 @@ fn is_complete(present: &Members, wanted: &BTreeSet<u64>) -> bool {
 async fn committed<T, E: std::fmt::Display>(change: impl Future<Output = Result<T, E>>) -> Result<(), MembershipError> {
     match tokio::time::timeout(COMMIT_TIMEOUT, change).await {
         Ok(made) => made.map(drop).map_err(|error| MembershipError::Refused(error.to_string())),
-        Err(_) => Err(MembershipError::Refused(format!("no majority has it within {COMMIT_TIMEOUT:?}"))),
+        Err(_) => Err(MembershipError::Refused(format!("not committed by a quorum within {COMMIT_TIMEOUT:?}"))),
     }
 }
 
@@ -99,7 +99,7 @@ fn check_term(core: &RaftCore, term: u64) -> Result<(), MembershipError> {
         return Ok(());
     }
     let now = core.raft().server_metrics().borrow_watched().vote.leader_id.term;
-    Err(MembershipError::Refused(format!("this node does not lead in term {term}, but knows term {now}")))
+    Err(MembershipError::Refused(format!("this node is not the leader in term {term}; its current term is {now}")))
 }
 
 /// Waits until each new voter, and a majority of all voters, is up and has the log almost to the leader's

@@ -25,18 +25,18 @@ pub enum ProposeError {
         leader: Option<NodeId>,
     },
     /// The group cannot take commands now.
-    #[error("the group cannot take commands: {reason}")]
+    #[error("the group cannot accept commands: {reason}")]
     Unavailable {
         /// Why.
         reason: String,
     },
     /// The disk has no room for writes.
-    #[error("the disk has no room for writes")]
+    #[error("the disk is full")]
     DiskFull,
     // Perhaps applied.
     /// Another replica leads, and this one has given up its entry of the command. Other replicas may still
     /// have it, and commit it.
-    #[error("the outcome is unknown: leadership changed while the command was on its way")]
+    #[error("the outcome is unknown: leadership changed while the command was in flight")]
     Discarded,
     /// The group stopped while the command was on its way.
     #[error("the outcome is unknown: {reason}")]
@@ -86,7 +86,7 @@ fn propose_error(error: ClientWriteError<TypeConfig>, known: Option<NodeId>) -> 
     match error {
         // Only a majority can tell whether this replica still leads.
         ClientWriteError::ForwardToLeader(forward) if forward.reason == ForwardReason::LeaseExpired => {
-            ProposeError::Unavailable { reason: "no majority has answered its leader lately".to_owned() }
+            ProposeError::Unavailable { reason: "its leader has not heard from a quorum recently".to_owned() }
         }
         ClientWriteError::ForwardToLeader(forward) => ProposeError::NotLeader { leader: leader_of(&forward).or(known) },
         ClientWriteError::LogEntryDiscarded(_) => ProposeError::Discarded,

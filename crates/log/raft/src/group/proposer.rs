@@ -32,7 +32,7 @@ impl Proposer {
             return Err(ProposeError::DiskFull);
         }
         if self.fence.is_fenced() && self.core.leads() {
-            return Err(ProposeError::Unavailable { reason: "an entry of the log cannot be read here".to_owned() });
+            return Err(ProposeError::Unavailable { reason: "a log entry cannot be read on this node".to_owned() });
         }
         let _in_order = self.order.lock().await;
         self.prepare_to_propose().await?;

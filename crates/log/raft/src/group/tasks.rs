@@ -122,7 +122,7 @@ async fn take_snapshots(group: Weak<GroupReplica>) {
             .boxed()
             .await;
         if made.is_err() || replica.core.raft().trigger().purge_log(index).boxed().await.is_err() {
-            tracing::warn!(group = %replica.core.id, index, "snapshot was not made in time; trying at the next trim");
+            tracing::warn!(group = %replica.core.id, index, "snapshot timed out; retrying at the next trim");
         }
     }
 }

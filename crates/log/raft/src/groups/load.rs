@@ -38,13 +38,13 @@ const ROOM_POLL: Duration = Duration::from_millis(5);
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     /// The disk has no room for records.
-    #[error("the disk has no room for records")]
+    #[error("the disk is full")]
     DiskFull,
     /// The write-ahead log has had no room for a while.
-    #[error("the write-ahead log is full; try again after a moment")]
+    #[error("the write-ahead log is full; try again shortly")]
     Busy,
     /// The log cannot be read or written.
-    #[error("the log of the group: {0}")]
+    #[error("cannot access the group's log: {0}")]
     Log(#[from] io::Error),
 }
 
@@ -90,7 +90,7 @@ impl LogLoader {
     /// Adds entries in ascending order of their indexes, and applies them when they are durable. Indexes that are
     /// left out get blank entries.
     pub async fn append(&self, entries: Vec<(u64, Payload)>) -> Result<(), LoadError> {
-        let mut next = self.next_index().ok_or_else(|| io::Error::other("the log has no beginning"))?;
+        let mut next = self.next_index().ok_or_else(|| io::Error::other("the log has not been initialised"))?;
         let mut complete = Vec::with_capacity(entries.len());
         for (index, payload) in entries {
             complete.extend((next..index).map(|gap| Entry::new(log_id(TERM, gap), EntryPayload::Blank)));

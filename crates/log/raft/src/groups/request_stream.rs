@@ -133,5 +133,5 @@ async fn asked_group(registry: &Registry, request: &Request) -> Option<Group> {
 }
 
 fn not_open() -> Reply {
-    Reply::Refused("the group is not open here".to_owned())
+    Reply::Refused("the group is not open on this node".to_owned())
 }

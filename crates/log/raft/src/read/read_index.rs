@@ -66,7 +66,7 @@ async fn confirm_in_time(majority: Arc<MajorityContact>) -> Result<ReadIndex, Re
 async fn within_rpc_timeout<T>(
     work: impl Future<Output = Result<T, ReadBarrierError>> + Send,
 ) -> Result<T, ReadBarrierError> {
-    let late = |_| Err(ReadBarrierError(format!("no answer within {RPC_TIMEOUT:?}")));
+    let late = |_| Err(ReadBarrierError(format!("no response within {RPC_TIMEOUT:?}")));
     tokio::time::timeout(RPC_TIMEOUT, work.boxed()).await.unwrap_or_else(late)
 }
 
@@ -104,7 +104,7 @@ async fn leader_state(core: &RaftCore) -> Result<LeaderState, ReadBarrierError> 
         (state.server_state == ServerState::Leader).then_some(leading)
     });
     let leading = read.await.map_err(|fatal| ReadBarrierError(fatal.to_string()))?;
-    leading.ok_or_else(|| ReadBarrierError("this replica does not lead".to_owned()))
+    leading.ok_or_else(|| ReadBarrierError("this replica is not the leader".to_owned()))
 }
 
 /// Whether a voter follows the leader that sends this heartbeat. Repeats the request until the voter

@@ -97,7 +97,7 @@ impl LoggedFailure {
         let mut failing = repairs.failing_reads.lock();
         *failing += 1;
         if *failing == 1 {
-            tracing::error!(%error, "entries cannot be read on this node; the groups that need them wait");
+            tracing::error!(%error, "entries cannot be read on this node; the groups that need them are blocked");
         }
         drop(failing);
         LoggedFailure(repairs)
@@ -109,7 +109,7 @@ impl Drop for LoggedFailure {
         let mut failing = self.0.failing_reads.lock();
         *failing -= 1;
         if *failing == 0 {
-            tracing::info!("no read of entries fails on this node any more");
+            tracing::info!("entries can be read on this node again");
         }
     }
 }

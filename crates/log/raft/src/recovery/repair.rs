@@ -325,9 +325,9 @@ impl Repairer {
         let exchange = async {
             let sent =
                 self.peers.send(node, StreamKind::Data, Request::Fetch(self.group, index, term, or_snapshot)).await;
-            sent.map_err(|_| "is not connected")?.await.map_err(|_| "does not answer")
+            sent.map_err(|_| "is not connected")?.await.map_err(|_| "is not responding")
         };
-        let reply = tokio::time::timeout(FETCH_TIMEOUT, exchange).await.unwrap_or(Err("does not answer"))?;
+        let reply = tokio::time::timeout(FETCH_TIMEOUT, exchange).await.unwrap_or(Err("is not responding"))?;
         match reply {
             Reply::Entry(entry) if (entry.index, entry.term) == (index, term) => {
                 let readable = codec::from_log_entry(entry.clone());
@@ -340,7 +340,7 @@ impl Repairer {
             }
             Reply::No => Err("does not have it".to_owned()),
             Reply::Refused(why) => Err(why),
-            _ => Err("sent something else".to_owned()),
+            _ => Err("sent an unexpected reply".to_owned()),
         }
     }
 
@@ -355,7 +355,12 @@ impl Repairer {
         }
         taken?;
         self.node.repaired.fetch_add(1, Ordering::Relaxed);
-        tracing::warn!(%group, index, %from, "replaced a damaged entry, which others have trimmed, by a snapshot");
+        tracing::warn!(
+            %group,
+            index,
+            %from,
+            "replaced a damaged entry with a snapshot, because other replicas have trimmed the entry"
+        );
         Ok(())
     }
 
@@ -367,7 +372,7 @@ impl Repairer {
             _ => return Ok(()),
         }
         if committed.index < self.log.state().moved_end {
-            return Err(std::io::Error::other("it contradicts what was applied here"));
+            return Err(std::io::Error::other("it conflicts with entries already applied on this node"));
         }
         durable(|done| self.log.truncate_after(committed.index.saturating_sub(1), done)).await
     }

@@ -51,7 +51,10 @@ async fn a_caller_is_verified_only_as_the_process_that_answers_at_the_address_of
     call(&me, &original, NodeId(2)).unwrap();
     assert!(me.verify(&call(&original, &me, ME).unwrap()).await.is_ok());
     let refusal = me.verify(&caller).await.unwrap_err();
-    assert!(refusal.to_string().contains("run 5-15 calls as node 2, but run 5-14 answers"), "{refusal}");
+    assert!(
+        refusal.to_string().contains("(run 5-15) connected as node 2, but another process (run 5-14) responds"),
+        "{refusal}"
+    );
     assert_eq!((me.refusals(), me.known_run(NodeId(2))), (1, Some(original.run())));
 }
 

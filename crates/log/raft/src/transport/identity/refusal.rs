@@ -8,12 +8,12 @@ use super::Run;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum PeerRefusal {
     /// It does not say which node it is.
-    #[error("the other node does not name itself and its cluster; all nodes must run a version that does")]
+    #[error("the other node did not send its node id and cluster id; upgrade it to a version that does")]
     Unnamed,
     /// The two belong to different clusters.
     #[error(
-        "node {other} of cluster {theirs} and node {me} of cluster {mine} reached each other: an address of one \
-         cluster leads to a node of the other"
+        "node {other} of cluster {theirs} and node {me} of cluster {mine} connected to each other: an address \
+         configured in one cluster points to a node of the other"
     )]
     OtherCluster {
         /// This node.
@@ -26,7 +26,7 @@ pub(crate) enum PeerRefusal {
         theirs: String,
     },
     /// The address belongs to another node of the cluster.
-    #[error("the address of node {meant} leads to node {reached}")]
+    #[error("the address of node {meant} points to node {reached}")]
     OtherNode {
         /// The node that the caller wanted.
         meant: NodeId,
@@ -35,8 +35,9 @@ pub(crate) enum PeerRefusal {
     },
     /// Another run of the node answers at its address.
     #[error(
-        "run {this} calls as node {node}, but run {answering} answers at the address that the cluster has for that node: \
-         the caller runs from a copy of its data, or has moved and is not accepted yet"
+        "a process (run {this}) connected as node {node}, but another process (run {answering}) responds at that \
+         node's registered address: the caller is running from a copy of the node's data, or has moved and has not \
+         been accepted yet"
     )]
     Elsewhere {
         /// The node.
@@ -47,7 +48,7 @@ pub(crate) enum PeerRefusal {
         answering: Run,
     },
     /// No process answers at the address of the node.
-    #[error("node {node} calls, but does not answer at the address that the cluster has for it")]
+    #[error("node {node} connected, but does not respond at its registered address")]
     Unreached {
         /// The node.
         node: NodeId,
@@ -59,7 +60,7 @@ pub(crate) enum PeerRefusal {
         node: NodeId,
     },
     /// This node has never had a run that the other one has worked with.
-    #[error("node {node} remembers run {run} of this node, which is missing in its data")]
+    #[error("node {node} has seen run {run} of this node, but this node's data has no record of that run")]
     Outdated {
         /// The other node.
         node: NodeId,
@@ -67,7 +68,7 @@ pub(crate) enum PeerRefusal {
         run: Run,
     },
     /// The run of the other node cannot be saved.
-    #[error("cannot save that node {node} was started again: {reason}")]
+    #[error("cannot persist that node {node} has restarted: {reason}")]
     Unsaved {
         /// The other node.
         node: NodeId,
