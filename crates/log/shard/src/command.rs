@@ -186,7 +186,7 @@ impl ShardCommand {
             ShardCommand::Append { arrived: _, record_count: _, tag } => match tag {
                 _ if is_extended(body) => (FeatureLevel::MANAGED_JOBS, "records with headers"),
                 Some(ProducerTag { producer: _, sequence: _, numbering: Numbering::Rising { is_retry: _ } }) => {
-                    (FeatureLevel::NAMED_PEERS, "producers that leave gaps")
+                    (FeatureLevel::NAMED_PEERS, "producers with gaps in their batch numbers")
                 }
                 _ if compression::is_compressed(body) => (FeatureLevel::NAMED_PEERS, "compressed batches"),
                 Some(ProducerTag { producer: _, sequence: _, numbering: Numbering::Consecutive }) | None => {
@@ -209,7 +209,7 @@ impl ShardCommand {
             ShardCommand::Place { placement: _, at: _ } => (FeatureLevel::FIRST, "placements"),
             ShardCommand::Cursors { changes, at: _ } => changes.iter().map(cursor_needs).max().unwrap_or(CURSORS),
             ShardCommand::Queues { change: QueueChange::Reopen(_), at: _ } => {
-                (FeatureLevel::MANAGED_JOBS, "restores of queues")
+                (FeatureLevel::MANAGED_JOBS, "queue restores")
             }
             ShardCommand::Queues { change: QueueChange::Turn(turn), at: _ } if turn.counts_answers() => {
                 (FeatureLevel::MANAGED_JOBS, "counts of unanswered receives")
@@ -340,7 +340,7 @@ impl ShardCommand {
                 Ok(ShardCommand::Cursors { changes, at: time })
             }
             (KIND_QUEUES, _) => {
-                let change = queue::codec::get_change(head).ok_or(CommandError("malformed change of a queue"))?;
+                let change = queue::codec::get_change(head).ok_or(CommandError("malformed queue change"))?;
                 Ok(ShardCommand::Queues { change, at: time })
             }
             _ => Err(CommandError("unknown kind or wrong length")),
@@ -354,12 +354,12 @@ fn cursor_needs(change: &CursorChange) -> (FeatureLevel, &'static str) {
     match change {
         CursorChange::Set { group: _, cursor } => {
             let Cursor { generation: _, token: _, owner: _, released: _, done: _, finished: _, note } = cursor;
-            if *note == Note::default() { CURSORS } else { (FeatureLevel::JOBS, "notes of cursors") }
+            if *note == Note::default() { CURSORS } else { (FeatureLevel::JOBS, "checkpoints with metadata") }
         }
         CursorChange::Remove { group: _, generation: _ } => CURSORS,
         CursorChange::Commit { reader: _, partition: _, commit: _ } => (FeatureLevel::MANAGED_JOBS, "topics"),
         CursorChange::Count { reader: _, counts: _ } | CursorChange::DropCounts { reader: _ } => {
-            (FeatureLevel::MANAGED_JOBS, "counts of readers")
+            (FeatureLevel::MANAGED_JOBS, "reader statistics")
         }
     }
 }

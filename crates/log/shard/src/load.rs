@@ -209,7 +209,7 @@ impl Load {
     /// Begins the log as if everything below the first index had been trimmed.
     async fn begin(&self, spec: &ReplicaSpec, page: &LoadedPage) -> Result<u64, LoadError> {
         let Some(before) = page.first_index.checked_sub(1).filter(|before| *before > 0) else {
-            let problem = "no record has an index below 2".to_owned();
+            let problem = "a record's log index must be at least 2".to_owned();
             return Err(LoadError::Misplaced { index: page.first_index, problem });
         };
         // The first record may have arrived before the shard was created, by another clock.
@@ -238,10 +238,10 @@ fn check(
         }
         gaps += index - next;
         if gaps > GAPS_MAX {
-            return misplaced(format!("batches are missing: the last one before it has an index below {next}"));
+            return misplaced(format!("batches are missing: the preceding batch has an index below {next}"));
         }
         if arrived < arrived_last {
-            return misplaced("it arrived before the batch that precedes it".to_owned());
+            return misplaced("its arrival time is earlier than that of the preceding batch".to_owned());
         }
         if !spec.range.covers(&batch.hash_range()) {
             return misplaced(format!("hash keys {} lie outside the shard's range {}", batch.hash_range(), spec.range));
@@ -278,7 +278,7 @@ mod tests {
         let spec = spec(1);
         assert_eq!(refusal(&spec, vec![batch(10, 50), batch(14, 51)]), "2");
         assert_eq!(refusal(&spec, vec![batch(12, 50), batch(12, 51)]), "index 12: the batches are not in order");
-        assert!(refusal(&spec, vec![batch(10, 49)]).contains("arrived before the batch that precedes it"));
+        assert!(refusal(&spec, vec![batch(10, 49)]).contains("earlier than that of the preceding batch"));
         assert!(refusal(&spec, vec![batch(11 + GAPS_MAX, 50)]).contains("batches are missing"));
         let mut damaged = batch(10, 50);
         damaged.batch = damaged.batch.slice(1..);

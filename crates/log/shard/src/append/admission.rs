@@ -14,7 +14,7 @@ pub(crate) fn admit(batch: &RecordBatch, spec: &ReplicaSpec) -> Result<(), Appen
         return Err(AppendError::Internal);
     }
     if BatchOffsets::of(batch.bytes())?.runs().len() > 0 {
-        return Err(BatchError::Malformed("it has offsets, which only a shard gives").into());
+        return Err(BatchError::Malformed("it contains offsets, which only a shard can assign").into());
     }
     let wrong = |keys| AppendError::WrongShard { keys, range: spec.range };
     if !spec.range.covers(&batch.hash_range()) {
@@ -68,11 +68,11 @@ mod tests {
             "hash keys 5..=5 lie outside the shard's range 6..=9: refresh the routing"
         );
         let internal = refusal(Record::new("a", "data"), |spec| spec.stream = StreamName::of_lease_tables());
-        assert_eq!(internal, "this stream belongs to the cluster, and takes no records");
+        assert_eq!(internal, "this stream is internal to the cluster, and does not accept records");
         let large = Record::new("key", vec![0; 8]);
         assert_eq!(
             refusal(large, |spec| spec.record_bytes_max = 10),
-            "record has 11 bytes of data and partition key, the stream allows 10"
+            "record size of 11 bytes (data and partition key) exceeds the stream's maximum of 10 bytes"
         );
     }
 

@@ -360,7 +360,7 @@ impl Appender {
         // A leader without a quorum commits nothing, so its permits are never returned. Return `Unavailable`
         // rather than `Throttled`, so that the client looks for the new leader.
         if of_shard.is_err() && self.group.entries_behind().is_none() {
-            return Err(AppendError::Unavailable { reason: "its leader does not reach a majority".to_owned() });
+            return Err(AppendError::Unavailable { reason: "its leader cannot reach a majority".to_owned() });
         }
         let of_shard = of_shard.map_err(|_| throttled("the shard", self.node.options.shard_in_flight_bytes_max))?;
         let share = self.node.options.memory.share(Purpose::Appends);
@@ -381,7 +381,7 @@ impl Appender {
         let (arrived, stamped) = {
             let mut in_flight = self.in_flight.lock();
             if !in_flight.is_of(term) {
-                return Err(AppendError::Unavailable { reason: "another term has just begun".to_owned() });
+                return Err(AppendError::Unavailable { reason: "a new leader term has just begun".to_owned() });
             }
             let arrived = self.state.with(|state| in_flight.stamp(now, state));
             let stamped = tally.as_ref().zip(spec.topic.as_ref()).map(|(tally, shard)| {

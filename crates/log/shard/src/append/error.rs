@@ -26,13 +26,13 @@ pub struct Appended {
 pub enum AppendError {
     // Not applied: nothing of the batch is or will be in the shard.
     /// The shard has the lease tables.
-    #[error("this stream belongs to the cluster, and takes no records")]
+    #[error("this stream is internal to the cluster, and does not accept records")]
     Internal,
     /// The bytes are no intact batch.
     #[error(transparent)]
     Batch(#[from] BatchError),
     /// A record exceeds the stream's limit.
-    #[error("record has {bytes} bytes of data and partition key, the stream allows {limit}")]
+    #[error("record size of {bytes} bytes (data and partition key) exceeds the stream's maximum of {limit} bytes")]
     RecordTooLarge {
         /// Size of the largest record.
         bytes: usize,
@@ -57,7 +57,7 @@ pub enum AppendError {
     #[error("the shard is closed for writes: refresh the routing")]
     Closed,
     /// An earlier batch of the producer has not arrived.
-    #[error("the producer's batch {sequence} leaves a gap: {expected} comes next")]
+    #[error("the producer's batch {sequence} is out of order: expected batch {expected}")]
     OutOfOrder {
         /// The sequence given.
         sequence: u64,
@@ -65,7 +65,7 @@ pub enum AppendError {
         expected: u64,
     },
     /// Too many bytes are in flight.
-    #[error("{scope} has {limit_bytes} bytes on their way to commit, its limit: try again after a moment")]
+    #[error("{scope} has reached its limit of {limit_bytes} uncommitted bytes: try again shortly")]
     Throttled {
         /// The shard or the node.
         scope: &'static str,
@@ -74,7 +74,7 @@ pub enum AppendError {
     },
     /// The stream has reached its size limit.
     #[error(
-        "stream `{stream}` is full: it has {bytes} bytes, and its size limit is {limit_bytes}; make room with \
+        "stream `{stream}` is full: it holds {bytes} bytes, and its size limit is {limit_bytes}; free space with \
          `thalweg stream trim`, or raise the limit with `thalweg stream change --max-size`"
     )]
     StreamFull {
@@ -86,13 +86,13 @@ pub enum AppendError {
         limit_bytes: u64,
     },
     /// The node has to measure the stream before it accepts more.
-    #[error("the node is checking the stream against its size limit: try again after a moment")]
+    #[error("the node is checking the stream against its size limit: try again shortly")]
     SizeUnknown,
     /// The disk has no room.
-    #[error("the disk has no room for writes")]
+    #[error("the disk is full")]
     DiskFull,
     /// The replica cannot take writes now.
-    #[error("the shard cannot take writes now: {reason}")]
+    #[error("the shard cannot accept writes now: {reason}")]
     Unavailable {
         /// Why.
         reason: String,
@@ -102,7 +102,7 @@ pub enum AppendError {
     NotUpgraded(#[from] NotUpgraded),
     // Perhaps applied: a retry may write the batch twice unless it has a producer tag.
     /// An old batch whose outcome is forgotten.
-    #[error("the producer's batch {sequence} is too old: whether it was taken is no longer known")]
+    #[error("the producer's batch {sequence} is too old: the shard no longer knows whether it was written")]
     TooOld {
         /// The sequence given.
         sequence: u64,

@@ -184,14 +184,14 @@ pub(super) fn to_append_result(
     let unavailable = |reason: &str| Err(AppendError::Unavailable { reason: reason.to_owned() });
     match (outcome, facts) {
         (ApplyOutcome::Done, Some(facts)) => Ok(appended(facts, false)),
-        (ApplyOutcome::Done, None) => unavailable("it gave no answer"),
+        (ApplyOutcome::Done, None) => unavailable("it returned no result"),
         (ApplyOutcome::Duplicate(original), _) => Ok(appended(original, true)),
         (ApplyOutcome::Closed, _) => Err(AppendError::Closed),
         (ApplyOutcome::Gap { expected }, _) => Err(AppendError::OutOfOrder { sequence, expected }),
         (ApplyOutcome::Forgotten, _) => Err(AppendError::TooOld { sequence }),
-        (ApplyOutcome::Stale, _) => unavailable("its leader was just being replaced"),
+        (ApplyOutcome::Stale, _) => unavailable("its leader was being replaced"),
         // This is the outcome of another kind of command.
-        (ApplyOutcome::Superseded, _) => unavailable("it gave no answer"),
+        (ApplyOutcome::Superseded, _) => unavailable("it returned no result"),
         (ApplyOutcome::NotUnderstood, _) => unavailable("a replica did not understand the command"),
     }
 }

@@ -64,7 +64,9 @@ impl SealedAnswer {
 
     /// This replica has not applied the end of the shard, so it cannot tell which batches the shard has.
     pub(super) fn seal_not_applied(&self) -> AppendError {
-        let unavailable = || AppendError::Unavailable { reason: "its end is not applied here yet".to_owned() };
+        let unavailable = || AppendError::Unavailable {
+            reason: "it is closing, and this node has not applied its last entry yet".to_owned(),
+        };
         leading_term(&self.status.borrow(), self.node_id).err().unwrap_or_else(unavailable)
     }
 }

@@ -74,11 +74,11 @@ pub(crate) struct Advance {
 /// Why a cursor did not change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CursorError {
-    #[error("the consumer group `{group}` was moved to another position or created again")]
+    #[error("the consumer group `{group}` was moved to another position or recreated")]
     OtherGeneration { group: String },
-    #[error("member `{owner}` of the consumer group `{group}` reads the shard")]
+    #[error("the shard is assigned to member `{owner}` of the consumer group `{group}`")]
     OtherOwner { group: String, owner: String },
-    #[error("member `{owner}` of the consumer group `{group}` has not given the shard back")]
+    #[error("member `{owner}` of the consumer group `{group}` has not released the shard")]
     NotFree { group: String, owner: String },
     #[error(transparent)]
     NotReplicated(#[from] AppendError),

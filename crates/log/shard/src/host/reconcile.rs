@@ -146,7 +146,7 @@ async fn open(host: &Arc<Host>, spec: Arc<ReplicaSpec>) -> Result<(), String> {
 
 async fn remove(host: &Arc<Host>, group: GroupId) -> Result<(), String> {
     let replica = host.running.read().by_group.get(&group).cloned();
-    tracing::info!(%group, was_running = replica.is_some(), "deletes a replica that was released");
+    tracing::info!(%group, was_running = replica.is_some(), "deleting a released replica");
     replica.iter().for_each(|replica| replica.mark_removed());
     host.loads.end(group).await;
     host.groups.destroy(group).await.map_err(|error| error.to_string())?;

@@ -96,7 +96,7 @@ impl DutyRunner {
 
     fn finish(&mut self, replica: &Replica, done: Result<(LeaderDuty, Result<(), String>), tokio::task::JoinError>) {
         let Ok((duty, result)) = done else {
-            tracing::error!(group = %replica.group().id(), "a duty panicked");
+            tracing::error!(group = %replica.group().id(), "a leader task panicked");
             self.busy.clear();
             return;
         };
@@ -110,6 +110,12 @@ impl DutyRunner {
         let backoff = self.backoffs.entry(kind).or_default();
         backoff.failures += 1;
         backoff.sweeps_left = (1 << backoff.failures.min(16)).min(BACKOFF_SWEEPS_MAX);
-        tracing::debug!(group = %replica.group().id(), ?kind, why, failures = backoff.failures, "duty not done yet");
+        tracing::debug!(
+            group = %replica.group().id(),
+            ?kind,
+            why,
+            failures = backoff.failures,
+            "leader task has not succeeded yet"
+        );
     }
 }

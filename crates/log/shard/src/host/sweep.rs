@@ -58,7 +58,7 @@ pub(super) async fn trim_dropped(host: Arc<Host>) {
             match tokio::time::timeout(TRIM_TIMEOUT, retention::trim_dropped(&replica)).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => tracing::warn!(%group, %error, "cannot trim dropped records; trying again"),
-                Err(_) => tracing::warn!(%group, "no majority has the trim yet; trying again"),
+                Err(_) => tracing::warn!(%group, "the trim is not committed yet; trying again"),
             }
         });
         trims.await;
@@ -117,7 +117,7 @@ async fn sweep_retention(host: &Arc<Host>, confirmed: impl Future<Output = Vec<R
         match tokio::time::timeout(TRIM_TIMEOUT, retention::sweep(&replica, &spec, now)).await {
             Ok(Ok(_)) => {}
             Ok(Err(error)) => tracing::warn!(group = %spec.group, %error, "retention sweep failed; trying again"),
-            Err(_) => tracing::warn!(group = %spec.group, "no majority has the trim yet; trying again"),
+            Err(_) => tracing::warn!(group = %spec.group, "the trim is not committed yet; trying again"),
         }
         // A sealed shard expires by time alone, and no event would wake its supervisor.
         if replica.state().with(|state| state.sealed().is_some()) {

@@ -39,11 +39,11 @@ pub(crate) enum Verdict {
 /// Why a receipt has no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ReceiptError {
-    #[error("the queue has not handed out such a record")]
+    #[error("the queue has not delivered this record")]
     NeverReceived,
-    #[error("a record is hidden for at most 12 hours after its receive")]
+    #[error("a record cannot be hidden for more than 12 hours after it was received")]
     HiddenTooLong,
-    #[error("the record is not in flight under this receipt any more; receive it again")]
+    #[error("the receipt is no longer valid for this record; receive the record again")]
     NotInFlight,
     #[error("the queue has no dead letter with this sequence number")]
     NoDeadLetter,

@@ -50,9 +50,9 @@ pub(crate) struct QueueKeeper {
 /// Why a call about a queue has failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum QueueError {
-    #[error("the queue was moved or deleted, or this node has an older catalog than the shard")]
+    #[error("the queue was moved to another position or deleted, or this node's catalog is out of date")]
     Gone,
-    #[error("{WAITING_MAX} calls wait for the queue in this shard, its limit: try again after a moment")]
+    #[error("the queue already has the maximum of {WAITING_MAX} pending calls in this shard: try again shortly")]
     Busy,
     #[error(transparent)]
     Read(#[from] ReadError),

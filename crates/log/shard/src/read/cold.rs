@@ -37,8 +37,8 @@ pub enum ColdError {
     Unavailable(&'static str),
     /// An object is missing or damaged.
     #[error(
-        "the object {object} with tiered records {what}; copy it back, or give up its records with \
-         `thalweg tiering abandon '{object}'`"
+        "the tiered object {object} {what}; restore it from a copy, or abandon its records with `thalweg tiering \
+         abandon '{object}'`"
     )]
     Damaged {
         /// Its address.

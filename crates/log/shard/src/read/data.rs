@@ -103,7 +103,7 @@ pub(crate) fn as_data(index: u64, payload: Payload) -> Option<DataEntry> {
 
 fn failure(error: LogError) -> ReadError {
     match error {
-        LogError::Corrupt { index } => ReadError::Corrupt { index, reason: "too much is damaged".to_owned() },
+        LogError::Corrupt { index } => ReadError::Corrupt { index, reason: "too many entries are damaged".to_owned() },
         error => ReadError::Io { reason: error.to_string() },
     }
 }

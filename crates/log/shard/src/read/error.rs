@@ -12,7 +12,7 @@ pub enum ReadError {
     #[error("the shard has no such partition")]
     NoPartition,
     /// The sequence number belongs to another shard or another incarnation of the stream.
-    #[error("sequence number {number} is not of this shard")]
+    #[error("sequence number {number} does not belong to this shard")]
     ForeignNumber {
         /// What was given.
         number: SequenceNumber,
@@ -33,7 +33,7 @@ pub enum ReadError {
     #[error(transparent)]
     Subscription(#[from] SubscriptionError),
     /// The replica could not confirm that it knows everything that was acknowledged.
-    #[error("the replica cannot tell what is newest: {reason}")]
+    #[error("the replica cannot determine the latest position: {reason}")]
     Unavailable {
         /// Why.
         reason: String,
@@ -42,7 +42,7 @@ pub enum ReadError {
     #[error("the replica is no longer on this node")]
     Gone,
     /// Stored bytes are damaged, and no peer had an intact copy.
-    #[error("entry {index} is corrupt and no replica gave an intact copy: {reason}")]
+    #[error("entry {index} is corrupt, and no replica supplied an intact copy: {reason}")]
     Corrupt {
         /// The entry.
         index: u64,

@@ -16,7 +16,7 @@ impl Replica {
         if !is_cold {
             return read.await;
         }
-        let silent = || ColdError::Unavailable("the storage does not answer");
+        let silent = || ColdError::Unavailable("the object storage is not responding");
         tokio::time::timeout(self.node().cold()?.patience(), read).await.unwrap_or_else(|_| Err(silent().into()))
     }
 

@@ -42,7 +42,10 @@ impl Rules {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SubscriptionError {
     /// Another subscription of the name is too young to be taken over.
-    #[error("the subscriber follows this shard already, since {since:.1?}: it can be taken over after {hold:?}")]
+    #[error(
+        "the subscriber already subscribed to this shard {since:.1?} ago: a subscription can be taken over only after \
+         {hold:?}"
+    )]
     AlreadySubscribed {
         /// Its age.
         since: Duration,
@@ -50,10 +53,10 @@ pub enum SubscriptionError {
         hold: Duration,
     },
     /// Another subscription of the name has the place now.
-    #[error("another subscription of the same subscriber follows this shard now")]
+    #[error("a newer subscription of the same subscriber has taken over this shard")]
     TakenOver,
     /// Too many names.
-    #[error("the shard has {limit} subscribers, its limit")]
+    #[error("the shard already has the maximum of {limit} subscribers")]
     TooMany {
         /// How many there may be.
         limit: usize,

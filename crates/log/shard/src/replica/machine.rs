@@ -173,7 +173,7 @@ impl StateMachine for ShardMachine {
     fn install(&mut self, index: u64, snapshot: &[u8]) -> Result<(), RestoreError> {
         let (state, tables) = decode(snapshot)?;
         if trim_point(&state, &tables) != Some(index) {
-            return Err(RestoreError(format!("snapshot of index {index} is of another trim point")));
+            return Err(RestoreError(format!("the snapshot at index {index} has a different trim point")));
         }
         self.0.replace((state, tables), None);
         Ok(())

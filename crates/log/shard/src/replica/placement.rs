@@ -41,13 +41,14 @@ pub(crate) fn may_follow(placement: u64, newest: u64) -> bool {
 pub(crate) async fn apply_placement(replica: &Replica, placed: Placed, voters: BTreeSet<NodeId>) -> Result<(), String> {
     let newest = replica.state().with(|state| state.placement());
     if !may_follow(placed.placement, newest) {
-        return Err(format!("placement {} is older than {newest}, which the log knows", placed.placement));
+        return Err(format!("placement {} is older than placement {newest} in the log", placed.placement));
     }
     if newest < placed.placement {
         let outcome = tokio::time::timeout(PLACE_TIMEOUT, replica.place(placed)).await;
-        let outcome = outcome.map_err(|_| "no majority has it yet".to_owned())?.map_err(|error| error.to_string())?;
+        let outcome =
+            outcome.map_err(|_| "the placement is not committed yet".to_owned())?.map_err(|error| error.to_string())?;
         if outcome != ApplyOutcome::Done {
-            return Err(format!("placement {} was not taken: {outcome:?}", placed.placement));
+            return Err(format!("placement {} was rejected: {outcome:?}", placed.placement));
         }
     }
     let changed = replica.group().change_voters_in(placed.term, voters).await;

@@ -70,7 +70,7 @@ impl CursorApi {
         let (release, finish) = (request.release, request.finish);
         let note = request.note.map(|note| Note { number: note.number, text: note.text });
         if let Some(bytes) = note.as_ref().map(|note| note.text.len()).filter(|bytes| *bytes > NOTE_BYTES_MAX) {
-            let text = format!("`note` has {bytes} bytes; it may have {NOTE_BYTES_MAX}");
+            let text = format!("`note` has {bytes} bytes, which exceeds the maximum of {NOTE_BYTES_MAX}");
             return Err(WireError::new(Reason::InvalidArgument, text));
         }
         let counts = reader_counts(request.counts.as_ref());

@@ -170,7 +170,7 @@ fn loaded(stored: StoredBatch) -> LoadedBatch {
 /// The cursor of a consumer group that has no owner yet.
 fn cursor(position: GroupPosition, note: String) -> Result<CursorChange, WireError> {
     if note.len() > NOTE_BYTES_MAX {
-        let text = format!("`note` has {} bytes; it may have {NOTE_BYTES_MAX}", note.len());
+        let text = format!("`note` has {} bytes, which exceeds the maximum of {NOTE_BYTES_MAX}", note.len());
         return Err(WireError::new(Reason::InvalidArgument, text));
     }
     let note = Note { number: u64::from(!note.is_empty()), text: note.into() };

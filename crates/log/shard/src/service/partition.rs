@@ -100,7 +100,10 @@ fn checked(replica: &Replica, commits: Vec<OffsetCommit>) -> Result<Vec<(Partiti
     if added > 0
         && added + replica.state().with(|state| state.cursors().metadata_bytes()) > METADATA_BYTES_PER_SHARD_MAX
     {
-        let text = format!("the texts of all commits in a shard may have {METADATA_BYTES_PER_SHARD_MAX} bytes");
+        let text = format!(
+            "the metadata of all committed offsets in this shard would exceed the maximum of \
+             {METADATA_BYTES_PER_SHARD_MAX} bytes"
+        );
         return Err(WireError::new(Reason::LimitExceeded, text));
     }
     commits.into_iter().map(|commit| parse_commit(commit, &own)).collect()
@@ -111,7 +114,12 @@ pub(super) fn parse_commit(commit: OffsetCommit, own: &Range<Partition>) -> Resu
     let OffsetCommit { partition, offset, metadata } = commit;
     let partition =
         Partition::try_from(partition).ok().filter(|it| own.contains(it) && metadata.len() <= COMMIT_TEXT_BYTES_MAX);
-    let invalid = || WireError::new(Reason::InvalidArgument, "a commit is of another shard, or its text is too long");
+    let invalid = || {
+        WireError::new(
+            Reason::InvalidArgument,
+            "a committed offset belongs to another shard, or its metadata is too long",
+        )
+    };
     Ok((partition.ok_or_else(invalid)?, Commit { offset, metadata }))
 }
 

@@ -21,7 +21,7 @@ pub(super) fn start_position(position: Option<&v1::Position>) -> Result<StartPos
         Some(At::AtIndex(index)) => Ok(StartPosition::AtIndex(*index)),
         None => Err(WireError::new(
             Reason::InvalidArgument,
-            "`position` is missing: say trim_horizon, latest, a sequence number, a time or an index",
+            "`position` is missing: specify trim_horizon, latest, a sequence number, a time or an index",
         )),
     }
 }

@@ -139,7 +139,8 @@ impl QueueShardApi {
         let receipts: Option<Vec<_>> =
             receipts.iter().map(|text| Some(receipt_of(text, spec.generation, &replica)).filter(is_of_queue)).collect();
         let receipts = receipts.filter(|receipts| receipts.len() <= RECEIPTS_MAX);
-        let receipts = receipts.ok_or_else(|| invalid("the receipts are too many, or not of this queue and shard"))?;
+        let receipts = receipts
+            .ok_or_else(|| invalid("there are too many receipts, or they do not belong to this queue and shard"))?;
         let settled = replica.settle(spec, receipts, verdict).await.map_err(|error| self.error(&replica, error))?;
         let failed = (0..).zip(settled).filter_map(|(index, settled)| Some(to_failure(index, settled.err()?)));
         Ok(v1::ReceiptsResponse { failed: failed.collect() })
@@ -227,7 +228,7 @@ fn known_queues(known: Option<v1::KnownQueues>) -> Result<KnownQueues, WireError
     let v1::KnownQueues { generations, revision } = known.unwrap_or_default();
     match generations.len() {
         ..=KNOWN_MAX => Ok(KnownQueues { generations, revision }),
-        _ => Err(invalid("`known` names too many queues")),
+        _ => Err(invalid("`known` lists too many queues")),
     }
 }
 

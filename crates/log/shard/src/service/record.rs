@@ -207,7 +207,8 @@ fn subscriber(name: String) -> Result<Option<String>, WireError> {
         0 => Ok(None),
         1..=SUBSCRIBER_BYTES_MAX => Ok(Some(name)),
         bytes => {
-            let message = format!("`subscriber` has {bytes} bytes; it may have {SUBSCRIBER_BYTES_MAX}");
+            let message =
+                format!("`subscriber` has {bytes} bytes, which exceeds the maximum of {SUBSCRIBER_BYTES_MAX}");
             Err(WireError::new(Reason::InvalidArgument, message))
         }
     }

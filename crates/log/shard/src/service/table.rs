@@ -47,7 +47,7 @@ impl TableApi {
         // Below feature level 4 this operation is a read, and its caller may not know of a higher level yet.
         let is_below_level_4 = call.operation == Operation::UpdateContinuousBackups.name();
         let (_, TableRequest::Read(read)) = parse(&call, is_below_level_4)? else {
-            return Err(invalid("the operation writes; use WriteTables"));
+            return Err(invalid("this is a write operation; use WriteTables"));
         };
         let answer = replica.read_tables(&read).await.map_err(|error| self.check.read_error(&replica, error))?;
         Ok(ReadTablesResponse { answer: Some(to_message(answer)) })
@@ -66,7 +66,7 @@ impl TableApi {
         let is_below_level_4 = replica.node().feature_level() < FeatureLevel::MANAGED_JOBS;
         let write = |call| match parse(&call, is_below_level_4)? {
             (operation, TableRequest::Write(write)) if operation.changes_table() == changes_tables => Ok(write),
-            (operation, _) => Err(invalid(format!("{} belongs to another method", operation.name()))),
+            (operation, _) => Err(invalid(format!("{} is not supported by this method", operation.name()))),
         };
         let writes: Vec<_> = decoding(bytes, || request.calls.into_iter().map(write).collect::<Result<_, _>>())?;
         let answers = replica.write_tables(writes).await.map_err(|error| self.check.append_error(&replica, error))?;

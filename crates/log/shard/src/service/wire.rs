@@ -73,10 +73,11 @@ pub(super) fn find(
 /// The answer for a shard that does not run here.
 pub(super) fn absent(directory: &dyn Directory, stream: StreamId, shard: ShardId, expected: bool) -> WireError {
     match directory.locate(stream, shard) {
-        _ if expected => WireError::new(Reason::Unavailable, format!("{shard} is just being opened on this node")),
-        Located::StreamUnknown => {
-            WireError::new(Reason::StreamNotFound, format!("there is no stream with id {stream} (any more)"))
-        }
+        _ if expected => WireError::new(Reason::Unavailable, format!("{shard} is still opening on this node")),
+        Located::StreamUnknown => WireError::new(
+            Reason::StreamNotFound,
+            format!("the stream with id {stream} does not exist, or has been deleted"),
+        ),
         Located::ShardUnknown => {
             WireError::new(Reason::ShardNotFound, format!("the stream with id {stream} has no {shard}"))
         }
@@ -174,17 +175,17 @@ mod tests {
             (AppendError::Closed, "SHARD_CLOSED | the shard is closed for writes: refresh the routing | children=8,9"),
             (
                 AppendError::OutOfOrder { sequence: 9, expected: 7 },
-                "OUT_OF_ORDER | the producer's batch 9 leaves a gap: 7 comes next | expected_sequence=7",
+                "OUT_OF_ORDER | the producer's batch 9 is out of order: expected batch 7 | expected_sequence=7",
             ),
             (
                 AppendError::TooOld { sequence: 3 },
-                "TOO_OLD | the producer's batch 3 is too old: whether it was taken is no longer known | ",
+                "TOO_OLD | the producer's batch 3 is too old: the shard no longer knows whether it was written | ",
             ),
             (
                 AppendError::Throttled { scope: "the shard", limit_bytes: 16 },
-                "THROTTLED | the shard has 16 bytes on their way to commit, its limit: try again after a moment | ",
+                "THROTTLED | the shard has reached its limit of 16 uncommitted bytes: try again shortly | ",
             ),
-            (AppendError::DiskFull, "DISK_FULL | the disk has no room for writes | "),
+            (AppendError::DiskFull, "DISK_FULL | the disk is full | "),
             (AppendError::Timeout { waited: Duration::from_secs(10) }, "TIMEOUT | no commit within 10s | "),
         ];
         for (error, expected) in cases {
@@ -195,7 +196,10 @@ mod tests {
     #[test]
     fn a_shard_on_another_node_is_distinguished_from_one_that_does_not_exist() {
         let ask = |located, expected| told(&absent(&Fixed(located), StreamId(4), ShardId(7), expected));
-        assert_eq!(ask(Located::StreamUnknown, false), "STREAM_NOT_FOUND | there is no stream with id 4 (any more) | ");
+        assert_eq!(
+            ask(Located::StreamUnknown, false),
+            "STREAM_NOT_FOUND | the stream with id 4 does not exist, or has been deleted | "
+        );
         assert_eq!(
             ask(Located::ShardUnknown, false),
             "SHARD_NOT_FOUND | the stream with id 4 has no shardId-000000000007 | "
@@ -206,7 +210,7 @@ mod tests {
         );
         assert_eq!(
             ask(Located::Elsewhere { leader: None }, true),
-            "UNAVAILABLE | shardId-000000000007 is just being opened on this node | "
+            "UNAVAILABLE | shardId-000000000007 is still opening on this node | "
         );
     }
 }

@@ -169,7 +169,7 @@ impl Ledger {
     /// The ledger in the result of [`Self::save_with`], and the rest of the checkpoint.
     pub(crate) fn split(saved: &[u8]) -> Result<(Option<Ledger>, &[u8]), String> {
         let Some((&SAVED_WITH_LEDGER, mut rest)) = saved.split_first() else { return Ok((None, saved)) };
-        let mut number = || rest.try_get_u64_le().map_err(|_| "the saved sizes of a shard are cut off".to_owned());
+        let mut number = || rest.try_get_u64_le().map_err(|_| "the saved sizes of a shard are truncated".to_owned());
         let mut ledger = Ledger { trimmed: number()?, spans: Vec::new() };
         for _ in 0..number()? {
             ledger.spans.push(Span {

@@ -86,7 +86,7 @@ impl TablesState {
         let Some((&SAVED_WITH_TABLES, mut rest)) = saved.split_first() else {
             return Ok((TablesState::default(), saved));
         };
-        let cut_off = || "the saved lease tables are cut off".to_owned();
+        let cut_off = || "the saved lease tables are truncated".to_owned();
         let mut number = || rest.try_get_u64_le().map_err(|_| cut_off());
         let (applied, trimmed, mark, bytes_since_mark) = (number()?, number()?, number()?, number()?);
         let length = usize::try_from(number()?).map_err(|_| cut_off())?;

@@ -44,7 +44,9 @@ impl Replica {
         let shard = spec.topic.clone().ok_or(ReadError::NoPartition)?;
         // The caller's catalog may be newer than this node's.
         if !spec.was_opened() {
-            return Err(ReadError::Unavailable { reason: "its node does not know yet that it is open".to_owned() });
+            return Err(ReadError::Unavailable {
+                reason: "this node has not yet learned that the shard is open".to_owned(),
+            });
         }
         let (extent, ends) = self.state().with(|state| (state.extent(), state.partitions().all(&shard)));
         let view = TopicView { replica: self, shard, extent, ends };

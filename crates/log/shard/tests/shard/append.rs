@@ -123,7 +123,7 @@ async fn writers_that_come_before_the_shard_opens_wait_a_moment_in_order() {
     cluster.apply(std::slice::from_ref(&child));
     let shard = cluster.leader(1).await;
     let refused = append_tagged(&shard, "a", 1).await.unwrap_err();
-    assert_eq!(refused.to_string(), "the shard cannot take writes now: it is not open for writes yet");
+    assert_eq!(refused.to_string(), "the shard cannot accept writes now: it is not open for writes yet");
     let early = tokio::spawn({
         let shard = shard.clone();
         async move { append_tagged(&shard, "a", 1).await }

@@ -149,7 +149,7 @@ async fn names_have_bounds() {
     assert_eq!(tail(&cluster, 1, named("c", 1)).await.unwrap_err().reason, Reason::LimitExceeded);
     let _unnamed = tail(&cluster, 1, named("", 0)).await.unwrap();
     let long = tail(&cluster, 1, named(&"x".repeat(513), 1)).await.unwrap_err();
-    assert_eq!(long.message, "`subscriber` has 513 bytes; it may have 512");
+    assert_eq!(long.message, "`subscriber` has 513 bytes, which exceeds the maximum of 512");
 }
 
 #[tokio::test(flavor = "multi_thread")]
