@@ -133,7 +133,7 @@ fn save_addresses(node: &Node, problems: &Problems) {
 /// Tells operators if the cluster reaches this node at another address than the one that this node gives.
 fn note_address(given: &str, problems: &Problems, home: Option<&str>) {
     let problem = home.filter(|home| *home != given).map(|home| {
-        format!("other nodes do not reach this one at {given}, and go on using {home}: correct `advertise_peer`")
+        format!("other nodes cannot reach this node at {given}, and are still using {home}: correct `advertise_peer`")
     });
     problems.set("address", problem);
 }

@@ -42,14 +42,14 @@ pub(crate) async fn run(forwarder: Arc<Forwarder>) {
 fn logs_in_doubt(me: NodeId, doubts: &BTreeMap<GroupId, BTreeSet<NodeId>>) -> Incident {
     let nodes: BTreeSet<NodeId> = doubts.values().flatten().copied().collect();
     let nodes = nodes.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ");
-    let what = format!("{} groups continue from the most complete log, which node {me} has", doubts.len());
-    let why = format!("the logs of these nodes cannot prove that they are complete: {nodes}");
+    let what = format!("{} groups continue from the most complete log, which is on node {me}", doubts.len());
+    let why = format!("these nodes cannot prove that their logs are complete: {nodes}");
     Incident::new(IncidentKind::LogsInDoubt, me, &what, &why)
 }
 
 fn entries_withdrawn(me: NodeId, files: &[String]) -> Incident {
     let what = format!("node {me} had to withdraw committed entries; their records are in {}", files.join(", "));
-    Incident::new(IncidentKind::EntriesWithdrawn, me, &what, "a leader without them was elected")
+    Incident::new(IncidentKind::EntriesWithdrawn, me, &what, "the newly elected leader did not have them")
 }
 
 /// Returns false if there is no leader, or a node of an earlier version, which knows no such events.

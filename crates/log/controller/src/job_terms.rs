@@ -135,14 +135,14 @@ impl Terms {
     /// Ends the hold of a move, and waits until the leader knows it. Returns whether there was one.
     pub(crate) async fn confirm_move(&self, deadline: Instant) -> Result<bool, WireError> {
         if self.of_leader.borrow().is_none() {
-            return Err(not_upgraded(Reason::InUse, "confirmations of a move"));
+            return Err(not_upgraded(Reason::InUse, "move confirmations"));
         }
         let before = *self.moves.borrow();
         self.merge(before.confirmed());
         self.save().map_err(|error| WireError::new(Reason::Internal, error.to_string()))?;
         let mut of_leader = self.of_leader.subscribe();
         let known = of_leader.wait_for(|moves| moves.is_some_and(|moves| !moves.holds_jobs()));
-        let late = "the move is confirmed on this node; the others follow once the controller has a leader";
+        let late = "the move is confirmed on this node; the other nodes will follow once the controller has a leader";
         timeout_at(deadline, known)
             .await
             .map(|_| before.holds_jobs())
@@ -202,8 +202,11 @@ fn shows_hold(log: &EventLog) -> bool {
 fn incident(me: NodeId, moves: Moves) -> Incident {
     match moves.holds_jobs() {
         true => Incident::new(IncidentKind::JobsHeld, me, JOBS_HELD, ""),
-        false => {
-            Incident::new(IncidentKind::MoveConfirmed, me, "the move of the cluster is confirmed, and jobs go on", "")
-        }
+        false => Incident::new(
+            IncidentKind::MoveConfirmed,
+            me,
+            "the cluster's move was confirmed, and jobs have resumed",
+            "",
+        ),
     }
 }

@@ -115,7 +115,7 @@ async fn record(forwarder: Arc<Forwarder>, ended: Arc<Leaderless>, lasted: Durat
     let deadline = Instant::now() + RECORD_TIMEOUT;
     if let Err(error) = execute(&forwarder, &CatalogOperation::NoteIncident { incident }, deadline).await {
         // While nodes of an earlier version run, there are no such events.
-        info!(error = error.message, "the event log does not tell that the controller had no leader");
+        info!(error = error.message, "cannot record in the event log that the controller had no leader");
     }
 }
 
@@ -160,7 +160,7 @@ async fn ask(dialer: &Dialer, address: &str, brief: SurveyRequest) -> Heard {
         Ok(Err(status)) => {
             certificate_fault(&status).map_or_else(|| Heard::Nothing(cause(&status)), Heard::WrongCertificate)
         }
-        Err(_) => Heard::Nothing(format!("no answer within {ANSWER_TIMEOUT:?}")),
+        Err(_) => Heard::Nothing(format!("no response within {ANSWER_TIMEOUT:?}")),
     }
 }
 
@@ -171,8 +171,9 @@ pub(crate) fn certificate_fault(status: &Status) -> Option<String> {
     let fault = ["certificate", "TLS", "fatal alert"].iter().any(|part| cause.contains(part));
     let alert = cause.split_once("fatal alert: ").map(|(_, alert)| {
         format!(
-            "the other side refuses this node's certificate ({alert}): give this node one that the cluster's authority \
-         signed, for clients and for servers (`tls.certificate`, `tls.key`)"
+            "the other node rejected this node's certificate ({alert}): use a certificate that is signed by the \
+             cluster's certificate authority, and valid for both client and server authentication (`tls.certificate`, \
+             `tls.key`)"
         )
     });
     (is_transport && fault).then(|| alert.unwrap_or(cause))

@@ -158,7 +158,7 @@ async fn a_lost_node_is_removed_and_its_id_never_comes_back() {
     cluster.cluster(1).remove_node(RemoveNodeRequest { node_id: 4 }).await.unwrap();
     cluster.add(4, &[1, 2, 3]).await;
     cluster.start(4).await;
-    assert!(cluster.refused(4).await.contains("never reused"));
+    assert!(cluster.refused(4).await.contains("cannot be reused"));
 }
 
 /// A supervisor restarts the node whenever it ends, and each start tries to register it again.

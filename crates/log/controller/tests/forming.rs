@@ -32,7 +32,7 @@ async fn nothing_forms_before_every_seed_has_started() {
     cluster.start(1).await;
     cluster.start(2).await;
     let mut membership = cluster.handle(1).membership();
-    let waits = |now: &Membership| format!("{now:?}").contains("when all seeds have started");
+    let waits = |now: &Membership| format!("{now:?}").contains("once all seeds have started");
     membership.wait_for(waits).await.map(drop).unwrap();
     cluster.start(3).await;
     cluster.all_joined().await;
@@ -98,8 +98,8 @@ async fn another_disk_under_a_known_id_is_refused_with_what_to_do() {
     let reason = cluster.refused(2).await;
     assert_eq!(
         reason,
-        "node 2 is registered with another disk: give the new one an unused --node-id, and run \
-         `thalweg admin remove 2` if the old disk is gone"
+        "node 2 is registered with another disk: start the new disk with an unused --node-id, and run `thalweg admin \
+         remove 2` if the old disk is lost"
     );
 }
 

@@ -48,7 +48,7 @@ async fn refusals_carry_a_reason_and_the_catalogs_words() {
     let mut streams = cluster.streams(2);
     streams.create_stream(create("orders", 1)).await.unwrap();
     let (code, words) = reason(streams.create_stream(create("orders", 1)).await);
-    assert_eq!((code, &*words), (Reason::AlreadyExists, "stream `orders` exists already"));
+    assert_eq!((code, &*words), (Reason::AlreadyExists, "stream `orders` already exists"));
     assert_eq!(reason(streams.create_stream(create("bad name", 1)).await).0, Reason::InvalidArgument);
     assert_eq!(reason(streams.create_stream(create("big", 1_000_000)).await).0, Reason::LimitExceeded);
     assert_eq!(reason(streams.split_shard(split("none", 0)).await).0, Reason::StreamNotFound);

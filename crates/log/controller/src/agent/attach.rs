@@ -59,12 +59,12 @@ pub(crate) async fn follow(agent: &Agent, address: &str) -> Ended {
     let updates = match attached {
         Ok(Ok(updates)) => updates.into_inner(),
         Ok(Err(status)) => return status.into(),
-        Err(_) => return Ended { elsewhere: None, why: format!("no answer within {ATTACH_TIMEOUT:?}") },
+        Err(_) => return Ended { elsewhere: None, why: format!("no response within {ATTACH_TIMEOUT:?}") },
     };
     tokio::select! {
         ended = receive(agent, address, updates, &trust) => ended,
-        () = reporter.run(sender) => Ended { elsewhere: None, why: "the stream of reports broke".to_owned() },
-        () = leader_down(node) => Ended { elsewhere: None, why: "the leader's node answers no pings".to_owned() },
+        () = reporter.run(sender) => Ended { elsewhere: None, why: "the report stream was interrupted".to_owned() },
+        () = leader_down(node) => Ended { elsewhere: None, why: "pings to the leader are failing".to_owned() },
     }
 }
 
@@ -99,7 +99,7 @@ async fn receive(
             Err(status) => return status.into(),
         };
         if let Err(error) = node.terms.follow(&update) {
-            warn!(%error, "cannot save that the cluster has moved");
+            warn!(%error, "cannot persist that the cluster has moved");
             return Ended { elsewhere: None, why: error.to_string() };
         }
         let (decoded, outcome) = read(&update, &last_sent);

@@ -66,9 +66,9 @@ fn problem(mine: &str, seeds: &[(&str, SeedCluster)]) -> Option<String> {
     });
     let (seed, theirs) = other?;
     Some(format!(
-        "seed {seed} belongs to cluster {theirs}, but this node stays in cluster {mine}, which its data directory belongs \
-         to since an earlier start: to join the cluster of the seeds, start it with an empty data directory and a new \
-         node id; the streams of its present cluster are not moved. To stay, correct `seeds`"
+        "seed {seed} belongs to cluster {theirs}, but this node's data directory belongs to cluster {mine}, so the \
+         node stays in that cluster. To join the seed's cluster, start the node with an empty data directory and a new \
+         node id; existing streams are not moved. Otherwise, correct `seeds`"
     ))
 }
 
@@ -82,7 +82,12 @@ mod tests {
         assert_eq!(problem("ours", &[]), None);
         assert_eq!(problem("ours", &[("a:1", SeedCluster::Ours), ("b:1", SeedCluster::Unknown)]), None);
         let told = problem("ours", &[("a:1", SeedCluster::Unknown), ("b:1", theirs())]).unwrap();
-        assert!(told.starts_with("seed b:1 belongs to cluster theirs, but this node stays in cluster ours"), "{told}");
+        assert!(
+            told.starts_with(
+                "seed b:1 belongs to cluster theirs, but this node's data directory belongs to cluster ours"
+            ),
+            "{told}"
+        );
         assert!(told.contains("empty data directory"), "{told}");
     }
 }

@@ -177,7 +177,7 @@ async fn join_at(
             return Ok(Joined::NotNow);
         }
         Ok(Err(_)) | Err(_) => {
-            still_waiting(membership, false, format!("no answer from the controller at {leader}"));
+            still_waiting(membership, false, format!("no response from the controller at {leader}"));
             return Ok(Joined::NotNow);
         }
     };

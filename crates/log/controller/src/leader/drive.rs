@@ -49,10 +49,13 @@ pub(crate) async fn run(proposer: Arc<Proposer>) {
     };
     let mut status = group.status();
     while status.wait_for(|status| status.leading).await.is_ok() {
-        info!(node = %node.id(), "leads the controller");
+        info!(node = %node.id(), "this node now leads the controller");
         proposer.hub.begin();
         tokio::select! {
-            _ = status.wait_for(|status| !status.leading) => info!(node = %node.id(), "no longer leads the controller"),
+            _ = status.wait_for(|status| !status.leading) => info!(
+                node = %node.id(),
+                "this node no longer leads the controller"
+            ),
             _ = rounds(&proposer) => {}
             _ = follow_voters(&node.replica, &group) => {}
         }
@@ -157,7 +160,7 @@ impl Traffic {
         self.measured.look(catalog, &view.observed, at, parameters);
         let steps = on_demand::due(catalog, &self.measured, at, parameters);
         for step in &steps {
-            info!(stream = %step.stream, step = ?step.kind, why = %step.why, "starts a reshard of an on-demand stream");
+            info!(stream = %step.stream, step = ?step.kind, why = %step.why, "resharding an on-demand stream");
             self.measured.begin(catalog, step, at);
         }
         steps
@@ -199,8 +202,12 @@ async fn carry_out(proposer: &Proposer, commands: Vec<Command>, failures: &mut F
         match answer.map(|answer| answer.outcome) {
             Ok(Ok(_)) => debug!(command, "applied"),
             Ok(Err(refusal)) => debug!(command, %refusal, "refused"),
-            Err(error) if failures.is_news(&error.to_string()) => warn!(command, %error, "no answer"),
-            Err(error) => debug!(command, %error, "no answer"),
+            Err(error) if failures.is_news(&error.to_string()) => warn!(
+                command,
+                %error,
+                "a controller command did not complete"
+            ),
+            Err(error) => debug!(command, %error, "a controller command did not complete"),
         }
     }
 }
@@ -227,7 +234,7 @@ async fn follow_voters(replica: &ControllerReplica, group: &Group) {
         // Read the catalog after the term, so that older wanted voters are never proposed in a newer term.
         let wanted: BTreeSet<NodeId> = applied.borrow_and_update().controller_voters().iter().copied().collect();
         if !wanted.is_empty() && (wanted != present || wanted != made) {
-            info!(?present, ?wanted, "changes the controller's voters");
+            info!(?present, ?wanted, "changing the controller's voters");
             match group.change_voters_in(term, wanted.clone()).await {
                 Ok(()) => made = wanted,
                 Err(error) => warn!(%error, "cannot change the controller's voters yet"),

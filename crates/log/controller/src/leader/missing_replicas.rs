@@ -174,7 +174,7 @@ mod tests {
         world.recorded(0);
         assert_eq!(
             world.recorded(3),
-            ["under-replicated: 2 shards with fewer replicas than wanted, at least 1 of 3 present"]
+            ["under-replicated: 2 shards with fewer replicas than configured, at least 1 of 3 present"]
         );
         assert!(world.recorded(10).is_empty());
     }

@@ -33,10 +33,11 @@ pub(crate) enum Unanswered {
     // Not applied.
     #[error("this node does not lead the controller")]
     NotLeader { leader: Option<NodeId> },
-    #[error("the controller takes no commands: {0}")]
+    #[error("the controller cannot accept commands: {0}")]
     Unavailable(String),
     #[error(
-        "not all nodes are upgraded: this needs feature level {needs}, but some nodes may run a version that has only {has}"
+        "not all nodes are upgraded: this needs feature level {needs}, but some nodes may run a version that supports \
+         only level {has}"
     )]
     TooNew { needs: FeatureLevel, has: FeatureLevel },
     // Perhaps applied.
@@ -50,7 +51,7 @@ impl From<ProposeError> for Unanswered {
             ProposeError::NotLeader { leader } => Unanswered::NotLeader { leader },
             ProposeError::OutcomeUnknown { reason } => Unanswered::Unknown(reason),
             ProposeError::Discarded => {
-                Unanswered::Unknown("leadership changed while the command was on its way".to_owned())
+                Unanswered::Unknown("leadership changed while the command was in flight".to_owned())
             }
             definite => Unanswered::Unavailable(definite.to_string()),
         }
@@ -82,7 +83,7 @@ impl Proposer {
     /// it is 0, so that nothing counts as expired.
     fn agreed_time(&self) -> UnixMillis {
         self.steady_clock.now().unwrap_or_else(|why| {
-            tracing::warn!(%why, "the time is uncertain, so no records count as expired");
+            tracing::warn!(%why, "the clock cannot be trusted, so no records are treated as expired");
             UnixMillis(0)
         })
     }

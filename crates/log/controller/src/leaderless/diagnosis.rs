@@ -81,13 +81,14 @@ pub(crate) fn diagnose(facts: &Facts) -> Diagnosis {
             Some(Heard::Node(disk)) => disk,
             Some(Heard::WrongCertificate(why)) => {
                 obstacles.insert(*voter, Obstacle::Certificate);
-                texts.push(format!("node {voter} at {address} and this node cannot use TLS with each other: {why}"));
+                texts
+                    .push(format!("this node cannot establish a TLS connection with node {voter} at {address}: {why}"));
                 continue;
             }
             other => {
-                let why = if let Some(Heard::Nothing(why)) = other { why } else { "it was not asked" };
+                let why = if let Some(Heard::Nothing(why)) = other { why } else { "it was not queried" };
                 obstacles.insert(*voter, Obstacle::Silent);
-                texts.push(format!("node {voter} does not answer at {address} ({why})"));
+                texts.push(format!("node {voter} is not responding at {address} ({why})"));
                 continue;
             }
         };
@@ -101,7 +102,7 @@ pub(crate) fn diagnose(facts: &Facts) -> Diagnosis {
     }
     texts.extend(fenced.into_iter().map(|(why, nodes)| {
         let nodes = nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-        format!("fenced: {nodes} may not vote, because {why}")
+        format!("fenced: {nodes} cannot vote, because {why}")
     }));
     texts.push(remedy(facts, &obstacles));
     Diagnosis { obstacles, texts }
@@ -115,10 +116,13 @@ fn foreign(facts: &Facts, voter: NodeId, address: &str, disk: &Disk) -> Option<S
     let theirs = &disk.survey.cluster_id;
     if *theirs != facts.cluster_id {
         let theirs = if theirs.is_empty() { "no cluster" } else { theirs };
-        return Some(format!("node {} of {theirs} answers at {address}, the address of node {voter}", disk.node()));
+        return Some(format!(
+            "node {} of {theirs} responds at {address}, which is the address of node {voter}",
+            disk.node()
+        ));
     }
     if disk.node() != voter {
-        return Some(format!("node {} answers at {address}, the address of node {voter}", disk.node()));
+        return Some(format!("node {} responds at {address}, which is the address of node {voter}", disk.node()));
     }
     apart(&facts.own, disk)
 }
@@ -127,8 +131,8 @@ fn foreign(facts: &Facts, voter: NodeId, address: &str, disk: &Disk) -> Option<S
 pub(crate) fn fence_text(fence: Fence) -> Option<&'static str> {
     match fence {
         Fence::None => None,
-        Fence::InDoubt => Some("their logs cannot prove that they are complete"),
-        Fence::Gap => Some("acknowledged entries are missing there"),
+        Fence::InDoubt => Some("they cannot prove that their logs are complete"),
+        Fence::Gap => Some("acknowledged entries are missing from their logs"),
     }
 }
 
@@ -143,23 +147,24 @@ fn remedy(facts: &Facts, obstacles: &BTreeMap<NodeId, Obstacle>) -> String {
     let leads = |heard: &&Heard| matches!(heard, Heard::Node(disk) if disk.survey.leads_controller);
     if let Some(Heard::Node(leader)) = facts.heard.values().find(leads) {
         return format!(
-            "node {} leads the controller, but this node cannot follow it: compare the logs of both",
+            "node {} leads the controller, but this node cannot follow it: check the log output of both nodes",
             leader.node()
         );
     }
     if is_majority(able) {
-        return format!("{able} of the controller's {all} voters may vote, so a leader should follow soon");
+        return format!("{able} of the controller's {all} voters can vote, so a leader should be elected soon");
     }
     if is_majority(able + count(Obstacle::Certificate)) {
         return "correct `tls.certificate`, `tls.key` and `tls.authority`; `thalweg server --check` tests them"
             .to_owned();
     }
     if is_majority(able + count(Obstacle::Certificate) + count(Obstacle::Foreign) + count(Obstacle::Silent)) {
-        return "start the missing nodes with their disks, and correct addresses that lead elsewhere; only if their disks \
-                are lost for good, run `thalweg admin recover`"
+        return "start the missing nodes with their disks, and correct any addresses that point to the wrong node; run \
+                `thalweg admin recover` only if their disks are permanently lost"
             .to_owned();
     }
-    "run `thalweg admin recover`: it shows what each disk has and would lose, and asks before it changes anything"
+    "run `thalweg admin recover`: it shows what each disk contains and what would be lost, and asks for confirmation \
+     before it changes anything"
         .to_owned()
 }
 
@@ -209,7 +214,7 @@ mod tests {
         let mut leader = disk(3, SurveyFence::Unspecified);
         leader.survey.leads_controller = true;
         let cases = [
-            ("an election", heard(sound(2), sound(3)), "", "3 of the controller's 3 voters may vote"),
+            ("an election", heard(sound(2), sound(3)), "", "3 of the controller's 3 voters can vote"),
             ("only this node has no leader", heard(sound(2), Heard::Node(leader)), "", "node 3 leads the controller"),
             ("lost nodes", heard(silent(), silent()), "silent silent", "start the missing nodes with their disks"),
             ("wrong certificates", heard(certificate(), certificate()), "certificate certificate", "tls.certificate"),
@@ -229,10 +234,10 @@ mod tests {
                 "another cluster has the addresses",
                 heard(of_cluster("d", disk(2, SurveyFence::Unspecified)), silent()),
                 "foreign silent",
-                "correct addresses",
+                "correct any addresses",
             ),
-            ("another node has the address", heard(sound(3), silent()), "foreign silent", "correct addresses"),
-            ("a copy", heard(silent(), Heard::Node(copy)), "silent foreign", "correct addresses"),
+            ("another node has the address", heard(sound(3), silent()), "foreign silent", "correct any addresses"),
+            ("a copy", heard(silent(), Heard::Node(copy)), "silent foreign", "correct any addresses"),
         ];
         for (case, facts, obstacles, remedy) in cases {
             let found = diagnose(&facts);
@@ -247,7 +252,7 @@ mod tests {
     fn fenced_nodes_are_named_with_the_reason() {
         let facts = heard(fenced(2, SurveyFence::Gap), fenced(3, SurveyFence::Gap));
         let told = diagnose(&facts).texts.join("\n");
-        assert!(told.contains("fenced: 2, 3 may not vote, because acknowledged entries are missing"), "{told}");
+        assert!(told.contains("fenced: 2, 3 cannot vote, because acknowledged entries are missing"), "{told}");
         let own = Facts { own: disk(1, SurveyFence::InDoubt), ..heard(sound(2), sound(3)) };
         assert_eq!(diagnose(&own).obstacles, BTreeMap::from([(NodeId(1), Obstacle::Fenced)]), "this node counts, too");
     }

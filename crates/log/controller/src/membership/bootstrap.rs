@@ -48,7 +48,7 @@ pub(crate) async fn wait_for_cluster(node: &Node, membership: &watch::Sender<Mem
                     Decision::Form { founders }
                         if founders.len() == 1 && has_shared_seed(node) && began.elapsed() < SHARED_NAME_WAIT =>
                     {
-                        let reason = "the seeds lead to this node only; waiting for others to start";
+                        let reason = "the seeds resolve only to this node; waiting for other nodes to start";
                         wait(&node.keeper, membership, reason.to_owned(), pause).await;
                     }
                     Decision::Form { founders } => begin_forming(node, founders)?,
@@ -89,7 +89,7 @@ pub(crate) fn answer_form(node: &Node, request: FormRequest) -> FormResponse {
         None => false,
     };
     let accepted = node.keeper.update(accept).unwrap_or_else(|error| {
-        warn!(%error, "cannot accept the invitation to found a cluster");
+        warn!(%error, "cannot accept the invitation to form a cluster");
         false
     });
     let mine = node.keeper.get().cluster.map(|belonging| belonging.cluster_id);
@@ -175,7 +175,7 @@ fn begin_forming(node: &Node, founders: Vec<Member>) -> Result<(), Refused> {
 async fn invite_all(node: &Node, membership: &watch::Sender<Membership>, belonging: &Belonging) -> Result<(), Refused> {
     for founder in belonging.founders.iter().filter(|founder| founder.node != node.id()) {
         while !invite(&node.dialer, belonging, founder).await? {
-            let reason = format!("founder node {} at {} does not answer", founder.node, founder.peer_address);
+            let reason = format!("founding node {} at {} is not responding", founder.node, founder.peer_address);
             wait(&node.keeper, membership, reason, RETRY).await;
         }
     }
@@ -199,8 +199,8 @@ async fn invite(dialer: &Dialer, belonging: &Belonging, founder: &Member) -> Res
         return Ok(true);
     }
     Err(Refused(format!(
-        "node {} at {} refuses to form cluster {} (it belongs to `{}`): give all nodes the same seeds and start those \
-         of the unfinished cluster in empty data directories",
+        "node {} at {} refuses to form cluster {} (it belongs to `{}`): configure the same seeds on all nodes, and \
+         restart the nodes of the partially formed cluster with empty data directories",
         founder.node, founder.peer_address, belonging.cluster_id, answer.cluster_id
     )))
 }

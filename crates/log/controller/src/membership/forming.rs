@@ -72,7 +72,7 @@ pub(crate) fn decide(me: &LocalNode, seeds: &[Seed]) -> Result<Decision, Refused
     let candidates = candidates(me, &others);
     match candidates.first() {
         Some((_, first)) if first.node != me.node => {
-            Ok(Decision::Wait { reason: format!("node {} forms the cluster", first.node) })
+            Ok(Decision::Wait { reason: format!("waiting for node {} to form the cluster", first.node) })
         }
         _ => Ok(Decision::Form { founders: founders(candidates) }),
     }
@@ -80,7 +80,8 @@ pub(crate) fn decide(me: &LocalNode, seeds: &[Seed]) -> Result<Decision, Refused
 
 /// Why not every seed has answered; `None` if all have.
 fn unanswered(seeds: &[Seed]) -> Option<String> {
-    let fault = |seed: &Seed| Some(format!("no TLS with {}: {}", seed.address, seed.certificate_fault.as_ref()?));
+    let fault =
+        |seed: &Seed| Some(format!("cannot establish TLS with {}: {}", seed.address, seed.certificate_fault.as_ref()?));
     if let Some(fault) = seeds.iter().find_map(fault) {
         return Some(fault);
     }
@@ -91,10 +92,10 @@ fn unanswered(seeds: &[Seed]) -> Option<String> {
     let (other_ports, silent) = (without(true), without(false));
     match (other_ports.is_empty(), silent.is_empty()) {
         (false, _) => Some(format!(
-            "{other_ports} is not the peer port of a node: `seeds` has to name the `peer_address` of each node, not its \
+            "{other_ports} is not the peer port of a node: `seeds` must list the `peer_address` of each node, not its \
              `public_address`"
         )),
-        (true, false) => Some(format!("no answer from {silent}: a cluster is formed when all seeds have started")),
+        (true, false) => Some(format!("no response from {silent}: the cluster forms once all seeds have started")),
         (true, true) => None,
     }
 }
@@ -133,7 +134,7 @@ fn others<'a>(me: &LocalNode, seeds: &'a [Seed]) -> Result<BTreeMap<NodeId, (&'a
 }
 
 fn duplicate_node_id(node: NodeId, one: &str, other: &str) -> Refused {
-    Refused(format!("{one} and {other} both say they are node {node}: give each node its own --node-id"))
+    Refused(format!("{one} and {other} both claim to be node {node}: give each node its own --node-id"))
 }
 
 fn only_cluster(others: &BTreeMap<NodeId, (&str, &SeedAnswer)>) -> Result<Option<String>, Refused> {
@@ -141,7 +142,7 @@ fn only_cluster(others: &BTreeMap<NodeId, (&str, &SeedAnswer)>) -> Result<Option
     match clusters.len() {
         0 | 1 => Ok(clusters.first().map(|id| (*id).clone())),
         _ => Err(Refused(format!(
-            "the seeds belong to different clusters ({clusters:?}): name seeds of one cluster only"
+            "the seeds belong to different clusters ({clusters:?}): list the seeds of only one cluster"
         ))),
     }
 }
@@ -219,7 +220,7 @@ mod tests {
         let refused = decide(&me(2), &[other_disk]).unwrap_err();
         assert!(refused.0.contains("give each node its own --node-id"), "{refused}");
         let refused = decide(&me(1), &[seed(2, Some("a")), seed(3, Some("b"))]).unwrap_err();
-        assert!(refused.0.contains("seeds of one cluster only"), "{refused}");
+        assert!(refused.0.contains("seeds of only one cluster"), "{refused}");
     }
 
     #[test]
@@ -227,7 +228,7 @@ mod tests {
         let seeds = [seed(5, None), seed(6, None), seed(7, None)];
         let outsider = LocalNode { is_seed: false, ..me(1) };
         let waits = decide(&outsider, &seeds).unwrap();
-        assert_eq!(waits, Decision::Wait { reason: "node 5 forms the cluster".to_owned() });
+        assert_eq!(waits, Decision::Wait { reason: "waiting for node 5 to form the cluster".to_owned() });
         assert!(matches!(decide(&me(5), &seeds).unwrap(), Decision::Form { founders } if founders.len() == 3));
     }
 

@@ -110,7 +110,7 @@ pub(crate) async fn introduce(node: &Node) -> Result<(), Refused> {
             Some(why) => {
                 // The cluster may have been recovered since this node asked, with this node among the survivors.
                 recovery::before_groups_open(node).await?;
-                warn!(why, "another process runs as this node; waiting for it to end");
+                warn!(why, "another process is running as this node; waiting for it to exit");
             }
             None if others.is_subset(&answers.heard) || began.elapsed() >= ANSWERS_TIMEOUT => {
                 fence_if_behind(node, &answers).await?;
@@ -149,7 +149,8 @@ async fn ask_all(node: &Node, cluster_id: &str) -> Answers {
         let other = NodeId(answer.node_id);
         answers.heard.insert(other);
         if answer.is_stranger {
-            answers.stranger = Some(format!("it remembers a run of node {other} that never was in this cluster"));
+            answers.stranger =
+                Some(format!("this node's data refers to a run of node {other} that was never part of this cluster"));
         }
         let run = Run { starts: answer.known_starts, nonce: answer.known_token };
         if run.starts > 0 {
@@ -168,13 +169,13 @@ fn copy_of(node: &Node, identity: &Identity, address: &str, answer: &IntroduceRe
     let is_former = || place::former_addresses(identity, &node.options.seeds).any(|former| former == address);
     match node.place() {
         Place::Apart if is_former() => Some(format!(
-            "node {} of this cluster runs at {address}, which `seeds` does not name (to move node {id} here, name nodes of \
-             its cluster in `seeds`, and not its own old address)",
+            "node {} of this cluster is running at {address}, which is not in `seeds` (to move node {id} here, list \
+             other nodes of its cluster in `seeds`, and omit its own old address)",
             answer.node_id
         )),
         Place::Home if identity.home.is_some() && !answer.registered_address.is_empty() => {
             let elsewhere = (answer.registered_address != *here).then_some(&answer.registered_address)?;
-            Some(format!("the cluster has node {id} at {elsewhere}, where its newest data is"))
+            Some(format!("node {id} is registered at {elsewhere}, where its newest data is"))
         }
         _ => None,
     }
@@ -207,8 +208,8 @@ async fn fence_if_behind(node: &Node, answers: &Answers) -> Result<(), Refused> 
     let Some(missing) = found.next().or(answers.stranger.clone()) else { return Ok(()) };
     if node.place() != Place::Home {
         return Err(Refused(format!(
-            "{missing}. This data directory is an older copy of the one of node {}, and the node has another address now: \
-             start with an empty data directory and an unused node id",
+            "{missing}. This data directory is an older copy of node {}'s directory, and the node's address has \
+             changed: start with an empty data directory and an unused node id",
             node.id()
         )));
     }
@@ -220,7 +221,7 @@ fn missing(runs: &[OwnRun], known: &PeerRecord) -> Option<String> {
     let this = runs.last()?;
     if known.run.nonce == 0 && known.run.starts >= this.starts {
         return Some(format!(
-            "this is start {} of the directory, but others know start {}",
+            "this is start number {} of the data directory, but other nodes have already seen start number {}",
             this.starts, known.run.starts
         ));
     }
@@ -232,7 +233,7 @@ async fn fence(node: &Node, missing: &str, known: &[PeerRecord]) -> Result<(), R
         node = %node.id(),
         missing,
         "this data directory is older than what the node has acknowledged, for example because its disk was restored \
-         from a snapshot: replicas are fenced until their peers have sent them again what is missing"
+         from a snapshot: its replicas are fenced until they have recovered the missing entries from their peers"
     );
     let fenced = node.groups.fence_all(node.now().0).await;
     fenced.map_err(|error| Refused(format!("cannot fence the replicas of this node: {error}")))?;
@@ -260,16 +261,16 @@ fn note_place(node: &Node) {
     let former: BTreeSet<&str> = place::former_addresses(&identity, &node.options.seeds).collect();
     let former = former.into_iter().collect::<Vec<_>>().join(", ");
     warn!(
-        "the data of this cluster was last used at {former}, where no node answers. If those nodes start again, there are \
-         two clusters, and neither gets the records of the other"
+        "this cluster's data was last used at {former}, where no node is responding. If those nodes start again, there \
+         will be two separate clusters, and neither will receive the other's records"
     );
 }
 
 fn copied(node: &Node, why: &str) -> Refused {
     Refused(format!(
-        "{why}. This data directory is a copy of the one of node {}: stop the other process if this one is to replace \
-         it, or start this one with an empty data directory. A test copy needs a network in which it cannot reach the \
-         original",
+        "{why}. This data directory is a copy of node {}'s directory: to replace the other process, stop it first; \
+         otherwise, start this node with an empty data directory. Run a test copy only in a network from which it \
+         cannot reach the original",
         node.id()
     ))
 }
@@ -295,7 +296,7 @@ pub(crate) async fn answer(
     let (caller, run) = (NodeId(request.node_id), Run { starts: request.starts, nonce: request.token });
     if caller == node.id() {
         if !run.is_same(node.groups.run()) {
-            answer.copy_of = format!("node {caller} runs at {} already", node.options.advertised.peer_address);
+            answer.copy_of = format!("node {caller} is already running at {}", node.options.advertised.peer_address);
         }
         return answer;
     }
@@ -306,7 +307,7 @@ pub(crate) async fn answer(
         return answer;
     }
     if introducing.is_taken(caller, run) {
-        answer.copy_of = format!("another process starts as node {caller} at the same time");
+        answer.copy_of = format!("another process is starting as node {caller} at the same time");
         return answer;
     }
     let record = records(node).into_iter().find(|record| record.node == caller);
@@ -315,7 +316,7 @@ pub(crate) async fn answer(
     let is_connected = known_run.is_some_and(|known| known.is_same(run));
     if !is_connected && node.groups.is_alive(caller).await {
         let address = known.map_or("an unknown address", |known| &known.peer_address);
-        answer.copy_of = format!("node {caller} runs at {address} already");
+        answer.copy_of = format!("node {caller} is already running at {address}");
         return answer;
     }
     if let Some(known_run) = known_run.filter(|_| !is_connected) {
@@ -344,7 +345,11 @@ async fn compare_own_past(forwarder: &Forwarder, request: &IntroduceRequest, ans
         return;
     }
     if matches!(missing, Missing::Run(_)) && works_with_majority(forwarder).await {
-        warn!(caller = request.node_id, %missing, "a node that starts remembers what never was in this cluster");
+        warn!(
+            caller = request.node_id,
+            %missing,
+            "a starting node reports history that was never part of this cluster"
+        );
         answer.is_stranger = true;
         return;
     }
@@ -374,7 +379,7 @@ pub(crate) async fn save_records(node: Arc<Node>) {
 pub(crate) fn save_records_now(node: &Node) {
     let records = records(node).into_iter().map(Into::into).collect();
     if let Err(error) = node.keeper.update(|identity| identity.peers = records) {
-        warn!(%error, "cannot save what is known of the other nodes");
+        warn!(%error, "cannot persist the state of the other nodes");
     }
 }
 
@@ -417,8 +422,13 @@ pub(crate) async fn settle_missing_runs(forwarder: Arc<Forwarder>, mut missing: 
         let Some(known) = known else { continue };
         let Some(what) = past::missing(&node.keeper.get().runs, &known) else { continue };
         if works_with_majority(&forwarder).await {
-            warn!(other = %known.node, missing = %what, "a node remembers what never was in this cluster");
-            account_for(node, &[known]).unwrap_or_else(|error| warn!(%error, "cannot save that a run is settled"));
+            warn!(other = %known.node, missing = %what, "a node reports history that was never part of this cluster");
+            account_for(node, &[known]).unwrap_or_else(|error| {
+                warn!(
+                    %error,
+                    "cannot persist that a run has been accounted for"
+                )
+            });
         } else {
             fence_and_restart(node, what, known).await;
         }
@@ -468,7 +478,7 @@ mod tests {
         let known =
             |starts, durable_block| PeerRecord { node: NodeId(1), run: Run { starts, nonce: 0 }, durable_block };
         assert_eq!(missing(&runs, &known(4, 100)), None, "an ordinary restart");
-        assert!(missing(&runs, &known(5, 10)).unwrap().contains("start 5"), "a snapshot of an earlier run");
+        assert!(missing(&runs, &known(5, 10)).unwrap().contains("start number 5"), "a snapshot of an earlier run");
         assert!(missing(&runs, &known(4, 101)).unwrap().contains("block 101"), "a snapshot of the last run");
     }
 }

@@ -104,8 +104,8 @@ fn outcome(outcome: join_response::Outcome) -> JoinResponse {
 fn refused(refusal: &Refusal) -> String {
     match refusal {
         Refusal::NodeIncarnation { node } => format!(
-            "node {node} is registered with another disk: give the new one an unused --node-id, and run \
-             `thalweg admin remove {node}` if the old disk is gone"
+            "node {node} is registered with another disk: start the new disk with an unused --node-id, and run \
+             `thalweg admin remove {node}` if the old disk is lost"
         ),
         other => other.to_string(),
     }
@@ -113,16 +113,16 @@ fn refused(refusal: &Refusal) -> String {
 
 fn too_old(request: &JoinRequest, has: FeatureLevel, needs: FeatureLevel) -> String {
     format!(
-        "node {} runs a version with feature level {has}, but its cluster uses level {needs}: start it with the version \
-         of the other nodes",
+        "node {} runs a version with feature level {has}, but its cluster uses level {needs}: start it with the same \
+         version as the other nodes",
         request.node_id,
     )
 }
 
 fn wrong_cluster(request: &JoinRequest, here: NodeId, mine: &str) -> String {
     format!(
-        "node {} belongs to cluster {} and node {here} to {}: start it with seeds of its own cluster, or in an \
-         empty data directory to join this one",
+        "node {} belongs to cluster {}, but node {here} belongs to {}: start the joining node with seeds from its own \
+         cluster, or with an empty data directory to join this cluster",
         request.node_id, request.cluster_id, mine,
     )
 }

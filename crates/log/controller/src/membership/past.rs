@@ -44,10 +44,10 @@ pub(crate) fn begin(runs: &mut Vec<OwnRun>, run: OwnRun) {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Missing {
     /// Either this directory is older than the run, or the other node has worked with a copy of it.
-    #[error("run {0} of this node is missing here, but others have worked with it")]
+    #[error("other nodes have seen run {0} of this node, but this data directory has no record of it")]
     Run(Run),
     /// The other node has heard of the block from a run of this directory, so the loss is certainly here.
-    #[error("the log ended at block {ended_at}, but others know block {known}")]
+    #[error("the log ended at block {ended_at}, but other nodes have seen block {known}")]
     Blocks { ended_at: u64, known: u64 },
 }
 

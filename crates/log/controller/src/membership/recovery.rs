@@ -126,7 +126,7 @@ async fn leads_with_majority(replica: &ControllerReplica) -> bool {
 pub(crate) async fn form_recovered_cluster(node: &Node, request: RefoundRequest) -> RefoundResponse {
     let refused = |refused: String| RefoundResponse { refused, ..RefoundResponse::default() };
     if request.cluster_id != node.keeper.cluster_id() || node.keeper.get().recovery.is_some() {
-        return refused(format!("node {} is taking part in a recovery already", node.id()));
+        return refused(format!("node {} is already taking part in a recovery", node.id()));
     }
     let (catalog, mut events) = match newest(node).await {
         Ok(newest) => newest,
@@ -147,7 +147,12 @@ pub(crate) async fn form_recovered_cluster(node: &Node, request: RefoundRequest)
             groups: next.recovered_on(node.id()),
             catalog: Some(String::from_utf8_lossy(&next.encode_with(&events)).into_owned()),
         };
-        warn!(node = %node.id(), cluster = recovery.cluster_id, ?lost_nodes, "forms a new cluster without the lost nodes");
+        warn!(
+            node = %node.id(),
+            cluster = recovery.cluster_id,
+            ?lost_nodes,
+            "forming a new cluster without the lost nodes"
+        );
         if let Err(error) = save(&node.keeper, recovery) {
             return refused(error.0);
         }
@@ -285,7 +290,7 @@ fn save(keeper: &Keeper, recovery: PendingRecovery) -> Result<(), Refused> {
 pub(crate) async fn follow(node: &Node, cluster_id: &str) -> Result<bool, Refused> {
     let follows = node.keeper.get().cluster.is_some() && ask(node, cluster_id).await?;
     if follows {
-        info!(node = %node.id(), "the cluster was recovered; starting again to follow it");
+        info!(node = %node.id(), "the cluster was recovered; restarting to rejoin it");
         node.restart.send_replace(true);
     }
     Ok(follows)
@@ -301,7 +306,7 @@ pub(crate) async fn before_groups_open(node: &Node) -> Result<(), Refused> {
     while let Some(recovery) = node.keeper.get().recovery {
         match carry_out(node, recovery).await {
             Ok(()) => return Ok(()),
-            Err(error) => warn!(error, "cannot continue the groups of this node yet; trying again"),
+            Err(error) => warn!(error, "cannot resume this node's groups yet; trying again"),
         }
         sleep(ANSWER_TIMEOUT).await;
     }
@@ -347,7 +352,7 @@ async fn carry_out(node: &Node, recovery: PendingRecovery) -> Result<(), String>
     };
     node.keeper.update(follow).map_err(|error| error.to_string())?;
     node.name_cluster();
-    info!(node = %node.id(), groups = recovery.groups.len(), "continues after the recovery of the cluster");
+    info!(node = %node.id(), groups = recovery.groups.len(), "resuming after cluster recovery");
     Ok(())
 }
 

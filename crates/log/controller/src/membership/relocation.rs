@@ -91,10 +91,10 @@ fn judge(facts: &Facts<'_>) -> Result<Address, Refusal> {
         Answer::Caller => {}
         _ if *at_known == Answer::Caller => return Ok(Address::Known),
         Answer::Nothing | Answer::SameNode => {
-            return not_yet(format!("node {id} says that others reach it at {to}, but it does not answer there"));
+            return not_yet(format!("node {id} advertises {to}, but does not respond at that address"));
         }
         Answer::Peer(other) | Answer::OtherNode(other) => {
-            return not_yet(format!("node {id} says that others reach it at {to}, but node {other} answers there"));
+            return not_yet(format!("node {id} advertises {to}, but node {other} responds at that address"));
         }
     }
     if *at_known == Answer::Caller || is_gone && *at_known != Answer::SameNode {
@@ -102,14 +102,16 @@ fn judge(facts: &Facts<'_>) -> Result<Address, Refusal> {
     }
     if *at_known == Answer::SameNode {
         return Err(Refusal::Copy(format!(
-            "node {id} runs at {from}, and this process at {to} runs from a copy of its data: stop the other process if \
-             this one is to replace it, or start this one with an empty data directory and an unused node id"
+            "node {id} is running at {from}, and this process at {to} is running from a copy of its data: to replace \
+             the other process, stop it first; otherwise, start this node with an empty data directory and an unused \
+             node id"
         )));
     }
-    let moved_on = "the node is accepted here once nothing has answered there for `node_dead_after`";
+    let moved_on = "the new address is accepted once the registered address has been unreachable for `node_dead_after`";
     if !request.home.is_empty() && request.home != *from {
         return not_yet(format!(
-            "the cluster has node {id} at {from} since it left {}, so its newest data is there; {moved_on}",
+            "node {id} has been registered at {from} since it moved from {}, so its newest data is at {from}; \
+             {moved_on}",
             request.home
         ));
     }
@@ -120,8 +122,8 @@ fn judge(facts: &Facts<'_>) -> Result<Address, Refusal> {
     // Versions that do not tell their home do not tell their seeds either.
     if request.home.is_empty() || request.seeds_name_home {
         return not_yet(format!(
-            "the cluster has node {id} at {from}, which does not answer: to move the node to {to} at once, take {from} out \
-             of its `seeds` and start it again; otherwise {moved_on}"
+            "node {id} is registered at {from}, which is not responding: to move the node to {to} immediately, remove \
+             {from} from its `seeds` and restart it; otherwise {moved_on}"
         ));
     }
     Ok(Address::New)
@@ -149,18 +151,34 @@ mod tests {
         // Its home, whether its seeds name it, the state of the node, and what answers at the old and the new address.
         let cases = [
             ("old", false, active, Nothing, Caller, "", "moved, and its seeds were changed"),
-            ("old", true, active, Nothing, Caller, "take old out of its `seeds`", "perhaps a copy during maintenance"),
+            ("old", true, active, Nothing, Caller, "remove old from its `seeds`", "perhaps a copy during maintenance"),
             ("old", true, dead, Nothing, Caller, "", "moved, and the old address is silent for long"),
-            ("old", false, active, SameNode, Caller, "runs at old", "a copy beside its original"),
-            ("old", true, dead, SameNode, Caller, "runs at old", "a copy of a node that has just returned"),
+            ("old", false, active, SameNode, Caller, "is running at old", "a copy beside its original"),
+            ("old", true, dead, SameNode, Caller, "is running at old", "a copy of a node that has just returned"),
             ("old", true, active, Caller, Caller, "", "both names lead to the node"),
             ("old", false, active, OtherNode(2), Caller, "", "another node has the old address now"),
-            ("old", false, active, Nothing, Nothing, "does not answer there", "an address that leads nowhere"),
-            ("old", false, active, Nothing, OtherNode(2), "node 2 answers there", "an address of another node"),
+            (
+                "old",
+                false,
+                active,
+                Nothing,
+                Nothing,
+                "does not respond at that address",
+                "an address that leads nowhere",
+            ),
+            (
+                "old",
+                false,
+                active,
+                Nothing,
+                OtherNode(2),
+                "node 2 responds at that address",
+                "an address of another node",
+            ),
             ("old", true, active, Caller, OtherNode(2), "keeps", "an address that was mistyped"),
             ("old", true, active, Peer(2), Caller, "", "two volumes are swapped"),
-            ("older", false, active, Nothing, Caller, "since it left older", "data from before another move"),
-            ("", false, active, Nothing, Caller, "take old out of its `seeds`", "an earlier version"),
+            ("older", false, active, Nothing, Caller, "since it moved from older", "data from before another move"),
+            ("", false, active, Nothing, Caller, "remove old from its `seeds`", "an earlier version"),
             ("", false, dead, Nothing, Caller, "", "an earlier version, after a while"),
         ];
         for (home, seeds_name_home, state, at_known, at_new, expected, case) in cases {

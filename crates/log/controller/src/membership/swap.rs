@@ -35,8 +35,8 @@ impl Sightings {
     fn problem(&self, node: NodeId, stored: &str) -> Option<String> {
         let (address, other) = (self.elsewhere(node, stored)?, self.0.get(stored)?);
         Some(format!(
-            "the data directories or addresses of nodes {node} and {other} are swapped: node {node} answers at {address}, \
-             and node {other} at {stored}. If they do not become ready, stop both and swap them back"
+            "the data directories or addresses of nodes {node} and {other} are swapped: node {node} responds at \
+             {address}, and node {other} at {stored}. If they do not become ready, stop both and swap them back"
         ))
     }
 }

@@ -28,7 +28,8 @@ impl ClusterApi {
             (true, true) => (self.node().random.access_key_id(), self.node().random.access_key_secret()),
             (false, false) => (id, secret),
             _ => {
-                let message = "give both the id and the secret of an access key, or neither to have them drawn";
+                let message =
+                    "specify both the id and the secret of the access key, or omit both to have them generated";
                 return Err(WireError::new(Reason::InvalidArgument, message));
             }
         };

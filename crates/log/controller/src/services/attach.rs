@@ -58,7 +58,7 @@ pub(crate) async fn begin(
     mut reports: Streaming<Report>,
 ) -> Result<Updates, Status> {
     let first = match tokio::time::timeout(FIRST_REPORT_TIMEOUT, reports.message()).await {
-        Ok(first) => first?.ok_or_else(|| Status::invalid_argument("an Attach begins with a report"))?,
+        Ok(first) => first?.ok_or_else(|| Status::invalid_argument("an Attach call must begin with a report"))?,
         Err(_) => return Err(Status::deadline_exceeded("no report arrived in time")),
     };
     let node = &proposer.node;

@@ -53,7 +53,8 @@ impl BackupApi {
             return Err(refusals::wire_error(&Refusal::StreamStatus { stream: name, status, wanted }));
         }
         if stream.settings.partitions.is_some() && !request.knows_topics {
-            let text = format!("stream `{name}` is a topic, which this program cannot back up: upgrade it");
+            let text =
+                format!("stream `{name}` is a topic, which this client version cannot back up: upgrade the client");
             return Err(WireError::new(Reason::InvalidArgument, text));
         }
         Ok(GetStreamDefinitionResponse {
@@ -87,7 +88,7 @@ impl BackupApi {
             |image: &ClusterImage| (image.catalog.feature_level() >= FeatureLevel::MANAGED_JOBS).then_some(());
         let waited =
             wait::until(&self.streams.0.node.image, Instant::now() + UPGRADE_TIMEOUT, upgraded, |_| String::new());
-        waited.await.map_err(|_| not_upgraded(Reason::InUse, "restores of jobs"))
+        waited.await.map_err(|_| not_upgraded(Reason::InUse, "job restores"))
     }
 
     /// Addresses are not compared with `outgoing_hosts` here: a node does that before each use.
@@ -109,7 +110,9 @@ impl BackupApi {
         let invalid = |message: String| WireError::new(Reason::InvalidArgument, message);
         let definition = StreamDefinition::decode(&request.definition).map_err(|error| invalid(error.to_string()))?;
         if !(1..=SOURCE_CHARS_MAX).contains(&request.source.chars().count()) {
-            return Err(invalid(format!("`source` has to name the backup in 1 to {SOURCE_CHARS_MAX} characters")));
+            return Err(invalid(format!(
+                "`source` must identify the backup, and be 1 to {SOURCE_CHARS_MAX} characters long"
+            )));
         }
         if definition.groups.iter().any(|group| group.job.is_some()) {
             self.must_restore_jobs().await?;

@@ -64,7 +64,8 @@ impl ClusterApi {
             let late = |image: &ClusterImage| {
                 let (replicas, _) = present::load(image, node);
                 format!(
-                    "node {node} is marked dead; remove it again when its {replicas} replicas are rebuilt elsewhere"
+                    "node {node} is marked dead; repeat the removal when its {replicas} replicas have been rebuilt on \
+                     other nodes"
                 )
             };
             wait::until(&self.mutator.node.image, deadline, newer, late).await?;
@@ -193,8 +194,9 @@ impl ClusterService for ClusterApi {
             let group = image.catalog.shard(&stream, shard)?.group;
             (image.leader(group) == Some(to)).then_some(())
         };
-        let late =
-            |_: &ClusterImage| format!("node {to} does not lead {shard} of `{stream}` yet; the transfer continues");
+        let late = |_: &ClusterImage| {
+            format!("node {to} does not lead {shard} of `{stream}` yet; the transfer is still in progress")
+        };
         wait::until(&self.mutator.node.image, deadline, leads, late).await?;
         Ok(Response::new(TransferLeaderResponse {}))
     }

@@ -81,8 +81,8 @@ async fn ask_leader(node: &Node, query: &Query, deadline: Instant) -> Result<Eve
 async fn ask(dialer: &Dialer, query: &Query, address: &str) -> Result<read_events_response::Outcome, String> {
     let mut peer = dialer.peer(address).map_err(|error| error.to_string())?;
     let asked = tokio::time::timeout(query.wait + ANSWER_TIMEOUT, peer.read_events(query.request.clone())).await;
-    let answer = asked.map_err(|_| "no answer".to_owned())?.map_err(|status| status.message().to_owned())?;
-    answer.into_inner().outcome.ok_or_else(|| "an empty answer".to_owned())
+    let answer = asked.map_err(|_| "no response".to_owned())?.map_err(|status| status.message().to_owned())?;
+    answer.into_inner().outcome.ok_or_else(|| "empty response".to_owned())
 }
 
 fn unavailable(why: String) -> WireError {

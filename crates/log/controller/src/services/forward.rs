@@ -165,7 +165,7 @@ async fn attempt(
     let Some(address) = address else { return Attempt::NotNow("the controller has no leader".to_owned()) };
     match tokio::time::timeout_at(deadline, ask(&node.dialer, operation, &address)).await {
         Ok(attempt) => attempt,
-        Err(_) => Attempt::Unknown(format!("no answer from the controller at {address}")),
+        Err(_) => Attempt::Unknown(format!("no response from the controller at {address}")),
     }
 }
 
@@ -193,7 +193,7 @@ async fn ask(dialer: &Dialer, operation: &CatalogOperation, address: &str) -> At
         Some(execute_response::Outcome::Redirect(address)) => {
             Attempt::Elsewhere((!address.is_empty()).then_some(address))
         }
-        None => Attempt::Unknown("the controller gave an empty answer".to_owned()),
+        None => Attempt::Unknown("the controller sent an empty response".to_owned()),
     }
 }
 

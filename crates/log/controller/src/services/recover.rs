@@ -39,7 +39,7 @@ pub(super) async fn recover(
     let node = &forwarder.node;
     let cluster_id = node.keeper.cluster_id();
     if cluster_id.is_empty() {
-        return Err(refused("this node belongs to no cluster yet"));
+        return Err(refused("this node does not belong to a cluster yet"));
     }
     if wait::confirmed_by(forwarder, Instant::now() + HEALTH_TIMEOUT).await.is_ok() {
         return Err(refused("the controller has a leader, so there is nothing to recover; see `thalweg admin nodes`"));
@@ -52,7 +52,7 @@ pub(super) async fn recover(
     let left_out: BTreeSet<NodeId> = request.left_out.iter().copied().map(NodeId).collect();
     let disks = survey_all(node, &catalog, &cluster_id, &left_out).await?;
     let Some(plan) = plan(&disks, &left_out) else {
-        return Err(refused("no node that answers can restore the catalog: start a node that has it"));
+        return Err(refused("no reachable node can restore the catalog: start a node that has a copy of it"));
     };
     if let Some(leader) = plan.members.iter().find(|disk| disk.survey.leads_controller) {
         let (leader, address) = (leader.node(), &leader.address);
@@ -65,7 +65,10 @@ pub(super) async fn recover(
     let survivors: BTreeSet<NodeId> = plan.members.iter().map(|disk| disk.node()).collect();
     let confirmed: BTreeSet<NodeId> = request.survivors.iter().copied().map(NodeId).collect();
     if !confirmed.is_empty() && confirmed != survivors {
-        return Err(refused("other nodes answer than when the losses were listed: list them again"));
+        return Err(refused(
+            "the set of reachable nodes has changed since the recovery plan was shown: run the command again to see \
+             the new plan",
+        ));
     }
     let (founder, is_confirmed) = (plan.founder.node(), !confirmed.is_empty());
     let order = RefoundRequest {
@@ -133,19 +136,19 @@ async fn survey(dialer: &Dialer, address: &str) -> Result<Option<SurveyResponse>
     match timeout(SURVEY_TIMEOUT, peer.survey(SurveyRequest::default())).await {
         Ok(Ok(answer)) => Ok(Some(answer.into_inner())),
         Ok(Err(status)) if status.code() == Code::Unimplemented => {
-            Err(refused(&format!("the node at {address} runs an earlier version: install this one there first")))
+            Err(refused(&format!("the node at {address} runs an earlier version: upgrade it to this version first")))
         }
         Ok(Err(_)) | Err(_) => Ok(None),
     }
 }
 
 async fn ask_founder(dialer: &Dialer, address: &str, order: RefoundRequest) -> Result<RefoundResponse, WireError> {
-    let unknown = |why: String| WireError::new(Reason::OutcomeUnknown, format!("the founder at {address}: {why}"));
+    let unknown = |why: String| WireError::new(Reason::OutcomeUnknown, format!("founding node at {address}: {why}"));
     let mut peer = dialer.peer(address).map_err(|error| unknown(error.to_string()))?;
     match timeout(SURVEY_TIMEOUT, peer.refound(order)).await {
         Ok(Ok(answer)) => Ok(answer.into_inner()),
         Ok(Err(status)) => Err(unknown(status.message().to_owned())),
-        Err(_) => Err(unknown(format!("no answer within {SURVEY_TIMEOUT:?}"))),
+        Err(_) => Err(unknown(format!("no response within {SURVEY_TIMEOUT:?}"))),
     }
 }
 

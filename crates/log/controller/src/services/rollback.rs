@@ -24,7 +24,7 @@ impl ClusterApi {
         }
         let deadline = self.mutator.deadline();
         if wait::confirmed_by(&self.mutator.forwarder, deadline).await?.feature_level() < FeatureLevel::OWNERSHIP {
-            return Err(not_upgraded(Reason::InUse, "confirmations of a rollback"));
+            return Err(not_upgraded(Reason::InUse, "rollback confirmations"));
         }
         self.mutator.mutate(CatalogOperation::BeginRollback { request: request_id, offset_gap }, deadline).await?;
         Ok(ConfirmRollbackResponse {})

@@ -76,7 +76,8 @@ impl StreamApi {
         let late = |image: &ClusterImage| {
             let shards = image.catalog.stream(name).map_or(0, |stream| stream.shards.len());
             format!(
-                "stream `{name}` was created; its {shards} shards are still opening: describe it to see when they are"
+                "stream `{name}` was created, but its {shards} shards are still opening: describe the stream to see \
+                 when it is active"
             )
         };
         wait::until(&self.0.node.image, deadline, ready, late).await.map_err(WireError::under_way)??;
@@ -116,7 +117,7 @@ impl StreamApi {
 }
 
 fn still_runs(reshard: ReshardId) -> String {
-    format!("{reshard} has started and continues; list the shards to see when it has ended")
+    format!("{reshard} has started and is still in progress; list the shards to see when it has finished")
 }
 
 /// The children of a reshard that has ended. If they do not exist, the reshard was aborted.
@@ -135,7 +136,8 @@ fn opened(
     if shards.len() == children.len() {
         return Ok(shards);
     }
-    let message = "given up because most nodes of a shard, old or new, were lost; nothing has changed, try again later";
+    let message = "the reshard was aborted, because a parent or child shard lost a majority of its replicas; nothing \
+                   was changed, so try again later";
     Err(WireError::new(Reason::Unavailable, message))
 }
 

@@ -96,7 +96,10 @@ pub(crate) async fn seen(
 ) -> Result<(), WireError> {
     let look = |image: &ClusterImage| (image.catalog.revision() >= revision).then_some(());
     until(image, deadline, look, |image| {
-        format!("done, but this node's image is still at revision {} and not {revision}", image.catalog.revision())
+        format!(
+            "the change was applied, but this node's catalog is still at revision {} instead of {revision}",
+            image.catalog.revision()
+        )
     })
     .await
 }

@@ -110,10 +110,10 @@ fn founder<'a>(members: &[&'a Disk]) -> Option<&'a Disk> {
 pub(crate) fn apart(one: &Disk, other: &Disk) -> Option<String> {
     let (node, with) = (other.node(), one.node());
     if node == with {
-        return Some(format!("{} and {} both answer as node {node}", one.address, other.address));
+        return Some(format!("{} and {} both claim to be node {node}", one.address, other.address));
     }
     if knows_another(&one.survey, &other.survey) || knows_another(&other.survey, &one.survey) {
-        return Some(format!("nodes {with} and {node} have worked with other processes of these names: one is a copy"));
+        return Some(format!("nodes {with} and {node} disagree about each other's history: one is a copy"));
     }
     let index = one.survey.committed.min(other.survey.committed);
     let terms = [one, other].map(|disk| term_at(&disk.survey, index));
@@ -157,12 +157,17 @@ pub(crate) fn doubts(plan: &Plan<'_>, silent: &[NodeId]) -> Vec<String> {
     let mut doubts = Vec::new();
     if !silent.is_empty() {
         let silent = list(silent.iter().copied());
-        doubts.push(format!("{silent} do not answer: what only they have is lost; bring them back first if you can"));
+        doubts.push(format!(
+            "{silent} are not responding: data that exists only on them will be lost; bring them back first if you can"
+        ));
     }
     for (disk, _) in &plan.left_out {
         let newer = newer_shards(disk, &plan.members);
         if newer > 0 {
-            doubts.push(format!("node {} has newer entries of {newer} shards, which are lost", disk.node()));
+            doubts.push(format!(
+                "node {} has newer entries for {newer} shards, and those entries will be lost",
+                disk.node()
+            ));
         }
     }
     let has = |wanted: Fence| {
@@ -172,7 +177,8 @@ pub(crate) fn doubts(plan: &Plan<'_>, silent: &[NodeId]) -> Vec<String> {
     let (gaps, unclear) = (has(Fence::Gap), has(Fence::InDoubt));
     if !gaps.is_empty() {
         doubts.push(format!(
-            "{} lost records that they had acknowledged: those that no other node has are missing",
+            "{} lost records that they had acknowledged: any of these records that are not on another node will be \
+             missing",
             list(gaps)
         ));
     }
