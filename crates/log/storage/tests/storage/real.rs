@@ -350,7 +350,7 @@ fn a_store_that_met_damage_while_it_ran_is_set_aside_where_others_have_its_recor
     store.commit(&[Change::Meta { group: B, meta: Bytes::new() }]).expect("a damaged table costs space, not writes");
     drop(store);
     let refused = RocksStore::open_or_put_aside(&records, RocksOptions::default(), || 10).err().unwrap().to_string();
-    assert!(refused.contains("remove") && refused.contains("records"), "{refused}");
+    assert!(refused.contains("; delete ") && refused.contains("records"), "{refused}");
     let store = RocksStore::open_or_put_aside(&records, RocksOptions::default(), || u64::MAX).unwrap();
     assert_eq!(store.metas(), Ok(Vec::new()));
     drop(store);
