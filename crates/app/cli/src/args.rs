@@ -7,7 +7,7 @@ use thalweg_input::duration;
 #[expect(missing_docs, reason = "the help of each option describes it")]
 #[derive(Args, Clone, Debug, Default)]
 pub struct ConnectArgs {
-    /// The cluster, by its name in `thalweg context ls` [env: THALWEG_CONTEXT] [default: the current one]
+    /// The context to use, as listed by `thalweg context ls` [env: THALWEG_CONTEXT] [default: the current one]
     #[arg(long, value_name = "NAME", value_parser = crate::names::plain)]
     pub context: Option<String>,
     // `connection` reads the variable and the default. If clap did, it would show this option in every usage line.
@@ -25,17 +25,17 @@ pub struct ConnectArgs {
     pub tls_key: Option<std::path::PathBuf>,
 }
 
-const AUTHORITY_HELP: &str = "PEM file with the authorities whose certificates are trusted. With it, an endpoint \
-     without http:// means TLS [env: THALWEG_TLS_AUTHORITY] [default: those of this machine]";
-const CERTIFICATE_HELP: &str = "PEM file with the certificate to show to nodes that demand one \
-     [env: THALWEG_TLS_CERTIFICATE]";
-const KEY_HELP: &str = "PEM file with the private key of that certificate [env: THALWEG_TLS_KEY]";
-const ENDPOINT_HELP: &str = "Addresses of one or more nodes, for TLS as https://HOST:PORT; the client learns the others \
-     from them [env: THALWEG_ENDPOINT] [default: 127.0.0.1:4567]";
+const AUTHORITY_HELP: &str = "PEM file with the trusted CA certificates. If set, endpoints without http:// use TLS \
+    [env: THALWEG_TLS_AUTHORITY] [default: those of this machine]";
+const CERTIFICATE_HELP: &str =
+    "PEM file with the client certificate, for nodes that require one [env: THALWEG_TLS_CERTIFICATE]";
+const KEY_HELP: &str = "PEM file with the private key of the client certificate [env: THALWEG_TLS_KEY]";
+const ENDPOINT_HELP: &str = "Addresses of one or more nodes; use https://HOST:PORT for TLS. The other nodes are \
+    discovered automatically [env: THALWEG_ENDPOINT] [default: 127.0.0.1:4567]";
 const CREDENTIALS_HELP: &str = "File with the access key, for clusters that require one \
      [env: THALWEG_CREDENTIALS] [default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY]";
-const TIMEOUT_HELP: &str = "Time limit of the command; for commands that stream records, of each request to the \
-     cluster [default: 10s]";
+const TIMEOUT_HELP: &str =
+    "Timeout for the whole command, or for each request if the command streams records [default: 10s]";
 
 /// Lets a `delete` that never asks take `--yes` as the others do.
 #[derive(Args, Clone, Copy, Debug)]
@@ -58,6 +58,6 @@ pub struct OutputArgs {
 pub enum Format {
     /// Aligned columns
     Table,
-    /// One JSON object a line
+    /// One JSON object per line
     Json,
 }

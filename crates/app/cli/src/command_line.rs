@@ -145,13 +145,13 @@ fn tip_for_guess(error: &clap::Error, root: &Command, words: &[OsString]) -> Opt
         ("--since", _) if has("from") => "use '--from', as in '--from -1h' for the last hour",
         ("--from-beginning", _) if has("from") => "use '--from oldest'",
         ("--stream" | "--topic", ["queue" | "deliver" | "trigger", verb]) if !["create", "ls"].contains(verb) => {
-            "leave out the stream: the name is enough, because it is unique in the cluster"
+            "omit the stream: the name is enough, because it is unique in the cluster"
         }
         ("--json", _) if has("output") => "use '-o json'",
         ("version", []) => "use '--version'",
         ("read" | "get" | "cat", []) | ("read" | "cat", ["stream"]) => "to read records, use 'thalweg tail STREAM'",
         ("write" | "send", [] | ["stream"]) => "to write records, use 'thalweg put STREAM'",
-        ("delete" | "rm", []) => "name the kind of thing first; 'thalweg --help' lists them",
+        ("delete" | "rm", []) => "specify the resource type first; 'thalweg --help' lists the types",
         ("delete" | "rm" | "describe", ["video"]) => {
             "a video stream is also a stream, so the commands under 'thalweg stream' apply to it"
         }

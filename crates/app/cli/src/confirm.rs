@@ -22,7 +22,9 @@ pub fn by_word(change: &str, question: &str, word: &str, yes: bool) -> anyhow::R
         return Ok(());
     }
     if !std::io::stdin().is_terminal() {
-        return Err(Failure::usage(format!("cannot ask without a terminal: add --yes to {change}")).into());
+        return Err(
+            Failure::usage(format!("cannot ask for confirmation without a terminal: add --yes to {change}")).into()
+        );
     }
     eprint!("{question}");
     std::io::stderr().flush()?;

@@ -73,7 +73,9 @@ impl ConnectArgs {
         options.tls = context.tls_files()?;
         options.inner_domain = env::var(INNER_DOMAIN_VARIABLE).unwrap_or_default();
         Client::connect(options).map_err(|error| match error {
-            ConnectError::NoEndpoint => Failure::usage(format!("{source} names no node: give host:port")),
+            ConnectError::NoEndpoint => {
+                Failure::usage(format!("{source} is empty: specify at least one node as host:port"))
+            }
             ConnectError::BadEndpoint { .. } => Failure::usage(format!("{source}: {error}")),
         })
     }
@@ -96,9 +98,15 @@ impl Context {
         let identity = match (certificate, file(&self.tls_key, "THALWEG_TLS_KEY")) {
             (None, None) => None,
             (Some(certificate), Some(key)) => Some((certificate, key)),
-            (Some(_), None) => return Err(Failure::usage("--tls-certificate needs --tls-key, the file with its key")),
+            (Some(_), None) => {
+                return Err(Failure::usage(
+                    "--tls-certificate needs --tls-key, the file with the matching private key",
+                ));
+            }
             (None, Some(_)) => {
-                return Err(Failure::usage("--tls-key needs --tls-certificate, the file that it belongs to"));
+                return Err(Failure::usage(
+                    "--tls-key needs --tls-certificate, the file with the matching certificate",
+                ));
             }
         };
         Ok(TlsFiles { identity, authority: file(&self.tls_authority, "THALWEG_TLS_AUTHORITY") })
@@ -172,7 +180,7 @@ impl Connection {
     /// Refuses an ARN that means no stream of this cluster, or one that has another name here.
     async fn check_arn(&self, stream: &StreamArg) -> anyhow::Result<()> {
         let Some(arn) = stream.arn() else { return Ok(()) };
-        let scope = self.wait("asking for the cluster's account", self.cluster().arn_scope()).await?;
+        let scope = self.wait("fetching the cluster's account ID", self.cluster().arn_scope()).await?;
         Ok(arn_within(arn, &scope)?)
     }
 }
@@ -185,12 +193,13 @@ pub fn trouble(client: &Client, doing: impl Display) -> Option<String> {
 
 fn arn_within(arn: &StreamArn, scope: &ArnScope) -> Result<(), Failure> {
     if let Some(account) = scope.account.as_ref().filter(|account| **account != arn.account) {
-        let text = format!("`{arn}` belongs to account {}, and this cluster is account {account}", arn.account);
+        let text = format!("`{arn}` belongs to account {}, but this cluster is account {account}", arn.account);
         return Err(Failure::new(Exit::NotFound, text));
     }
     if scope.separate_region.as_ref().is_some_and(|home| *home != arn.region) {
         let (stream, region) = (&arn.stream, &arn.region);
-        let text = format!("each region of this cluster has streams of its own: name this one `{stream}@{region}`");
+        let text =
+            format!("this cluster keeps streams separate by region: refer to this stream as `{stream}@{region}`");
         return Err(Failure::new(Exit::Usage, text));
     }
     Ok(())

@@ -78,7 +78,7 @@ impl Contexts {
 
     /// Changes the file. Concurrent changes wait for each other, and a reader never sees half of one.
     pub fn change(change: impl FnOnce(&mut Contexts) -> Result<(), Failure>) -> anyhow::Result<()> {
-        let path = path().context("this user has no home directory for contexts: set HOME")?;
+        let path = path().context("cannot store contexts without a home directory: set HOME")?;
         let cannot_write = || format!("cannot write {}", path.display());
         let _lock = lock(&path).with_context(cannot_write)?;
         let mut contexts = Contexts::read(&path)?;
@@ -104,7 +104,7 @@ impl Contexts {
         if name == DEFAULT {
             return Ok(Context { endpoint: thalweg_client::environment::endpoints(""), ..Context::default() });
         }
-        let unknown = || format!("there is no context `{}`; `thalweg context ls` lists them", visible(name));
+        let unknown = || format!("context `{}` does not exist; `thalweg context ls` lists the contexts", visible(name));
         self.contexts.get(name).cloned().ok_or_else(|| Failure::new(Exit::NotFound, unknown()))
     }
 }
@@ -145,7 +145,7 @@ impl ConnectArgs {
             (Some(name), ..) => Ok(Choice::Named(name.clone())),
             _ if !self.endpoint.is_empty() => Ok(Choice::Endpoint),
             (None, Some(_), Some(_)) => Err(Failure::usage(format!(
-                "both {CONTEXT_VARIABLE} and {ENDPOINT_VARIABLE} name a cluster: unset one, or give --context"
+                "both {CONTEXT_VARIABLE} and {ENDPOINT_VARIABLE} are set: unset one, or use --context"
             ))),
             (None, Some(name), None) => Ok(Choice::Named(name)),
             (None, None, Some(_)) => Ok(Choice::Endpoint),
@@ -176,7 +176,7 @@ impl ConnectArgs {
         let mut words = env::args_os();
         let mut program = process::Command::new(env::current_exe()?);
         program.arg0(words.next().unwrap_or_default()).args(words).env(CONTEXT_VARIABLE, announced(contexts.current()));
-        Err(program.exec()).context("cannot start again with the current context; give --context")
+        Err(program.exec()).context("cannot restart the command with the current context; use --context")
     }
 }
 

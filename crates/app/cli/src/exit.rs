@@ -106,14 +106,14 @@ pub fn report_with(error: &anyhow::Error, own: OwnCauses) -> ExitCode {
 /// The lines that say what went wrong, and what to do next.
 fn said(error: &anyhow::Error, diagnosis: &Diagnosis) -> Vec<String> {
     let next = match error.downcast_ref::<PendingChange>() {
-        Some(PendingChange { look, .. }) => Some(format!("it may still be applied; `{look}` shows it")),
+        Some(PendingChange { look, .. }) => Some(format!("the change may still be applied; check with `{look}`")),
         None => diagnosis.next.map(str::to_owned),
     };
     let failed = error.chain().find_map(failed_request);
     let lines = [
         Some(format!("error: {error:#}")),
         next.map(|next| format!(" next: {next}")),
-        failed.map(|id| format!("   id: {id}; the logs of the nodes name it")),
+        failed.map(|id| format!("   id: {id}; search the node logs for this request ID")),
     ];
     lines.into_iter().flatten().collect()
 }
@@ -198,7 +198,8 @@ fn of_cause(cause: &(dyn std::error::Error + 'static)) -> Option<Diagnosis> {
 const UNREACHABLE: Diagnosis = Diagnosis {
     exit: Exit::Unavailable,
     next: Some(
-        "is a cluster running there? `thalweg dev` starts one; --context, --endpoint or THALWEG_ENDPOINT names another",
+        "is a cluster running there? Start one with `thalweg dev`, or select another with --context, --endpoint or \
+         THALWEG_ENDPOINT",
     ),
 };
 const NO_STREAM: Diagnosis = Diagnosis {
@@ -218,7 +219,7 @@ pub fn of_call(error: &CallError) -> Diagnosis {
         }
         CallError::Unreachable { .. } => UNREACHABLE,
         CallError::BadAnswer(_) => {
-            Diagnosis { exit: Exit::Generic, next: Some("do client and cluster have the same version?") }
+            Diagnosis { exit: Exit::Generic, next: Some("check that the client and the cluster run the same version") }
         }
     }
 }
@@ -226,12 +227,14 @@ pub fn of_call(error: &CallError) -> Diagnosis {
 /// What to do about a stream that stands in the way of a change.
 fn of_stream(refusal: &Refusal) -> Option<&'static str> {
     match refusal {
-        Refusal::StreamExists { .. } => Some("`thalweg stream describe NAME` shows what has that name"),
+        Refusal::StreamExists { .. } => Some("`thalweg stream describe NAME` shows the existing stream"),
         Refusal::StreamStatus { .. }
         | Refusal::StreamLoading { .. }
         | Refusal::ShardBusy { .. }
         | Refusal::ShardOpening { .. }
-        | Refusal::ScalingRuns { .. } => Some("wait until `thalweg stream describe NAME` says active, and try again"),
+        | Refusal::ScalingRuns { .. } => {
+            Some("wait until `thalweg stream describe NAME` shows the status active, and try again")
+        }
         _ => None,
     }
 }
@@ -259,7 +262,7 @@ pub fn of_read(error: &ReadError) -> Diagnosis {
         ReadError::Routing(error) => of_routing(error),
         ReadError::Refused { error, .. } if error.reason == Reason::Timeout => Diagnosis {
             exit: Exit::Unavailable,
-            next: Some("`thalweg status` shows what does not answer; try again, or with a longer --timeout"),
+            next: Some("check `thalweg status` for unresponsive nodes, then try again or increase --timeout"),
         },
         ReadError::Refused { error, .. } => of_wire(error),
         ReadError::BadAnswer { .. } => DAMAGED,
@@ -280,7 +283,7 @@ fn of_tail(error: &TailError) -> Diagnosis {
 
 const DAMAGED: Diagnosis = Diagnosis {
     exit: Exit::Generic,
-    next: Some("see the logs of the nodes with the shard's replicas; `thalweg stream shards NAME` lists them"),
+    next: Some("check the logs of the nodes that hold the shard's replicas; `thalweg stream shards NAME` lists them"),
 };
 
 fn of_produce(error: &ProduceError) -> Diagnosis {
@@ -292,7 +295,9 @@ fn of_produce(error: &ProduceError) -> Diagnosis {
         ProduceError::Refused(error) => of_wire(error),
         ProduceError::DeadlineExceeded { .. } => Diagnosis {
             exit: Exit::Unavailable,
-            next: Some("`thalweg admin nodes` shows which nodes answer; a shard needs a majority of its replicas"),
+            next: Some(
+                "`thalweg admin nodes` shows which nodes are reachable; a shard needs a majority of its replicas",
+            ),
         },
         ProduceError::OutcomeUnknown { .. } => UNKNOWN,
         ProduceError::Full { .. } | ProduceError::Closed => Diagnosis { exit: Exit::Generic, next: None },
@@ -300,7 +305,7 @@ fn of_produce(error: &ProduceError) -> Diagnosis {
 }
 
 const UNKNOWN: Diagnosis =
-    Diagnosis { exit: Exit::Unavailable, next: Some("it may have been applied: check before you repeat it") };
+    Diagnosis { exit: Exit::Unavailable, next: Some("the request may have been applied: check before you retry") };
 
 fn of_wire(error: &WireError) -> Diagnosis {
     let (exit, next) = match error.reason {
@@ -317,10 +322,10 @@ fn of_wire(error: &WireError) -> Diagnosis {
         Reason::GroupNotFound => (Exit::NotFound, Some("`thalweg group ls` lists the consumer groups")),
         Reason::JobNotFound => (
             Exit::NotFound,
-            Some("`thalweg deliver ls`, `thalweg trigger ls` and `thalweg queue ls` list those that exist"),
+            Some("`thalweg deliver ls`, `thalweg trigger ls` and `thalweg queue ls` list the existing jobs"),
         ),
         Reason::PlaceNotFound => (Exit::NotFound, Some("`thalweg connection ls` lists the connections")),
-        Reason::AccessKeyNotFound => (Exit::NotFound, Some("`thalweg admin access-key ls` lists the keys")),
+        Reason::AccessKeyNotFound => (Exit::NotFound, Some("`thalweg admin access-key ls` lists the access keys")),
         // Nodes, access keys and the whole cluster can be in the way too, so only the refusal knows what to do.
         Reason::AlreadyExists | Reason::InUse => (Exit::Conflict, None),
         Reason::ShardClosed | Reason::WrongShard => {
@@ -328,15 +333,15 @@ fn of_wire(error: &WireError) -> Diagnosis {
         }
         Reason::LimitExceeded | Reason::OutOfOrder | Reason::TooOld => (Exit::Conflict, None),
         Reason::AlreadySubscribed | Reason::TakenOver => (Exit::Conflict, None),
-        Reason::Throttled => (Exit::Unavailable, Some("try again after a moment, or more slowly")),
-        Reason::DiskFull => (Exit::Unavailable, Some("free space on that node's disk; reads still work")),
+        Reason::Throttled => (Exit::Unavailable, Some("try again in a moment, or reduce the request rate")),
+        Reason::DiskFull => (Exit::Unavailable, Some("free up space on that node's disk; reads still work")),
         Reason::NotLeader | Reason::Unavailable => {
-            (Exit::Unavailable, Some("`thalweg admin nodes` shows the state of the nodes; try again after a moment"))
+            (Exit::Unavailable, Some("`thalweg admin nodes` shows the state of the nodes; try again in a moment"))
         }
         Reason::Timeout | Reason::OutcomeUnknown => return UNKNOWN,
         Reason::CorruptData => return DAMAGED,
         Reason::Unauthenticated | Reason::PermissionDenied => (Exit::Generic, None),
-        Reason::Internal => (Exit::Generic, Some("see the log of that node")),
+        Reason::Internal => (Exit::Generic, Some("check that node's log")),
     };
     Diagnosis { exit, next }
 }
@@ -386,7 +391,7 @@ mod tests {
         };
         let pending = told(Reason::Timeout);
         assert!(pending[0].starts_with(&format!("error: {doing}: ")), "{pending:?}");
-        assert_eq!(pending[1..], [format!(" next: it may still be applied; `{look}` shows it")]);
+        assert_eq!(pending[1..], [format!(" next: the change may still be applied; check with `{look}`")]);
         // What was refused for certain does not go on.
         let refused = told(Reason::LimitExceeded);
         assert!(refused.len() == 1 && !refused[0].contains(doing), "{refused:?}");

@@ -16,8 +16,10 @@ impl Connection {
     /// Measures the readers that `select` leaves. If that fails, it says so and returns none, because the rest of a
     /// description is still of use.
     pub async fn health(&self, select: impl FnOnce(Readers) -> Readers) -> Vec<ReaderHealth> {
-        let report = self.wait("measuring", select(self.client().readers()).health()).await;
-        let report = report.inspect_err(|error| tell(&format!("the state is unknown: {error}"))).unwrap_or_default();
+        let report = self.wait("checking the readers", select(self.client().readers()).health()).await;
+        let report = report
+            .inspect_err(|error| tell(&format!("cannot determine the health state: {error}")))
+            .unwrap_or_default();
         report.problems.iter().for_each(|problem| tell(problem));
         report.readers
     }

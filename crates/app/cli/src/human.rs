@@ -53,7 +53,7 @@ impl FromStr for Rate {
         if given.eq_ignore_ascii_case("max") {
             return Ok(Rate::Max);
         }
-        let wrong = || format!("`{given}` is not a rate; write max, 5000 (records a second) or 50MB/s");
+        let wrong = || format!("`{given}` is not a valid rate; use max, 5000 (records per second) or 50MB/s");
         let number = given.strip_suffix("/s").unwrap_or(given);
         let rate = match number.parse::<f64>() {
             Ok(records) => Rate::Records(records),
@@ -84,12 +84,12 @@ pub fn parse_hours(given: &str) -> Result<u32, String> {
     let with_unit = if is_number { format!("{given}h") } else { given.to_owned() };
     let retention = duration::parse(&with_unit).map_err(|error| error.to_string())?;
     if !retention.as_nanos().is_multiple_of(HOUR.as_nanos()) {
-        return Err(format!("`{given}` is not a whole number of hours; write for example 48h or 7d"));
+        return Err(format!("`{given}` is not a whole number of hours; use a value such as 48h or 7d"));
     }
     let hours = u32::try_from(retention.as_secs() / HOUR.as_secs()).ok();
     hours.filter(|hours| (RETENTION_HOURS_MIN..=RETENTION_HOURS_MAX).contains(hours)).ok_or_else(|| {
         let days = RETENTION_HOURS_MAX / 24;
-        format!("`{given}` is out of range: records stay readable for {RETENTION_HOURS_MIN}h to {days}d")
+        format!("`{given}` is out of range: the retention must be from {RETENTION_HOURS_MIN}h to {days}d")
     })
 }
 

@@ -38,7 +38,8 @@ impl FromStr for StreamArg {
                 Err(format!("this is the ARN of consumer `{}`; its stream is `{}`", arn.consumer, arn.stream.stream))
             }
             Err(_) => Err(format!(
-                "`{}` is not the ARN of a stream, such as arn:aws:kinesis:us-east-1:000000000000:stream/orders",
+                "`{}` is not a valid stream ARN; expected a value such as \
+                 arn:aws:kinesis:us-east-1:000000000000:stream/orders",
                 visible(given)
             )),
         }
@@ -72,7 +73,7 @@ pub fn hash_key(given: &str) -> Result<HashKey, HashKeyError> {
 /// A node's id.
 pub fn node(given: &str) -> Result<u64, String> {
     let given = trim_invisible(given);
-    given.parse().map_err(|_| format!("`{}` is not a node's id: a number such as 3", visible(given)))
+    given.parse().map_err(|_| format!("`{}` is not a valid node ID; expected a number such as 3", visible(given)))
 }
 
 /// A node, given by its id or by the name of its host.
@@ -94,7 +95,7 @@ impl FromStr for NodeArg {
         match given.parse() {
             Ok(id) => Ok(NodeArg::Id(NodeId(id))),
             Err(_) if is_host => Ok(NodeArg::Host(given.to_ascii_lowercase())),
-            Err(_) => Err(format!("`{}` is neither a node's id, such as 3, nor the name of its host", visible(given))),
+            Err(_) => Err(format!("`{}` is neither a node ID, such as 3, nor a host name", visible(given))),
         }
     }
 }
@@ -133,7 +134,7 @@ impl fmt::Display for NodeArg {
 /// The name of something that has no rules of its own here, such as an access key.
 pub fn plain(given: &str) -> Result<String, String> {
     match trim_invisible(given) {
-        "" => Err("it is empty".to_owned()),
+        "" => Err("the value must not be empty".to_owned()),
         name => Ok(name.to_owned()),
     }
 }
@@ -154,10 +155,10 @@ mod tests {
     #[test]
     fn what_names_no_stream_is_refused_with_what_it_is() {
         let refusal = |given: &str| given.parse::<StreamArg>().unwrap_err();
-        assert!(refusal("or\u{200b}ders").contains("`or\\u{200b}ders` is not a stream name"));
+        assert!(refusal("or\u{200b}ders").contains("invalid stream name `or\\u{200b}ders`"));
         let consumer = refusal("arn:aws:kinesis:eu-west-1:123456789012:stream/orders/consumer/billing:1598877600");
         assert_eq!(consumer, "this is the ARN of consumer `billing`; its stream is `orders`");
-        assert!(refusal("arn:aws:s3:::orders").contains("is not the ARN of a stream, such as"));
+        assert!(refusal("arn:aws:s3:::orders").contains("is not a valid stream ARN; expected a value such as"));
     }
 
     #[test]

@@ -48,7 +48,7 @@ impl Listing {
                 print_text(&self.render(&widths))?;
                 let left_out = &self.header[widths.len()..];
                 if !left_out.is_empty() {
-                    tell(&format!("no room for {}; widen the terminal, or use -o json", left_out.join(", ")));
+                    tell(&format!("columns not shown: {}; widen the terminal, or use -o json", left_out.join(", ")));
                 }
                 Ok(())
             }

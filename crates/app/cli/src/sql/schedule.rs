@@ -14,17 +14,17 @@ use crate::names::{self, StreamArg};
 /// What to do with schedules.
 #[derive(Debug, Subcommand)]
 pub enum ScheduleCommand {
-    /// Create a schedule; `thalweg sql worker` computes it
+    /// Create a scheduled query, which `thalweg sql worker` then runs
     Create(Box<CreateArgs>),
     /// List the schedules
     #[command(visible_alias = "list")]
     Ls(LsArgs),
-    /// Show a schedule: how far it is, and what it waits for
+    /// Show a schedule, its progress and what it is waiting for
     #[command(visible_alias = "show")]
     Describe(NameArgs),
-    /// Compute no further window of a schedule; its records go on expiring
+    /// Pause a schedule; its input records continue to expire
     Pause(NameArgs),
-    /// Let a paused schedule go on with its next window
+    /// Resume a paused schedule at its next window
     Resume(NameArgs),
     /// For `thalweg apply`: checks the schedule on standard input, and prints it with its tables
     #[command(hide = true)]
@@ -34,7 +34,7 @@ pub enum ScheduleCommand {
         #[command(flatten)]
         connect: ConnectArgs,
     },
-    /// Delete a schedule; its rows stay
+    /// Delete a schedule; the rows that it has written are kept
     #[command(visible_alias = "rm")]
     Delete {
         #[command(flatten)]
@@ -49,30 +49,30 @@ pub enum ScheduleCommand {
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Example:
-  thalweg sql schedule create failed-a-minute --every 1m --into alerts \\
+  thalweg sql schedule create failed-per-minute --every 1m --into alerts \\
     \"SELECT customer, count(*) AS failed FROM orders WHERE status = 'failed' GROUP BY customer\"")]
 pub struct CreateArgs {
-    /// Its name: letters, digits, `_`, `-` and `.`
+    /// Name of the stream: letters, digits, `_`, `-` and `.`
     #[arg(value_parser = names::plain)]
     pub name: String,
-    /// The query. Its tables have the records of one window
+    /// The query. In each run, its tables contain only the records of one window
     pub query: String,
-    /// How often a window ends
+    /// The interval between windows
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     pub every: Duration,
-    /// The stream that gets each row as JSON, with window_start and window_end
+    /// The output stream. Each row is written as JSON, with window_start and window_end
     #[arg(long, value_name = "STREAM")]
     pub into: StreamArg,
-    /// The length of a window; more than --every makes windows slide [default: as --every]
+    /// The length of a window; a value greater than --every gives sliding windows [default: as --every]
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     pub over: Option<Duration>,
-    /// The column with the time by which records belong to windows; needs --delay [default: their arrival]
+    /// The event time column that assigns records to windows; requires --delay [default: their arrival]
     #[arg(long, value_name = "COLUMN")]
     pub by: Option<String>,
-    /// How long a window waits for records that arrive later than the time in --by says
+    /// How long a window waits for late records when --by is used
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     pub delay: Option<Duration>,
-    /// Begin with the window that has this time, such as -1h, 12:00 or oldest [default: now]
+    /// Start with the window that contains this time, such as -1h, 12:00 or oldest [default: now]
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = time::parse)]
     pub from: Option<Moment>,
     #[command(flatten)]
@@ -128,7 +128,7 @@ pub struct NameArgs {
 /// Arguments of `thalweg sql worker`.
 #[derive(Args, Debug)]
 pub struct WorkerArgs {
-    /// Windows at a time, of different schedules
+    /// Maximum number of windows to compute concurrently, each for a different schedule
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..=64))]
     pub concurrency: u8,
     #[command(flatten)]
