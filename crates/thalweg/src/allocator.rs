@@ -22,7 +22,7 @@ fn return_freed_memory_after(kept_ms: isize) {
     let set = |name: String| name.as_str().name().write(kept_ms);
     // Without a thread of its own, jemalloc returns the memory of an arena only while that arena is used.
     if let Err(error) = set("arenas.dirty_decay_ms\0".to_owned()).and_then(|()| background_thread::write(kept_ms > 0)) {
-        tracing::warn!(%error, "the allocator keeps freed memory for longer than it should");
+        tracing::warn!(%error, "cannot configure the allocator; freed memory may be returned to the system late");
     }
     // The arenas that exist already. The others take the value above.
     let arenas: u32 = b"arenas.narenas\0"[..].name().read().unwrap_or(0);

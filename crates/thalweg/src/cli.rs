@@ -14,24 +14,24 @@ use crate::commands::{
 const ABOUT: &str = "A durable, replicated stream service: the Kinesis you run yourself";
 /// Exit codes and environment, below the help of every command line.
 const AFTER_HELP: &str = "\
-Commands have the form `thalweg NOUN VERB NAME --stream STREAM`, with the verbs ls, create, describe,
-change and delete. If the first argument is a stream, you can also give it with --stream.
+Commands have the form `thalweg NOUN VERB NAME --stream STREAM`, with the verbs ls, create,
+describe, change and delete. A stream in the first argument can also be passed with --stream.
 
 Exit codes:
-  0  done
-  1  something failed; the message says what
-  2  the command line or an argument is wrong
+  0  success
+  1  failure; see the error message
+  2  invalid command line or argument
   3  no such stream, shard, node, consumer, consumer group, table or access key
   4  conflict with the current state (name taken, stream busy, limit reached)
-  6  no node answered in time
+  6  no node responded in time
   130  interrupted
 
 Environment:
-  THALWEG_CONTEXT        the cluster, by its name in `thalweg context ls`
+  THALWEG_CONTEXT        the context to use, as listed by `thalweg context ls`
   THALWEG_ENDPOINT       nodes of the cluster: host:port, separated by commas
   THALWEG_CREDENTIALS    file with the access key, for clusters that require one; without it,
-                         AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are the key
-  THALWEG_TLS_AUTHORITY  file with the authorities that TLS connections trust
+                         AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are used
+  THALWEG_TLS_AUTHORITY  file with the trusted CA certificates
   NO_COLOR               if set, output has no colour
 
 Start here: `thalweg dev`, then from a second terminal `thalweg stream create orders`,
@@ -58,7 +58,7 @@ pub(crate) enum Command {
     Status(status::StatusArgs),
     /// Open the web console of a cluster in a browser
     Console(console::ConsoleArgs),
-    /// Name clusters, and choose the one that commands use
+    /// Save connection settings for clusters, and switch between them
     #[command(subcommand)]
     Context(context::ContextCommand),
     /// Create, describe, change, split, merge, scale and delete streams
@@ -101,7 +101,7 @@ pub(crate) enum Command {
     /// Manage the addresses and credentials of external storage and services
     #[command(subcommand)]
     Connection(connection::ConnectionCommand),
-    /// Manage the columns of tables, for Parquet and SQL
+    /// Manage table schemas for Parquet and SQL
     #[command(subcommand)]
     Schema(schema::SchemaCommand),
     /// Make the cluster match a file of definitions

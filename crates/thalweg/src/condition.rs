@@ -8,7 +8,8 @@ pub(crate) fn note_data_prefix(condition: &str) {
     let mut paths = outside_quotes.flat_map(|part| part.split(|c: char| !c.is_alphanumeric() && !"_.".contains(c)));
     if let Some(member) = paths.find_map(|path| path.strip_prefix("data.").filter(|member| !member.is_empty())) {
         tell(&format!(
-            "--where names members without `data.`: write `{member}`, unless the records have a member called `data`"
+            "--where refers to fields without the `data.` prefix: use `{member}`, unless the records have a field \
+             named `data`"
         ));
     }
 }

@@ -18,7 +18,7 @@ pub(crate) fn report(error: &anyhow::Error) -> ExitCode {
 
 fn of_cause(cause: &(dyn std::error::Error + 'static)) -> Option<Diagnosis> {
     if let Some(DevError::Start(StartError::Listen { .. })) = cause.downcast_ref::<DevError>() {
-        return Some(Diagnosis { exit: Exit::Generic, next: Some("`thalweg dev --port 0` takes a free port") });
+        return Some(Diagnosis { exit: Exit::Generic, next: Some("`thalweg dev --port 0` picks a free port") });
     }
     match cause.downcast_ref::<VideoError>() {
         Some(VideoError::Read(error)) => Some(of_read(error)),
@@ -43,7 +43,10 @@ fn of_backup(error: &BackupError) -> Diagnosis {
         ) => (Exit::NotFound, None),
         BackupError::Manifest(ManifestError::Ambiguous { .. } | ManifestError::OnlyPartial { .. }) => (
             Exit::Usage,
-            Some("`thalweg backup ls PLACE` lists the backups; `thalweg backup restore PLACE ID` takes one"),
+            Some(
+                "`thalweg backup ls PLACE` lists the backups; `thalweg backup restore PLACE ID` restores a specific \
+                 one",
+            ),
         ),
         BackupError::Manifest(ManifestError::Newest { .. }) => {
             (Exit::Generic, Some("`thalweg backup ls` lists the backups that can be read"))

@@ -68,7 +68,7 @@ impl<'a> Deletion<'a> {
         let LossSubject::StreamName(stream) = &self.subject else { return };
         let (which, effect) = match self.before {
             Some(_) => ("any earlier", ""),
-            None => ("all", "; without this stream, it stops at the next record that it gives up"),
+            None => ("all", "; without this stream, the trigger stalls the next time it needs to dead-letter a record"),
         };
         for trigger in self.impatient(client).triggers().list(None).await.unwrap_or_default() {
             if trigger.settings.is_some_and(|settings| settings.dead_letters == *stream) {
@@ -103,7 +103,7 @@ impl<'a> Deletion<'a> {
         let patience = self.connect.timeout.map_or(CATCH_UP_TIMEOUT, |all| all / 3);
         let catching_up = timeout(patience, self.catch_up(cluster.watcher()));
         // The count that follows names what is left.
-        let _ = cluster.wait("letting deliveries and triggers catch up (--now skips this)", catching_up).await;
+        let _ = cluster.wait("waiting for deliveries and triggers to catch up (--now skips this)", catching_up).await;
     }
 
     async fn catch_up(&self, client: &Client) -> Result<(), CallError> {

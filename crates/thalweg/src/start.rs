@@ -8,7 +8,7 @@ use thalweg_types::{Clock, SystemClock};
 pub(crate) fn position_help(purpose: &str) -> String {
     format!(
         "{purpose}: oldest (or trim-horizon), latest, -1h (an hour ago), 12:00, \"yesterday 3pm\", or a time such as \
-         2026-12-20T06:36:38+01:00 (without an offset: UTC)"
+         2026-12-20T06:36:38+01:00 (UTC if it has no offset)"
     )
 }
 
@@ -32,7 +32,7 @@ const SEQUENCE_DIGITS_MIN: usize = 20;
 pub(crate) fn for_all_shards(given: &str) -> Result<Start, String> {
     match for_one_shard(given)? {
         Start::Sequence(_) => {
-            Err("a sequence number is a position in one shard: give a time, oldest or latest".to_owned())
+            Err("a sequence number is a position in one shard: use a time, oldest or latest".to_owned())
         }
         start => Ok(start),
     }
@@ -42,8 +42,7 @@ pub(crate) fn for_all_shards(given: &str) -> Result<Start, String> {
 pub(crate) fn for_one_shard(given: &str) -> Result<Start, String> {
     match given.parse()? {
         Start::Time(moment) if moment.seen_from(SystemClock.now()) > SystemClock.now() => {
-            Err("this time is in the future, and no record is from there: `latest` starts with the next record"
-                .to_owned())
+            Err("this time is in the future: use `latest` to start with the next record".to_owned())
         }
         start => Ok(start),
     }
@@ -122,7 +121,7 @@ mod tests {
     #[test]
     fn a_consumer_group_does_not_start_at_a_record_of_one_shard() {
         let number = SequenceNumber::new(UnixMillis(5_000), ShardId(3), 7, 0, UnixMillis(9_000));
-        assert!(for_all_shards(&number.to_string()).unwrap_err().contains("give a time"));
+        assert!(for_all_shards(&number.to_string()).unwrap_err().contains("use a time"));
         assert_eq!(for_all_shards("latest"), Ok(Start::Latest));
     }
 

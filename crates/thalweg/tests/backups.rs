@@ -49,13 +49,13 @@ fn a_flipped_bit_costs_one_record_and_only_until_the_next_backup() {
     let partial = restore("copy", &["--skip-damaged"]);
     let partial = (partial.status.code(), json(text(&partial.stdout)), text(&partial.stderr).to_owned());
     assert_eq!((partial.0, &partial.1["damaged_records"]), (Some(0), &1.into()), "{partial:?}");
-    assert!(partial.2.contains("1 records of copy are left out"), "{partial:?}");
+    assert!(partial.2.contains("1 records of copy were skipped"), "{partial:?}");
     assert_eq!(read("copy"), "one\nthree\n");
 
     refused(&restore("second", &[]), 1, "stream delete");
     dev.ok(&["stream", "delete", "second", "--yes"]);
     dev.ok(&["backup", "create", place]);
-    refused(&dev.run(&["backup", "verify", place]), 1, "the next backup writes the records again");
+    refused(&dev.run(&["backup", "verify", place]), 1, "the next backup will rewrite the affected records");
     assert_eq!(json(&dev.ok(&["backup", "create", place, "orders"]))["records"], 3);
     for backup in [&[][..], &[first["id"].as_str().unwrap()]] {
         dev.ok(&[&["backup", "verify", place], backup].concat());
@@ -106,7 +106,7 @@ fn an_interrupted_restore_goes_on_with_its_backup_although_there_is_a_newer_one(
     let told = format!("continuing the restore of orders from backup {}", first["id"].as_str().unwrap());
     assert!(continued.status.success() && text(&continued.stderr).contains(&told), "{continued:?}");
     assert_eq!(dev.ok(&["tail", "copy", "--from", "trim-horizon", "--no-follow", "-o", "raw"]), "one\n");
-    refused(&dev.run(&restore), 4, "exists already");
+    refused(&dev.run(&restore), 4, "already exists");
 }
 
 #[test]

@@ -134,7 +134,7 @@ async fn a_backup_has_no_secret_and_a_restore_names_all_jobs_and_what_they_lack(
     let refused =
         tokio::join!(triggers.pause("mail", false), triggers.pause("images", false), deliveries.pause("logs", false));
     for error in [refused.0.unwrap_err(), refused.1.unwrap_err(), refused.2.unwrap_err()] {
-        assert!(error.to_string().contains("set the whole address again"), "{error}");
+        assert!(error.to_string().contains("set the complete address again"), "{error}");
     }
     typed(&new, &format!("trigger change mail --url {hook} --new-secret"));
     new.ok(&["trigger", "resume", "mail"]);
@@ -148,7 +148,7 @@ async fn a_backup_has_no_secret_and_a_restore_names_all_jobs_and_what_they_lack(
     assert!(deliveries.pause("late", false).await.unwrap_err().to_string().contains("its connection `minio`"));
 
     let copy = new.run(&["backup", "restore", place, "--stream", "orders", "--as", "copy", "--with-jobs"]);
-    assert!(copy.status.code() == Some(4) && text(&copy.stderr).contains("3 jobs are not restored"), "{copy:?}");
+    assert!(copy.status.code() == Some(4) && text(&copy.stderr).contains("3 jobs were not restored"), "{copy:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

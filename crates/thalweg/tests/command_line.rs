@@ -59,7 +59,7 @@ fn an_address_that_cannot_be_used_is_shown_with_where_it_came_from() {
     assert!(refusal("ho\u{200b}st:1", &[]).contains("THALWEG_ENDPOINT: `ho\\u{200b}st:1` is not an endpoint"));
     assert!(refusal("https://host:1/path", &[]).contains("is not an endpoint"));
     assert!(refusal("https://host:1", &["--tls-key", "key.pem"]).contains("needs --tls-certificate"));
-    assert!(refusal("host:1", &["--endpoint", ""]).contains("--endpoint names no node"));
+    assert!(refusal("host:1", &["--endpoint", ""]).contains("--endpoint is empty"));
 }
 
 #[test]

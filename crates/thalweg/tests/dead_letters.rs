@@ -57,7 +57,7 @@ fn without_a_stream_for_dead_letters_the_command_ends_at_the_failing_record() {
     let dev = with(&["poison", "last"]);
     for (options, is_retried) in [(&[][..], false), (&["--retries", "1"], true)] {
         let (code, said) = work(&dev, options);
-        assert_eq!((code, said.contains("started again")), (Some(1), is_retried), "{said}");
+        assert_eq!((code, said.contains("restarting it")), (Some(1), is_retried), "{said}");
         assert!(said.contains("thalweg group seek") && !said.contains("handled"), "{said}");
     }
     assert_eq!(work(&dev, &["--dead-letters", "orders"]).0, Some(2));

@@ -70,7 +70,7 @@ fn a_key_is_found_in_every_shard_whatever_its_characters() {
     assert_eq!(tail(&["--key", "07", "--where", "n > 1", "-n", "1", "--format", "{key}={data.n}"]), "07=2\n");
     for (condition, is_noted) in [("(data.n>1)", true), ("metadata.n>1", false), ("n='data.csv'", false)] {
         let output = dev.run(&["tail", "orders", "--from", "oldest", "--no-follow", "--where", condition]);
-        assert_eq!(text(&output.stderr).contains("without `data.`"), is_noted, "{output:?}");
+        assert_eq!(text(&output.stderr).contains("without the `data.` prefix"), is_noted, "{output:?}");
     }
 }
 

@@ -72,7 +72,7 @@ async fn a_site_is_followed_opened_and_completed_and_each_mistake_is_named() {
     typed(&a, "put orders early");
     typed(&a, "queue create crm --stream orders");
     refused(&a, "backup schedule describe", 3, "backup schedule create");
-    refused(&a, "backup schedule create file:///shared --keep 14", 2, "with its unit");
+    refused(&a, "backup schedule create file:///shared --keep 14", 2, "needs a unit");
     refused(&a, "backup schedule create file:///shared --every 2d", 2, "1 s to 24 h");
     refused(&a, "backup schedule create s3://b --connection none", 2, "no connection `none`");
     typed(&a, "backup schedule create file:///shared --keep 2h");
@@ -81,9 +81,9 @@ async fn a_site_is_followed_opened_and_completed_and_each_mistake_is_named() {
     let changed = typed(&a, "backup schedule change --every 1h").remove(0);
     assert_eq!((&changed["every_seconds"], &changed["keep_seconds"]), (&3600.into(), &7200.into()));
     until(&a, "backup schedule describe", |schedule| schedule["last_backup"].is_string()).await;
-    refused(&a, "standby follow file:///shared", 4, "begins without streams");
+    refused(&a, "standby follow file:///shared", 4, "must start without streams");
 
-    refused(&b, "standby open", 3, "no standby");
+    refused(&b, "standby open", 3, "not a standby");
     typed(&b, "standby follow file:///empty");
     refused(&b, "standby open", 4, "--force");
     refused(&b, "standby stop", 2, "--yes");
@@ -108,7 +108,7 @@ async fn a_site_is_followed_opened_and_completed_and_each_mistake_is_named() {
     assert_eq!(typed(&b, "standby open")[0]["state"], "open");
     assert_eq!(typed(&b, "standby follow file:///shared --unless-open")[0]["state"], "open");
 
-    refused(&b, &format!("standby remainder --source-endpoint {}", b.endpoint()), 4, "has followed cluster");
+    refused(&b, &format!("standby remainder --source-endpoint {}", b.endpoint()), 4, "standby followed cluster");
     assert_eq!(typed(&b, &remainder)[0]["records"], 1);
     let listed = b.run(&remainder.split(' ').collect::<Vec<_>>());
     assert!(text(&listed.stderr).contains("the queue `crm` may have handled some of these records"), "{listed:?}");
@@ -116,7 +116,7 @@ async fn a_site_is_followed_opened_and_completed_and_each_mistake_is_named() {
     assert_eq!(typed(&b, &format!("{remainder} --put")), Vec::<Value>::new());
     assert_eq!(b.ok(&["tail", "orders", "--from", "oldest", "--no-follow", "-o", "raw"]), "early\nlate\n");
     typed(&a, "backup schedule delete");
-    refused(&a, "backup schedule delete", 3, "no schedule");
+    refused(&a, "backup schedule delete", 3, "no backup schedule");
 }
 
 #[tokio::test]
@@ -144,5 +144,5 @@ async fn a_file_has_the_schedule_of_backups_and_only_a_confirmed_prune_deletes_i
     let prune = apply("streams: {orders: {}}") + " --prune";
     refused(&dev, &prune, 2, "--yes");
     typed(&dev, &format!("{prune} --yes"));
-    refused(&dev, "backup schedule describe", 3, "no schedule");
+    refused(&dev, "backup schedule describe", 3, "no backup schedule");
 }

@@ -67,7 +67,11 @@ fn a_backup_of_all_streams_brings_the_tables_into_another_cluster() {
     assert_eq!(restored[1], json!({ "table": "billing", "result": "restored", "items": 2 }));
     assert_eq!(new.ok(&["table", "show", "billing"]), old.ok(&["table", "show", "billing"]));
     refused(&new.run(&["backup", "restore", place, "--table", "billing"]), 4, "thalweg table delete");
-    refused(&new.run(&["backup", "restore", place, "--table", "other"]), 3, "no backup here has a table `other`");
+    refused(
+        &new.run(&["backup", "restore", place, "--table", "other"]),
+        3,
+        "no backup at this location contains a table `other`",
+    );
 
     let objects = || files(&backups.path().join("tables"));
     std::fs::write(&objects()[0], std::fs::read_to_string(&objects()[0]).unwrap().replace("4959", "4958")).unwrap();

@@ -44,7 +44,7 @@ async fn a_stream_is_tiered_by_a_file_and_each_mistake_is_named() {
     assert_eq!(dev.ok(&["tail", "orders", "--from", "oldest", "--no-follow", "--format", "{data}"]), "cold\n");
     refused(&dev, "tiering change file:///empty", 2, "copy the folder");
     assert_eq!(typed(&dev, "stream change orders --keep-local all")[0]["keep_local_seconds"], Value::Null);
-    refused(&dev, "tiering delete", 4, "needs the storage");
+    refused(&dev, "tiering delete", 4, "is still in use");
 }
 
 #[tokio::test]

@@ -122,7 +122,7 @@ fn a_line_that_is_larger_than_its_stream_allows_ends_the_command_before_what_fol
     let output = cluster.run(&PREFIX, lines.as_bytes());
     let error = text(&output.stderr);
     assert_eq!(output.status.code(), Some(2), "{error}");
-    for part in ["stopped at line 3", "2 records written, 0 refused, 0 unknown", "limit 1048576", "--keep-going"] {
+    for part in ["stopped at line 3", "2 records written, 0 refused, 0 unknown", "maximum of 1048576", "--keep-going"] {
         assert!(error.contains(part), "{part}: {error}");
     }
     assert_eq!(cluster.records("trim-horizon"), pairs(&[("k", "1"), ("k", "2")]));

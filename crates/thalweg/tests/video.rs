@@ -85,7 +85,7 @@ fn a_recording_is_listed_with_its_gaps_and_a_clip_says_what_it_covers() {
     let nothing = run(dev, "video clip door --from -2h --for 2m", b"", 3, listed["newest"].as_str().unwrap());
     assert!(nothing.stdout.is_empty());
 
-    run(dev, "video put door --retention 7d", &[header(40), frames(&[7])].concat(), 0, "another retention");
+    run(dev, "video put door --retention 7d", &[header(40), frames(&[7])].concat(), 0, "a different retention");
     for clock in ["server", "producer"] {
         let first = run(dev, &format!("video clip door --from -1h --clock {clock}"), b"", 4, "ends early");
         assert_eq!(pictures(&first), [0, 1, 2, 100, 101]);

@@ -219,7 +219,7 @@ fn a_cluster_for_development_ends_without_a_warning() {
     dev.process.stderr.take().unwrap().read_to_string(&mut said).unwrap();
     assert!(dev.process.wait().unwrap().success());
     // Nodes on a busy machine may warn of each other.
-    assert!(said.ends_with("ending\n") && !said.contains("exists already"), "{said}");
+    assert!(said.ends_with("shutting down\n") && !said.contains("already exists"), "{said}");
 }
 
 #[test]
@@ -234,7 +234,7 @@ fn nodes_are_given_up_only_if_the_others_can_take_over() {
     assert_eq!((&drained["node"], &drained["state"]), (&4.into(), &"drained".into()));
     let refused = dev.run(&["admin", "drain", "--entirely", "2", "3"]);
     assert_eq!(refused.status.code(), Some(4), "{refused:?}");
-    assert!(text(&refused.stderr).contains("1 nodes would be left, and stream `orders` has 3 replicas"), "{refused:?}");
+    assert!(text(&refused.stderr).contains("1 nodes would be left, but stream `orders` has 3 replicas"), "{refused:?}");
     assert_eq!(dev.run(&["admin", "drain", "pod-9"]).status.code(), Some(3));
     let back = dev.ok(&["admin", "drain", "--cancel", "--ignore-not-found", &host, "pod-9"]);
     assert!(back.contains("in service") && back.lines().count() == 1, "{back}");

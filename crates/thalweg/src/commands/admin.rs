@@ -35,15 +35,15 @@ pub(crate) enum AdminCommand {
     Nodes(NodesArgs),
     /// Move all leaders and replicas off nodes without failed writes, and wait until that is done
     Drain(drain::DrainArgs),
-    /// Remove a node for good; its replicas are rebuilt on other nodes
+    /// Remove a node permanently; its replicas are rebuilt on other nodes
     Remove(RemoveArgs),
-    /// Continue without most of the nodes, after they were lost for good
+    /// Recover the cluster after the permanent loss of a majority of its nodes
     Recover(recover::RecoverArgs),
     /// Replace all open shards after the disks of all nodes were rolled back to a snapshot
     RolledBack(rolled_back::RolledBackArgs),
     /// Release held deliveries and triggers, for example after the whole cluster has moved to other addresses
     ConfirmMove(ConfirmMoveArgs),
-    /// Make this cluster the owner of its jobs and its backup and tiering locations, in place of any other
+    /// Make this cluster the owner of its jobs and its backup and tiering locations, displacing any other owner
     #[command(alias = "takeover")]
     TakeOver(take_over::TakeOverArgs),
     /// Make another replica the leader of a shard
@@ -59,7 +59,7 @@ pub(crate) enum AdminCommand {
     /// The same as `thalweg schema`
     #[command(subcommand)]
     Schema(schema::SchemaCommand),
-    /// Replace the cluster's own secret after a leak, and with it the operator's key
+    /// Rotate the cluster secret and the operator's access key, for example after a leak
     ReplaceSecret(ReplaceSecretArgs),
 }
 
@@ -75,7 +75,7 @@ pub(crate) struct NodesArgs {
 /// Arguments of `thalweg admin remove`.
 #[derive(Args, Debug)]
 pub(crate) struct RemoveArgs {
-    /// The node's id; it cannot be used again
+    /// The node ID, which cannot be reused afterwards
     #[arg(value_parser = names::node)]
     node: u64,
     /// Do not ask for confirmation
@@ -88,12 +88,14 @@ pub(crate) struct RemoveArgs {
 /// Arguments of `thalweg admin confirm-move`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-A cluster that starts at other addresses may be a copy, so it holds its deliveries and triggers. After this command
-they write to the same buckets and call the same webhooks as before. In a copy, first delete or change them.
-Backups and tiering resume within about two minutes, unless another cluster is using their location: this command
-never takes a location from a running owner. `thalweg admin take-over` does.")]
+A cluster that starts at different addresses might be a copy, so it holds its deliveries and triggers. After this \
+command, they write to the same buckets and call the same webhooks as before. If this cluster is a copy, delete or \
+change them first.
+
+Backups and tiering resume within about two minutes, unless another cluster is using their location. This command \
+never takes a location from a running owner; use `thalweg admin take-over` for that.")]
 pub(crate) struct ConfirmMoveArgs {
-    /// Do not ask for confirmation if another cluster has taken the place of this one
+    /// Do not ask for confirmation if another cluster has displaced this one
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
@@ -108,7 +110,7 @@ pub(crate) struct TransferArgs {
     /// The shard
     #[arg(value_parser = names::shard)]
     shard: ShardId,
-    /// Id of the node that becomes the leader
+    /// ID of the node that becomes the leader
     #[arg(long, value_name = "NODE", value_parser = names::node)]
     to: u64,
     #[command(flatten)]
@@ -118,9 +120,10 @@ pub(crate) struct TransferArgs {
 /// Arguments of `thalweg admin replace-secret`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Nodes recognise each other and the operator's key by this secret. It is in the data directory of each node, so
-replace it when a copy of one has got into other hands. The cluster goes on serving. Each node writes the new key
-of the operator to `operator-credentials` in its data directory. Access keys stay as they are.")]
+Nodes use the cluster secret to authenticate each other and the operator's access key. The secret is stored in each \
+node's data directory, so replace it if a copy of a data directory has leaked. The cluster stays available. Each node \
+writes the operator's new access key to `operator-credentials` in its data directory. Other access keys are not \
+affected.")]
 pub(crate) struct ReplaceSecretArgs {
     #[command(flatten)]
     connect: ConnectArgs,
@@ -175,8 +178,9 @@ fn lost_majority(cluster: &ClusterDescription) -> Option<String> {
     let answering = voters.iter().filter(|node| node.connected).count();
     (!voters.is_empty() && 2 * answering <= voters.len()).then(|| {
         format!(
-            "{answering} of {} voters of the controller answer: until most do, streams and nodes cannot be changed, and \
-             nothing expires; if the others are lost for good, see `thalweg admin recover --help`",
+            "only {answering} of {} controller voters are reachable: without a majority, streams and nodes cannot be \
+             changed and records do not expire; if the other nodes are permanently lost, see `thalweg admin recover \
+             --help`",
             voters.len()
         )
     })
@@ -235,9 +239,9 @@ fn state(state: NodeState) -> &'static str {
 async fn remove(args: RemoveArgs) -> anyhow::Result<()> {
     thalweg_cli::confirm::by_name("remove node", &args.node.to_string(), args.yes)?;
     let connection = args.connect.open()?;
-    let doing = format!("removing node {} and rebuilding its replicas on others", args.node);
+    let doing = format!("removing node {} and rebuilding its replicas on other nodes", args.node);
     connection.change(doing, NODES_COMMAND, connection.cluster().remove(NodeId(args.node))).await?;
-    tell(&format!("node {} is removed; its replicas are being rebuilt on others", args.node));
+    tell(&format!("removed node {}; its replicas are being rebuilt on other nodes", args.node));
     Ok(())
 }
 
@@ -260,17 +264,17 @@ async fn transfer(args: TransferArgs) -> anyhow::Result<()> {
     let doing = format!("making node {to} the leader of {shard} of `{stream}`");
     let look = format!("thalweg stream shards {stream}");
     connection.change(doing, &look, connection.cluster().transfer_leader(&stream, shard, NodeId(to))).await?;
-    tell(&format!("node {to} is asked to lead {shard} of `{stream}`"));
+    tell(&format!("requested that node {to} become the leader of {shard} of `{stream}`"));
     Ok(())
 }
 
 async fn replace_secret(args: ReplaceSecretArgs) -> anyhow::Result<()> {
     let connection = args.connect.open()?;
-    let doing = "replacing the secret of the cluster";
+    let doing = "replacing the cluster secret";
     let former = connection.change(doing, EVENTS_COMMAND, connection.cluster().replace_secret()).await?;
     tell(&format!(
-        "the cluster has a new secret, and each node a new key of the operator in its file `{OPERATOR_FILE}`; the former \
-         ones work for another {}",
+        "replaced the cluster secret; each node writes the operator's new access key to its `{OPERATOR_FILE}` file. \
+         The old secret and access key remain valid for {}",
         duration::format(former)
     ));
     Ok(())
@@ -317,6 +321,6 @@ mod tests {
         assert_eq!(rows, ["1|active|a|3|8|leader", "2|active|a|3|5 of 8|voter", "3|active, silent|a|3|0 of 8|voter"]);
         assert_eq!(lost_majority(&cluster), None);
         cluster.nodes[1].connected = false;
-        assert!(lost_majority(&cluster).unwrap().starts_with("1 of 3 voters of the controller answer"));
+        assert!(lost_majority(&cluster).unwrap().starts_with("only 1 of 3 controller voters are reachable"));
     }
 }

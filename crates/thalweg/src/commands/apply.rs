@@ -24,7 +24,7 @@ const MISTAKES_SHOWN: usize = 20;
 /// Arguments of `thalweg apply`.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
-A file, in which settings are called like the options of commands:
+Settings in the file have the same names as the command-line options. For example:
   streams:
     orders: {shards: 4, retention: 7d}
   queues:
@@ -32,18 +32,18 @@ A file, in which settings are called like the options of commands:
   triggers:
     mail: {stream: orders, url: 'https://mail.example/hook', secret: {env: MAIL_SECRET}}")]
 pub(crate) struct Args {
-    /// A file of YAML or JSON, as `thalweg export` prints it; `-` is standard input
+    /// A YAML or JSON file in the format that `thalweg export` prints; `-` reads standard input
     file: PathBuf,
-    /// Has no effect; kubectl has it before the file
+    /// Has no effect; accepted for compatibility with kubectl
     #[arg(short = 'f', long = "file", hide = true)]
     _before_file: bool,
-    /// Show the plan, and change nothing
+    /// Show the plan without applying it
     #[arg(long)]
     dry_run: bool,
-    /// Delete all that the file lacks, also streams with their records
+    /// Delete everything that the file does not define, including streams and their records
     #[arg(long)]
     prune: bool,
-    /// Do not ask before records or positions are deleted
+    /// Do not ask for confirmation before deleting records or positions
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
@@ -89,7 +89,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
         return Ok(());
     }
     if plan.steps.iter().any(|step| step.loss.is_some()) {
-        let question = "What the plan names as lost cannot be brought back. Type `yes` to confirm: ";
+        let question = "The data marked as lost in the plan cannot be recovered. Type `yes` to confirm: ";
         confirm::by_word("apply a plan that deletes data", question, "yes", args.yes)?;
     }
     let all = plan.steps.iter().filter(|step| is_change(step)).count();

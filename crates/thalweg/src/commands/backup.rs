@@ -27,26 +27,26 @@ pub(crate) use restore_jobs::tell_what_jobs_need;
 /// The time limit of each call if `--timeout` is not given: opening thousands of shards takes longer than other calls.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-const PLACE_HELP: &str = "A folder, or s3://BUCKET/PREFIX with the key in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; \
-     AWS_REGION and AWS_ENDPOINT_URL name other storage than that of AWS in us-east-1. Or az://CONTAINER/PREFIX with \
-     AZURE_STORAGE_ACCOUNT and AZURE_STORAGE_KEY";
+const PLACE_HELP: &str = "The backup location: a folder, s3://BUCKET/PREFIX or az://CONTAINER/PREFIX. For S3, set \
+    AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, plus AWS_REGION and AWS_ENDPOINT_URL for storage other than AWS \
+    in us-east-1. For Azure, set AZURE_STORAGE_ACCOUNT and AZURE_STORAGE_KEY";
 
 /// What to do with backups.
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupCommand {
-    /// Back up streams and their jobs while they are written; a second backup to the same location copies only new records
+    /// Back up streams and their jobs without stopping writes; later backups to the same location are incremental
     Create(CreateArgs),
     /// List the backups at a location
     #[command(visible_alias = "list")]
     Ls(LsArgs),
-    /// Read a whole backup, and name what is damaged or missing; the next backup writes it again
+    /// Check a whole backup for damaged or missing data, which the next backup then writes again
     Verify(VerifyArgs),
-    /// Restore streams with their shard ids and sequence numbers; repeat it after an interruption
+    /// Restore streams with their shard IDs and sequence numbers; run it again to resume after an interruption
     Restore(restore::RestoreArgs),
     /// Delete backups, and free the space that no other backup needs
     #[command(visible_alias = "rm")]
     Delete(delete::DeleteArgs),
-    /// Let the cluster make backups by itself, for example for a standby
+    /// Schedule automatic backups, for example for a standby
     #[command(subcommand)]
     Schedule(schedule::ScheduleCommand),
 }
@@ -56,14 +56,14 @@ pub(crate) enum BackupCommand {
 pub(crate) struct CreateArgs {
     #[arg(value_name = "PLACE", help = PLACE_HELP)]
     place: Location,
-    /// Streams to back up; a backup of all has the lease tables too [default: all]
+    /// Streams to back up; a backup of all streams also includes the lease tables [default: all]
     #[arg(value_name = "STREAM")]
     streams: Vec<StreamArg>,
-    /// For a cluster that has lost its majority: save what the nodes have that answer. Records that were acknowledged may
-    /// be missing, and the backup says so
+    /// Back up the data on the reachable nodes of a cluster that has lost its majority. Acknowledged records may be
+    /// missing, and the backup is marked accordingly
     #[arg(long)]
     without_majority: bool,
-    /// Then delete all but the newest N backups of this cluster and these streams
+    /// After the backup, delete all but the newest N backups of this cluster and these streams
     #[arg(long, value_name = "N", value_parser = delete::keep_last(), conflicts_with = "without_majority")]
     keep_last: Option<u32>,
     #[command(flatten)]
@@ -75,7 +75,7 @@ pub(crate) struct CreateArgs {
 /// How to reach the location, for commands that need no cluster.
 #[derive(Args, Debug)]
 pub(crate) struct StorageArgs {
-    /// Time limit of each request to S3-compatible storage, retries included [default: 3m]
+    /// Timeout for each request to S3-compatible storage, including retries [default: 3m]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     timeout: Option<Duration>,
 }
@@ -96,7 +96,7 @@ pub(crate) struct LsArgs {
 pub(crate) struct VerifyArgs {
     #[arg(value_name = "PLACE", help = PLACE_HELP)]
     place: Location,
-    /// Id of the backup [default: the newest]
+    /// The backup ID [default: the newest]
     backup: Option<String>,
     #[command(flatten)]
     storage: StorageArgs,
@@ -140,7 +140,7 @@ async fn create(args: CreateArgs) -> anyhow::Result<()> {
     let streams: Vec<StreamName> = args.streams.iter().map(|stream| (**stream).clone()).collect();
     // A wrong folder, or one whose disk is not mounted, looks like this.
     if !manifest::exist(&store).await? {
-        tell("there is no earlier backup here, so all records are copied");
+        tell("there is no earlier backup at this location, so all records will be copied");
     }
     let (done, now) = (Progress::default(), SystemClock.now());
     let work = async {
@@ -155,7 +155,7 @@ async fn create(args: CreateArgs) -> anyhow::Result<()> {
         false => error.into(),
     })?;
     for stream in &created.left_out {
-        tell(&format!("stream {stream} is not open, and is no part of the backup"));
+        tell(&format!("stream {stream} is not open, so it is not included in the backup"));
     }
     let backup = &created.backup;
     warn_of_limits(backup);
@@ -181,7 +181,8 @@ async fn create(args: CreateArgs) -> anyhow::Result<()> {
     print_facts(args.output.format(), &facts, &object)?;
     if let Some(cause) = created.outage.filter(|_| backup.is_partial()) {
         let text = format!(
-            "backup {} is partial, so it is restored only by its id and does not count for --keep-last: {cause}",
+            "backup {} is partial, so it can only be restored by its ID and does not count towards --keep-last: \
+             {cause}",
             backup.id
         );
         return Err(match created.lacks_majority {
@@ -197,12 +198,12 @@ async fn create(args: CreateArgs) -> anyhow::Result<()> {
 fn how_to_save_the_rest(error: &str, without_majority: bool) -> anyhow::Error {
     let next = match without_majority {
         true => {
-            "a node that was started again since the majority was lost serves no records: stop it, and copy its data \
+            "a node that was restarted after the majority was lost cannot serve records: stop it, and copy its data \
              directory"
         }
         false => {
-            "`thalweg admin nodes` shows the state of the nodes. If a majority is lost for good, --without-majority \
-             saves what the others have"
+            "`thalweg admin nodes` shows the state of the nodes. If a majority is permanently lost, \
+             --without-majority backs up the data on the remaining nodes"
         }
     };
     Failure::new(Exit::Unavailable, format!("{error}\n next: {next}")).into()
@@ -213,8 +214,8 @@ fn warn_of_limits(backup: &Backup) {
     let id = &backup.id;
     if backup.without_majority {
         tell(&format!(
-            "backup {id} was made without a majority: it has what the nodes had that answered, and the newest records may \
-             be missing; it has no lease tables"
+            "backup {id} was made without a majority: it contains only the data of the reachable nodes, so the \
+             newest records may be missing; it contains no lease tables"
         ));
     }
     for stream in &backup.streams {
@@ -223,7 +224,7 @@ fn warn_of_limits(backup: &Backup) {
         match &stream.stale {
             Some(stale) => tell(&format!("stream {name} is stale in backup {id}: {}", told_stale(backup, stale))),
             None if !shards.is_empty() => {
-                tell(&format!("backup {id} lacks shards of stream {name}, which did not answer: {shards}"))
+                tell(&format!("backup {id} lacks shards of stream {name}, which did not respond: {shards}"))
             }
             None => {}
         }
@@ -239,7 +240,7 @@ fn warn_of_limits(backup: &Backup) {
     }
     match &backup.tables_stale {
         Some(stale) => tell(&format!("the lease tables are stale in backup {id}: {}", told_stale(backup, stale))),
-        None if backup.missing_tables => tell(&format!("backup {id} lacks the lease tables, which did not answer")),
+        None if backup.missing_tables => tell(&format!("backup {id} lacks the lease tables, which did not respond")),
         None => {}
     }
     if !backup.has_all_jobs {
@@ -356,8 +357,8 @@ async fn verify(args: VerifyArgs) -> anyhow::Result<()> {
              another backup. If the cluster can still read their records, a new backup contains them"
                 .to_owned()
         }
-        Some(why) => format!("the next backup does not write them again, because they cannot be marked: {why}"),
-        None => "the next backup writes the records again that the cluster still has".to_owned(),
+        Some(why) => format!("the next backup will not repair them, because they cannot be marked as damaged: {why}"),
+        None => "the next backup will rewrite the affected records if the cluster still has them".to_owned(),
     };
     match verified.damage.len() {
         0 => Ok(()),

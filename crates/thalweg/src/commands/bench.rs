@@ -42,11 +42,11 @@ use crate::names::StreamArg;
 pub(crate) enum BenchCommand {
     /// Measure writes: throughput, latency, and the resources that the servers use
     Produce(produce::ProduceArgs),
-    /// Measure reads: of a backlog, or of new records by many readers
+    /// Measure reads, either of a backlog or of new records with many readers
     Consume(consume::ConsumeArgs),
-    /// Measure the time from a put until a waiting reader has the record, at a fixed rate
+    /// Measure the latency from writing a record to reading it, at a fixed rate
     Roundtrip(roundtrip::RoundtripArgs),
-    /// Measure writes beside a backup and without one, in turns; then restore it and compare every record
+    /// Measure writes with and without a concurrent backup, then restore the backup and compare every record
     Backup(backup::BackupArgs),
 }
 
@@ -56,10 +56,10 @@ pub(crate) struct Common {
     /// Existing stream to use and keep [default: a new stream that is deleted afterwards]
     #[arg(long, value_name = "NAME")]
     stream: Option<StreamArg>,
-    /// Shards of the new stream
+    /// Number of shards in the new stream
     #[arg(long, default_value_t = 16, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     shards: u32,
-    /// Replicas of the new stream [default: 3]
+    /// Replication factor of the new stream [default: 3]
     #[arg(long, value_name = "N")]
     replication: Option<u32>,
     /// Create the new stream with durability `os`: writes are acknowledged from the page cache
@@ -68,10 +68,10 @@ pub(crate) struct Common {
     /// Keep the new stream
     #[arg(long)]
     keep: bool,
-    /// Bytes of data in a record
+    /// Size of each record's data
     #[arg(long, value_name = "SIZE", default_value = "1KiB", value_parser = parse_size_u32)]
     record_size: u32,
-    /// What records contain
+    /// The kind of data in the records
     #[arg(long, value_name = "KIND", value_enum, default_value = "half-random")]
     data: DataKind,
     /// How long to measure

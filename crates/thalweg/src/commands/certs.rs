@@ -16,7 +16,7 @@ use crate::output::Listing;
 /// The commands below `thalweg certs`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum CertsCommand {
-    /// Make certificates, and an authority that signs them if the directory has none
+    /// Create certificates, and a certificate authority to sign them if the directory has none
     #[command(after_help = "\
 Example: one certificate for each node, and one for an application:
 
@@ -25,7 +25,7 @@ Example: one certificate for each node, and one for an application:
 Nodes and clients need authority.pem and their own two files. Keep authority-key.pem off the nodes:
 with it, anyone can make certificates that the cluster accepts.")]
     Create(CreateArgs),
-    /// Make all certificates of a directory anew, with the same names and keys
+    /// Renew all certificates in a directory, keeping their names and private keys
     Renew(RenewArgs),
 }
 
@@ -34,10 +34,11 @@ with it, anyone can make certificates that the cluster accepts.")]
 pub(crate) struct CreateArgs {
     #[command(flatten)]
     directory: DirectoryArgs,
-    /// Names and IP addresses at which clients reach a node; the first one names its files. Once for each node
+    /// Host names and IP addresses at which clients reach a node; its files are named after the first. Repeat for each
+    /// node
     #[arg(long, value_name = "HOST,...", required_unless_present = "client")]
     node: Vec<String>,
-    /// Name of a client. Once for each client
+    /// Name of a client. Repeat for each client
     #[arg(long, value_name = "NAME")]
     client: Vec<String>,
     #[command(flatten)]
@@ -55,7 +56,7 @@ pub(crate) struct RenewArgs {
 
 #[derive(Args, Debug)]
 struct DirectoryArgs {
-    /// Directory of the certificates and keys
+    /// Directory for the certificates and private keys
     #[arg(long, value_name = "DIR", default_value = "certs")]
     dir: PathBuf,
 }

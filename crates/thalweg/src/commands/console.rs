@@ -20,10 +20,10 @@ const OPENER_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Args, Debug)]
 #[command(after_help = "Environment:\n  BROWSER  the program that opens the address; default xdg-open")]
 pub(crate) struct ConsoleArgs {
-    /// Print the address instead of opening it; with an access key it is valid once, for a minute
+    /// Print the URL instead of opening it. If you use an access key, the URL works once and expires after one minute
     #[arg(long)]
     print: bool,
-    /// Where the browser finds the console, if not at the first endpoint, such as `https://tools.example/log/console/`
+    /// The console's URL, if it differs from the first endpoint, such as `https://tools.example/log/console/`
     #[arg(long, value_name = "URL", value_parser = folder)]
     url: Option<String>,
     #[command(flatten)]
@@ -34,7 +34,10 @@ fn folder(given: &str) -> Result<String, String> {
     let url = names::plain(given).map_err(|error| error.to_string())?;
     match (url.starts_with("http://") || url.starts_with("https://")) && !url.contains(['?', '#']) {
         true => Ok(format!("{}/", url.trim_end_matches('/'))),
-        false => Err("give the address of the console's first page, with http:// or https://".to_owned()),
+        false => {
+            Err("expected the console's base URL, starting with http:// or https:// and without a query or fragment"
+                .to_owned())
+        }
     }
 }
 
@@ -42,7 +45,7 @@ fn folder(given: &str) -> Result<String, String> {
 pub(crate) async fn run(args: ConsoleArgs) -> anyhow::Result<()> {
     let cluster = args.connect.open()?;
     // A wrong endpoint or key is better explained here than by a browser.
-    cluster.wait("asking the cluster", cluster.cluster().describe()).await?;
+    cluster.wait("contacting the cluster", cluster.cluster().describe()).await?;
     let client = cluster.client();
     let scheme = if client.tls().is_some() { "https" } else { "http" };
     let folder = args.url.unwrap_or_else(|| format!("{scheme}://{}/console/", client.endpoints()[0]));
@@ -57,7 +60,7 @@ pub(crate) async fn run(args: ConsoleArgs) -> anyhow::Result<()> {
             tell(&format!("opened {folder}"));
             return Ok(());
         }
-        tell("no browser could be started; open this address");
+        tell("cannot start a browser; open this URL yourself");
     }
     Ok(print_text(&format!("{address}\n"))?)
 }

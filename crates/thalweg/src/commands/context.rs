@@ -18,7 +18,7 @@ const NAME_CHARS_MAX: usize = 64;
 /// What to do with contexts.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ContextCommand {
-    /// Give a cluster a name, for --context and `thalweg context use`
+    /// Save a cluster's connection settings under a name, for --context and `thalweg context use`
     #[command(mut_arg("endpoint", |endpoint| endpoint.required(true)))]
     Create(SettingsArgs),
     /// List the contexts
@@ -33,16 +33,16 @@ pub(crate) enum ContextCommand {
         #[command(flatten)]
         output: OutputArgs,
     },
-    /// Change the settings that are given; the others stay
+    /// Change the specified settings and keep the others
     #[command(visible_alias = "set", alias = "update")]
     Change(SettingsArgs),
-    /// Make a context the current one, which commands use if nothing else names a cluster
+    /// Set the current context, which commands use by default
     Use {
         /// The context; `default` is the cluster on this machine
         #[arg(value_parser = name)]
         name: String,
     },
-    /// Delete a context; its cluster and its files stay
+    /// Delete a context; the cluster and the credential files are not affected
     #[command(visible_alias = "rm")]
     Delete {
         /// The context
@@ -56,22 +56,22 @@ pub(crate) enum ContextCommand {
 /// Arguments of `thalweg context create` and `change`.
 #[derive(Args, Debug)]
 pub(crate) struct SettingsArgs {
-    /// The context: letters, digits, `_`, `-` and `.`
+    /// Name of the context: letters, digits, `_`, `-` and `.`
     #[arg(value_parser = own_name)]
     name: String,
-    /// Addresses of one or more nodes, for TLS as `https://HOST:PORT`
+    /// Addresses of one or more nodes; use `https://HOST:PORT` for TLS
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', value_parser = names::plain)]
     endpoint: Vec<String>,
     /// File with the access key; the context keeps only its path
     #[arg(long, value_name = "FILE", value_parser = file)]
     credentials: Option<PathBuf>,
-    /// PEM file with the authorities whose certificates are trusted
+    /// PEM file with the trusted CA certificates
     #[arg(long, value_name = "FILE", value_parser = file)]
     tls_authority: Option<PathBuf>,
-    /// PEM file with the certificate to show to nodes that demand one
+    /// PEM file with the client certificate, for nodes that require one
     #[arg(long, value_name = "FILE", value_parser = file, requires = "tls_key")]
     tls_certificate: Option<PathBuf>,
-    /// PEM file with the private key of that certificate
+    /// PEM file with the private key of the client certificate
     #[arg(long, value_name = "FILE", value_parser = file, requires = "tls_certificate")]
     tls_key: Option<PathBuf>,
 }
@@ -80,12 +80,12 @@ fn name(given: &str) -> Result<String, String> {
     let name = names::plain(given)?;
     match name.len() <= NAME_CHARS_MAX && name.chars().all(|c| c.is_ascii_alphanumeric() || "_-.".contains(c)) {
         true => Ok(name),
-        false => Err(format!("use up to {NAME_CHARS_MAX} characters of a-z A-Z 0-9 _ . -")),
+        false => Err(format!("use up to {NAME_CHARS_MAX} characters from a-z A-Z 0-9 _ . -")),
     }
 }
 
 fn own_name(given: &str) -> Result<String, String> {
-    let reserved = || format!("`{DEFAULT}` is always the cluster on this machine: give another name");
+    let reserved = || format!("`{DEFAULT}` is reserved for the cluster on this machine: choose another name");
     Some(name(given)?).filter(|name| name != DEFAULT).ok_or_else(reserved)
 }
 
@@ -93,7 +93,7 @@ fn own_name(given: &str) -> Result<String, String> {
 fn file(given: &str) -> std::io::Result<PathBuf> {
     match std::fs::metadata(given)?.is_file() {
         true => std::path::absolute(given),
-        false => Err(std::io::Error::other("give a regular file, which later commands can read")),
+        false => Err(std::io::Error::other("the path must be a regular file, so that later commands can read it")),
     }
 }
 
@@ -118,8 +118,8 @@ pub(crate) fn run(command: ContextCommand) -> anyhow::Result<()> {
                 was_current = all.current.take_if(|current| *current == name).is_some();
                 Ok(())
             })?;
-            let current = if was_current { "; the current one is `default`" } else { "" };
-            tell(&format!("the context `{name}` is deleted{current}"));
+            let current = if was_current { "; the current context is now `default`" } else { "" };
+            tell(&format!("deleted the context `{name}`{current}"));
             Ok(())
         }
     }
@@ -129,7 +129,7 @@ fn store(args: SettingsArgs, storing: Storing) -> anyhow::Result<()> {
     let SettingsArgs { name, endpoint, credentials, tls_authority, tls_certificate, tls_key } = args;
     let given = Context { endpoint, credentials, tls_authority, tls_certificate, tls_key };
     if given == Context::default() {
-        return Err(Failure::usage("say what to change, such as --endpoint or --credentials").into());
+        return Err(Failure::usage("specify what to change, such as --endpoint or --credentials").into());
     }
     if !given.endpoint.is_empty() {
         // This checks the addresses. A client connects only at its first call.
@@ -141,7 +141,7 @@ fn store(args: SettingsArgs, storing: Storing) -> anyhow::Result<()> {
         all.contexts.insert(name.clone(), given.or(present.unwrap_or_default()));
         Ok(())
     })?;
-    tell(&format!("the context `{name}` is saved; choose it with --context {name} or `thalweg context use {name}`"));
+    tell(&format!("saved the context `{name}`; select it with --context {name} or `thalweg context use {name}`"));
     Ok(())
 }
 
@@ -183,6 +183,6 @@ fn object(all: &Contexts, name: &str, context: &Context) -> Value {
 
 fn warn_if_overridden() {
     if let Some(variable) = overriding_variable() {
-        tell(&format!("warning: {variable} is set, so commands use that and not the current context"));
+        tell(&format!("warning: {variable} is set, and overrides the current context"));
     }
 }

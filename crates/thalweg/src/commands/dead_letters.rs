@@ -22,12 +22,12 @@ const REASON_CHARS_MAX: usize = 80;
 /// What to do with dead letters.
 #[derive(Debug, Subcommand)]
 pub(crate) enum DeadLettersCommand {
-    /// List the letters that were not put back, oldest first
+    /// List the dead letters that have not been put back, oldest first
     #[command(visible_alias = "list")]
     Ls(LsArgs),
-    /// Count the letters that were not put back, by origin and cause
+    /// Count the dead letters that have not been put back, by origin and cause
     Count(StreamArgs),
-    /// Write their records to a stream again, where every reader gets them, or give them to one trigger
+    /// Redrive dead letters: write their records to a stream for all its readers, or send them to one trigger
     #[command(visible_alias = "restore")]
     PutBack(PutBackArgs),
 }
@@ -48,7 +48,7 @@ pub(crate) struct StreamArgs {
 pub(crate) struct LsArgs {
     /// The dead-letter stream [default: those of all triggers, one after the other]
     stream: Option<StreamArg>,
-    /// Most letters to list
+    /// Maximum number of dead letters to list
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
     #[command(flatten)]
@@ -62,16 +62,16 @@ pub(crate) struct LsArgs {
 pub(crate) struct PutBackArgs {
     #[command(flatten)]
     letters: StreamArgs,
-    /// The stream for the records [default: the one that each came from]
+    /// The stream to write the records to [default: the one that each came from]
     #[arg(long, value_name = "STREAM")]
     to: Option<StreamArg>,
-    /// Call the receiver of this trigger with the records that it gave up; no other reader gets them
+    /// Send this trigger's dead letters directly to its receiver; no other reader receives them
     #[arg(long, value_name = "NAME", value_parser = names::plain, conflicts_with_all = ["to", "trust", "skip"])]
     trigger: Option<String>,
-    /// Read and write this stream although it lacks the group or trigger that its letters name
+    /// Allow reading and writing this stream even though it lacks the group or trigger that the dead letters refer to
     #[arg(long, value_name = "STREAM", value_delimiter = ',')]
     trust: Vec<StreamArg>,
-    /// Pass over the letters that name this stream; they do not wait any more afterwards
+    /// Skip the dead letters that refer to this stream; they are no longer pending afterwards
     #[arg(long, value_name = "STREAM", value_delimiter = ',')]
     skip: Vec<StreamArg>,
     /// Do not ask for confirmation
@@ -95,7 +95,10 @@ pub(super) async fn prepare(
     source: &StreamName,
 ) -> anyhow::Result<DeadLetters> {
     if stream == source {
-        let text = format!("dead letters in `{stream}` would be handled again: give them another stream");
+        let text = format!(
+            "`{stream}` cannot be its own dead-letter stream, because dead letters would be processed again: choose \
+             another stream"
+        );
         return Err(Failure::usage(text).into());
     }
     let (letters, streams) = (cluster.watcher().dead_letters(stream), cluster.streams());
@@ -127,7 +130,7 @@ fn reading(stream: &StreamName) -> String {
 
 fn tell_others(others: u64, stream: &StreamName) {
     if others > 0 {
-        tell(&format!("{others} records of `{stream}` are no dead letters, and were passed over"));
+        tell(&format!("skipped {others} records in `{stream}` that are not dead letters"));
     }
 }
 
@@ -152,7 +155,7 @@ async fn list(LsArgs { stream, limit, connect, output }: LsArgs) -> anyhow::Resu
         }
         tell_others(waiting.others(), stream);
         if found > limit {
-            tell(&format!("there are more than {limit} letters: raise --limit to see them"));
+            tell(&format!("there are more than {limit} dead letters: raise --limit to see them"));
             break;
         }
     }
@@ -171,8 +174,8 @@ async fn streams_of_triggers(cluster: &Connection) -> anyhow::Result<BTreeSet<St
     }
     let names: Vec<&str> = streams.iter().map(StreamName::as_str).collect();
     tell(&format!(
-        "dead-letter streams of triggers: {}. For a worker, name its dead-letter stream; for a queue, use `thalweg queue \
-         dead-letters NAME`",
+        "dead-letter streams of triggers: {}. For a worker, specify its dead-letter stream; for a queue, use \
+         `thalweg queue dead-letters NAME`",
         if names.is_empty() { "none".to_owned() } else { names.join(", ") }
     ));
     Ok(streams)
@@ -206,7 +209,7 @@ async fn count(args: StreamArgs) -> anyhow::Result<()> {
     let letters: u64 = counts.values().sum();
     let (mut facts, mut origins) = (vec![("letters", letters.to_string())], Vec::new());
     for ((stream, group, cause), letters) in counts {
-        facts.push((cause, format!("{letters} of `{stream}`, from `{}`", visible(&group))));
+        facts.push((cause, format!("{letters} from stream `{stream}`, reader `{}`", visible(&group))));
         origins.push(json!({"stream": stream.to_string(), "group": group, "cause": cause, "letters": letters}));
     }
     Ok(print_facts(args.output.format(), &facts, &json!({"letters": letters, "origins": origins}))?)
@@ -217,7 +220,7 @@ async fn put_back(PutBackArgs { letters: args, to, trigger, trust, skip, yes }: 
         return put_back_for(&trigger, &args).await;
     }
     if to.as_deref() == Some(&*args.stream) {
-        return Err(Failure::usage("--to names the dead-letter stream itself: give another stream").into());
+        return Err(Failure::usage("--to cannot be the dead-letter stream itself: choose another stream").into());
     }
     let names = |streams: Vec<StreamArg>| streams.iter().map(|stream| StreamName::clone(stream)).collect();
     let options = PutBackOptions { to: to.as_deref().cloned(), trusted: names(trust), skipped: names(skip) };
@@ -227,13 +230,16 @@ async fn put_back(PutBackArgs { letters: args, to, trigger, trust, skip, yes }: 
     for step in plan.steps() {
         tell(&format!("putting back will {step}"));
     }
-    let effect = "every reader of these streams gets the records again, not only the one that gave them up (--to writes \
-                  them to another stream, and --trigger gives them to one trigger)";
-    confirm::by_typing("put back the letters of", &args.stream.to_string(), effect, yes || to.is_some())?;
+    let effect = "every reader of these streams will receive the records again, not only the reader that failed (use \
+        --to to write them to another stream, or --trigger to send them to one trigger)";
+    confirm::by_typing("put back the dead letters in", &args.stream.to_string(), effect, yes || to.is_some())?;
     let done = cluster.wait("putting records back", letters.put_back_planned(&plan)).await?;
     tell_others(done.others, &args.stream);
     let mut facts = vec![("put back", done.records.to_string())];
-    facts.extend((done.expired > 0).then(|| ("expired", format!("{}, whose letters had no data", done.expired))));
+    facts.extend(
+        (done.expired > 0)
+            .then(|| ("expired", format!("{} (their dead letters contained no copy of the data)", done.expired))),
+    );
     facts.extend((done.skipped > 0).then(|| ("skipped", done.skipped.to_string())));
     let object = json!({
         "records": done.records,
@@ -259,8 +265,10 @@ async fn put_back_for(trigger: &str, args: &StreamArgs) -> anyhow::Result<()> {
         &json!({"records": done.records, "failed": done.failed, "expired": done.expired}),
     )?;
     if done.failed > 0 {
-        let text =
-            format!("records have failed again, and go on waiting: `thalweg dead-letters ls {}` says why", args.stream);
+        let text = format!(
+            "some records failed again and remain dead letters: `thalweg dead-letters ls {}` shows the reasons",
+            args.stream
+        );
         return Err(Failure::new(Exit::Generic, text).into());
     }
     Ok(())
@@ -268,7 +276,7 @@ async fn put_back_for(trigger: &str, args: &StreamArgs) -> anyhow::Result<()> {
 
 fn with_remedy(error: DeadLetterError) -> anyhow::Error {
     let DeadLetterError::UnknownOrigins(_) = error else { return error.into() };
-    let remedy = "Every writer of a dead-letter stream can make up letters, so look at them with `thalweg dead-letters ls`. \
-                  Then add --trust STREAM if they are real, or --skip STREAM to pass over them";
+    let remedy = "Anyone who can write to a dead-letter stream can forge dead letters, so inspect them with `thalweg \
+        dead-letters ls`. Then add --trust STREAM if they are genuine, or --skip STREAM to skip them";
     Failure::usage(format!("{error}\n{remedy}")).into()
 }

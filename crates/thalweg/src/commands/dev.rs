@@ -31,8 +31,8 @@ pub(crate) use variables::is_entry_point;
 use variables::{switch, usable};
 
 const AFTER_HELP: &str = "\
-A flag overrides its variable. GET /health on the public port answers 200 once the streams and the
-set-up exist. POST /reset deletes everything, and creates them again.
+A flag overrides its environment variable. GET /health on the public port returns 200 once the initial streams and \
+definitions exist. POST /reset deletes everything, and recreates them.
 
 Environment:
   THALWEG_DEV  if 1, `thalweg` without a command runs `dev` for a container: one node, on 0.0.0.0
@@ -59,10 +59,10 @@ impl EntryPoint {
 pub(crate) struct DevArgs {
     #[command(subcommand)]
     call: Option<Box<calls::DevCall>>,
-    /// A stream to create at the start, such as orders:4; repeat the flag, or separate several by commas
+    /// A stream to create at startup, such as orders:4; repeat the flag, or separate streams with commas
     #[arg(long, alias = "streams", value_name = "NAME[:SHARDS]", env = variables::of_streams())]
     stream: Vec<StreamList>,
-    /// A set-up to create at the start, as `thalweg apply` reads it
+    /// A definitions file to apply at startup, in the format of `thalweg apply`
     #[arg(long, value_name = "FILE", env = usable("THALWEG_DEV_APPLY"))]
     apply: Option<PathBuf>,
     /// Number of nodes
@@ -76,7 +76,7 @@ pub(crate) struct DevArgs {
     #[arg(long, conflicts_with = "data_dir")]
     #[arg(env = switch("THALWEG_DEV_RETAIN"), value_parser = BoolishValueParser::new())]
     retain: bool,
-    /// Public port of the first node; 0 takes a free one
+    /// Public port of the first node; 0 picks a free port
     #[arg(long, default_value_t = 4567, env = usable("THALWEG_DEV_PORT"))]
     port: u16,
     /// Address on which the nodes listen for clients; 0.0.0.0 in a container
@@ -88,14 +88,14 @@ pub(crate) struct DevArgs {
     /// Accept TLS on the public ports too, with a generated certificate
     #[arg(long, env = switch("THALWEG_DEV_TLS"), value_parser = BoolishValueParser::new())]
     tls: bool,
-    /// Refuse Kinesis requests and gRPC calls that do not show a key of this cluster
+    /// Require an access key of this cluster for Kinesis requests and gRPC calls
     #[arg(long, env = switch("THALWEG_DEV_AUTH"), value_parser = BoolishValueParser::new())]
     auth: bool,
-    /// Whether a request finds the streams of all regions (shared) or only those of its own region (separate)
+    /// Whether a request sees the streams of all regions (shared) or only those of its own region (separate)
     #[arg(long, value_name = "HOW", default_value = "shared", value_parser = regions)]
     #[arg(env = usable("THALWEG_DEV_REGIONS"))]
     regions: Regions,
-    /// The account in all ARNs: 12 digits
+    /// The 12-digit account ID used in all ARNs
     #[arg(long, value_name = "DIGITS", default_value = "000000000000", value_parser = account)]
     #[arg(env = usable("THALWEG_DEV_ACCOUNT"))]
     account: String,
@@ -154,10 +154,10 @@ pub(crate) async fn run(args: DevArgs) -> anyhow::Result<()> {
         outcome = Box::pin(serve) => outcome,
     };
     log.errors_only();
-    tell("ending");
+    tell("shutting down");
     if let Some(kept) = cluster.shutdown().await {
         let (dir, nodes) = (kept.display(), args.nodes);
-        tell(&format!("the data is in {dir}; `thalweg dev --nodes {nodes} --data-dir {dir}` continues with it"));
+        tell(&format!("the data is in {dir}; to reuse it, run `thalweg dev --nodes {nodes} --data-dir {dir}`"));
     }
     outcome
 }
@@ -172,7 +172,7 @@ fn regions(given: &str) -> Result<Regions, String> {
     match given.to_lowercase().as_str() {
         "shared" => Ok(Regions::Shared),
         "separate" => Ok(Regions::Separate),
-        _ => Err("give `shared` or `separate`".to_owned()),
+        _ => Err("expected `shared` or `separate`".to_owned()),
     }
 }
 
@@ -181,7 +181,7 @@ fn account(given: &str) -> Result<String, String> {
     let digits = trim_invisible(given).replace('-', "");
     match digits.len() == 12 && digits.bytes().all(|byte| byte.is_ascii_digit()) {
         true => Ok(digits),
-        false => Err("an account has 12 digits, such as 123456789012".to_owned()),
+        false => Err("an account ID must have 12 digits, such as 123456789012".to_owned()),
     }
 }
 
@@ -222,7 +222,7 @@ fn greeting(ready: &DevReady, nodes: u32, auth: bool, begun: Instant) -> String 
          \n\
          Or point any AWS SDK, or the AWS CLI, at it:\n{}\
          \n\
-         Ctrl-C ends the cluster.\n\
+         Ctrl-C stops the cluster.\n\
          Ready.\n",
         begun.elapsed().as_secs_f64() * 1e3,
         ready.endpoints.join("  "),

@@ -19,7 +19,7 @@ use verdict::{MachineCheck, Rating};
 
 /// Arguments of `thalweg doctor`.
 #[derive(Args, Debug)]
-#[command(after_help = "Exit code 1 when a check fails; warnings do not count.")]
+#[command(after_help = "The exit code is 1 if a check fails. Warnings do not affect the exit code.")]
 pub(crate) struct DoctorArgs {
     /// Data directory of the node
     #[arg(long, value_name = "DIR", default_value = ".")]
@@ -30,7 +30,7 @@ pub(crate) struct DoctorArgs {
     /// PEM file with the certificate of the node, if it has one
     #[arg(long, value_name = "FILE")]
     tls_certificate: Option<PathBuf>,
-    /// File with the keys that seal the secrets of the node, if it has one
+    /// File with the sealing keys that encrypt the node's secrets, if it has one
     #[arg(long, value_name = "FILE")]
     sealing_key_file: Option<PathBuf>,
     #[command(flatten)]

@@ -7,11 +7,11 @@ use crate::output::{print_text, tell};
 /// Arguments of `thalweg export`.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
-The file has no records and no positions, and the names of variables in place of secrets.
+The output contains no records or positions. Secrets are replaced by the names of environment variables.
 Example:
   thalweg export > thalweg.yaml")]
 pub(crate) struct Args {
-    /// Has no effect; kubectl needs it
+    /// Has no effect; accepted for compatibility with kubectl
     #[arg(short = 'o', long = "output", value_parser = ["yaml"], hide = true)]
     _output: Option<String>,
     #[command(flatten)]
@@ -23,10 +23,13 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     let cluster = args.connect.open()?;
     let present = cluster.wait("reading the definitions", read_cluster(&cluster.client())).await?;
     for kind in &present.hidden {
-        tell(&format!("warning: {} are left out, because this access key may not list them", kind.section()));
+        tell(&format!("warning: {} are omitted, because this access key is not allowed to list them", kind.section()));
     }
     if present.is_standby {
-        tell("warning: this cluster is a standby; streams, readers and schemas are left out, because it loads them");
+        tell(
+            "warning: this cluster is a standby; streams, readers and schemas are omitted, because they are loaded \
+             from its source",
+        );
     }
     Ok(print_text(&present.to_file())?)
 }

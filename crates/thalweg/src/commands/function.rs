@@ -33,14 +33,14 @@ const SECRET_CHARS: usize = 40;
 pub(crate) enum FunctionCommand {
     #[command(flatten)]
     Manage(ManageCommand),
-    /// Run the runtime of a function here, and hand it the invocations of the cluster
+    /// Run a function's runtime on this machine, and pass it invocations from the cluster
     Run(runtimes::RunArgs),
 }
 
 /// The commands that end by themselves.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ManageCommand {
-    /// Give a function a name in the cluster; its code stays with you
+    /// Register a function with the cluster; its code runs outside the cluster
     Create(PutArgs),
     /// List the functions, with the triggers and deliveries that call them
     #[command(visible_alias = "list")]
@@ -48,14 +48,14 @@ pub(crate) enum ManageCommand {
     /// Show a function with its runtimes
     #[command(visible_alias = "show")]
     Describe(DescribeArgs),
-    /// Change the settings that are given; the others stay
+    /// Change the specified settings and keep the others
     #[command(visible_alias = "set", alias = "update")]
     Change(PutArgs),
     /// Create a function, or replace all its settings
     Put(PutArgs),
-    /// Call a function once, and print its answer
+    /// Invoke a function once, and print its response
     Invoke(InvokeArgs),
-    /// Delete a function that no trigger and no delivery calls
+    /// Delete a function that is not used by any trigger or delivery
     #[command(visible_alias = "rm")]
     Delete {
         #[command(flatten)]
@@ -68,7 +68,7 @@ pub(crate) enum ManageCommand {
 /// Names a function.
 #[derive(Args, Debug)]
 pub(crate) struct NameArgs {
-    /// The function: letters, digits, `_` and `-`
+    /// Name of the function: letters, digits, `_` and `-`
     #[arg(value_parser = names::plain)]
     name: String,
     #[command(flatten)]
@@ -84,16 +84,16 @@ Examples:
 pub(crate) struct PutArgs {
     #[command(flatten)]
     function: NameArgs,
-    /// The address of its Runtime Interface Emulator [default: its runtimes ask the cluster for invocations]
+    /// URL of the function's Runtime Interface Emulator [default: its runtimes ask the cluster for invocations]
     #[arg(long, value_parser = names::plain)]
     url: Option<String>,
-    /// Calls of that address at a time, up to 256 [default: 1]
+    /// Maximum number of concurrent calls to --url, up to 256 [default: 1]
     #[arg(long, value_name = "N")]
     concurrency: Option<u32>,
     /// How long an invocation may take, up to 15min [default: 5min]
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     call_timeout: Option<Duration>,
-    /// Make and print the secret that runtimes have to show if they ask a node directly
+    /// Generate and print the secret that runtimes need in order to poll a node directly
     #[arg(long, conflicts_with = "url")]
     new_secret: bool,
     #[command(flatten)]
@@ -130,7 +130,9 @@ pub(crate) struct InvokeArgs {
 
 fn event(given: &str) -> Result<String, String> {
     let parsed = serde_json::from_str::<Value>(given);
-    parsed.map(|_| given.to_owned()).map_err(|error| format!("an event is JSON, such as '{{\"id\":7}}': {error}"))
+    parsed
+        .map(|_| given.to_owned())
+        .map_err(|error| format!("the event must be valid JSON, such as '{{\"id\":7}}': {error}"))
 }
 
 /// Runs the command.
@@ -154,7 +156,7 @@ pub(crate) async fn run(command: ManageCommand) -> anyhow::Result<()> {
             let cluster = connect.open()?;
             must_exist(&cluster, &name).await?;
             cluster.change(format!("deleting `{name}`"), LOOK, cluster.client().functions().delete(&name)).await?;
-            tell(&format!("the function `{name}` is deleted"));
+            tell(&format!("deleted the function `{name}`"));
             Ok(())
         }
     }
@@ -175,7 +177,9 @@ async fn store(args: PutArgs, storing: Storing) -> anyhow::Result<()> {
     let PutArgs { function: NameArgs { name, connect }, url, concurrency, call_timeout, new_secret, output } = args;
     let secret = new_secret.then(|| Alphanumeric.sample_string(&mut StdRng::from_os_rng(), SECRET_CHARS));
     if storing == Storing::Change && url.is_none() && concurrency.is_none() && call_timeout.is_none() && !new_secret {
-        return Err(Failure::usage("say what to change: --url, --concurrency, --call-timeout or --new-secret").into());
+        return Err(
+            Failure::usage("specify what to change: --url, --concurrency, --call-timeout or --new-secret").into()
+        );
     }
     let (cluster, doing) = (connect.open()?, format!("storing the function `{name}`"));
     let functions = cluster.client().functions();
@@ -188,14 +192,19 @@ async fn store(args: PutArgs, storing: Storing) -> anyhow::Result<()> {
         ..Default::default()
     };
     if concurrency.is_some() && given.url.is_empty() {
-        return Err(Failure::usage("--concurrency needs --url: without an address, start more runtimes").into());
+        return Err(Failure::usage(
+            "--concurrency needs --url; for a function without a URL, start more runtimes instead",
+        )
+        .into());
     }
     let function = cluster.change(doing, LOOK, functions.put(given, secret.as_deref().unwrap_or_default())).await?;
-    unread::warn("only --new-secret gives a function a secret");
+    unread::warn("a function's secret can only be generated with --new-secret");
     let (mut facts, mut object) = (facts(&function), object(&function));
     if let Some(secret) = secret {
         let name = &function.name;
-        tell(&format!("the secret is shown only now; use AWS_LAMBDA_RUNTIME_API=HOST:PORT/functions/{name}/SECRET"));
+        tell(&format!(
+            "the secret will not be shown again; use AWS_LAMBDA_RUNTIME_API=HOST:PORT/functions/{name}/SECRET"
+        ));
         object["secret"] = secret.as_str().into();
         facts.push(("secret", secret));
     }
@@ -205,13 +214,13 @@ async fn store(args: PutArgs, storing: Storing) -> anyhow::Result<()> {
 async fn invoke(InvokeArgs { function: NameArgs { name, connect }, event }: InvokeArgs) -> anyhow::Result<()> {
     let cluster = connect.open()?;
     let outcome = cluster.client().functions().invoke(&name, event.into(), None).await;
-    unread::warn("give the event as an argument, such as \"$(cat event.json)\"");
+    unread::warn("pass the event as an argument, such as \"$(cat event.json)\"");
     let print = |payload: &[u8]| print_text(&format!("{}\n", String::from_utf8_lossy(payload).trim_end()));
     match outcome.map_err(CallError::Refused)? {
         Outcome::Answer(answer) => Ok(print(&answer)?),
         Outcome::Error(error) => {
             print(&error)?;
-            anyhow::bail!("the function has failed: {}", error_text(&error))
+            anyhow::bail!("the function failed: {}", error_text(&error))
         }
         Outcome::NotStarted(why) => anyhow::bail!("{why}"),
         Outcome::Lost(why) => anyhow::bail!("it is unknown whether the function has handled the event: {why}"),

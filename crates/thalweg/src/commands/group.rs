@@ -22,7 +22,7 @@ use thalweg_sql_filter::Filter;
 /// What to do with consumer groups.
 #[derive(Debug, Subcommand)]
 pub(crate) enum GroupCommand {
-    /// Create a consumer group; `thalweg work` does it too
+    /// Create a consumer group; `thalweg work` also creates one if needed
     #[command(override_usage = usage("create"))]
     Create(CreateArgs),
     /// List the consumer groups of all streams, or of one
@@ -30,14 +30,14 @@ pub(crate) enum GroupCommand {
     /// The table also shows KCL applications.
     #[command(visible_alias = "list")]
     Ls(LsArgs),
-    /// Show a group: its members, its position in each shard, and how far it is behind
+    /// Show a group's members, its position in each shard and its lag
     #[command(visible_alias = "show")]
     #[command(override_usage = usage("describe"))]
     Describe(NameArgs),
     /// Move a group to another position, in all shards or in one
     #[command(override_usage = usage("seek"))]
     Seek(SeekArgs),
-    /// Delete a group and its positions; the records stay
+    /// Delete a group and its positions; the records are kept
     #[command(visible_alias = "rm")]
     #[command(override_usage = usage("delete"))]
     Delete(DeleteArgs),
@@ -52,12 +52,12 @@ fn usage(verb: &str) -> String {
 /// Names a group, as `NAME --stream STREAM`, `STREAM NAME` or `STREAM/NAME`.
 #[derive(Args, Debug)]
 struct GroupArgs {
-    /// The group: letters, digits, `_`, `-` and `.`; unique in its stream
+    /// Name of the group, which is unique within its stream (letters, digits, `_`, `-` and `.`)
     #[arg(value_name = "GROUP", value_parser = names::plain)]
     first: String,
     #[arg(value_name = "GROUP", value_parser = names::plain, hide = true, conflicts_with = "stream")]
     second: Option<String>,
-    /// Its stream, which may also stand before the name: STREAM NAME, or STREAM/NAME
+    /// The group's stream. You can also put it before the name: STREAM NAME, or STREAM/NAME
     #[arg(long)]
     stream: Option<StreamArg>,
 }
@@ -68,7 +68,9 @@ impl GroupArgs {
             (Some(stream), _) => return Ok((stream.clone(), self.first.clone())),
             (None, Some(name)) => (self.first.as_str(), name.as_str()),
             (None, None) => self.first.rsplit_once('/').ok_or_else(|| {
-                Failure::usage("a group is named with its stream: add --stream STREAM; `thalweg group ls` lists all")
+                Failure::usage(
+                    "the group's stream is missing: add --stream STREAM; `thalweg group ls` lists all groups",
+                )
             })?,
         };
         Ok((stream.parse::<StreamArg>().map_err(Failure::usage)?, name.to_owned()))
@@ -81,9 +83,9 @@ pub(crate) struct CreateArgs {
     #[command(flatten)]
     group: GroupArgs,
     #[arg(long, value_name = "POSITION", default_value = "trim-horizon", allow_hyphen_values = true,
-        value_parser = for_all_shards, help = position_help("Where it starts"))]
+        value_parser = for_all_shards, help = position_help("Where to start reading"))]
     from: Start,
-    /// Only records that meet this condition of SQL, such as "status = 'failed' AND _key LIKE 'eu-%'"
+    /// Only records that match this SQL condition, such as "status = 'failed' AND _key LIKE 'eu-%'"
     #[arg(long = "where", value_name = "CONDITION")]
     filter: Option<Filter>,
     #[command(flatten)]
@@ -108,17 +110,17 @@ pub(crate) struct NameArgs {
 #[command(after_help = "\
 A sequence number moves the group in its own shard only.
 Examples:
-  thalweg group seek billing --stream orders --to -1h              the last hour again
+  thalweg group seek billing --stream orders --to -1h              replay the last hour
   thalweg group seek billing --stream orders --to latest --shard 3
-  thalweg group seek billing --stream orders --after 4960…         go on after this record")]
+  thalweg group seek billing --stream orders --after 4960…         resume after this record")]
 pub(crate) struct SeekArgs {
     #[command(flatten)]
     group: GroupArgs,
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = for_one_shard,
         required_unless_present = "after",
-        help = position_help("Where it continues") + ", or the sequence number of a record")]
+        help = position_help("Where to resume reading") + ", or the sequence number of a record")]
     to: Option<Start>,
-    /// Continue after the record with this sequence number, as if it were handled
+    /// Resume after the record with this sequence number, as if it had been processed
     #[arg(long, value_name = "SEQUENCE_NUMBER", conflicts_with = "to")]
     after: Option<SequenceNumber>,
     /// Move the group in this shard only
@@ -184,16 +186,16 @@ pub(crate) async fn run(command: GroupCommand) -> anyhow::Result<()> {
         GroupCommand::Delete(args) => {
             let (stream, group) = args.group.stream_and_name()?;
             tell(
-                "warning: a worker that starts creates the group anew, and handles all records again that the stream still \
-                 has. To pass over those that wait, use `thalweg group seek --to latest`. Kafka's clients start \
-                 where their `auto.offset.reset` says",
+                "warning: the next worker that starts will recreate the group and reprocess all records in the \
+                 stream. To skip the backlog instead, use `thalweg group seek --to latest`. Kafka clients start at \
+                 the position set by `auto.offset.reset`",
             );
-            confirm::by_typing("delete the consumer group", &group, "its positions are lost", args.yes)?;
+            confirm::by_typing("delete the consumer group", &group, "its positions will be lost", args.yes)?;
             let cluster = args.connect.open_for(&stream).await?;
             let (groups, look) = (cluster.client().groups(), format!("thalweg group ls --stream {stream}"));
             let deleting = groups.delete(&stream, &group);
             cluster.change(format!("deleting the consumer group `{group}`"), &look, deleting).await?;
-            tell(&format!("the consumer group `{group}` is deleted"));
+            tell(&format!("deleted the consumer group `{group}`"));
             Ok(())
         }
     }
@@ -215,11 +217,11 @@ impl Move {
                 return Ok(args.shard.map_or(Move::InAll(start), |shard| Move::In(shard, ShardStart::Common(start))));
             }
             (None, Some(number)) => (number, ShardStart::After),
-            (None, None) => return Err(Failure::usage("--to or --after says where the group continues")),
+            (None, None) => return Err(Failure::usage("specify the new position with --to or --after")),
         };
         match args.shard {
             Some(shard) if shard != number.shard() => {
-                Err(Failure::usage(format!("the record is in {}, not in {shard}: leave out --shard", number.shard())))
+                Err(Failure::usage(format!("the record is in {}, not in {shard}: omit --shard", number.shard())))
             }
             _ => Ok(Move::In(number.shard(), start(number))),
         }
@@ -244,7 +246,7 @@ async fn seek(args: SeekArgs) -> anyhow::Result<()> {
             }
         };
         let effect = MoveEffect::of(&present.shards, &moved.shards);
-        let effect = format!("{}; from {} on, {effect}", show::summary(&present), shown(to));
+        let effect = format!("{}; starting from {}, {effect}", show::summary(&present), shown(to));
         confirm::by_typing("move the consumer group", &group, &effect, yes)?;
     }
     let (doing, look) = (format!("moving `{group}`"), format!("thalweg group describe {group} --stream {stream}"));
@@ -261,7 +263,7 @@ fn shown(to: Move) -> String {
     match to {
         Move::InAll(start) => show::start(start),
         Move::In(shard, ShardStart::Common(start)) => format!("{} in {shard}", show::start(start)),
-        Move::In(shard, ShardStart::At(_)) => format!("the record in {shard}"),
-        Move::In(shard, ShardStart::After(_)) => format!("the record after it in {shard}"),
+        Move::In(shard, ShardStart::At(_)) => format!("the specified record in {shard}"),
+        Move::In(shard, ShardStart::After(_)) => format!("the record after the specified one in {shard}"),
     }
 }

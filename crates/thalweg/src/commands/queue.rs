@@ -33,24 +33,24 @@ pub(crate) enum QueueCommand {
     /// List the queues of all streams, or of one
     #[command(visible_alias = "list")]
     Ls(LsArgs),
-    /// Show a queue: how many records are visible, in flight and dead
+    /// Show a queue: how many records are visible, in flight and dead-lettered
     #[command(visible_alias = "show")]
     Describe(NameArgs),
-    /// Change the settings of a queue; they count for later receives
+    /// Change the settings of a queue; they apply to records received from then on
     #[command(visible_alias = "set", alias = "update")]
     Change(ChangeArgs),
-    /// Hand out no more records; workers wait, and may finish those that they have
+    /// Pause a queue; workers receive no new records, but can finish the ones they have
     Pause(NameArgs),
-    /// Let a paused queue go on
+    /// Resume a paused queue
     Resume(NameArgs),
     /// List the dead letters of a queue, with their reasons
     DeadLetters(dead_letters::ListArgs),
-    /// Make dead letters visible in the queue again: all, or those that are named
+    /// Redrive all or selected dead letters by making them visible in the queue again
     #[command(visible_alias = "put-back")]
     Restore(dead_letters::ChosenArgs),
-    /// Delete dead letters from the queue: all, or those that are named; the stream keeps their records
+    /// Delete all or selected dead letters from the queue; the stream keeps their records
     DropDeadLetters(dead_letters::DropArgs),
-    /// Start a queue anew at another position; `--to latest` empties it
+    /// Reset a queue to another position; `--to latest` empties it
     Seek(SeekArgs),
     /// Empty a queue, as `seek --to latest` does; the stream keeps the records
     Purge(ConfirmedArgs),
@@ -62,23 +62,24 @@ pub(crate) enum QueueCommand {
 /// The settings of a queue.
 #[derive(Args, Debug)]
 struct SettingsArgs {
-    /// How long a received record is hidden unless its worker extends that, up to 12h [default: 30s]
+    /// Visibility timeout: how long a received record is hidden from other workers unless extended, up to 12h [default:
+    /// 30s]
     #[arg(long, value_name = "TIME", value_parser = hidden_time)]
     visibility: Option<Duration>,
-    /// A record that was received this often without success becomes a dead letter, up to 1000; 0 for never [default: 6]
+    /// Number of unsuccessful receives after which a record is dead-lettered, up to 1000; 0 for no limit [default: 6]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(..=1_000))]
     max_receives: Option<u32>,
-    /// How long after its arrival a record is first handed out, up to 12h [default: 0]
+    /// How long to delay the first delivery of a record after it arrives, up to 12h [default: 0]
     #[arg(long, value_name = "TIME", value_parser = hidden_time)]
     delay: Option<Duration>,
-    /// A job has failed when its handler has run this long, up to 12h; 0 for no limit [default: 0]
+    /// How long a handler may run before its job fails, up to 12h; 0 for no limit [default: 0]
     #[arg(long, value_name = "TIME", value_parser = hidden_time)]
     time_limit: Option<Duration>,
 }
 
 pub(super) fn hidden_time(given: &str) -> Result<Duration, String> {
     let time = if given == "0" { Duration::ZERO } else { duration::parse(given).map_err(|error| error.to_string())? };
-    if time > Duration::from_secs(12 * 3_600) { Err("a record is hidden for at most 12h".to_owned()) } else { Ok(time) }
+    if time > Duration::from_secs(12 * 3_600) { Err("the duration must be at most 12h".to_owned()) } else { Ok(time) }
 }
 
 impl SettingsArgs {
@@ -123,9 +124,9 @@ impl Job for QueueSummary {
     const KIND: ReaderKind = ReaderKind::Queue;
     const NOUN: &str = "queue";
     const LOOK: &str = LOOK;
-    const SEEK_EFFECT: &str =
-        "workers get all records after the new position again, and none of those before it; dead letters are forgotten";
-    const DELETE_EFFECT: &str = "it is forgotten which records are done or dead";
+    const SEEK_EFFECT: &str = "workers will receive all records after the new position again, and none before it; \
+        dead letters will be discarded";
+    const DELETE_EFFECT: &str = "its acknowledgements and dead letters will be lost";
     const LOSS: fn(String) -> LossSubject = LossSubject::Queue;
     const PRINT_LIST: job::PrintList<Self> = show::queues;
     const PRINT_DESCRIPTION: job::PrintDescription<QueueDescription> = show::description;
@@ -165,15 +166,16 @@ pub(crate) async fn run(command: QueueCommand) -> anyhow::Result<()> {
         QueueCommand::Restore(args) => dead_letters::restore(args).await,
         QueueCommand::DropDeadLetters(args) => dead_letters::discard(args).await,
         QueueCommand::Purge(ConfirmedArgs { job: args, yes }) => {
-            let effect = "workers get none of the records that wait now, and dead letters are forgotten";
+            let effect = "all pending records will be skipped, and dead letters will be discarded";
             confirm::by_typing("empty the queue", &args.name, effect, yes)?;
             job::move_to::<QueueSummary>(args, GroupStart::Latest).await
         }
         QueueCommand::Delete(args) => {
             let name = &args.job.name;
             tell(&format!(
-                "warning: a worker that starts creates `{name}` anew, and runs all finished jobs again that the stream \
-                 still has. To empty a queue, use `thalweg queue purge {name}`, which is `queue seek --to latest`"
+                "warning: the next worker that starts will recreate `{name}` and rerun all finished jobs that are \
+                 still in the stream. To empty the queue instead, use `thalweg queue purge {name}`, which is \
+                 equivalent to `queue seek --to latest`"
             ));
             job::delete::<QueueSummary>(&args, async |_| Ok(())).await
         }
@@ -199,7 +201,9 @@ async fn change(ChangeArgs { queue: args, settings }: ChangeArgs) -> anyhow::Res
     let timing = Some(settings.timing()).filter(|timing| *timing != QueueTiming::default());
     let settings = Some(settings.settings()).filter(|settings| *settings != QueueSettings::default());
     if settings.is_none() && timing.is_none() {
-        return Err(Failure::usage("say what to change: --visibility, --max-receives, --delay or --time-limit").into());
+        return Err(
+            Failure::usage("specify what to change: --visibility, --max-receives, --delay or --time-limit").into()
+        );
     }
     let (cluster, doing) = (args.connect.open()?, format!("changing `{}`", args.name));
     let request = UpdateQueueRequest { queue: args.name, settings, timing, ..UpdateQueueRequest::default() };

@@ -20,7 +20,7 @@ const OPEN_PIPE_WAIT: Duration = Duration::from_secs(30);
 pub(super) fn read() -> anyhow::Result<Secret> {
     let stdin = std::io::stdin();
     if stdin.is_terminal() {
-        eprint!("Secret of the key: ");
+        eprint!("Secret access key: ");
         std::io::stderr().flush()?;
     }
     secret_from(stdin.lock())
@@ -45,7 +45,7 @@ pub(super) async fn read_if_given() -> anyhow::Result<Option<Secret>> {
 }
 
 fn secret_from(input: impl BufRead) -> anyhow::Result<Secret> {
-    first_line(input)?.ok_or_else(|| refused("pipe in the secret of the key").into())
+    first_line(input)?.ok_or_else(|| refused("pipe in the secret access key").into())
 }
 
 /// Returns at the end of the secret's line, without waiting for the end of the input.
@@ -67,12 +67,14 @@ fn first_line(mut input: impl BufRead) -> anyhow::Result<Option<Secret>> {
             match thalweg_types::trim_invisible(&String::from_utf8(line.map_err(refused)?).map_err(refused)?) {
                 "" => {}
                 line if is_of_credentials_file(line) => {
-                    return Err(refused("it is a whole file of credentials; pipe in the secret alone").into());
+                    return Err(
+                        refused("the input looks like a whole credentials file; pipe in only the secret").into()
+                    );
                 }
                 secret => {
                     let mut rest = found.chain(unread.and_then(|lines| lines.finish().ok()).unwrap_or_default());
                     if rest.any(|line| !line.is_ok_and(|line| line.trim_ascii().is_empty())) {
-                        tell("warning: standard input has several lines, and only the first is the secret");
+                        tell("warning: standard input has several lines, and only the first is used as the secret");
                     }
                     return Ok(Some(Secret::new(secret)));
                 }
@@ -83,7 +85,7 @@ fn first_line(mut input: impl BufRead) -> anyhow::Result<Option<Secret>> {
 }
 
 fn refused(cause: impl std::fmt::Display) -> Failure {
-    Failure::usage(format!("standard input holds no secret: {cause}"))
+    Failure::usage(format!("cannot read a secret from standard input: {cause}"))
 }
 
 /// Whether a line begins a credentials file instead of a secret: the CSV of the AWS console, the AWS
@@ -111,9 +113,9 @@ mod tests {
     #[test]
     fn what_is_no_secret_is_not_taken_for_one() {
         for (saved, cause) in [
-            (&b"\xef\xbb\xbfAccess key ID,Secret access key\r\nAKIA,wJalr\r\n"[..], "the secret alone"),
-            (b"[default]\naws_access_key_id = AKIA\n", "the secret alone"),
-            (b"{\"id\":\"AKIA\",\"secret\":\"wJalr\"}\n", "the secret alone"),
+            (&b"\xef\xbb\xbfAccess key ID,Secret access key\r\nAKIA,wJalr\r\n"[..], "only the secret"),
+            (b"[default]\naws_access_key_id = AKIA\n", "only the secret"),
+            (b"{\"id\":\"AKIA\",\"secret\":\"wJalr\"}\n", "only the secret"),
             (b"\r\n", "pipe in"),
             (b"w\0J\0a\0\n\0", "UTF-16LE"),
             (b"K\xf6ln\n", "utf-8"),

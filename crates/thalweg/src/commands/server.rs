@@ -20,22 +20,21 @@ const START_PATIENCE: Duration = Duration::from_secs(30);
 /// Arguments of `thalweg server`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Each setting is also a key of the TOML file and an environment variable: `node_id = 1`,
-THALWEG_NODE_ID=1. A flag overrides the variable, and the variable the file. A key in a table is
-written with a dot: tls.key. A duration needs its unit (30s, \"1h 30min\"); a size is a number of
-bytes, or has a unit (64MiB).
+Each setting is also available as a key in the TOML file and as an environment variable: `node_id = 1`, \
+THALWEG_NODE_ID=1. Flags override environment variables, which override the file. Keys in a TOML table are written \
+with a dot: tls.key. Durations need a unit (30s, \"1h 30min\"). Sizes are in bytes unless they have a unit (64MiB).
 
-THALWEG_LOG filters the log on stderr (default: info), which is JSON unless stderr is a terminal.
-
-On Ctrl-C or SIGTERM the node transfers its leaders to other nodes and then ends.")]
+THALWEG_LOG filters the log on stderr (default: info), which is JSON unless stderr is a terminal. On Ctrl-C or \
+SIGTERM, the node transfers leadership to other nodes and then exits.")]
 pub(crate) struct ServerArgs {
-    /// The configuration, in TOML
+    /// The TOML configuration file
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Write one JSON line with this node's addresses to this file once the node is ready
     #[arg(long, value_name = "PATH")]
     ready_file: Option<PathBuf>,
-    /// Only check the configuration: exit code 0 if a node can start with it, else 2 and the reason
+    /// Validate the configuration and exit: with code 0 if a node can start with it, otherwise with code 2 and the
+    /// reason
     #[arg(long)]
     check: bool,
     #[command(flatten)]
@@ -85,7 +84,7 @@ fn warn_of_unused_proxy(config: &Config) {
     let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     let variable = ["HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy"].into_iter().find(is_set);
     if let Some(variable) = variable.filter(|_| config.outgoing_proxy.is_none() && !config.outgoing_hosts.is_empty()) {
-        tracing::warn!(variable, "the node calls other hosts without this proxy; to use one, set `outgoing_proxy`");
+        tracing::warn!(variable, "the node ignores this proxy variable; to use a proxy, set `outgoing_proxy`");
     }
 }
 
@@ -122,8 +121,8 @@ pub(crate) async fn run(args: ServerArgs) -> anyhow::Result<()> {
     }
     node.shutdown().await;
     if restarts {
-        tell("starting again, to recover the cluster");
-        return Err(anyhow::Error::new(start_again()).context("cannot start again"));
+        tell("restarting to recover the cluster");
+        return Err(anyhow::Error::new(start_again()).context("cannot restart"));
     }
     failed.map_or(Ok(()), Err)
 }

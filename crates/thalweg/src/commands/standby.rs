@@ -25,23 +25,24 @@ use crate::{human, names};
 const LOOK: &str = "thalweg standby status";
 /// The most stale streams in a table.
 const STALE_SHOWN: usize = 10;
-pub(crate) const LOCATION_HELP: &str =
-    "s3://BUCKET/PREFIX or az://CONTAINER/PREFIX; file:///FOLDER within `outgoing_dir`, if all nodes share that";
+pub(crate) const LOCATION_HELP: &str = "s3://BUCKET/PREFIX or az://CONTAINER/PREFIX, or file:///FOLDER within \
+    `outgoing_dir` if all nodes share that directory";
 
 /// What to do with a standby.
 #[derive(Debug, Subcommand)]
 pub(crate) enum StandbyCommand {
-    /// Make this cluster load each new backup of another one
+    /// Make this cluster a standby that continuously loads another cluster's backups
     Follow(FollowArgs),
-    /// Show how far the standby is behind, and why it makes no progress
+    /// Show the standby's lag, and anything that blocks its progress
     #[command(alias = "describe", alias = "show")]
     Status(StatusArgs),
-    /// Promote the standby: load the last backup, and let the streams accept records; repeat it after an interruption
+    /// Promote the standby: load the last backup and start accepting writes; run it again to resume after an
+    /// interruption
     #[command(visible_alias = "promote")]
     Open(open::OpenArgs),
-    /// List the records that the other site has and this one never got, and put them into the streams
+    /// List the source's records that never reached this cluster, and optionally append them to its streams
     Remainder(remainder::RemainderArgs),
-    /// Stop following, and delete what was loaded
+    /// Stop following the source, and delete the loaded data
     Stop(StopArgs),
 }
 
@@ -54,14 +55,14 @@ Example:
 pub(crate) struct FollowArgs {
     #[arg(help = LOCATION_HELP)]
     location: String,
-    /// The connection with the address and the key of the storage: see `thalweg connection` [default: default]
+    /// The connection that holds the storage's address and credentials; see `thalweg connection` [default: default]
     #[arg(long, value_name = "NAME", value_parser = names::plain)]
     connection: Option<String>,
-    /// The id of the cluster to follow, as its `thalweg status` shows it. If several clusters have backups there and only
-    /// one is still writing, that one is followed [default: the only one with backups there]
+    /// ID of the cluster to follow, as shown by its `thalweg status`. If the location has backups of several clusters
+    /// and only one is still writing, that cluster is followed [default: the only one with backups there]
     #[arg(long, value_name = "ID", value_parser = names::plain)]
     source_cluster: Option<String>,
-    /// Do nothing in a standby that was opened; for scripts that run at each deployment
+    /// Do nothing if the standby has been promoted; for scripts that run on every deployment
     #[arg(long)]
     unless_open: bool,
     #[command(flatten)]
@@ -81,7 +82,8 @@ pub(crate) struct StatusArgs {
 
 /// Arguments of `thalweg standby stop`.
 #[derive(Args, Debug)]
-#[command(after_help = "A standby that is open keeps its streams. It forgets the other site, and so its remainder.")]
+#[command(after_help = "\
+A promoted standby keeps its streams. It is detached from its source, so `thalweg standby remainder` no longer works.")]
 pub(crate) struct StopArgs {
     /// Do not ask for confirmation
     #[arg(short, long)]
@@ -102,9 +104,13 @@ pub(crate) async fn run(command: StandbyCommand) -> anyhow::Result<()> {
 }
 
 async fn existing(connection: &Connection) -> anyhow::Result<StandbyDescription> {
-    let standby = connection.wait("asking for the standby", connection.client().standby().describe()).await?;
-    let none =
-        || Failure::new(Exit::NotFound, "this cluster is no standby: `thalweg standby follow LOCATION` makes it one");
+    let standby = connection.wait("fetching the standby's status", connection.client().standby().describe()).await?;
+    let none = || {
+        Failure::new(
+            Exit::NotFound,
+            "this cluster is not a standby: make it one with `thalweg standby follow LOCATION`",
+        )
+    };
     Ok(standby.ok_or_else(none)?)
 }
 
@@ -113,17 +119,17 @@ async fn follow(args: FollowArgs) -> anyhow::Result<()> {
     let from = BackupLocation { url: args.location, connection: args.connection.unwrap_or_default() };
     let calls = connection.client().standby();
     if args.unless_open
-        && let Some(standby) = connection.wait("asking for the standby", calls.describe()).await?
+        && let Some(standby) = connection.wait("fetching the standby's status", calls.describe()).await?
         && standby.state() != StandbyState::Following
     {
         return Ok(print(&standby, args.output.format())?);
     }
     let standby =
-        connection.change("looking at the backups", LOOK, calls.follow(from, args.source_cluster.as_deref())).await?;
+        connection.change("checking the backups", LOOK, calls.follow(from, args.source_cluster.as_deref())).await?;
     print(&standby, args.output.format())?;
     tell(match standby.source_cluster.is_empty() {
-        true => "there is no backup of all streams at this location yet; the nodes wait for one",
-        false => "the nodes load the backups of that cluster; `thalweg standby status` shows their progress",
+        true => "there is no backup of all streams at this location yet; the nodes are waiting for one",
+        false => "the nodes are loading the source's backups; `thalweg standby status` shows their progress",
     });
     Ok(())
 }
@@ -131,7 +137,9 @@ async fn follow(args: FollowArgs) -> anyhow::Result<()> {
 async fn stop(args: StopArgs) -> anyhow::Result<()> {
     let standby = existing(&args.connect.open()?).await?;
     let effect = match standby.state() {
-        StandbyState::Open => "forget the other site, whose remainder can then no longer be found".to_owned(),
+        StandbyState::Open => {
+            "detach this cluster from its source, so that `thalweg standby remainder` no longer works".to_owned()
+        }
         _ => format!(
             "delete the {} streams and {} lease tables that the standby has loaded",
             standby.streams,
@@ -141,7 +149,7 @@ async fn stop(args: StopArgs) -> anyhow::Result<()> {
     confirm::by_word("stop the standby", &format!("This will {effect}. Type `stop` to confirm: "), "stop", args.yes)?;
     let connection = args.connect.open()?;
     connection.change("stopping the standby", LOOK, connection.client().standby().stop()).await?;
-    tell("this cluster is no standby any more");
+    tell("this cluster is no longer a standby");
     Ok(())
 }
 
@@ -158,10 +166,10 @@ fn state(standby: &StandbyDescription) -> &'static str {
 pub(crate) fn summary(standby: &StandbyDescription) -> String {
     let behind = duration::about(Duration::from_millis(standby.behind_ms));
     let how = match standby.state() {
-        _ if standby.loaded_backup.is_empty() => "no backup is loaded as a whole".to_owned(),
+        _ if standby.loaded_backup.is_empty() => "no backup fully loaded".to_owned(),
         StandbyState::Open => format!("since {}", human::instant(UnixMillis(standby.opened_ms))),
         _ if standby.complete => format!("{behind} behind"),
-        _ => format!("{behind} behind, and loads shards of a lost node again"),
+        _ => format!("{behind} behind, reloading the shards of a lost node"),
     };
     format!("{}, {how}", state(standby))
 }

@@ -24,7 +24,7 @@ impl Storing {
     pub(super) fn check(self, noun: &str, name: &str, exists: bool) -> Result<(), Failure> {
         match (self, exists) {
             (Storing::Create, true) => {
-                let text = format!("the {noun} `{name}` exists already; `thalweg {noun} change {name}` changes it");
+                let text = format!("the {noun} `{name}` already exists; change it with `thalweg {noun} change {name}`");
                 Err(Failure::new(Exit::Conflict, text))
             }
             (Storing::Change, false) => Err(not_found(noun, name)),

@@ -47,9 +47,9 @@ pub(crate) enum StreamCommand {
     Describe(NameArgs),
     /// List a stream's shards: ranges, parents, leaders
     Shards(ShardsArgs),
-    /// Show the busiest shards, their heaviest partition keys, and what would relieve them
+    /// Show the busiest shards, their heaviest partition keys, and how to reduce their load
     Hot(hot::HotArgs),
-    /// Split an open shard in two, while writers and readers continue
+    /// Split an open shard in two without interrupting writers and readers
     Split(SplitArgs),
     /// Merge two open shards with adjacent hash key ranges
     Merge(MergeArgs),
@@ -57,7 +57,7 @@ pub(crate) enum StreamCommand {
     Scale(ScaleArgs),
     /// The same as `change --retention`
     Retention(RetentionArgs),
-    /// Delete the records that arrived before a time, also on a full disk
+    /// Delete the records that arrived before a given time; works even if the disk is full
     Trim(trim::TrimArgs),
     /// Change retention, mode, limits, tags and other settings
     #[command(alias = "update")]
@@ -66,7 +66,7 @@ pub(crate) enum StreamCommand {
     Set(set::SetArgs),
     /// List the enhanced fan-out consumers that are registered with a stream
     Consumers(NameArgs),
-    /// Fail while nodes or replicas are missing, so that no other node should stop
+    /// Check whether it is safe to stop a node; fails while nodes or replicas are missing
     Check(check::CheckArgs),
 }
 
@@ -98,17 +98,19 @@ pub(crate) struct LsArgs {
 /// Arguments of `thalweg stream create`.
 #[derive(Args, Debug)]
 pub(crate) struct CreateArgs {
-    /// Its name: letters, digits, `_`, `-` and `.`
+    /// Name of the stream: letters, digits, `_`, `-` and `.`
     stream: StreamArg,
     /// Number of shards, with hash key ranges of equal size
     #[arg(long, default_value_t = 1, value_name = "N")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(SHARDS_PER_STREAM_MAX)))]
     shards: u32,
-    /// Make it a topic that Kafka's clients can read. The number never changes, and is the most shards that it can have
+    /// Create a topic with N partitions, which Kafka clients can read. The number cannot be changed, and is also the
+    /// maximum number of shards
     #[arg(long, value_name = "N", conflicts_with = "video")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(PARTITIONS_MAX)))]
     partitions: Option<u32>,
-    /// Replicas of each shard; with fewer nodes, the others follow when there are more [default: 3]
+    /// Number of replicas per shard; if there are too few nodes, the missing replicas are added when more nodes join
+    /// [default: 3]
     #[arg(long, visible_alias = "replicas", value_name = "N", value_parser = clap::value_parser!(u32).range(1..=7))]
     replication: Option<u32>,
     /// How long records stay readable: 24h to 365d
@@ -117,10 +119,10 @@ pub(crate) struct CreateArgs {
     /// Where a write is stored before it is acknowledged
     #[arg(long, value_enum, default_value_t = DurabilityArg::Fsync)]
     durability: DurabilityArg,
-    /// Largest record, data and key together; at most 10MiB
+    /// Maximum record size, including the partition key; at most 10MiB
     #[arg(long, value_name = "SIZE", default_value = "1MiB", value_parser = parse_size_u32)]
     max_record_size: u32,
-    /// Make it a video stream, for `thalweg video put` and the producers of Kinesis Video
+    /// Create a video stream, for `thalweg video put` and Kinesis Video producers
     #[arg(long)]
     video: bool,
     #[command(flatten)]
@@ -152,10 +154,10 @@ impl From<DurabilityArg> for Durability {
 pub(crate) struct DeleteArgs {
     /// The stream
     stream: StreamArg,
-    /// Delete its fan-out consumers with it
+    /// Also delete the stream's enhanced fan-out consumers
     #[arg(long)]
     with_consumers: bool,
-    /// Do not let its deliveries and triggers catch up first
+    /// Do not wait for deliveries and triggers to catch up first
     #[arg(long)]
     now: bool,
     /// Do not ask for confirmation
@@ -200,7 +202,7 @@ pub(crate) struct MergeArgs {
     /// One of the two shards
     #[arg(value_parser = names::shard)]
     shard: ShardId,
-    /// The other one
+    /// The adjacent shard
     #[arg(value_parser = names::shard)]
     adjacent: ShardId,
     #[command(flatten)]
@@ -212,13 +214,13 @@ pub(crate) struct MergeArgs {
 pub(crate) struct ScaleArgs {
     /// The stream
     stream: StreamArg,
-    /// Number of open shards to reach
+    /// Target number of open shards
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(SHARDS_PER_STREAM_MAX)))]
     shards: u32,
-    /// Return at once instead of waiting until all splits and merges are done
+    /// Return immediately instead of waiting until all splits and merges are done
     #[arg(long)]
     no_wait: bool,
-    /// How long to wait until all are done; without it --timeout counts [default: 10m]
+    /// How long to wait for all splits and merges; falls back to --timeout if that is set [default: 10m]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     wait: Option<Duration>,
     #[command(flatten)]
@@ -248,7 +250,7 @@ pub(crate) async fn run(command: StreamCommand) -> anyhow::Result<()> {
         StreamCommand::Ls(args) => {
             let cluster = args.common.connect.open()?;
             let streams = cluster.wait("listing the streams", cluster.streams().list()).await?;
-            let sizes = cluster.wait("measuring the streams", cluster.streams().sizes()).await.unwrap_or_default();
+            let sizes = cluster.wait("fetching the stream sizes", cluster.streams().sizes()).await.unwrap_or_default();
             show::streams(&streams, &sizes, args.common.output.format())
         }
         StreamCommand::Describe(args) => {
@@ -279,7 +281,7 @@ async fn described(cluster: &Connection, stream: &StreamName) -> anyhow::Result<
 
 /// Prints a stream. Its size is shown as unknown if the node or the access key does not give it.
 async fn show_with_size(cluster: &Connection, stream: &StreamDescription, format: Format) -> anyhow::Result<()> {
-    let size = cluster.wait(format!("measuring `{}`", stream.name), whole_size(cluster, &stream.name)).await;
+    let size = cluster.wait(format!("fetching the size of `{}`", stream.name), whole_size(cluster, &stream.name)).await;
     let is_tiered = stream.settings.keep_local_secs.is_some() || size.as_ref().is_some_and(|it| it.tiered_bytes > 0);
     let hidden = match format {
         Format::Table if is_tiered => {
@@ -331,7 +333,7 @@ async fn delete(args: DeleteArgs) -> anyhow::Result<()> {
         }
     };
     cluster.change(format!("deleting `{}`", args.stream), "thalweg stream ls", deleting).await?;
-    tell(&format!("`{}` is deleted", args.stream));
+    tell(&format!("deleted the stream `{}`", args.stream));
     loss.tell();
     deletion.tell_dependents("lost", cluster.watcher()).await;
     Ok(())

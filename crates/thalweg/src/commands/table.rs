@@ -28,11 +28,11 @@ pub(crate) enum TableCommand {
     Describe(DescribeArgs),
     /// The same as `describe`
     Show(DescribeArgs),
-    /// Print a table as it is at one moment, in the JSON of `aws dynamodb scan`
+    /// Print a consistent snapshot of a table, in the JSON format of `aws dynamodb scan`
     Save(SaveArgs),
     /// Create a table from the output of `aws dynamodb scan` or of `thalweg table save`
     Load(LoadArgs),
-    /// Delete a table; its application then begins anew, at its initial position
+    /// Delete a table; its application then starts again from its initial position
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
 }
@@ -75,12 +75,12 @@ Examples:
   aws dynamodb scan --table-name billing --consistent-read --output json > billing.json
   thalweg table load billing billing.json")]
 pub(crate) struct LoadArgs {
-    /// The name of the new table; the KCL looks for that of its application
+    /// Name of the new table; the KCL expects the name of its application
     #[arg(value_parser = name)]
     table: String,
-    /// The items; `-` for standard input
+    /// File with the items; `-` reads standard input
     file: PathBuf,
-    /// Replace a table of that name. Stop the workers of its application first
+    /// Replace an existing table with the same name. Stop its application's workers first
     #[arg(long)]
     replace: bool,
     #[command(flatten)]
@@ -124,7 +124,7 @@ pub(crate) async fn run(command: TableCommand) -> anyhow::Result<()> {
 
 /// The name of a table, which may be given as its ARN.
 pub(super) fn name(given: &str) -> Result<String, &'static str> {
-    checked_name(trim_invisible(given)).map(str::to_owned).ok_or("use 3 to 128 characters of a-z A-Z 0-9 _ . -")
+    checked_name(trim_invisible(given)).map(str::to_owned).ok_or("use 3 to 128 characters from a-z A-Z 0-9 _ . -")
 }
 
 /// The error with its exit code and the next step.
@@ -135,7 +135,7 @@ fn failure(error: TableError) -> anyhow::Error {
     };
     let (exit, next) = match refusal.kind {
         RefusalKind::ResourceNotFound => (Exit::NotFound, format!("\n next: `{LOOK}` lists the tables")),
-        RefusalKind::ResourceInUse => (Exit::Conflict, "\n next: --replace replaces it".to_owned()),
+        RefusalKind::ResourceInUse => (Exit::Conflict, "\n next: add --replace to overwrite it".to_owned()),
         RefusalKind::Validation | RefusalKind::Serialization => (Exit::Usage, String::new()),
         _ => (Exit::Conflict, String::new()),
     };
@@ -210,7 +210,7 @@ async fn delete(args: DeleteArgs) -> anyhow::Result<()> {
     let is_protected = is_protected(&described.map_err(failure)?);
     if is_protected && !args.even_if_protected {
         let text =
-            format!("table `{name}` is protected against deletion\n next: --even-if-protected deletes it anyway");
+            format!("table `{name}` is protected against deletion\n next: add --even-if-protected to delete it anyway");
         return Err(Failure::new(Exit::Conflict, text).into());
     }
     confirm::by_name("delete the table", name, args.yes)?;
@@ -225,6 +225,6 @@ async fn delete(args: DeleteArgs) -> anyhow::Result<()> {
         tables.call_json(Operation::DeleteTable, &json!({ "TableName": name })).await.map_err(failure)
     };
     cluster.change(format!("deleting the table `{name}`"), LOOK, delete).await?;
-    tell(&format!("the table `{name}` is deleted"));
+    tell(&format!("deleted the table `{name}`"));
     Ok(())
 }

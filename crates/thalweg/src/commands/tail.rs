@@ -35,9 +35,9 @@ use template::Template;
 Examples:
   thalweg tail orders                           new records
   thalweg tail orders --last 100                the newest 100 records, then new ones
-  thalweg tail orders --last 5 --no-follow      the newest five records, then end
+  thalweg tail orders --last 5 --no-follow      the newest five records, then exit
   thalweg tail orders --from oldest -n 5        the oldest five records
-  thalweg tail orders --from -1h --no-follow    the last hour, then end
+  thalweg tail orders --from -1h --no-follow    the last hour, then exit
   thalweg tail orders --from 2026-12-20T14:00+01:00 --until 2026-12-20T15:00+01:00
   thalweg tail orders --where \"status = 'failed'\"
   thalweg tail orders --key customer-42 --from oldest --format '{time} {data.total}'
@@ -46,30 +46,30 @@ pub(crate) struct TailArgs {
     /// The stream
     stream: StreamArg,
     #[arg(long, value_name = "POSITION", default_value = "latest", allow_hyphen_values = true,
-        help = position_help("Where to begin") + ", seconds or milliseconds since 1970, or a record's sequence number")]
+        help = position_help("Where to start") + ", seconds or milliseconds since 1970, or a record's sequence number")]
     from: Start,
-    /// Begin with this number of the newest records
+    /// Start with the newest N records
     #[arg(long, value_name = "N", conflicts_with = "from", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     last: Option<u32>,
-    /// End before the records that arrived at this time or later: `now`, or a time as for --from
+    /// Stop before the first record that arrived at or after this time: `now`, or a time as for --from
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, conflicts_with = "follow", value_parser = time::parse)]
     until: Option<Moment>,
-    /// Only records that meet this condition of SQL, such as "status = 'failed' AND _key LIKE 'eu-%'"
+    /// Only records that match this SQL condition, such as "status = 'failed' AND _key LIKE 'eu-%'"
     #[arg(long = "where", value_name = "CONDITION", conflicts_with = "last")]
     filter: Option<Filter>,
     /// Only records with this partition key
     #[arg(short, long, conflicts_with = "last", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     key: Option<String>,
-    /// End after this number of records
+    /// Exit after N records
     #[arg(short = 'n', long, value_name = "N")]
     limit: Option<u64>,
     /// Keep printing new records (the default)
     #[arg(short, long, overrides_with = "no_follow")]
     follow: bool,
-    /// End after the records that exist at the start
+    /// Exit after printing the records that existed when the command started
     #[arg(long)]
     no_follow: bool,
-    /// Read only this shard; if a split or merge has closed it, end after its last record
+    /// Read only this shard; if a split or merge has closed it, exit after its last record
     #[arg(long, value_parser = names::shard)]
     shard: Option<ShardId>,
     /// Do not unpack records that the Kinesis Producer Library has aggregated
@@ -78,9 +78,9 @@ pub(crate) struct TailArgs {
     /// Output format [default: text on a terminal, JSON lines otherwise]
     #[arg(short, long, value_enum)]
     output: Option<Form>,
-    /// A line for each record, with {time}, {key}, {shard}, {seq}, {data}, a member of JSON such as {data.items.0.price},
-    /// {header.NAME} or {producer_time}.
-    /// \t is a tab, \n a line end, and {{ and }} are braces
+    /// Output template for each record. Placeholders are {time}, {key}, {shard}, {seq}, {data}, {header.NAME},
+    /// {producer_time} and JSON fields such as {data.items.0.price}. \t is a tab, \n is a newline, and {{ and }} are
+    /// literal braces
     #[arg(long, value_name = "TEMPLATE", conflicts_with = "output")]
     format: Option<Template>,
     #[command(flatten)]
@@ -151,14 +151,16 @@ pub(crate) async fn run(args: TailArgs) -> anyhow::Result<()> {
     }
     let connection = args.connect.open_for(&args.stream).await?;
     if args.output.is_none() && args.format.is_none() {
-        let remedy = "read it with `thalweg video clip`, or give `-o json` for its binary records";
+        let remedy = "read it with `thalweg video clip`, or use `-o json` to print its binary records";
         super::video::refuse_records(connection.watcher(), &args.stream, remedy).await?;
     }
     if args.from == Start::Latest
         && args.last.is_none()
         && let Some(limit) = args.limit.filter(|_| !args.no_follow && std::io::stderr().is_terminal())
     {
-        tell(&format!("waiting for new records, {limit} at most; --last {limit} prints the newest ones"));
+        tell(&format!(
+            "waiting for up to {limit} new records; use --last {limit} to print the newest existing records"
+        ));
     }
     // All shards are read: with an explicit hash key, a record is not in the shard of its partition key.
     let of_key =
@@ -185,7 +187,7 @@ fn end(args: &TailArgs, now: UnixMillis) -> anyhow::Result<Option<EndPosition>> 
     let start = if let StartPosition::At(start) = args.from.of_stream(now) { Some(start) } else { None };
     let end = thalweg_cli::moment::resolve("until", start.map_or(until, |start| until.after(start)), now);
     if end > now {
-        let text = "--until is in the future: leave it out to follow new records, or give `--until now`";
+        let text = "--until is in the future: omit it to follow new records, or use `--until now`";
         return Err(Failure::usage(text).into());
     }
     if start.is_some_and(|start| start > end) {

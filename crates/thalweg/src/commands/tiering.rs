@@ -25,21 +25,22 @@ const MOVE_PATIENCE: Duration = Duration::from_secs(1_200);
 /// What to do with the storage for tiered records.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TieringCommand {
-    /// Give the cluster storage for tiered records
+    /// Configure the storage for tiered records
     Create(CreateArgs),
-    /// Show the storage, how much it has, and its problems
+    /// Show the tiered storage, its size and any problems
     #[command(visible_alias = "show", alias = "status")]
     Describe(DescribeArgs),
-    /// Change its settings, or move to storage that has a copy of the objects
+    /// Change the settings, or move to a location that has a copy of the objects
     #[command(visible_alias = "set", alias = "update")]
     Change(ChangeArgs),
-    /// Make this cluster the owner of the objects, after a copy of it has used them or its disks were set back
+    /// Make this cluster the owner of the tiered objects, after a copy of the cluster has used them or its disks were
+    /// rolled back
     Claim(ClaimArgs),
-    /// Give up the records of a missing or damaged object, so that readers continue behind it
+    /// Abandon the records of a missing or damaged object, so that readers can continue after it
     Abandon(abandon::AbandonArgs),
-    /// Restore a stream from the tiered objects of a lost cluster; without --stream, list the streams that have some
+    /// Restore a stream from the tiered objects of a lost cluster; without --stream, list the available streams
     Restore(Box<restore::RestoreArgs>),
-    /// Forget storage that no stream has used
+    /// Remove the tiering configuration, if no stream has used it
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
 }
@@ -47,10 +48,10 @@ pub(crate) enum TieringCommand {
 /// What `create` and `change` have in common.
 #[derive(Args, Debug)]
 struct Settings {
-    /// The connection with the endpoint and the key [default: default]
+    /// The connection that holds the storage's address and credentials [default: default]
     #[arg(long, value_name = "NAME")]
     connection: Option<String>,
-    /// How long objects stay after their records have expired or their stream was deleted [default: 24h]
+    /// How long objects are kept after their records have expired or their stream was deleted [default: 24h]
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     delete_after: Option<u64>,
     #[command(flatten)]
@@ -67,7 +68,8 @@ Example:
   thalweg tiering create s3://thalweg/site-a
   thalweg stream change orders --retention 365d --keep-local 24h")]
 pub(crate) struct CreateArgs {
-    /// s3://BUCKET/PREFIX or az://CONTAINER/PREFIX; file:///FOLDER within `outgoing_dir`, if all nodes share that
+    /// s3://BUCKET/PREFIX or az://CONTAINER/PREFIX, or file:///FOLDER within `outgoing_dir` if all nodes share that
+    /// directory
     location: String,
     #[command(flatten)]
     settings: Settings,
@@ -78,7 +80,8 @@ pub(crate) struct CreateArgs {
 #[command(group = clap::ArgGroup::new("change").required(true).multiple(true)
     .args(["location", "connection", "delete_after"]))]
 pub(crate) struct ChangeArgs {
-    /// Another location, to which you have copied the folder `tiered`. The cluster copies the objects written since then
+    /// A new location, to which you have already copied the `tiered` folder. The cluster copies any objects written
+    /// since then
     location: Option<String>,
     #[command(flatten)]
     settings: Settings,
@@ -118,8 +121,10 @@ pub(super) async fn run(command: TieringCommand) -> anyhow::Result<()> {
         TieringCommand::Create(CreateArgs { location, settings }) => {
             let cluster = settings.connect.open()?;
             if let Some(existing) = storage(&cluster).await? {
-                let text =
-                    format!("the cluster tiers to {} already; `thalweg tiering change` changes that", existing.url);
+                let text = format!(
+                    "tiering is already configured with {}; change it with `thalweg tiering change`",
+                    existing.url
+                );
                 return Err(Failure::new(Exit::Conflict, text).into());
             }
             set(&cluster, TieringStorage { url: location, ..TieringStorage::default() }, settings).await
@@ -139,8 +144,8 @@ pub(super) async fn run(command: TieringCommand) -> anyhow::Result<()> {
         TieringCommand::Delete(args) => {
             let cluster = args.connect.open()?;
             let storage = storage(&cluster).await?.ok_or_else(no_storage)?;
-            cluster.change("forgetting the storage", LOOK, cluster.client().tiering().remove()).await?;
-            tell(&format!("the cluster does not tier to {} any more", storage.url));
+            cluster.change("removing the tiering configuration", LOOK, cluster.client().tiering().remove()).await?;
+            tell(&format!("removed the tiering configuration for {}", storage.url));
             Ok(())
         }
     }
@@ -148,12 +153,12 @@ pub(super) async fn run(command: TieringCommand) -> anyhow::Result<()> {
 
 fn no_storage() -> Failure {
     let text =
-        "the cluster has no storage for tiered records: give it one with `thalweg tiering create s3://BUCKET/PREFIX`";
+        "the cluster has no storage for tiered records: configure it with `thalweg tiering create s3://BUCKET/PREFIX`";
     Failure::new(Exit::NotFound, text)
 }
 
 async fn storage(cluster: &Connection) -> anyhow::Result<Option<TieringStorage>> {
-    Ok(cluster.wait("asking for the storage", cluster.client().tiering().storage()).await?)
+    Ok(cluster.wait("fetching the tiering configuration", cluster.client().tiering().storage()).await?)
 }
 
 async fn set(cluster: &Connection, base: TieringStorage, settings: Settings) -> anyhow::Result<()> {
@@ -162,7 +167,7 @@ async fn set(cluster: &Connection, base: TieringStorage, settings: Settings) -> 
         connection: settings.connection.unwrap_or(base.connection),
         delete_after_seconds: settings.delete_after.unwrap_or(base.delete_after_seconds),
     };
-    cluster.change("trying the storage", LOOK, cluster.client().tiering().set(&wanted)).await?;
+    cluster.change("testing the storage", LOOK, cluster.client().tiering().set(&wanted)).await?;
     await_move(cluster, settings.connect.patience(None, MOVE_PATIENCE)).await;
     describe(cluster, settings.output.format()).await
 }
@@ -184,7 +189,7 @@ async fn await_move(cluster: &Connection, patience: Duration) {
 }
 
 async fn describe(cluster: &Connection, format: Format) -> anyhow::Result<()> {
-    let described = cluster.wait("asking the nodes", cluster.client().tiering().describe()).await?;
+    let described = cluster.wait("querying the nodes", cluster.client().tiering().describe()).await?;
     let TieringDescription { storage, folder, tiered_bytes, behind_seconds, problems, gaps, moving_from } = described;
     let TieringStorage { url, connection, delete_after_seconds } = storage.ok_or_else(no_storage)?;
     let connection = if connection.is_empty() { "default".to_owned() } else { connection };
@@ -217,13 +222,16 @@ async fn claim(args: ClaimArgs) -> anyhow::Result<()> {
     let cluster = args.connect.open()?;
     let storage = storage(&cluster).await?.ok_or_else(no_storage)?;
     let question = format!(
-        "Another cluster that uses {} loses what it has tiered since it was copied. Type `claim` to confirm: ",
+        "Any other cluster that uses {} will lose the records that it has tiered since the cluster was copied. Type \
+         `claim` to confirm: ",
         storage.url
     );
     confirm::by_word("claim the objects", &question, "claim", args.yes)?;
     match cluster.change("claiming the objects", LOOK, cluster.client().tiering().claim()).await? {
-        true => tell("this cluster owns the objects now; what another one has tiered moves to the folder `disowned`"),
-        false => tell("this cluster owns the objects already"),
+        true => tell(
+            "this cluster now owns the objects; objects tiered by another cluster are moved to the `disowned` folder",
+        ),
+        false => tell("this cluster already owns the objects"),
     }
     Ok(())
 }

@@ -27,17 +27,17 @@ use crate::output::tell;
 const LOOK: &str = "thalweg trigger ls";
 
 /// The remedy for input that was not read.
-const SECRET_FROM_INPUT: &str = "if it is the secret, give it with `--secret-file -`";
+const SECRET_FROM_INPUT: &str = "to read the secret from standard input, use `--secret-file -`";
 
 /// What to do with triggers.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TriggerCommand {
-    /// Let the cluster call a webhook or a Lambda function with the records of a stream
+    /// Create a trigger that sends a stream's records to a webhook or a Lambda function
     Create(Box<CreateArgs>),
     /// List the triggers of all streams, or of one
     #[command(visible_alias = "list")]
     Ls(LsArgs),
-    /// Show a trigger: what it waits for, and how far it is behind
+    /// Show a trigger, its lag and what it is waiting for
     #[command(visible_alias = "show")]
     Describe(NameArgs),
     /// Change the settings or the secret of a trigger; it keeps its position
@@ -45,11 +45,11 @@ pub(crate) enum TriggerCommand {
     Change(Box<ChangeArgs>),
     /// Stop a trigger until it is resumed; it keeps its position
     Pause(NameArgs),
-    /// Let a paused trigger go on
+    /// Resume a paused trigger
     Resume(NameArgs),
-    /// Move a trigger to another position; the receiver gets the records after it again
+    /// Move a trigger to another position; records after that position are sent again
     Seek(SeekArgs),
-    /// Delete a trigger and its position; its dead letters stay
+    /// Delete a trigger and its position; its dead letters are kept
     #[command(visible_alias = "rm")]
     Delete(ConfirmedArgs),
 }
@@ -57,8 +57,8 @@ pub(crate) enum TriggerCommand {
 /// Arguments of `thalweg trigger create`.
 #[derive(Args, Debug)]
 #[command(group = clap::ArgGroup::new("receiver").required(true).args(["url", "function"]), after_help = "\
-Without --dead-letters no record is given up: a failing call is repeated until it succeeds. `thalweg dead-letters` shows \
-the records that were given up, and puts them back.
+Without --dead-letters, a failing call is retried until it succeeds. Use `thalweg dead-letters` to list and redrive \
+dead-lettered records.
 
 Examples:
   thalweg trigger create chat --stream orders --url https://chat.example.com/hook --dead-letters chat.dead
@@ -79,19 +79,19 @@ pub(crate) struct ChangeArgs {
     trigger: NameArgs,
     #[command(flatten)]
     settings: SettingsArgs,
-    /// Sign the calls with a new secret, which is printed
+    /// Generate and print a new secret for signing the calls
     #[arg(long, conflicts_with = "secret_file")]
     new_secret: bool,
-    /// With --new-secret or --secret-file: the old secret signs too, until --drop-old-secret
+    /// With --new-secret or --secret-file: also sign with the old secret, until you use --drop-old-secret
     #[arg(long)]
     keep_old_secret: bool,
     /// Sign only with the newer of two secrets
     #[arg(long, conflicts_with = "keep_old_secret")]
     drop_old_secret: bool,
-    /// Do not send this header any more
+    /// Stop sending this header
     #[arg(long, value_name = "NAME", value_parser = names::plain)]
     remove_header: Vec<String>,
-    /// Forget all settings but the address, so that those that are not given have their defaults
+    /// Reset all unspecified settings to their defaults, except for the URL or function
     #[arg(long)]
     reset: bool,
 }
@@ -102,8 +102,8 @@ impl Job for Trigger {
     const KIND: ReaderKind = ReaderKind::Trigger;
     const NOUN: &str = "trigger";
     const LOOK: &str = LOOK;
-    const SEEK_EFFECT: &str = "the receiver gets the records after the new position again, and none of those before it";
-    const DELETE_EFFECT: &str = "its position and its secret are lost";
+    const SEEK_EFFECT: &str = "all records after the new position will be sent again, and none before it";
+    const DELETE_EFFECT: &str = "its position and its secret will be lost";
     const LOSS: fn(String) -> LossSubject = LossSubject::Trigger;
     const PRINT_LIST: job::PrintList<Self> = show::triggers;
     const PRINT_DESCRIPTION: job::PrintDescription<TriggerDescription> = show::description;
@@ -194,7 +194,7 @@ async fn change(args: ChangeArgs) -> anyhow::Result<()> {
     };
     let changes_settings = reset || given.has_settings();
     if !changes_settings && request == UpdateTriggerRequest::default() {
-        return Err(Failure::usage("say what to change, such as --url or --batch-size").into());
+        return Err(Failure::usage("specify what to change, such as --url or --batch-size").into());
     }
     let (cluster, doing) = (connect.open()?, format!("changing `{name}`"));
     let triggers = cluster.client().triggers();

@@ -36,10 +36,10 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) enum VideoCommand {
     /// Write Matroska from a pipe or a file into a video stream, which is created if it is missing
     Put(put::PutArgs),
-    /// List the video streams, or the recorded times of one
+    /// List the video streams, or the recorded periods of one stream
     #[command(visible_alias = "list")]
     Ls(ls::LsArgs),
-    /// Write the video of a period as MP4
+    /// Export a period of video as MP4
     Clip(clip::ClipArgs),
 }
 
@@ -76,8 +76,8 @@ fn with_video(stream: StreamDescription) -> Result<StreamDescription, Failure> {
         return Ok(stream);
     }
     let text = format!(
-        "`{}` is not a video stream, and cannot become one: `thalweg video ls` lists them, and `thalweg video put` creates \
-         one under a new name",
+        "`{}` is not a video stream, and cannot be converted: `thalweg video ls` lists the video streams, and \
+         `thalweg video put` creates one under a new name",
         stream.name
     );
     Err(Failure::new(Exit::Conflict, text))
@@ -104,12 +104,12 @@ fn said_track(track: &Track) -> String {
 
 fn warn_of_unplayed_tracks(header: &Header) {
     if let Err(error) = header.check_playable() {
-        tell(&format!("warning: this video gives no clips: {error}"));
+        tell(&format!("warning: clips cannot be created from this video: {error}"));
     }
     for track in header.tracks().iter().filter(|track| !header.played_tracks().any(|played| played == *track)) {
         tell(&format!(
-            "warning: the track {} is stored, but not played: players get the first video, and the first sound in AAC \
-             (ffmpeg: -c:a aac)",
+            "warning: the track {} is stored, but not played: players get only the first video track and the first \
+             AAC audio track (ffmpeg: -c:a aac)",
             said_track(track)
         ));
     }

@@ -64,23 +64,24 @@ const HANDLERS_MAX: u32 = 256;
 /// Arguments of `thalweg work`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-With --each, the handler is started for each record. It gets the record on its standard input, as `thalweg tail -o json` \
-prints it, and may print anything. The exit code 0 means that the record is done, and any other that it has failed.
+With --each, the handler is started once per record. It receives the record on standard input, in the format of \
+`thalweg tail -o json`, and may print anything. Exit code 0 acknowledges the record; any other exit code marks it as \
+failed.
 
-Without --each, which is faster, the handler keeps running and gets one record a line. For each record, in the \
-same order, it writes a line to its standard output when it has handled it; the text does not matter. Messages belong on \
-its standard error: one on its standard output acknowledges a record too early, and ends the command when it is noticed. \
-Many languages keep the lines in a buffer unless the output is a terminal: let the handler flush \
-them, such as with `python3 -u`.
+Without --each, the handler keeps running and receives one record per line, which is faster. It acknowledges each \
+record, in order, by writing one line of any text to standard output. Write log messages to standard error: a stray \
+line on standard output acknowledges a record too early, and the command exits when it detects this. Many languages \
+buffer their output, so make sure that the handler flushes each line, for example with `python3 -u`.
 
-If the handler ends without an answer, so does this command. With --retries or --dead-letters it starts the handler \
-again, and gives it the unanswered records one by one.
+If the handler exits without acknowledging a record, this command exits too. With --retries or --dead-letters, it \
+restarts the handler instead, and passes it the unacknowledged records one at a time.
 
-With --queue, any worker gets any record, in no order. The handler gets one record at a time. If it ends without an \
-answer, the record comes again later or becomes a dead letter of the queue, and the handler is started again.
+With --queue, any worker can receive any record, in no particular order. The handler receives one record at a time. \
+If it exits without acknowledging the record, the record is redelivered later or dead-lettered, and the handler is \
+restarted.
 
-SIGTERM ends the handler's input. It finishes the records that it has begun, and other workers get the rest. A second \
-signal ends it at once. Without --each, Ctrl-C in a terminal interrupts the handler too.
+SIGTERM closes the handler's input. The handler finishes the records that it has started, and other workers receive \
+the rest. A second signal stops it immediately. Without --each, Ctrl-C in a terminal also interrupts the handler.
 
 Examples:
   thalweg work signups --queue crm --each --time-limit 5min -- ./job
@@ -94,41 +95,41 @@ pub(crate) struct WorkArgs {
     /// The consumer group, which is created if it does not exist
     #[arg(long, value_name = "NAME", value_parser = names::plain, required_unless_present = "queue")]
     group: Option<String>,
-    /// A queue in place of a consumer group; it is created if it does not exist
+    /// Use this queue instead of a consumer group; it is created if it does not exist
     #[arg(long, value_name = "NAME", value_parser = names::plain,
         conflicts_with_all = ["group", "member", "dead_letters", "max_age"])]
     queue: Option<String>,
-    /// A name that the worker keeps when it restarts, so that it gets its shards back; unique in the group. The default gets a
-    /// random ending [default: the host's name and the number of the process]
+    /// A stable member name, unique in the group, so that the worker gets its shards back after a restart. The default
+    /// name has a random suffix [default: the host's name and the number of the process]
     #[arg(long, value_name = "NAME", value_parser = names::plain)]
     member: Option<String>,
     #[arg(long, value_name = "POSITION", default_value = "trim-horizon", allow_hyphen_values = true,
         value_parser = for_all_shards, help = position_help("Where a new group or queue starts"))]
     from: Start,
-    /// Maximum number of records that the handler has not answered. It gets more when it has read all earlier ones. With
-    /// --queue or --each, the number of handlers that run at a time, by default 1
+    /// Maximum number of unacknowledged records. The handler receives more only after it has read the earlier ones.
+    /// With --queue or --each, this is the number of concurrent handlers, and defaults to 1
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..),
         default_value_if("queue", ArgPredicate::IsPresent, "1"), default_value_if("each", "true", "1"))]
     in_flight: u32,
-    /// Start the handler for each record, and take its exit code as the answer
+    /// Start the handler once per record, and use its exit code as the result
     #[arg(long)]
     each: bool,
-    /// With --queue or --each: a handler that takes longer for a record is killed, and the record has failed; 0 for no limit
-    /// [default: that of the queue]
+    /// With --queue or --each: kill the handler and fail the record after this long; 0 for no limit [default: that of
+    /// the queue]
     #[arg(long, value_name = "TIME", value_parser = super::queue::hidden_time)]
     time_limit: Option<Duration>,
     /// Do not unpack records that the Kinesis Producer Library has aggregated
     #[arg(long)]
     aggregated: bool,
-    /// How often a record is tried again after the handler has ended at it, with pauses from 0.5s to 30s
-    /// [default: 5 with --dead-letters or --queue, otherwise 0]
+    /// Number of retries for a record on which the handler fails, with a backoff from 0.5s to 30s [default: 5 with
+    /// --dead-letters or --queue, otherwise 0]
     #[arg(long, value_name = "N")]
     retries: Option<u32>,
-    /// The stream for records that have no retry left, which is created if it does not exist. Without it, the command
-    /// ends at such a record
+    /// The stream for records whose retries are exhausted; it is created if it does not exist. Without this option,
+    /// such a record stops the command
     #[arg(long, value_name = "STREAM")]
     dead_letters: Option<StreamArg>,
-    /// Records that arrived longer ago become dead letters, such as 6h
+    /// Dead-letter records that are older than this, such as 6h
     #[arg(long, value_name = "TIME", value_parser = duration::parse, requires = "dead_letters")]
     max_age: Option<Duration>,
     /// The handler and its arguments
@@ -148,7 +149,7 @@ impl WorkArgs {
         }
         if !has_one_record_each && self.time_limit.is_some() {
             return Err(Failure::usage(
-                "--time-limit needs --each or --queue, where a handler has one record at a time",
+                "--time-limit needs --each or --queue, where a handler processes one record at a time",
             ));
         }
         if self.each { job_process::check(&self.handler) } else { Ok(()) }
@@ -218,13 +219,14 @@ pub(crate) async fn run(args: WorkArgs) -> anyhow::Result<ExitCode> {
         End::Handler(status) if status.success() && backlog.unanswered() == 0 => Ok(ExitCode::SUCCESS),
         End::Handler(status) => {
             let left = backlog.unanswered();
-            let mut text =
-                format!("the handler ended ({status}) without an answer to {left} records; they are delivered again");
+            let mut text = format!(
+                "the handler ended ({status}) without acknowledging {left} records; they will be delivered again"
+            );
             if let Some(number) = backlog.oldest_unanswered() {
                 let (stream, group) = (&args.stream, args.group());
                 text.push_str(&format!(
-                    ". The first of them is record {number} of {}: if no handler can take it, `thalweg group seek \
-                     {group} --stream {stream} --after {number}` continues after it",
+                    ". The first of them is record {number} of {}: if it cannot be processed, skip it with `thalweg \
+                     group seek {group} --stream {stream} --after {number}`",
                     number.shard()
                 ));
             }
@@ -236,7 +238,7 @@ pub(crate) async fn run(args: WorkArgs) -> anyhow::Result<ExitCode> {
 fn cannot_start(words: &[String], cause: impl std::fmt::Display) -> Failure {
     let is_file = std::path::Path::new(&words[0]).is_file();
     let hint = if is_file {
-        "; a script needs its path, the right to run, and a `#!` line without a carriage return"
+        "; a script needs an explicit path, execute permission, and a `#!` line without a carriage return"
     } else {
         ""
     };
@@ -244,15 +246,16 @@ fn cannot_start(words: &[String], cause: impl std::fmt::Display) -> Failure {
 }
 
 fn surplus_line() -> Failure {
-    let text = "the handler wrote more lines than it got records: messages belong on its standard error. Its last record may \
-                have been acknowledged too early. With --each, a handler may print anything, and answers by its exit code";
+    let text = "the handler wrote more lines than it received records: write log messages to standard error. Its \
+        last record may have been acknowledged too early. With --each, a handler may print anything, and reports \
+        the result through its exit code";
     Failure::new(Exit::Generic, text)
 }
 
 fn failed_after_answer(status: ExitStatus) -> String {
     format!(
-        "the handler ended ({status}) after its last line. If that was a message, a record was acknowledged and not handled: \
-         messages belong on its standard error, or use --each"
+        "the handler ended ({status}) after its last line. If that line was a log message, a record was acknowledged \
+         without being processed: write log messages to standard error, or use --each"
     )
 }
 
@@ -275,7 +278,7 @@ async fn serve(
         if !may_go_on || is_interrupt(*status) || !backlog.fail(reason.clone()) {
             return Ok(end);
         }
-        tell(&format!("{reason} without an answer to record {number}; it is started again"));
+        tell(&format!("{reason} without acknowledging record {number}; restarting it"));
         *handler = Handler::start(&args.handler)?;
     }
 }
@@ -337,7 +340,7 @@ impl Handler {
         let (mut wants_more, mut is_told, mut answered_at) = (false, false, Instant::now());
         let mut pace = Pace::new(answered_at);
         loop {
-            let Some(input) = &mut self.input else { anyhow::bail!("the handler has no input") };
+            let Some(input) = &mut self.input else { anyhow::bail!("the handler's input is closed") };
             if wants_more {
                 let was_idle = backlog.unanswered() == 0;
                 let lines = backlog.due_lines(worker).await?;
@@ -366,10 +369,10 @@ impl Handler {
                 },
                 () = signals.next() => return Ok(End::Interrupted),
                 () = tokio::time::sleep_until(answered_at + SILENCE), if unanswered > 0 && !is_told => {
-                    let more = if is_full { ", or set --in-flight higher if it waits for more" } else { "" };
+                    let more = if is_full { ", or raise --in-flight if it is waiting for more records" } else { "" };
                     tell(&format!(
-                        "the handler has {unanswered} records and answered none for {} s: if it has handled them, let it \
-                         flush its output, such as with `python3 -u`{more}",
+                        "the handler has {unanswered} records, but has acknowledged none for {} s: if it has \
+                         processed them, make sure that it flushes its output, for example with `python3 -u`{more}",
                         SILENCE.as_secs()
                     ));
                     is_told = true;
@@ -406,9 +409,7 @@ impl Handler {
         self.take_back(backlog);
         if backlog.unanswered() > 0 {
             let left = backlog.unanswered();
-            tell(&format!(
-                "waiting until the handler has finished what it has begun ({left} unanswered); interrupt again to end it"
-            ));
+            tell(&format!("waiting for the handler to finish ({left} unacknowledged); interrupt again to stop it"));
         }
         while backlog.unanswered() > 0 {
             tokio::select! {
@@ -441,7 +442,7 @@ fn take(first: Option<NextBatch>, worker: &mut Worker, backlog: &mut Backlog, co
     let mut next = Some(first);
     for left in (0..count).rev() {
         let Some(batch) = next else { break };
-        backlog.add(batch.ok_or_else(|| anyhow::anyhow!("the worker ended"))??);
+        backlog.add(batch.ok_or_else(|| anyhow::anyhow!("the worker stopped unexpectedly"))??);
         next = if left > 0 { worker.next().now_or_never() } else { None };
     }
     Ok(())

@@ -28,7 +28,7 @@ pub(crate) enum AccessKeyCommand {
     /// List the access keys, without their secrets
     #[command(visible_alias = "list")]
     Ls(LsArgs),
-    /// Delete an access key; its calls are refused from then on, and the jobs that it has created are listed
+    /// Delete an access key, and list the jobs that were created with it
     Delete(DeleteArgs),
     /// The same as `delete`
     Rm(DeleteArgs),
@@ -37,24 +37,24 @@ pub(crate) enum AccessKeyCommand {
 /// Arguments of `thalweg admin access-key create`.
 #[derive(Args, Debug)]
 pub(crate) struct CreateArgs {
-    /// Import a key that exists elsewhere; its secret is read from standard input
+    /// Import an existing access key with this ID; its secret is read from standard input
     #[arg(long, value_name = "ID", value_parser = names::plain)]
     id: Option<String>,
-    /// A note, such as what the key is for
+    /// A description, such as the purpose of the access key
     #[arg(long, value_name = "TEXT", default_value = "")]
     description: String,
-    /// Allow only what --allow lists and what resource policies of streams and consumers grant
+    /// Allow only the actions in --allow and those granted by resource policies on streams and consumers
     #[arg(long)]
     restricted: bool,
-    /// Actions that the key may use, or patterns such as Get*, or `read`, `write`, `consume`, `queue` and `leases`
-    /// for all that programs need for it; `functions:NAMES`, `RunFunction:NAMES` or `UsePlace:NAMES` for single
-    /// functions and places; implies --restricted
+    /// Actions to allow: action names, patterns such as Get*, or the presets `read`, `write`, `consume`, `queue` and
+    /// `leases`. Use `functions:NAMES` or `RunFunction:NAMES` for specific functions, and `UsePlace:NAMES` for specific
+    /// connections. Implies --restricted
     #[arg(long, value_name = "ACTION,...", value_delimiter = ',', value_parser = actions)]
     allow: Vec<Actions>,
-    /// Limit the key to streams and lease tables with these names, or patterns such as orders*
+    /// Limit the access key to streams and lease tables with these names, or patterns such as orders*
     #[arg(long, value_name = "STREAM,...", value_delimiter = ',')]
     streams: Vec<String>,
-    /// Allow the key to administer the cluster as well: nodes, access keys, events and the account's limits
+    /// Also allow cluster administration: nodes, access keys, events and account limits
     #[arg(long)]
     admin: bool,
     #[command(flatten)]
@@ -170,12 +170,14 @@ fn is_of_tables(action: &str) -> bool {
 fn action(text: &str) -> Result<String, String> {
     let action = text.strip_prefix("kinesis:").unwrap_or(text);
     if action.is_empty() {
-        return Err("an action is missing".to_owned());
+        return Err("the action name is empty".to_owned());
     }
     let is_pattern = action.contains(['*', '?']);
     match is_pattern || Operation::by_name(action).is_some() || OWN.contains(&action) || action == "PutMetricData" {
         true => Ok(action.to_owned()),
-        false => Err(format!("`{action}` is not a Kinesis operation; a pattern such as `Get*` is possible too")),
+        false => {
+            Err(format!("`{action}` is not a Kinesis operation; use an operation name or a pattern such as `Get*`"))
+        }
     }
 }
 
@@ -191,7 +193,7 @@ pub(crate) struct LsArgs {
 /// Arguments of `thalweg admin access-key delete`.
 #[derive(Args, Debug)]
 pub(crate) struct DeleteArgs {
-    /// The key's id
+    /// The access key ID
     #[arg(value_parser = names::plain)]
     id: String,
     #[command(flatten)]
@@ -209,9 +211,9 @@ pub(super) async fn run(command: AccessKeyCommand) -> anyhow::Result<()> {
             let connection = args.connect.open()?;
             let doing = format!("deleting access key {}", args.id);
             let jobs = connection.change(doing, KEYS_COMMAND, connection.cluster().revoke_access_key(&args.id)).await?;
-            tell(&format!("access key {} is deleted", args.id));
+            tell(&format!("deleted access key {}", args.id));
             if !jobs.is_empty() {
-                tell("the jobs that it has created go on; delete those that are no longer wanted:");
+                tell("the jobs created with this access key keep running; delete any that you no longer need:");
             }
             for job in jobs {
                 tell(&format!("  {} {} of stream {}", job.kind, job.name, job.stream_name));
@@ -245,15 +247,15 @@ async fn create(args: CreateArgs) -> anyhow::Result<()> {
         "streams": key.streams,
     });
     print_facts(args.output.format(), &facts, &object)?;
-    tell("keep the secret: it is not shown again");
+    tell("save the secret now: it will not be shown again");
     if makes_secret {
-        unread::warn("the key has a new secret; to import one, add --id");
+        unread::warn("a new secret was generated; to import an existing one, add --id");
     }
     Ok(())
 }
 
 async fn ls(args: LsArgs) -> anyhow::Result<()> {
-    let mut listing = Listing::new(&["ID", "CREATED", "MAY", "DESCRIPTION"]);
+    let mut listing = Listing::new(&["ID", "CREATED", "PERMISSIONS", "DESCRIPTION"]);
     let connection = args.connect.open()?;
     for key in connection.wait("listing the access keys", connection.cluster().access_keys()).await? {
         let created = human::instant(key.created);

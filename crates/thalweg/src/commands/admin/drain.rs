@@ -23,22 +23,22 @@ const DRAIN_WAIT_DEFAULT: Duration = Duration::from_secs(600);
 /// Arguments of `thalweg admin drain`.
 #[derive(Args, Debug)]
 pub(crate) struct DrainArgs {
-    /// The id of the node, or the name of a host for all nodes that run there; several nodes are drained together
+    /// A node ID, or a host name to select all nodes on that host; multiple nodes are drained together
     #[arg(value_name = "NODE", required = true)]
     nodes: Vec<NodeArg>,
-    /// Take the nodes back into service instead
+    /// Cancel the drain and return the nodes to service
     #[arg(long)]
     cancel: bool,
-    /// Drain only if the other nodes can take over everything, so that these can be given up for good
+    /// Drain only if the remaining nodes can take over all replicas, so that the drained nodes can be removed
     #[arg(long, conflicts_with_all = ["cancel", "no_wait"])]
     entirely: bool,
-    /// Leave out nodes that the cluster does not have
+    /// Ignore nodes that are not part of the cluster
     #[arg(long)]
     ignore_not_found: bool,
-    /// Return at once; run the command again to see the progress
+    /// Return immediately; run the command again to see the progress
     #[arg(long, conflicts_with = "cancel")]
     no_wait: bool,
-    /// How long to wait until the nodes are drained; without it --timeout counts [default: 10m]
+    /// How long to wait until the nodes are drained; falls back to --timeout if that is set [default: 10m]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     wait: Option<Duration>,
     #[command(flatten)]
@@ -53,7 +53,7 @@ pub(super) async fn run(args: DrainArgs) -> anyhow::Result<()> {
     let nodes = find(&connection, &args).await?;
     if args.cancel {
         for node in nodes {
-            let doing = format!("taking node {node} back into service");
+            let doing = format!("returning node {node} to service");
             let left = connection.change(doing, NODES_COMMAND, connection.cluster().cancel_drain(node)).await?;
             show(&args, node, "in service", left)?;
         }
@@ -61,7 +61,7 @@ pub(super) async fn run(args: DrainArgs) -> anyhow::Result<()> {
     }
     if args.entirely {
         let client = connection.client();
-        connection.wait("looking for room on the other nodes", refuse_without_room(&client, &nodes)).await?;
+        connection.wait("checking that enough nodes would remain", refuse_without_room(&client, &nodes)).await?;
     }
     let mut begun = Vec::new();
     for node in &nodes {
@@ -101,7 +101,7 @@ async fn find(connection: &Connection, args: &DrainArgs) -> anyhow::Result<Vec<N
             (_, meant) if !meant.is_empty() || args.ignore_not_found => meant,
             (NodeArg::Id(id), _) => vec![*id],
             (NodeArg::Host(host), _) => {
-                let text = format!("no node of the cluster runs at `{host}`; `{NODES_COMMAND}` lists them");
+                let text = format!("the cluster has no node on host `{host}`; `{NODES_COMMAND}` lists the nodes");
                 return Err(Failure::new(Exit::NotFound, text).into());
             }
         };
@@ -148,10 +148,10 @@ async fn refuse_without_room(client: &Client, nodes: &[NodeId]) -> anyhow::Resul
     let voters = cluster.nodes.iter().filter(|node| node.controller_voter).count();
     let why = match too_wide {
         Some(stream) => format!("stream `{}` has {} replicas", stream.name, stream.replication),
-        None if voters > others && !nodes.is_empty() => format!("the controller needs {voters}"),
+        None if voters > others && !nodes.is_empty() => format!("the controller needs {voters} voters"),
         None => return Ok(()),
     };
-    let text = format!("{others} nodes would be left, and {why}: nothing is drained");
+    let text = format!("cannot drain: only {others} nodes would be left, but {why}");
     Err(Failure::new(Exit::Conflict, text).into())
 }
 

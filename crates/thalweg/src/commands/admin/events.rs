@@ -19,10 +19,10 @@ const WAIT: Duration = Duration::from_secs(5);
 /// Arguments of `thalweg admin events`.
 #[derive(Args, Debug)]
 pub(crate) struct EventsArgs {
-    /// Only what happened to this stream
+    /// Show only the events of this stream
     #[arg(long, value_name = "STREAM")]
     stream: Option<StreamArg>,
-    /// Number of latest events to show; the cluster keeps 1,000
+    /// Number of recent events to show; the cluster keeps 1,000
     #[arg(short = 'n', long, value_name = "COUNT", default_value_t = 50)]
     last: usize,
     /// Keep printing new events
@@ -94,7 +94,7 @@ fn print_lines(format: Format, events: &[ClusterEvent]) -> std::io::Result<()> {
 fn text(event: &ClusterEvent) -> String {
     let stream = event.stream.as_ref().map_or_else(String::new, |stream| format!("{stream}: "));
     let why = if event.why.is_empty() { String::new() } else { format!(" ({})", event.why) };
-    let caller = event.caller.as_ref().map_or_else(String::new, |caller| format!(", asked for by {caller}"));
+    let caller = event.caller.as_ref().map_or_else(String::new, |caller| format!(", requested by {caller}"));
     format!("{}  {stream}{}{why}{caller}", human::instant(event.at), event.what)
 }
 
@@ -151,7 +151,7 @@ mod tests {
                         shardId-000000000005 (812 KiB/s, 40 records/s for 3 min)";
         assert_eq!(text(&split()), expected);
         let asked = ClusterEvent { caller: Some("AKIA1".to_owned()), why: String::new(), ..split() };
-        assert!(text(&asked).ends_with("shardId-000000000005, asked for by AKIA1"));
+        assert!(text(&asked).ends_with("shardId-000000000005, requested by AKIA1"));
     }
 
     #[test]

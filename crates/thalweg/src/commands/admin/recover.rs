@@ -24,14 +24,14 @@ const NAMES_MAX: usize = 10;
 /// Arguments of `thalweg admin recover`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Use it when the controller has no leader and gets none by itself: most nodes are lost for good, or they
-cannot prove that their logs are complete. `thalweg admin nodes` says which. The command first shows what
-each node has and what would be lost. Then the nodes that answer and belong together continue with
-everything that any of them has. If lost nodes can be brought back with their disks, bring them back first.
+Use this command when the controller cannot elect a leader, because a majority of the nodes are permanently lost or \
+cannot prove that their logs are complete. `thalweg admin nodes` shows which case applies.
 
-Give the address of a node that still has its data with --endpoint.")]
+The command first shows what each node stores and what would be lost. After you confirm, the reachable nodes that \
+share the same history continue with their combined data. If you can bring lost nodes back with their disks, do that \
+first. Point --endpoint at a node that still has its data.")]
 pub(crate) struct RecoverArgs {
-    /// Give these nodes up although they answer, for example because they run on a copy of the data
+    /// Exclude these nodes even though they are reachable, for example because they run on a copy of the data
     #[arg(long, value_name = "NODE,...", value_delimiter = ',', value_parser = names::node)]
     leave_out: Vec<u64>,
     /// Do not ask for confirmation
@@ -47,19 +47,21 @@ pub(crate) struct RecoverArgs {
 pub(super) async fn run(args: RecoverArgs) -> anyhow::Result<()> {
     let connection = args.connect.open()?;
     let (cluster, left_out) = (connection.cluster(), args.leave_out.iter().copied().map(NodeId).collect::<Vec<_>>());
-    let plan = connection.wait("asking the nodes what they have", cluster.plan_recovery_without(&left_out)).await?;
+    let plan = connection.wait("checking what each node stores", cluster.plan_recovery_without(&left_out)).await?;
     show(&plan, &args)?;
     confirmed(&plan, args.yes)?;
     let recovering = connection.cluster();
     connection.change("recovering the cluster", NODES_COMMAND, recovering.recover(&plan)).await?;
     let patience = args.connect.patience(None, WAIT_DEFAULT);
-    let led = connection.wait("waiting for the survivors to start again", timeout(patience, led(&connection, &plan)));
+    let led = connection.wait("waiting for the surviving nodes to restart", timeout(patience, led(&connection, &plan)));
     if led.await.is_err() {
-        let text = format!("the survivors have no leader yet; the recovery continues, see `{NODES_COMMAND}`");
+        let text = format!(
+            "the surviving nodes have no leader yet; the recovery continues, check its progress with `{NODES_COMMAND}`"
+        );
         return Err(Failure::new(Exit::Unavailable, text).into());
     }
     let missing =
-        if plan.lost_nodes.is_empty() { "" } else { "; add nodes, and the missing replicas are rebuilt there" };
+        if plan.lost_nodes.is_empty() { "" } else { "; add nodes so that the missing replicas can be rebuilt" };
     tell(&format!("recovered from node {}{missing}", plan.founder));
     Ok(())
 }
@@ -67,14 +69,14 @@ pub(super) async fn run(args: RecoverArgs) -> anyhow::Result<()> {
 fn show(plan: &Recovery, args: &RecoverArgs) -> anyhow::Result<()> {
     let disks: Vec<(String, String)> =
         plan.disks.iter().map(|disk| (format!("node {}", disk.node), describe(disk, plan))).collect();
-    let doubts = if plan.doubts.is_empty() { "nothing that is known".to_owned() } else { plan.doubts.join("\n") };
+    let doubts = if plan.doubts.is_empty() { "nothing known".to_owned() } else { plan.doubts.join("\n") };
     let mut facts: Vec<(&str, String)> = disks.iter().map(|(name, text)| (&**name, text.clone())).collect();
     facts.extend([
-        ("nodes that continue", nodes(&plan.survivors)),
-        ("nodes given up", nodes(&plan.lost_nodes)),
+        ("surviving nodes", nodes(&plan.survivors)),
+        ("excluded nodes", nodes(&plan.lost_nodes)),
         ("catalog", format!("revision {} on node {}; later changes are lost", plan.revision, plan.founder)),
         ("shards lost", shards(&plan.lost_shards)),
-        ("shards perhaps without their newest records", shards(&plan.uncertain_shards)),
+        ("shards that may lack recent records", shards(&plan.uncertain_shards)),
         ("may be missing", doubts),
     ]);
     let names = |shards: &[(StreamName, ShardId)]| {
@@ -99,8 +101,8 @@ fn show(plan: &Recovery, args: &RecoverArgs) -> anyhow::Result<()> {
 /// What a node has, and whether it continues.
 fn describe(disk: &RecoveryDisk, plan: &Recovery) -> String {
     let role = match &disk.left_out_because {
-        Some(why) => format!("given up: {why}"),
-        None if disk.node == plan.founder => "continues, and all others follow its catalog".to_owned(),
+        Some(why) => format!("excluded: {why}"),
+        None if disk.node == plan.founder => "continues, and the other nodes adopt its catalog".to_owned(),
         None => "continues".to_owned(),
     };
     let Some(contents) = &disk.contents else { return role };
@@ -110,9 +112,9 @@ fn describe(disk: &RecoveryDisk, plan: &Recovery) -> String {
         controller_end.map(|(term, index)| format!("the controller's log ends at entry {index} of term {term}")),
     );
     parts.extend(fence.as_ref().map(|why| format!("it {why}")));
-    parts.push(format!("{shards} replicas of shards, {fenced_shards} of them in doubt"));
+    parts.push(format!("{shards} shard replicas, {fenced_shards} of them in doubt"));
     if *newer_shards > 0 {
-        parts.push(format!("the newest entries of {newer_shards} shards are only here, and would be lost"));
+        parts.push(format!("the newest entries of {newer_shards} shards exist only on this node, and would be lost"));
     }
     parts.join("; ")
 }
@@ -152,9 +154,11 @@ fn shards(shards: &[(StreamName, ShardId)]) -> String {
 
 fn confirmed(plan: &Recovery, yes: bool) -> anyhow::Result<()> {
     let question = match &*plan.lost_nodes {
-        [] => format!("The cluster continues with what its nodes have. Type `{CONFIRMATION}` to begin: "),
+        [] => format!(
+            "The cluster will continue with the data that its nodes still have. Type `{CONFIRMATION}` to begin: "
+        ),
         lost => format!(
-            "The nodes {} can never return with their data. Type `{CONFIRMATION}` to continue without them: ",
+            "Nodes {} will never be able to rejoin with their data. Type `{CONFIRMATION}` to continue without them: ",
             nodes(lost)
         ),
     };

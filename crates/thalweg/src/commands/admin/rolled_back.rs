@@ -21,13 +21,13 @@ const CONFIRMATION: &str = "rolled-back";
 /// Arguments of `thalweg admin rolled-back`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-After a rollback, shards would give the sequence numbers and Kafka offsets of the lost records to new ones, and a
-consumer that keeps its position outside the cluster would skip those. The cluster cannot notice this by itself. Run
-this command when the nodes have started, before producers return. It closes every open shard and gives it a child
-with the same range. No record is deleted, and the streams keep serving.
+After a rollback, shards would reuse the sequence numbers and Kafka offsets of the lost records, and a consumer that \
+keeps its position outside the cluster would skip the new records. The cluster cannot detect a rollback by itself. \
+Run this command when the nodes have started, before producers reconnect. It closes every open shard and gives it a \
+child with the same range. No record is deleted, and the streams keep serving.
 
-The cluster completes the work even if the command is interrupted. Running it again is safe, and replaces all open
-shards once more. It takes over no backup or tiering location: `thalweg status` shows whether that is needed.")]
+The cluster completes the work even if the command is interrupted. Running it again is safe, and replaces all open \
+shards once more. It does not take over any backup or tiering location: `thalweg status` shows if that is needed.")]
 pub(crate) struct RolledBackArgs {
     #[command(flatten)]
     offsets: OffsetGapArgs,
@@ -63,8 +63,8 @@ pub(super) async fn run(args: RolledBackArgs) -> anyhow::Result<()> {
     let facts = [("state", "all shards are replaced".to_owned()), ("topics", offsets)];
     print_facts(args.output.format(), &facts, &json!({ "state": "replaced", "offset_gap": args.offsets.offset_gap }))?;
     tell(
-        "clients may return; this command has taken over no backup or tiering location: `thalweg status` shows whether \
-         `thalweg admin take-over` is needed",
+        "clients can now reconnect. This command did not take over any backup or tiering location: `thalweg status` \
+         shows whether `thalweg admin take-over` is needed",
     );
     Ok(())
 }
@@ -86,9 +86,9 @@ async fn wait_until_replaced(connection: &Connection, wait: Duration) -> anyhow:
 fn unfinished(progress: &RollbackProgress, waited: Duration) -> String {
     let named: Vec<String> = progress.waiting.iter().map(|(stream, shard)| format!("{shard} of `{stream}`")).collect();
     format!(
-        "{} shards are not replaced after {}, among them {}. A shard needs a majority of its replicas for that: check \
-         `thalweg status`. The cluster continues by itself; keep producers away until `{EVENTS_COMMAND}` shows \
-         `rollback_completed`",
+        "{} shards have not been replaced after {}, including {}. Replacing a shard requires a majority of its \
+         replicas: check `thalweg status`. The cluster continues in the background; keep producers stopped until \
+         `{EVENTS_COMMAND}` shows `rollback_completed`",
         progress.shards_left,
         duration::format(waited),
         named.join(", ")

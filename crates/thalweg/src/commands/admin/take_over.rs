@@ -20,10 +20,11 @@ const QUESTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Arguments of `thalweg admin take-over`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Of a cluster and its copies, only the owner runs deliveries and triggers and writes to the backup and tiering locations.
-This command makes this cluster the owner, even if another cluster is still running, so stop that one first. Use it
-after all disks were rolled back, or on a copy that replaces the original. On an open standby, it also makes the source
-hold its jobs if it returns. Never run it on a test copy: `thalweg status` shows which cluster you are connected to.")]
+Among a cluster and its copies, only the owner runs deliveries and triggers and writes to the backup and tiering \
+locations. This command makes this cluster the owner, even if another cluster is still running, so stop that one \
+first. Use it after all disks were rolled back, or on a copy that replaces the original. On a promoted standby, it \
+also makes the source hold its jobs if it returns. Never run it on a test copy: `thalweg status` shows which cluster \
+you are connected to.")]
 pub(crate) struct TakeOverArgs {
     /// Do not ask for confirmation
     #[arg(short, long)]
@@ -43,7 +44,7 @@ pub(super) async fn run(TakeOverArgs { yes, connect }: TakeOverArgs) -> anyhow::
 pub(crate) async fn take_over(connection: &Connection) -> anyhow::Result<()> {
     let taken = connection.change("taking over", "thalweg status", connection.client().ownership().take_over()).await?;
     if taken.changes.is_empty() {
-        tell("this cluster already is the owner; nothing has changed");
+        tell("this cluster is already the owner; nothing has changed");
     }
     let remaining = taken.ownership.unwrap_or_default().reasons;
     taken.changes.iter().chain(&remaining).for_each(|line| tell(&visible(line).to_string()));
@@ -67,7 +68,7 @@ pub(super) async fn confirm_release(connection: &Connection, yes: bool) -> anyho
     let names = Vec::from_iter(held.iter().map(|job| format!("{} `{}`", job.kind().name(), visible(&job.name))));
     let jobs = if names.is_empty() { "its deliveries and triggers".to_owned() } else { names.join(", ") };
     tell(&format!(
-        "warning: another cluster has taken the place of this one, and may be running the same jobs. This cluster will also \
+        "warning: another cluster has displaced this one, and may be running the same jobs. This cluster will also \
          write to the destinations of {jobs}, unless you have changed them"
     ));
     let is_script = !std::io::stdin().is_terminal() || !std::io::stderr().is_terminal();

@@ -16,7 +16,7 @@ pub(super) fn complete(client: Client, schedule: Value) -> BoxFuture<'static, Re
         let output = run(&client, schedule).await.map_err(|error| format!("cannot start `thalweg sql`: {error}"))?;
         match String::from_utf8_lossy(&output.stderr).trim().trim_start_matches("error: ") {
             _ if output.status.success() => Ok(output.stdout),
-            "" => Err(format!("`thalweg sql` ended with {}", output.status)),
+            "" => Err(format!("`thalweg sql` failed with {}", output.status)),
             why => Err(why.to_owned()),
         }
     })

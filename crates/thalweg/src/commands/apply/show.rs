@@ -17,8 +17,8 @@ pub(super) fn plan(plan: &Plan, format: Format) -> std::io::Result<()> {
     plan.remarks.iter().for_each(|remark| tell(remark));
     let with = |action| plan.steps.iter().filter(move |step| step.action == action);
     for (action, remark) in [
-        (Action::SetSecrets, "secrets cannot be compared, and are set again"),
-        (Action::Leave, "not in the file, and deleted only with --prune"),
+        (Action::SetSecrets, "secrets cannot be compared, so they are set again"),
+        (Action::Leave, "not in the file, but kept (use --prune to delete)"),
     ] {
         let names: Vec<_> =
             with(action).take(NAMES_SHOWN).map(|step| format!("{} `{}`", step.kind, step.name)).collect();
@@ -30,7 +30,7 @@ pub(super) fn plan(plan: &Plan, format: Format) -> std::io::Result<()> {
     }
     match [Action::Create, Action::Change, Action::Delete].map(|action| with(action).count()) {
         _ if plan.steps.iter().all(|step| step.line.is_none()) => tell("warning: the file defines nothing"),
-        [0, 0, 0] => tell("no changes: the cluster has what the file defines"),
+        [0, 0, 0] => tell("no changes: the cluster already matches the file"),
         [create, change, delete] => tell(&format!("plan: {create} to create, {change} to change, {delete} to delete")),
     }
     Ok(())

@@ -17,13 +17,14 @@ use crate::output::{print_facts, tell};
 pub(crate) struct DeleteArgs {
     #[arg(value_name = "PLACE", help = PLACE_HELP)]
     place: Location,
-    /// Ids of the backups
+    /// IDs of the backups to delete
     #[arg(value_name = "ID", required_unless_present_any = ["keep_last", "free_now"])]
     backups: Vec<String>,
     /// Delete all but the newest N backups, for each cluster and selection of streams
     #[arg(long, value_name = "N", value_parser = keep_last(), conflicts_with = "backups")]
     keep_last: Option<u32>,
-    /// Free the space at once, not half a day later. Damages backups that are being made to this location
+    /// Free the space immediately instead of after 12 hours. This corrupts any backup that is being written to this
+    /// location
     #[arg(long)]
     free_now: bool,
     /// Do not ask for confirmation
@@ -81,7 +82,8 @@ async fn delete(store: &Store, ids: &[String], free: Free) -> Result<Deleted, Ba
     let deleted = watched(None, "deleting", &Progress::default(), work).await?;
     if let Some(why) = &deleted.unreadable {
         tell(&format!(
-            "no space is freed, because a backup that cannot be read may need it: {why}; copy its file again, or delete it"
+            "no space was freed, because an unreadable backup may still need the data: {why}; restore that backup's \
+             file from a copy, or delete the backup"
         ));
     }
     Ok(deleted)

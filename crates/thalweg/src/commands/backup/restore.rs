@@ -24,7 +24,7 @@ use crate::output::{Listing, tell};
 pub(crate) struct RestoreArgs {
     #[arg(value_name = "PLACE", help = PLACE_HELP)]
     place: Location,
-    /// Id of the backup [default: the newest of all streams; with --stream, the newest that has it]
+    /// The backup ID [default: the newest of all streams; with --stream, the newest that has it]
     backup: Option<String>,
     /// Restore only this stream
     #[arg(long, value_name = "NAME")]
@@ -36,13 +36,14 @@ pub(crate) struct RestoreArgs {
     /// Give the restored stream another name
     #[arg(long = "as", value_name = "NAME", requires = "stream", value_parser = new_name)]
     name: Option<StreamName>,
-    /// Keep the records for this long instead, such as 7d; needed if they are older than the retention
+    /// Override the stream's retention, such as 7d; needed if the records are older than the original retention
     #[arg(long, value_name = "HOURS", value_parser = human::parse_hours)]
     retention: Option<u32>,
-    /// Leave out records that are damaged or missing, and list them
+    /// Skip damaged or missing records, and list them
     #[arg(long)]
     skip_damaged: bool,
-    /// Restore deliveries, triggers and queues too, paused and without secrets, with their functions, connections and schemas
+    /// Also restore deliveries, triggers and queues, with their functions, connections and schemas. Jobs are restored
+    /// paused and without secrets
     #[arg(long)]
     with_jobs: bool,
     #[command(flatten)]
@@ -96,8 +97,9 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
             Err(BackupError::Call(error)) if error.reason() == Some(Reason::AlreadyExists) => {
                 if client.streams().describe(&name).await.is_ok_and(|known| known.status == StreamStatus::Creating) {
                     tell(&format!(
-                        "{name} is being created, but not from backup {}: to continue its restore, name the backup with \
-                         which it began, if it still exists; to take it back, run `thalweg stream delete {name}`",
+                        "{name} is being created, but not from backup {}: to resume its restore, specify the backup \
+                         that it started from, if that still exists; to cancel it, run `thalweg stream delete \
+                         {name}`",
                         backup.id
                     ));
                 }
@@ -105,7 +107,7 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
                     return Err(error.into());
                 }
                 existing += 1;
-                ("exists already", "exists")
+                ("already exists", "exists")
             }
             Err(error @ (BackupError::Damaged { .. } | BackupError::Manifest(_))) => {
                 damaged += 1;
@@ -114,7 +116,7 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
                 ("damaged", "damaged")
             }
             Err(error) => {
-                tell(&format!("the restore of {name} has not ended: {}", how_to_go_on(&name)));
+                tell(&format!("the restore of {name} did not finish: {}", how_to_go_on(&name)));
                 return Err(error.into());
             }
         };
@@ -131,7 +133,7 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
         let remedy = match args.skip_damaged {
             true => "restore them from another backup; `thalweg backup ls` lists them",
             false => {
-                "repeat the command with --skip-damaged to restore all that is not, or take their restore back with \
+                "run the command again with --skip-damaged to restore the intact records, or cancel the restore with \
                  `thalweg stream delete NAME`"
             }
         };
@@ -142,7 +144,7 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
     match existing {
         0 => jobs,
         count => {
-            Err(Failure::new(Exit::Conflict, format!("{count} streams exist already and were left as they are")).into())
+            Err(Failure::new(Exit::Conflict, format!("{count} streams already exist and were not changed")).into())
         }
     }
 }
@@ -155,7 +157,7 @@ async fn newest(client: &Client, store: &Store, args: &RestoreArgs) -> Result<(B
     let begun = watched(Some(client), doing, &Progress::default(), looking).await?;
     let told = |backup: &Backup| {
         let made = human::instant(UnixMillis(backup.created_ms));
-        format!("{} of {made}, from cluster {}", backup.id, backup.cluster)
+        format!("{} (created {made} by cluster {})", backup.id, backup.cluster)
     };
     for (backup, stream) in &begun {
         tell(&format!("continuing the restore of {} from backup {}", stream.name, told(backup)));
@@ -170,10 +172,10 @@ async fn newest(client: &Client, store: &Store, args: &RestoreArgs) -> Result<(B
     let partial = listed.backups.iter().rfind(|backup| backup.is_partial()).cloned();
     let backup = listed.to_restore(stream)?;
     if let Some(newer) = partial.filter(|partial| partial.created_ms > backup.created_ms) {
-        tell(&format!("backup {} is newer, but partial: it is restored only by its id", newer.id));
+        tell(&format!("backup {} is newer, but partial: it can only be restored by its ID", newer.id));
     }
     let which = match stream {
-        Some(stream) => format!(" that has {stream}"),
+        Some(stream) => format!(" that contains {stream}"),
         None if backup.all_streams => " of all streams".to_owned(),
         None => String::new(),
     };
@@ -185,7 +187,7 @@ async fn newest(client: &Client, store: &Store, args: &RestoreArgs) -> Result<(B
 type Begun = (Backup, StreamInBackup);
 
 fn how_to_go_on(name: &StreamName) -> String {
-    format!("run the command again to continue it, or take it back with `thalweg stream delete {name}`")
+    format!("run the command again to resume it, or cancel it with `thalweg stream delete {name}`")
 }
 
 /// Names the records of the backup that cannot be read now.
@@ -199,7 +201,7 @@ fn tell_missing(restored: &Restored) {
         ));
     }
     for LeftOut { object, what, records } in left_out {
-        tell(&format!("{records} records of {name} are left out: {object}: {what}"));
+        tell(&format!("{records} records of {name} were skipped: {object}: {what}"));
     }
 }
 

@@ -78,8 +78,8 @@ impl Jobs {
         self.resources.iter().for_each(|used| tell(&format!("not restored: {} `{}`", used.noun(), used.name())));
         if !self.is_empty() {
             tell(
-                "create them again, or restore with --with-jobs, which brings them back paused and at their positions; \
-                 a stream that is restored already has to be deleted for that",
+                "create them again, or use --with-jobs to restore them paused and at their saved positions; if a \
+                 stream has already been restored, delete it first",
             );
         }
     }
@@ -117,7 +117,7 @@ impl Jobs {
         }
         match rows.iter().filter(|row| row.result == MISSING).count() {
             0 => Ok(()),
-            count => Err(Failure::new(Exit::Conflict, format!("{count} jobs are not restored")).into()),
+            count => Err(Failure::new(Exit::Conflict, format!("{count} jobs were not restored")).into()),
         }
     }
 
@@ -127,7 +127,7 @@ impl Jobs {
         let lacks_secret =
             (saved.had_secret() || saved.lacks_secret()) && existing.is_none_or(|known| !known.had_secret());
         let lacks_address = existing.is_none() && saved.masked_address().is_some();
-        let lacks = [(lacks_secret, "its secret"), (lacks_address, "what is *** in its address")];
+        let lacks = [(lacks_secret, "its secret"), (lacks_address, "the masked part (***) of its address")];
         let lacks: Vec<&str> = lacks.into_iter().filter_map(|(is_lacking, what)| is_lacking.then_some(what)).collect();
         let command = put_command(existing.unwrap_or(saved), lacks_secret).filter(|_| !lacks.is_empty());
         Row {
@@ -152,7 +152,7 @@ pub(crate) async fn tell_what_jobs_need(client: &Client) -> anyhow::Result<()> {
             put_command(&used, used.lacks_secret()).filter(|_| used.lacks_secret() || used.masked_address().is_some())
         {
             tell(&format!(
-                "left to do for {} `{}`: set what no backup has: {}",
+                "left to do for {} `{}`: set the secrets that backups do not store: {}",
                 used.noun(),
                 used.name(),
                 visible(&command)
@@ -219,10 +219,10 @@ async fn job_row(
     let row = |result, to_do| Row { kind: noun(saved), name: name.to_owned(), result, to_do };
     let Some(job) = present.and_then(|present| present.group.job.as_ref()) else {
         let why = match is_restored_now {
-            true => "another stream has a job of this name, or the restore began without --with-jobs",
-            false => "a job comes back only together with its stream",
+            true => "another stream has a job with this name, or the restore began without --with-jobs",
+            false => "a job can only be restored together with its stream",
         };
-        return row(MISSING, vec![format!("{why}: create it anew, or restore {stream} again after deleting it")]);
+        return row(MISSING, vec![format!("{why}: create the job again, or delete {stream} and restore it again")]);
     };
     if !job.is_paused {
         return row("exists", Vec::new());
@@ -232,10 +232,12 @@ async fn job_row(
     if let Some(letters) = jobs::dead_letters(saved)
         && client.streams().describe(&letters).await.is_err_and(|error| error.reason() == Some(Reason::StreamNotFound))
     {
-        to_do.push(format!("restore the stream of its dead letters, or create it: thalweg stream create {letters}"));
+        to_do.push(format!("restore its dead-letter stream, or create it: thalweg stream create {letters}"));
     }
     to_do.push(match saved.group.job.as_ref().is_some_and(|job| job.is_paused) {
-        true => format!("it was paused at the backup too; to let it work: thalweg {} resume {name}", job.kind),
+        true => {
+            format!("it was already paused when the backup was made; to start it: thalweg {} resume {name}", job.kind)
+        }
         false => format!("when the original has stopped: thalweg {} resume {name}", job.kind),
     });
     row("paused", to_do)
@@ -249,10 +251,14 @@ fn secrets_to_set(
     masked: Option<String>,
     has_secret: bool,
 ) -> Vec<String> {
-    let set_address = |masked| format!("set what is *** in {masked}: {}", address_command(kind, name, settings));
+    let set_address =
+        |masked| format!("set the masked part (***) of {masked}: {}", address_command(kind, name, settings));
     let mut to_do: Vec<String> = masked.map(set_address).into_iter().collect();
     if settings["protocol"] == "webhook" && !has_secret {
-        to_do.push(format!("set its secret: thalweg trigger change {name} --secret-file FILE (or --new-secret), with each --header that it had"));
+        to_do.push(format!(
+            "set its secret: thalweg trigger change {name} --secret-file FILE (or --new-secret), and repeat each \
+             original --header"
+        ));
     }
     to_do
 }

@@ -26,7 +26,7 @@ pub(super) async fn one(
             let mut listed = manifest::list(store).await?;
             listed.backups.retain(|backup| backup.tables.iter().any(has_it));
             if listed.backups.is_empty() && listed.unreadable.is_empty() {
-                return Err(missing("no backup here has".to_owned()).into());
+                return Err(missing("no backup at this location contains".to_owned()).into());
             }
             if let Some(partial) = listed.backups.last().filter(|_| listed.backups.iter().all(Backup::is_partial)) {
                 return Err(BackupError::from(ManifestError::OnlyPartial { id: partial.id.clone() }).into());
@@ -36,7 +36,7 @@ pub(super) async fn one(
         }
     };
     let table = backup.tables.iter().find(|table| has_it(table));
-    let table = table.ok_or_else(|| missing(format!("backup {} does not have", backup.id)))?;
+    let table = table.ok_or_else(|| missing(format!("backup {} does not contain", backup.id)))?;
     tell(&format!("restoring {name} from backup {}", backup.id));
     all(client, store, std::slice::from_ref(table), false, format).await
 }
@@ -59,8 +59,8 @@ pub(super) async fn all(
                 for schedule in tables::schedules(store, table).await? {
                     let name = visible(&schedule);
                     let state = match pauses_schedules {
-                        true => format!("is paused until `thalweg sql schedule resume {name}`"),
-                        false => "goes on when `thalweg sql worker` runs for this cluster".to_owned(),
+                        true => format!("is paused until you run `thalweg sql schedule resume {name}`"),
+                        false => "resumes when `thalweg sql worker` runs for this cluster".to_owned(),
                     };
                     tell(&format!("schedule `{name}` is restored, and {state}"));
                 }
@@ -83,7 +83,7 @@ pub(super) async fn all(
     listing.print(format)?;
     let (exit, text) = match (damaged, existing) {
         (0, 0) => return Ok(()),
-        (0, _) => (Exit::Conflict, format!("{existing} tables exist already and were left as they are; {REPLACE}")),
+        (0, _) => (Exit::Conflict, format!("{existing} tables already exist and were not changed; {REPLACE}")),
         _ => (Exit::Generic, format!("{damaged} tables are damaged: restore them from another backup, with --table")),
     };
     Err(Failure::new(exit, text).into())

@@ -22,33 +22,34 @@ const LOOK: &str = "thalweg backup schedule describe";
 /// What to do with the schedule.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ScheduleCommand {
-    /// Let the cluster back up all streams, jobs and lease tables again and again
+    /// Schedule periodic backups of all streams, jobs and lease tables
     Create(PutArgs),
     /// Create the schedule, or replace all its settings
     Put(PutArgs),
-    /// Show the schedule, its last backup, and why backups fail
+    /// Show the schedule, its last backup and any failure
     #[command(visible_alias = "show", alias = "status")]
     Describe(DescribeArgs),
-    /// Change the settings that are given; with a location, it also creates the schedule
+    /// Change the specified settings; if you specify a location, a missing schedule is created
     #[command(visible_alias = "set", alias = "update")]
     Change(ChangeArgs),
-    /// End the scheduled backups; those that were made stay
+    /// Delete the schedule; existing backups are kept
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
 }
 
 #[derive(Args, Debug)]
 struct Settings {
-    /// The time from one backup to the next, 1s to 24h [default: 30s]
+    /// The interval between backups, from 1s to 24h [default: 30s]
     #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
     every: Option<Duration>,
-    /// How far back backups are kept: all of the last hour, then one an hour, and after two days one a day [default: 24h]
+    /// How long to keep backups. All backups from the last hour are kept, then one per hour, and after two days one per
+    /// day [default: 24h]
     #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
     keep: Option<Duration>,
-    /// The connection with the address and the key of the storage: see `thalweg connection` [default: default]
+    /// The connection that holds the storage's address and credentials; see `thalweg connection` [default: default]
     #[arg(long, value_name = "NAME", value_parser = names::plain)]
     connection: Option<String>,
-    /// Do not ask before a shorter --keep deletes backups
+    /// Do not ask for confirmation if a shorter --keep deletes backups
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
@@ -97,10 +98,12 @@ pub(crate) struct DeleteArgs {
 /// A count such as `--keep 14` would be taken for seconds, and delete nearly all backups.
 fn whole_seconds(given: &str) -> Result<Duration, String> {
     if given.trim().bytes().all(|byte| byte.is_ascii_digit()) {
-        return Err("give a time with its unit, such as 30s, 12h or 7d".to_owned());
+        return Err("the duration needs a unit, such as 30s, 12h or 7d".to_owned());
     }
     match duration::parse(given).map_err(|error| error.to_string())? {
-        time if time.is_zero() || time.subsec_nanos() > 0 => Err("give whole seconds, at least 1s".to_owned()),
+        time if time.is_zero() || time.subsec_nanos() > 0 => {
+            Err("the duration must be a whole number of seconds, and at least 1s".to_owned())
+        }
         time => Ok(time),
     }
 }
@@ -110,7 +113,7 @@ pub(super) async fn run(command: ScheduleCommand) -> anyhow::Result<()> {
         ScheduleCommand::Create(PutArgs { location, settings }) => {
             let connection = settings.connect.open()?;
             if existing(&connection).await?.is_some() {
-                let text = "the cluster has a schedule of backups already: `thalweg backup schedule change` changes it";
+                let text = "the cluster already has a backup schedule: change it with `thalweg backup schedule change`";
                 return Err(Failure::new(Exit::Conflict, text).into());
             }
             put(&connection, location, settings).await
@@ -131,7 +134,7 @@ pub(super) async fn run(command: ScheduleCommand) -> anyhow::Result<()> {
             let connection = args.connect.open()?;
             existing(&connection).await?.ok_or_else(no_schedule)?;
             connection.change("deleting the schedule", LOOK, connection.client().standby().delete_schedule()).await?;
-            tell("the cluster makes no more backups; those that it has made stay until `thalweg backup delete`");
+            tell("deleted the backup schedule; existing backups are kept until you run `thalweg backup delete`");
             Ok(())
         }
     }
@@ -140,12 +143,12 @@ pub(super) async fn run(command: ScheduleCommand) -> anyhow::Result<()> {
 fn no_schedule() -> Failure {
     Failure::new(
         Exit::NotFound,
-        "the cluster has no schedule of backups: `thalweg backup schedule create LOCATION` makes one",
+        "the cluster has no backup schedule: create one with `thalweg backup schedule create LOCATION`",
     )
 }
 
 async fn existing(connection: &Connection) -> anyhow::Result<Option<BackupScheduleDescription>> {
-    Ok(connection.wait("asking for the schedule", connection.client().standby().schedule()).await?)
+    Ok(connection.wait("fetching the schedule", connection.client().standby().schedule()).await?)
 }
 
 async fn change(ChangeArgs { location, mut settings }: ChangeArgs) -> anyhow::Result<()> {
@@ -168,7 +171,7 @@ fn confirm_keep(known: &BackupScheduleDescription, settings: &Settings) -> anyho
         return Ok(());
     }
     let keep = human::seconds(keep_secs);
-    let question = format!("Scheduled backups that are older than {keep} are deleted. Type `yes` to confirm: ");
+    let question = format!("Scheduled backups older than {keep} will be deleted. Type `yes` to confirm: ");
     confirm::by_word(
         &format!("delete the scheduled backups that are older than {keep}"),
         &question,
@@ -194,8 +197,8 @@ pub(crate) fn summary(schedule: &BackupScheduleDescription) -> String {
     }
     match (schedule.suspended.as_str(), schedule.last_backup.as_str()) {
         ("", "") => "none yet".to_owned(),
-        ("", id) => format!("{id}, begun {age} ago"),
-        (why, _) => format!("none is made now: {why}"),
+        ("", id) => format!("{id}, started {age} ago"),
+        (why, _) => format!("suspended: {why}"),
     }
 }
 

@@ -47,11 +47,11 @@ const PAGE_BYTES: u32 = 4 * 1024 * 1024;
 /// Arguments of `thalweg bench backup`.
 #[derive(Args, Debug)]
 pub(crate) struct BackupArgs {
-    /// Bytes of data to write into a new stream before the first backup. The nodes and --host-dir need several times
-    /// as much room
+    /// Bytes of data to write into a new stream before the first backup. The nodes and --host-dir need several times as
+    /// much free space
     #[arg(long, value_name = "SIZE", default_value = "1GB")]
     size: Size,
-    /// Number of turns, each with writes alone for --duration and then beside a backup
+    /// Number of rounds. Each round writes for --duration without a backup, and then during a backup
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=100))]
     turns: u32,
     #[command(flatten)]
@@ -89,10 +89,10 @@ pub(super) async fn run(session: &Session, args: &BackupArgs) -> anyhow::Result<
     let mut report = Report::new("backup", session, common);
     let (mut alone, mut beside, mut copied, mut last): (Option<Written>, Option<Written>, u64, _) = Default::default();
     for turn in 1..=args.turns {
-        let spinner = progress::spinner(format!("turn {turn} of {}: writes alone", args.turns));
+        let spinner = progress::spinner(format!("round {turn} of {}: writing without a backup", args.turns));
         let (written, ()) = write_during(session, common, &batches, async { sleep(common.duration).await }).await;
         add(&mut alone, written);
-        spinner.set_message(format!("turn {turn} of {}: writes beside a backup", args.turns));
+        spinner.set_message(format!("round {turn} of {}: writing during a backup", args.turns));
         let (written, created) = write_during(session, common, &batches, back_up(session, &store)).await;
         add(&mut beside, written);
         let created = created?;
@@ -102,7 +102,7 @@ pub(super) async fn run(session: &Session, args: &BackupArgs) -> anyhow::Result<
     }
     let (Some(alone), Some(beside), Some(backup)) = (alone, beside, last) else { unreachable!("there is a turn") };
     tell_writes(&mut report, "alone", "writes alone", &alone);
-    tell_writes(&mut report, "beside_backup", "beside backups", &beside);
+    tell_writes(&mut report, "beside_backup", "during backups", &beside);
     tell_bytes(&mut report, "backup", copied, beside.duration);
     restore(session, &store, &backup, &mut report).await?;
     drop(folder);
@@ -168,7 +168,7 @@ async fn restore(session: &Session, store: &Store, backup: &Backup, report: &mut
     let records: u64 = compared.iter().sum();
     anyhow::ensure!(records == restored.records, "{records} of {} records were restored", restored.records);
     report.set("compared_records", records);
-    report.fact("compared", format!("{records} records by SHA-256, all as they were written"));
+    report.fact("compared", format!("{records} records by SHA-256, all identical"));
     Ok(())
 }
 

@@ -31,7 +31,7 @@ const APPEND_TIMEOUT: Duration = Duration::from_secs(30);
 /// Arguments of `thalweg bench consume`.
 #[derive(Args, Debug)]
 pub(crate) struct ConsumeArgs {
-    /// Number of readers, each of the whole stream
+    /// Number of readers; each reads the whole stream
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
     readers: u32,
     /// Bytes of data to write into a new stream before reading
@@ -52,7 +52,7 @@ pub(crate) struct ConsumeArgs {
 /// Runs the readers and reports their throughput.
 pub(super) async fn run(session: &Session, args: &ConsumeArgs) -> anyhow::Result<Report> {
     if args.tail && args.api.is_kinesis() {
-        return Err(Failure::usage("--api kinesis reads a backlog; it has no --tail").into());
+        return Err(Failure::usage("--tail is not supported with --api kinesis, which only reads a backlog").into());
     }
     if args.tail {
         let traffic = Traffic { rate: args.rate, readers: args.readers, batch_records: 16 };

@@ -10,13 +10,13 @@ const RUN_BYTES: usize = 32;
 /// The content of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum DataKind {
-    /// Random and constant bytes in turns
+    /// Alternating runs of random and constant bytes
     HalfRandom,
     /// Orders as JSON
     Json,
-    /// Lines of a web server's log
+    /// Web server log lines
     Log,
-    /// Random bytes, which no compression makes shorter
+    /// Random, incompressible bytes
     Random,
 }
 

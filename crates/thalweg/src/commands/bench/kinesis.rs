@@ -41,9 +41,9 @@ const ANY_KEY: &str = "thalweg-bench";
 /// The API through which the load goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Api {
-    /// gRPC, as the client library uses it
+    /// gRPC, as used by the client library
     Native,
-    /// HTTP, as AWS SDKs use it
+    /// HTTP, as used by AWS SDKs
     Kinesis,
 }
 
@@ -59,7 +59,7 @@ pub(super) enum Encoding {
 /// The API with which the Kinesis API is compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum ComparedApi {
-    /// The native API, in turns
+    /// The native API, in alternating rounds
     Native,
 }
 
@@ -69,18 +69,17 @@ pub(super) struct ApiArgs {
     /// API to measure; the options below apply to `kinesis`
     #[arg(long, value_enum, default_value = "native", help_heading = "Kinesis API")]
     pub(super) api: Api,
-    /// Format of the bodies
+    /// Encoding of request and response bodies
     #[arg(long, value_enum, default_value = "json", help_heading = "Kinesis API")]
     format: Encoding,
-    /// Also measure the cost of the Kinesis front alone: take turns with the native API, which sends
-    /// batches of the same size at the same rate
+    /// Also measure the overhead of the Kinesis API, by alternating with the native API at the same batch size and rate
     #[arg(long, value_enum, value_name = "API", help_heading = "Kinesis API")]
     compare: Option<ComparedApi>,
-    /// Number of turns of each API with --compare
+    /// Number of rounds per API with --compare
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     #[arg(help_heading = "Kinesis API")]
     turns: u32,
-    /// Sign requests with this key
+    /// Sign requests with this access key
     #[arg(long, env = "AWS_ACCESS_KEY_ID", hide_env_values = true, value_name = "ID", requires = "secret_key")]
     #[arg(help_heading = "Kinesis API")]
     access_key: Option<String>,
@@ -134,7 +133,7 @@ impl ApiArgs {
 /// Options of producing through the Kinesis API.
 #[derive(Args, Clone, Debug)]
 pub(super) struct PutArgs {
-    /// Records in a request: 1 sends PutRecord, more send PutRecords
+    /// Records per request: 1 sends PutRecord, more send PutRecords
     #[arg(long, value_name = "N", default_value_t = BATCH_RECORDS_MAX, help_heading = "Kinesis API")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(BATCH_RECORDS_MAX)))]
     batch_records: u32,

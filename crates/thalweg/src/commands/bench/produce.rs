@@ -31,7 +31,7 @@ const RECORD_FRAME_BYTES: usize = 64;
 /// Arguments of `thalweg bench produce`.
 #[derive(Args, Debug)]
 pub(crate) struct ProduceArgs {
-    /// Bytes of data in a batch, at least; rounded up to whole records
+    /// Minimum bytes of data per batch; rounded up to whole records
     #[arg(long, value_name = "SIZE", default_value = "64KiB", value_parser = parse_size_u32)]
     batch_size: u32,
     /// Send one record in each call
@@ -64,7 +64,7 @@ impl ProduceArgs {
         let records = if self.one_record_per_call { 1 } else { (self.batch_size as usize).div_ceil(record) };
         let bytes = records * (record + RECORD_FRAME_BYTES);
         if bytes > BATCH_BYTES_MAX || records > BATCH_RECORDS_MAX {
-            return Err(Failure::usage(format!("a batch of {bytes} bytes is too large, limit {BATCH_BYTES_MAX}")));
+            return Err(Failure::usage(format!("batch size {bytes} exceeds the maximum of {BATCH_BYTES_MAX} bytes")));
         }
         Ok(records)
     }
@@ -79,7 +79,7 @@ impl ProduceArgs {
 pub(super) async fn run(session: &Session, args: &ProduceArgs) -> anyhow::Result<Report> {
     if args.api.is_kinesis() {
         if args.producer || args.one_record_per_call {
-            let hint = "--batch-records N sets how many records a request of --api kinesis has";
+            let hint = "with --api kinesis, use --batch-records N to set the number of records per request";
             return Err(Failure::usage(hint).into());
         }
         return kinesis::produce(session, args).await;

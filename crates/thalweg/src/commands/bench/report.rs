@@ -71,7 +71,7 @@ impl Report {
         self.fact(
             "host sync",
             format!(
-                "{:.0} MB/s in {} with fdatasync each, p50 {}, p99 {}",
+                "{:.0} MB/s in blocks of {}, each followed by fdatasync, p50 {}, p99 {}",
                 host.sync.mb_per_s,
                 human::bytes(host.sync.block_bytes as u64),
                 human::latency(host.sync.p50_us),
@@ -94,7 +94,7 @@ impl Report {
         let sync = self.object.get("host").and_then(|host| host["sync_mb_per_s"].as_f64()).filter(|sync| *sync > 0.0);
         let share = sync.map(|sync| {
             self.set("share_of_host_sync", rounded(rate / sync));
-            format!(", {:.0} % of the host's sync", 100.0 * rate / sync)
+            format!(", {:.0} % of the host's sync throughput", 100.0 * rate / sync)
         });
         self.fact("throughput", format!("{rate:.1} MB/s, {records_per_s:.0} records/s{}", share.unwrap_or_default()));
     }
@@ -124,7 +124,7 @@ impl Report {
         self.set("retried_calls", counts.retried);
         if let Some(error) = &counts.first_error {
             self.set("first_error", error.as_str());
-            self.fact("failed", format!("{} calls; the first: {error}", counts.failed));
+            self.fact("failed", format!("{} calls; first error: {error}", counts.failed));
         }
         if counts.retried > 0 {
             self.fact("retried", counts.retried.to_string());
@@ -143,7 +143,7 @@ impl Report {
             "records_per_s": rounded(records_per_s),
         });
         self.set("read", object);
-        self.fact("read", format!("{rate:.1} MB/s, {records_per_s:.0} records/s, by all readers"));
+        self.fact("read", format!("{rate:.1} MB/s, {records_per_s:.0} records/s, across all readers"));
     }
 
     /// Resources that the servers used to serve `bytes` of data.

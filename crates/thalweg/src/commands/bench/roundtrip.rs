@@ -35,7 +35,7 @@ const STAMP_BYTES: usize = 8;
 /// Arguments of `thalweg bench roundtrip`.
 #[derive(Args, Debug)]
 pub(crate) struct RoundtripArgs {
-    /// Records (1000) or bytes (1MB/s) a second
+    /// Write rate in records (1000) or bytes (1MB/s) per second
     #[arg(long, value_name = "RATE", default_value = "1000")]
     rate: Rate,
     /// Records in each call

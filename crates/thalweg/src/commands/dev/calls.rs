@@ -32,15 +32,16 @@ const ANSWER_BYTES_MAX: usize = 64 * 1024;
 /// A call to a development cluster.
 #[derive(Debug, Subcommand)]
 pub(super) enum DevCall {
-    /// Succeed if the development cluster is ready, with all its streams
+    /// Check that the development cluster and all its streams are ready
     Health {
-        /// For a container: check its own cluster, whatever the endpoint is, and succeed if THALWEG_DEV is not set
+        /// For container health checks: ignore the endpoint and check the container's own cluster; succeed if
+        /// THALWEG_DEV is not set
         #[arg(long, conflicts_with_all = ["endpoint", "context"])]
         if_enabled: bool,
         #[command(flatten)]
         target: Target,
     },
-    /// Delete everything in the development cluster, and create what its start created
+    /// Delete everything in the development cluster, and recreate its initial streams and definitions
     Reset(Target),
 }
 
@@ -78,8 +79,8 @@ impl Target {
         let endpoint = &client.endpoints()[0];
         if !has_flag && variables::has_port() && endpoint.replace("localhost", "127.0.0.1") != local.to_string() {
             return Err(Failure::usage(format!(
-                "nothing was reset: THALWEG_DEV_PORT means {local}, but other commands use {endpoint}; \
-                 choose one with --port, --endpoint or --context"
+                "nothing was reset: THALWEG_DEV_PORT points to {local}, but other commands use {endpoint}; choose \
+                 one with --port, --endpoint or --context"
             )));
         }
         Ok(client)
@@ -112,8 +113,8 @@ impl DevCall {
                 let why = if why.is_empty() { status.to_string() } else { why };
                 bail!("the cluster at {address} is not {state}: {}", visible(why.trim()))
             }
-            Ok(Err(error)) => bail!("no cluster answers at {address}: {error}; give its --port or --endpoint"),
-            Err(_) => bail!("{address} did not answer within {limit:?}"),
+            Ok(Err(error)) => bail!("cannot reach a cluster at {address}: {error}; specify its --port or --endpoint"),
+            Err(_) => bail!("{address} did not respond within {limit:?}"),
         }
         Ok(())
     }

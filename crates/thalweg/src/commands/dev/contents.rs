@@ -37,7 +37,9 @@ fn entry(text: &str) -> Result<(StreamName, NonZeroU32), String> {
     let mut parts = text.splitn(3, ':').map(trim_invisible);
     let name = parts.next().unwrap_or_default();
     let shards = parts.next().filter(|shards| !shards.is_empty()).unwrap_or("1");
-    let shards = shards.parse().map_err(|_| format!("`{}` is no number of shards: write orders:4", visible(shards)))?;
+    let shards = shards
+        .parse()
+        .map_err(|_| format!("`{}` is not a valid number of shards: use a value such as orders:4", visible(shards)))?;
     let name = parts.next().map_or_else(|| name.to_owned(), |region| format!("{name}@{region}"));
     Ok((name.parse::<StreamName>().map_err(|error| error.to_string())?, shards))
 }
@@ -57,8 +59,8 @@ impl Contents {
             let name = if is_apart { name } else { name.local().parse()? };
             if let Some(other) = shards.insert(name.clone(), count).filter(|other| *other != count) {
                 let text = format!(
-                    "stream `{name}` is given with {other} and with {count} shards: name it once, or use \
-                     `--regions separate` for one in each region"
+                    "stream `{name}` is specified with both {other} and {count} shards: specify it once, or use \
+                     `--regions separate` to create one stream per region"
                 );
                 return Err(Failure::usage(text).into());
             }
@@ -69,7 +71,8 @@ impl Contents {
             shards.keys().find(|name| set_up.as_ref().is_some_and(|file| file.has_stream(name.as_str())))
         {
             return Err(Failure::usage(format!(
-                "stream `{name}` is in the file of --apply: leave it out of --stream and its variables"
+                "stream `{name}` is already defined in the --apply file: remove it from --stream or the equivalent \
+                 environment variable"
             ))
             .into());
         }
@@ -126,7 +129,7 @@ mod tests {
 
     #[test]
     fn a_wrong_stream_is_named() {
-        for (given, why) in [("a:0", "`0`"), ("a:four", "`four`"), ("a 4", "`a 4`"), ("a:1,a:2", "with 1 and with 2")] {
+        for (given, why) in [("a:0", "`0`"), ("a:four", "`four`"), ("a 4", "`a 4`"), ("a:1,a:2", "both 1 and 2")] {
             assert!(read(given, Regions::Shared).unwrap_err().contains(why), "{given}");
         }
     }

@@ -106,7 +106,8 @@ pub(super) fn open_files(soft: u64, hard: u64) -> MachineCheck {
         "open files",
         verdict,
         found,
-        "raise the hard limit: `ulimit -Hn 65536`, or LimitNOFILE=65536 in the systemd unit; clients get half of it",
+        "raise the hard limit: `ulimit -Hn 65536`, or LimitNOFILE=65536 in the systemd unit; client connections can \
+         use half of the limit",
     )
 }
 
@@ -132,7 +133,7 @@ pub(super) fn memory(available: u64) -> MachineCheck {
         _ => Rating::Good,
     };
     let found = format!("{} available", human::bytes(available));
-    MachineCheck::new("memory", verdict, found, "a node needs about 1 GiB for its full speed, and at least 256 MiB")
+    MachineCheck::new("memory", verdict, found, "a node needs about 1 GiB for full performance, and at least 256 MiB")
 }
 
 pub(super) fn processor(missing: &[&str]) -> MachineCheck {
@@ -160,7 +161,7 @@ pub(super) fn clock(apart_ms: u64) -> MachineCheck {
         "clock",
         verdict,
         found,
-        "the clock is set in steps: let chrony or systemd-timesyncd slew it instead",
+        "the clock is being stepped: let chrony or systemd-timesyncd slew it instead",
     )
 }
 
@@ -178,10 +179,10 @@ pub(super) fn time_service(service: Option<&str>) -> MachineCheck {
 pub(super) fn certificate(days_left: i64) -> MachineCheck {
     let (verdict, found) = match days_left {
         ..0 => (Rating::Fails, "has expired".to_owned()),
-        0..=30 => (Rating::Warns, format!("ends in {days_left} days")),
-        _ => (Rating::Good, format!("ends in {days_left} days")),
+        0..=30 => (Rating::Warns, format!("expires in {days_left} days")),
+        _ => (Rating::Good, format!("expires in {days_left} days")),
     };
-    MachineCheck::new("certificate", verdict, found, "renew it: a running node takes over the new file by itself")
+    MachineCheck::new("certificate", verdict, found, "renew it: a running node reloads the file automatically")
 }
 
 pub(super) fn secrets(sealed: Result<Sealed, SealingError>) -> Option<MachineCheck> {
@@ -189,20 +190,20 @@ pub(super) fn secrets(sealed: Result<Sealed, SealingError>) -> Option<MachineChe
         Ok(Sealed::Never) => return None,
         Ok(Sealed::WithNewestKey) => (Rating::Good, "sealed with the newest key", String::new()),
         Ok(Sealed::WithOlderKey) => {
-            (Rating::Warns, "sealed with an older key", "start the node again before you remove that key".to_owned())
+            (Rating::Warns, "sealed with an older key", "restart the node before you remove that key".to_owned())
         }
         Ok(Sealed::FromNextStart) => {
             (Rating::Warns, "not sealed", "start the node with this `sealing_key_file`".to_owned())
         }
-        Err(error) => (Rating::Fails, "a node could not start", error.to_string()),
+        Err(error) => (Rating::Fails, "a node would fail to start", error.to_string()),
     };
     Some(MachineCheck::new("secrets", verdict, found, &advice))
 }
 
 pub(super) fn port(port: u16, taken: Option<&str>) -> MachineCheck {
     let verdict = if taken.is_some() { Rating::Warns } else { Rating::Good };
-    let advice =
-        "if no node runs here already, find the process that uses the port (`ss -ltnp`) or choose another port";
+    let advice = "unless a node is already running here, find the process that uses the port (`ss -ltnp`) \
+        or choose another port";
     MachineCheck::new(format!("port {port}"), verdict, taken.unwrap_or("free"), advice)
 }
 

@@ -35,8 +35,9 @@ const MEMORY_MIB_MIN: u64 = 128;
 /// Arguments of `thalweg function run`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-The runtime finds Lambda's Runtime API on this machine, in AWS_LAMBDA_RUNTIME_API. This command signs, encrypts and changes \
-nodes for it, and starts it again when it ends or outlasts the timeout. Ctrl-C and SIGTERM wait for open invocations.
+This command serves the Lambda Runtime API locally, at the address in AWS_LAMBDA_RUNTIME_API. It handles request \
+signing, TLS and failover between nodes, and restarts the runtime if it exits or exceeds the timeout. On Ctrl-C or \
+SIGTERM, it waits for running invocations to finish.
 
 Examples:
   thalweg function run mail -- python -m awslambdaric app.handler
@@ -44,7 +45,7 @@ Examples:
 pub(crate) struct RunArgs {
     #[command(flatten)]
     function: NameArgs,
-    /// Processes to start; each handles one invocation at a time
+    /// Number of runtime processes to start; each handles one invocation at a time
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=256))]
     runtimes: u16,
     /// The runtime and its arguments
@@ -82,13 +83,13 @@ pub(crate) async fn run(RunArgs { function, runtimes, command }: RunArgs) -> any
     // The client learns the other nodes from the answer.
     let nodes = cluster.cluster();
     tokio::select! {
-        described = cluster.wait("asking for the nodes", nodes.describe()) => drop(described?),
+        described = cluster.wait("listing the nodes", nodes.describe()) => drop(described?),
         () = signals.next() => return Ok(()),
     }
     let (functions, (trouble, is_ending)) = (cluster.client().functions(), Default::default());
     let memory_mib = memory_mib(available_memory_bytes(), runtimes);
     let supervisor = Supervisor { functions, name: function.name, command, memory_mib, trouble, is_ending };
-    tell(&format!("running `{}`; Ctrl-C ends it", supervisor.name));
+    tell(&format!("running `{}`; press Ctrl-C to stop", supervisor.name));
     let second_signal = async {
         signals.next().await;
         supervisor.is_ending.send_replace(true);
@@ -113,7 +114,7 @@ impl Supervisor {
         loop {
             let _ = trouble.changed().await;
             let Some(error) = trouble.borrow_and_update().clone() else {
-                tell("the cluster answers again");
+                tell("the cluster is reachable again");
                 continue;
             };
             match error.reason {
@@ -152,7 +153,7 @@ impl Supervisor {
             relay.runtime_ended(&how).await;
             anyhow::ensure!(
                 has_ever_asked,
-                "the runtime {how} before it asked for an invocation: see its output above"
+                "the runtime {how} before it requested an invocation: see its output above"
             );
             tell(&format!("the runtime {how}"));
             failures = if began.elapsed() > PAUSES.longest { 0 } else { failures + 1 };

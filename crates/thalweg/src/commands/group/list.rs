@@ -47,7 +47,7 @@ pub(super) async fn run(args: LsArgs) -> anyhow::Result<()> {
     match listing.await {
         Ok(applications) if applications.is_empty() => {}
         Ok(applications) => show::kcl_applications(&applications, &health(ReaderKind::Kcl).await)?,
-        Err(error) => tell(&format!("applications of the KCL are not shown: {error}")),
+        Err(error) => tell(&format!("KCL applications are not shown: {error}")),
     }
     Ok(())
 }

@@ -210,7 +210,7 @@ fn held(member: &GroupMember, members: &[GroupMember]) -> String {
     }
     let gets_some = members.iter().any(|other| other.shards.len() > 1);
     match member.state {
-        MemberState::Working if gets_some => "none yet: the others finish their records first".to_owned(),
+        MemberState::Working if gets_some => "none yet: waiting for other members to finish their records".to_owned(),
         MemberState::Working => "idle: no shard left".to_owned(),
         _ => "-".to_owned(),
     }
@@ -239,14 +239,14 @@ fn shard_state(shard: &GroupShard) -> &'static str {
 fn why(shard: &GroupShard, members: &[GroupMember]) -> String {
     let is_gone = |member: &GroupMember| member.name == shard.member && member.state == MemberState::Disconnected;
     match shard.state {
-        GroupShardState::Reading if members.iter().any(is_gone) => format!("waits for {} to return", shard.member),
+        GroupShardState::Reading if members.iter().any(is_gone) => format!("waiting for {} to return", shard.member),
         GroupShardState::WaitsForParents => {
             let parents: Vec<String> = shard.waits_for.iter().map(ToString::to_string).collect();
-            format!("waits until {} is done", parents.join(" and "))
+            format!("waiting for {} to be read to the end", parents.join(" and "))
         }
         GroupShardState::Free => "free: no member reads it".to_owned(),
-        GroupShardState::Unknown => "unknown: its leader did not answer".to_owned(),
-        GroupShardState::Unspecified => "unknown: the coordinator did not answer".to_owned(),
+        GroupShardState::Unknown => "unknown: its leader did not respond".to_owned(),
+        GroupShardState::Unspecified => "unknown: the coordinator did not respond".to_owned(),
         _ => shard_state(shard).to_owned(),
     }
 }

@@ -29,7 +29,7 @@ const WAIT: Duration = Duration::from_secs(3);
 pub(crate) struct ListArgs {
     #[command(flatten)]
     queue: NameArgs,
-    /// Most dead letters to list; `-o json` shows their data
+    /// Maximum number of dead letters to list; `-o json` shows their data
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     limit: u64,
 }
@@ -39,7 +39,7 @@ pub(crate) struct ListArgs {
 pub(crate) struct ChosenArgs {
     #[command(flatten)]
     queue: NameArgs,
-    /// Only these dead letters, as `thalweg queue dead-letters` lists them [default: all]
+    /// Only these dead letters, as listed by `thalweg queue dead-letters` [default: all]
     #[arg(value_name = "SEQUENCE_NUMBER")]
     numbers: Vec<SequenceNumber>,
 }
@@ -68,10 +68,16 @@ impl Letters {
         let described = cluster.wait(doing, cluster.client().queues().describe(name)).await?;
         let counts = described.counts.unwrap_or_default();
         if !described.unknown_shards.is_empty() {
-            tell(&format!("{} shards do not answer; their dead letters are left out", described.unknown_shards.len()));
+            tell(&format!(
+                "{} shards are not responding; their dead letters are skipped",
+                described.unknown_shards.len()
+            ));
         }
         if counts.in_flight_dead_letters > 0 {
-            tell(&format!("{} dead letters are left out: another receiver has them", counts.in_flight_dead_letters));
+            tell(&format!(
+                "skipping {} dead letters that another receiver is processing",
+                counts.in_flight_dead_letters
+            ));
         }
         let queue = cluster.client().queue(name).dead_letters().visibility(HIDDEN);
         Ok(Letters { cluster, name: name.clone(), queue, left: counts.visible_dead_letters })
@@ -98,8 +104,8 @@ impl Letters {
             return Ok(());
         }
         let text = format!(
-            "{} dead letters cannot be read now, because their shard or the storage of tiered records does not \
-             answer; `thalweg status` has the cause",
+            "{} dead letters cannot be read now, because their shard or the tiered storage is not responding; \
+             `thalweg status` shows the cause",
             self.left
         );
         Err(Failure::new(Exit::Unavailable, text).into())
@@ -170,7 +176,7 @@ pub(super) async fn restore(args: ChosenArgs) -> anyhow::Result<()> {
 
 pub(super) async fn discard(DropArgs { chosen, yes }: DropArgs) -> anyhow::Result<()> {
     let what = if chosen.numbers.is_empty() { "drop the dead letters of" } else { "drop these dead letters of" };
-    confirm::by_typing(what, &chosen.queue.name, "they count as done, and cannot be restored", yes)?;
+    confirm::by_typing(what, &chosen.queue.name, "they will be marked as processed, and cannot be restored", yes)?;
     settle(chosen, Fate::Dropped).await
 }
 
@@ -196,7 +202,11 @@ async fn settle(ChosenArgs { queue: args, mut numbers }: ChosenArgs, fate: Fate)
         return Ok(());
     }
     let is_missing = failures.iter().all(|failure| *failure == ReceiptFailure::NotInFlight);
-    let text = format!("not all are {}; `thalweg queue dead-letters {}` lists what is left", fate.word(), args.name);
+    let text = format!(
+        "some dead letters were not {}; `thalweg queue dead-letters {}` lists what is left",
+        fate.word(),
+        args.name
+    );
     Err(Failure::new(if is_missing { Exit::NotFound } else { Exit::Generic }, text).into())
 }
 
@@ -211,7 +221,8 @@ async fn settle_all(args: &NameArgs, fate: Fate) -> anyhow::Result<()> {
     match failed as u64 + letters.left {
         0 => Ok(()),
         left => {
-            let text = format!("{left} dead letters are perhaps not {done_word}; repeat the command in {HIDDEN:?}");
+            let text =
+                format!("{left} dead letters may not have been {done_word}; run the command again in {HIDDEN:?}");
             Err(Failure::new(Exit::Generic, text).into())
         }
     }

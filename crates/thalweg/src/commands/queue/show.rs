@@ -55,7 +55,7 @@ pub(super) fn description(
     let (queue, counts) = (described.queue.clone().unwrap_or_default(), described.counts.unwrap_or_default());
     let mut facts: Vec<_> = ["queue", "stream", "visibility", "max receives"].into_iter().zip(cells(&queue)).collect();
     let oldest = (counts.oldest_visible_ms > 0).then(|| human::instant(UnixMillis(counts.oldest_visible_ms)));
-    let more = if counts.has_more_visible { " or more (each describe counts further)" } else { "" };
+    let more = if counts.has_more_visible { " or more (run describe again to continue counting)" } else { "" };
     let since = oldest.as_ref().map(|oldest| format!(", the oldest from {oldest}")).unwrap_or_default();
     let (dead, name) = (counts.visible_dead_letters + counts.in_flight_dead_letters, &queue.name);
     let look = if dead > 0 { format!("; `thalweg queue dead-letters {name}` shows them") } else { String::new() };
@@ -72,11 +72,11 @@ pub(super) fn description(
     let problems = [
         (
             described.unknown_shards.len(),
-            "shards whose leader or tiered records do not answer, and whose records are not counted",
+            "shards that are not counted, because their leader or tiered storage is not responding",
         ),
         (
             described.full_shards.len(),
-            "shards that hand out no new records until some are acknowledged, or dead letters are restored or dropped",
+            "shards that deliver no new records until some are acknowledged, or dead letters are restored or dropped",
         ),
     ];
     let problems = problems.into_iter().filter(|(shards, _)| *shards > 0);

@@ -25,14 +25,14 @@ const POLL: Duration = Duration::from_millis(100);
 /// Arguments of `thalweg standby open`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-This cannot be undone: the cluster loads no backup afterwards. Deliveries, triggers, queues and SQL schedules start
-paused. Without --take-over, the source is not affected, as a drill requires. The nodes continue to open the standby if
-the command is interrupted, or has waited for --timeout [default: 2m].")]
+This cannot be undone: the cluster stops loading backups. Deliveries, triggers, queues and SQL schedules start \
+paused. Without --take-over, the source is not affected, so you can use this command for a failover drill. The \
+promotion continues in the background if the command is interrupted or reaches its --timeout [default: 2m].")]
 pub(crate) struct OpenArgs {
-    /// Open even if the standby lacks records of the backups, and cannot load them
+    /// Promote the standby even if it cannot load some of the records in the backups
     #[arg(long)]
     force: bool,
-    /// Also run `thalweg admin take-over`, so that the source holds its jobs if it returns. Not for a drill
+    /// Also run `thalweg admin take-over`, so that the source holds its jobs if it returns. Do not use this in a drill
     #[arg(long)]
     take_over: bool,
     #[command(flatten)]
@@ -64,11 +64,11 @@ pub(super) async fn run(args: OpenArgs) -> anyhow::Result<()> {
     let lacking = match standby.complete {
         true => {
             let until = human::instant(UnixMillis(standby.loaded_backup_ms));
-            format!("records that the other site accepted after {until}")
+            format!("records that the source accepted after {until}")
         }
         false => "records of any age".to_owned(),
     };
-    tell(&format!("{lacking} may be missing; when that site returns, `thalweg standby remainder` finds them"));
+    tell(&format!("{lacking} may be missing; when the source returns, `thalweg standby remainder` finds them"));
     // The standby is open, whatever becomes of this.
     if let Err(error) = tell_what_jobs_need(connection.watcher()).await {
         tell(&format!("jobs are paused, and cannot be listed: {error}"));
@@ -94,7 +94,9 @@ async fn until_open(client: &Client, seen: &RefCell<StandbyDescription>, deadlin
         }
         if Instant::now() >= deadline {
             let why = silence.or(why).unwrap_or_else(|| "it is still loading".to_owned());
-            let text = format!("the standby is not open yet; the nodes go on, and the same command waits again: {why}");
+            let text = format!(
+                "the standby is not open yet (the nodes keep trying; run the command again to wait longer): {why}"
+            );
             return Err(Failure::new(Exit::Unavailable, text));
         }
         sleep(POLL).await;
@@ -106,7 +108,9 @@ async fn until_open(client: &Client, seen: &RefCell<StandbyDescription>, deadlin
             .await;
         silence = described.as_ref().err().map(ToString::to_string);
         if let Ok(described) = described {
-            seen.replace(described.ok_or_else(|| Failure::new(Exit::Conflict, "the standby was stopped meanwhile"))?);
+            seen.replace(
+                described.ok_or_else(|| Failure::new(Exit::Conflict, "the standby was stopped in the meantime"))?,
+            );
         }
     }
 }

@@ -26,26 +26,27 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Args, Debug)]
 #[command(group = clap::ArgGroup::new("source").required(true).multiple(true).args(["source_context", "source_endpoint"]))]
 #[command(after_help = "\
-Run it for the standby, after it was opened. Records that are put get new sequence numbers, and follow those that the
-standby has taken meanwhile. Each is put once, also if the command is interrupted or repeated.
+Run this command against the standby after it has been promoted. Appended records get new sequence numbers, and \
+follow the records that the standby has accepted since its promotion. Each record is appended only once, even if the \
+command is interrupted or repeated.
 
 Example:
   thalweg standby remainder --context site-b --source-context site-a
   thalweg standby remainder --context site-b --source-context site-a --put")]
 pub(crate) struct RemainderArgs {
-    /// The other site, by its name in `thalweg context ls`
+    /// The context of the source cluster, as listed by `thalweg context ls`
     #[arg(long, value_name = "NAME", value_parser = names::plain)]
     source_context: Option<String>,
-    /// Addresses of nodes of the other site
+    /// Addresses of the source cluster's nodes
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     source_endpoint: Vec<String>,
-    /// File with the access key for the other site
+    /// File with the access key for the source cluster
     #[arg(long, value_name = "FILE")]
     source_credentials: Option<std::path::PathBuf>,
     /// Only this stream
     #[arg(long, value_name = "NAME")]
     stream: Option<StreamArg>,
-    /// Append the records to the streams of this cluster, and create those that it lacks
+    /// Append the records to the streams of this cluster, and create any missing streams
     #[arg(long)]
     put: bool,
     #[command(flatten)]
@@ -91,13 +92,15 @@ pub(super) async fn run(args: RemainderArgs) -> anyhow::Result<()> {
     listing.print(args.output.format())?;
     sites.warn_of_repeats(&affected).await;
     if let Some(error) = failed {
-        return Err(error.context("not all streams are done; run the same command again to continue with them"));
+        return Err(error.context("some streams failed; run the same command again to retry them"));
     }
     tell(&match (records, args.put) {
-        (0, _) => "this cluster lacks no record that the other site has".to_owned(),
-        (_, true) => format!("records that were put: {records}"),
+        (0, _) => "this cluster already has all of the source's records".to_owned(),
+        (_, true) => format!("records appended: {records}"),
         (_, false) => {
-            format!("records that only the other site has: {records}; --put appends them to the streams here")
+            format!(
+                "records that exist only in the source: {records}; use --put to append them to this cluster's streams"
+            )
         }
     });
     Ok(())
@@ -109,7 +112,7 @@ impl Sites {
         if described.state() != StandbyState::Open {
             return Err(Failure::new(
                 Exit::Conflict,
-                "the standby is not open, so it still loads what the other site has",
+                "the standby is not open yet, and is still loading its source's backups",
             )
             .into());
         }
@@ -122,10 +125,12 @@ impl Sites {
             ..ConnectArgs::default()
         };
         let connection = other.open()?;
-        let found = connection.wait("asking the other site", connection.cluster().describe()).await?.cluster_id;
+        let found = connection.wait("contacting the source cluster", connection.cluster().describe()).await?.cluster_id;
         if found != described.source_cluster {
-            let text =
-                format!("that is cluster {found}, and this standby has followed cluster {}", described.source_cluster);
+            let text = format!(
+                "the specified source is cluster {found}, but this standby followed cluster {}",
+                described.source_cluster
+            );
             return Err(Failure::new(Exit::Conflict, text).into());
         }
         let standby = args.connect.client()?.with_request_timeout(timeout);
@@ -142,7 +147,7 @@ impl Sites {
             Ok(report) => report.readers,
             Err(error) => {
                 return tell(&format!(
-                    "warning: readers may handle these records twice, and cannot be listed: {error}"
+                    "warning: cannot list the readers that may process these records twice: {error}"
                 ));
             }
         };
@@ -150,11 +155,12 @@ impl Sites {
         for reader in readers {
             let (kind, name, stream) = (reader.kind().name(), visible(&reader.name), visible(&reader.stream_name));
             let effect = match reader.kind() {
-                ReaderKind::Delivery => "its objects, or a table without --key, then have them twice",
-                _ => "it handles them again here once they are put",
+                ReaderKind::Delivery => "appending them creates duplicates in its objects, or in a table without --key",
+                _ => "it will process them again in this cluster once they are appended",
             };
             tell(&format!(
-                "warning: the {kind} `{name}` may have handled some of these records of {stream} at the other site; {effect}"
+                "warning: the {kind} `{name}` may have handled some of these records of {stream} in the source \
+                 cluster; {effect}"
             ));
         }
     }
@@ -164,7 +170,10 @@ impl Sites {
         let definition = remainder.definition();
         let expired_until = definition.expired_until(SystemClock.now());
         if expired_until > UnixMillis(self.described.loaded_backup_ms).max(definition.created_at) {
-            tell(&format!("records of {name} before {} have expired at the other site", human::instant(expired_until)));
+            tell(&format!(
+                "records of {name} before {} have expired in the source cluster",
+                human::instant(expired_until)
+            ));
         }
         let (done, is_video) = (Progress::default(), definition.settings.video.is_some());
         let work = async {
@@ -176,7 +185,8 @@ impl Sites {
         let shards: Result<_, BackupError> = watched(Some(&self.source), &format!("reading {name}"), &done, work).await;
         match shards? {
             shards if put && is_video && !shards.is_empty() => {
-                let text = "older video cannot follow newer video: save it at the other site with `thalweg video clip`";
+                let text = "cannot append older video after newer video: export it from the source cluster with \
+                    `thalweg video clip`";
                 Err(Failure::new(Exit::Conflict, text).into())
             }
             shards => Ok(shards),

@@ -18,16 +18,16 @@ const POLL: Duration = Duration::from_secs(1);
 /// Arguments of `thalweg stream check`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Replicas for which the cluster has too few nodes are not missing: a single node passes.
-Exit code 4 while something is missing.")]
+The exit code is 4 while a node or replica is missing. Replicas that cannot be placed because the cluster has too few \
+nodes do not count as missing, so a single-node cluster passes.")]
 pub(crate) struct CheckArgs {
-    /// Nodes that have to run: the id of each, or the name of its host
+    /// Nodes that must be running, by node ID or host name
     #[arg(value_name = "NODE")]
     nodes: Vec<NodeArg>,
     /// How long to wait until nothing is missing
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, default_value = "0s")]
     wait: Duration,
-    /// What else the reader of the message can do, for programs that run this command
+    /// Additional advice to append to the error message, for programs that run this command
     #[arg(long, value_name = "TEXT", hide = true)]
     hint: Option<String>,
     #[command(flatten)]
@@ -50,11 +50,11 @@ pub(super) async fn run(args: CheckArgs) -> anyhow::Result<()> {
     };
     let missing = connection.wait("waiting for all replicas", waiting).await?;
     if missing.is_empty() {
-        tell("all nodes run, and no shard lacks a replica");
+        tell("all nodes are running, and no replicas are missing");
         return Ok(());
     }
     let hint = args.hint.map(|hint| format!("; {hint}")).unwrap_or_default();
-    let text = format!("if another node stopped now, shards could stop too: {}{hint}", missing.join("; "));
+    let text = format!("stopping another node now could make shards unavailable: {}{hint}", missing.join("; "));
     Err(Failure::new(Exit::Conflict, text).into())
 }
 
@@ -69,7 +69,7 @@ fn missing(expected: &[NodeArg], nodes: &[NodeDescription], streams: &[StreamDes
         let meant = wanted.among(nodes);
         nodes.iter().any(|node| node.connected && meant.contains(&node.id))
     };
-    let away = expected.iter().filter(|node| !runs(node)).map(|node| format!("node {node} does not run"));
+    let away = expected.iter().filter(|node| !runs(node)).map(|node| format!("node {node} is not running"));
     let room = nodes.iter().filter(|node| node.connected && node.state == NodeState::Active).count() as u32;
     let lacking = streams.iter().filter_map(|stream| {
         let (counts, wanted) = (stream.replicas?, stream.replication.min(room));
@@ -136,7 +136,7 @@ mod tests {
                 "an expected node is away",
                 vec![node(1, true), node(2, false), node(3, true)],
                 2,
-                "node pod-2 does not run",
+                "node pod-2 is not running",
             ),
             ("a node is away that may be", vec![node(1, true), node(2, true), node(3, false)], 2, ""),
             ("it came back as a new node", vec![node(1, true), node(2, false), node(3, true), renewed], 3, ""),

@@ -16,15 +16,15 @@ use crate::output::{Listing, print_text, tell};
 /// Arguments of `thalweg stream hot`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Figures are averages over about a minute, and those of keys are estimated from a sample. A shard is hot if it takes more \
-than half of what its limits allow, or without limits more than three times the mean of the other shards.")]
+Figures are averages over about a minute. Figures for partition keys are estimated from a sample. A shard is hot if \
+its traffic exceeds half of its limits or, if it has no limits, three times the mean of the other shards.")]
 pub(crate) struct HotArgs {
     /// The stream
     stream: StreamArg,
     /// How many of the busiest shards to show
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=100))]
     limit: u32,
-    /// Show this shard, with its ten heaviest keys
+    /// Show this shard, with its ten heaviest partition keys
     #[arg(long, value_parser = names::shard, conflicts_with = "limit")]
     shard: Option<ShardId>,
     #[command(flatten)]
@@ -34,7 +34,7 @@ pub(crate) struct HotArgs {
 pub(super) async fn run(HotArgs { stream, limit, shard, common }: HotArgs) -> anyhow::Result<()> {
     let (cluster, format) = (common.connect.open_for(&stream).await?, common.output.format());
     let (client, keys) = (cluster.client(), shard.map_or(KeysOf::Busiest(limit), KeysOf::Shard));
-    let measured = cluster.wait(format!("asking the leaders of `{stream}`"), client.traffic(&stream, keys)).await?;
+    let measured = cluster.wait(format!("querying the leaders of `{stream}`"), client.traffic(&stream, keys)).await?;
     if let Some(id) = shard.filter(|id| measured.image.shard(*id).is_none_or(|shard| !shard.is_open())) {
         return Err(Failure::new(
             Exit::NotFound,
@@ -59,7 +59,7 @@ pub(super) async fn run(HotArgs { stream, limit, shard, common }: HotArgs) -> an
     }
     if let Some(first) = measured.unknown_shards.first() {
         tell(&format!(
-            "no leader answered for {} shards, such as {first}; they are left out",
+            "no leader responded for {} shards, such as {first}; they are not shown",
             measured.unknown_shards.len()
         ));
     }
@@ -92,7 +92,7 @@ fn verdict(stream: &StreamName, shard: &ShardTraffic) -> Option<String> {
     let (heat, advice, id) = (shard.heat?, shard.advice?, shard.shard);
     let remedy = match (advice, shard.keys.first()) {
         (Advice::Split { at, .. }, _) => format!("{advice}\n  thalweg stream split {stream} {} --at {at}", id.0),
-        (_, Some(key)) => format!("Its heaviest key is `{}`. {advice}", name(key)),
+        (_, Some(key)) => format!("Its heaviest partition key is `{}`. {advice}", name(key)),
         (_, None) => advice.to_string(),
     };
     Some(format!("\n{id} is hot: it takes {heat}.\n{remedy}\n"))

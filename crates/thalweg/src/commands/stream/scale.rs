@@ -41,7 +41,7 @@ async fn wait(cluster: &Connection, args: &ScaleArgs, begun: ScaleProgress) -> a
             sleep(POLL).await;
         }
     };
-    let doing = || format!("scaling `{}`: {} shards, {target} wanted", args.stream, open.get());
+    let doing = || format!("scaling `{}`: {} shards, target {target}", args.stream, open.get());
     let patience = args.common.connect.patience(args.wait, WAIT_DEFAULT);
     match timeout(patience, cluster.watch(doing, scaled)).await {
         Ok(scaled) => scaled,

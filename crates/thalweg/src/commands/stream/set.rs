@@ -17,18 +17,18 @@ pub(crate) struct SettingArgs {
     /// How the number of shards is chosen
     #[arg(long, value_enum)]
     mode: Option<ModeArg>,
-    /// What each shard accepts and returns per second: unlimited, kinesis, or a list such as
+    /// Throughput limits per shard and per second: unlimited, kinesis, or a list such as
     /// write-bytes=1MiB,write-records=1000,read-bytes=2MiB,read-calls=5
     #[arg(long, value_name = "LIMITS", value_parser = parse_limits)]
     limits: Option<LimitsProfile>,
-    /// Most bytes that the stream stores in one replica, such as 50GiB, or unlimited
+    /// Maximum size of the stream per replica, such as 50GiB, or unlimited
     #[arg(long, visible_alias = "max-bytes", value_name = "SIZE", value_parser = parse_max_size)]
     max_size: Option<MaxSize>,
-    /// What the stream does at that size; a new limit refuses
+    /// What happens when the stream reaches --max-size; a new limit refuses writes by default
     #[arg(long, value_enum, value_name = "CHOICE")]
     when_full: Option<WhenFullArg>,
-    /// How long records stay on the disks, such as 24h. Older ones move to the storage of `thalweg tiering` and stay
-    /// readable. `all` moves no more
+    /// How long records stay on local disks, such as 24h. Older records move to tiered storage (see `thalweg tiering`)
+    /// and stay readable. Use `all` to stop moving records
     #[arg(long, value_name = "DURATION", value_parser = parse_keep_local)]
     keep_local: Option<KeepLocal>,
     /// A tag to set; may be given several times
@@ -39,9 +39,9 @@ pub(crate) struct SettingArgs {
 /// How the number of shards is chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum ModeArg {
-    /// By you
+    /// You set the number of shards
     Provisioned,
-    /// By the cluster, from the traffic
+    /// The cluster scales the number of shards with the traffic
     OnDemand,
 }
 
@@ -57,9 +57,9 @@ impl From<ModeArg> for StreamMode {
 /// How the shard of a record is chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum DistributionArg {
-    /// By the keys of the record
+    /// By the record's partition key or explicit hash key
     UserPartitionKey,
-    /// By the cluster, evenly; for on-demand streams
+    /// The cluster spreads records evenly; for on-demand streams
     Auto,
 }
 
@@ -85,7 +85,7 @@ struct KeepLocal(Option<u64>);
 enum WhenFullArg {
     /// Refuse writes
     Refuse,
-    /// Delete the oldest records, handled or not
+    /// Delete the oldest records, even if they have not been processed
     DropOldest,
 }
 
@@ -95,7 +95,7 @@ impl SettingArgs {
         let bytes = self.max_size.map_or(current.map(|limit| limit.bytes), |MaxSize(bytes)| bytes);
         let when_full = match self.when_full {
             Some(_) if bytes.is_none() => {
-                return Err(Failure::usage("--when-full needs a limit: give one with --max-size"));
+                return Err(Failure::usage("--when-full needs a limit: set one with --max-size"));
             }
             Some(WhenFullArg::Refuse) => WhenFull::Refuse,
             Some(WhenFullArg::DropOldest) => WhenFull::DropOldest,
@@ -133,16 +133,16 @@ pub(crate) struct SetArgs {
     /// A tag to remove; may be given several times
     #[arg(long, value_name = "KEY")]
     untag: Vec<String>,
-    /// Largest record, data and key together; at most 10MiB
+    /// Maximum record size, including the partition key; at most 10MiB
     #[arg(long, value_name = "SIZE", value_parser = parse_size_u32)]
     max_record_size: Option<u32>,
     /// How the shard of a record is chosen
     #[arg(long, value_enum)]
     distribution: Option<DistributionArg>,
-    /// Write throughput that an on-demand stream can take at any time, in MiB per second; 0 for none
+    /// Write throughput that an on-demand stream can accept at any time, in MiB per second; 0 for none
     #[arg(long, value_name = "MIBPS")]
     warm_throughput: Option<u32>,
-    /// Replicas of each shard; they are added and released while the stream goes on
+    /// Number of replicas per shard; the stream stays available while replicas are added or removed
     #[arg(long, visible_alias = "replicas", value_name = "N", value_parser = clap::value_parser!(u32).range(1..=7))]
     replication: Option<u32>,
     /// Do not ask for confirmation if a lower retention deletes records
@@ -213,14 +213,16 @@ fn parse_keep_local(given: &str) -> Result<KeepLocal, String> {
     if ["all", "off", "none", "unlimited"].iter().any(|word| given.trim().eq_ignore_ascii_case(word)) {
         return Ok(KeepLocal(None));
     }
-    parse_seconds(given).map(|secs| KeepLocal(Some(secs))).map_err(|error| format!("{error}; `all` ends the tiering"))
+    parse_seconds(given)
+        .map(|secs| KeepLocal(Some(secs)))
+        .map_err(|error| format!("{error}; use `all` to turn tiering off"))
 }
 
 /// `key=value`; the value may be empty and may contain `=`.
 fn parse_tag(given: &str) -> Result<(String, String), String> {
     match given.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
-        _ => Err(format!("`{given}` is not a tag; write KEY=VALUE")),
+        _ => Err(format!("`{given}` is not a valid tag; use KEY=VALUE")),
     }
 }
 
@@ -235,7 +237,7 @@ fn parse_limits(given: &str) -> Result<LimitsProfile, String> {
     for pair in given.split(',') {
         let wrong = || {
             format!(
-                "`{pair}` is not a limit; write unlimited, kinesis, or one or more of write-bytes=1MiB, \
+                "`{pair}` is not a valid limit; use unlimited, kinesis, or one or more of write-bytes=1MiB, \
                  write-records=1000, read-bytes=2MiB and read-calls=5, separated by commas"
             )
         };

@@ -22,7 +22,7 @@ pub(crate) struct TrimArgs {
     /// Delete the records that arrived before this time, such as 2026-12-20T06:00:00Z, -6h or now
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = time::parse)]
     before: Moment,
-    /// Do not let deliveries and triggers catch up first
+    /// Do not wait for deliveries and triggers to catch up first
     #[arg(long)]
     now: bool,
     /// Do not ask for confirmation
@@ -38,7 +38,7 @@ pub(super) async fn run(args: TrimArgs) -> anyhow::Result<()> {
     let instant = human::instant(before);
     let deletion = Deletion::of_records(stream, Some(before), &args.common.connect);
     deletion.warn_unless(args.yes).await;
-    let effect = format!("its records from before {instant} are deleted permanently");
+    let effect = format!("its records from before {instant} will be deleted permanently");
     confirm::by_typing("trim stream", stream.as_str(), &effect, args.yes)?;
     let cluster = args.common.connect.open_for(stream).await?;
     if !args.now {
@@ -51,8 +51,8 @@ pub(super) async fn run(args: TrimArgs) -> anyhow::Result<()> {
     deletion.tell_dependents("lost", cluster.watcher()).await;
     if pending_shards > 0 {
         let text = format!(
-            "the trim is decided, but {pending_shards} of the shards have not carried it out yet; each does so when \
-             most of its replicas accept writes, and it can read the tiered records of that time"
+            "the trim is committed, but {pending_shards} of the shards have not applied it yet; a shard applies it \
+             once a majority of its replicas accept writes and it can read any tiered records from that time"
         );
         return Err(CallError::Refused(WireError::new(Reason::Unavailable, text)).into());
     }

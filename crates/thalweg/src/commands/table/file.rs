@@ -26,7 +26,7 @@ pub(super) fn read(file: &Path) -> Result<Json, Failure> {
     let mut bytes = Vec::new();
     source.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(|error| unread(error.to_string()))?;
     if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(unread("it is larger than 128 MiB, and so than any lease table".to_owned()));
+        return Err(unread("the file is larger than 128 MiB, which is too large for a lease table".to_owned()));
     }
     parse(&thalweg_input::text::decode(&bytes).map_err(|error| unread(error.to_string()))?).map_err(unread)
 }
@@ -51,11 +51,14 @@ fn parse(text: &str) -> Result<Json, String> {
     if let Some(place) = items.iter().position(|item| !has_types(item)) {
         let number = place + 1;
         return Err(format!(
-            "item {number} lacks the types of its values, as in {{\"leaseKey\": {{\"S\": \"a\"}}}}; {HOW}"
+            "item {number} has values without DynamoDB type descriptors, as in {{\"leaseKey\": {{\"S\": \"a\"}}}}; \
+             {HOW}"
         ));
     }
     match continues {
-        Some(member) => Err(format!("it has only a part of the table, as its `{member}` says; {HOW}, without a limit")),
+        Some(member) => {
+            Err(format!("the file contains only part of the table, because `{member}` is set; {HOW}, without a limit"))
+        }
         None if items.is_empty() && table.is_null() => Err(format!("it has no items; {HOW}")),
         None => Ok(json!({ "Table": table, "Policy": policy, "Items": items })),
     }
@@ -86,11 +89,11 @@ mod tests {
     #[test]
     fn a_file_that_may_lack_leases_is_refused() {
         for (text, said) in [
-            (format!(r#"{{"Items":[{A}],"NextToken":"x"}}"#), "only a part of the table"),
+            (format!(r#"{{"Items":[{A}],"NextToken":"x"}}"#), "only part of the table"),
             (format!(r#"{{"Items":[{A},"#), "it is not JSON"),
             ("LEASEKEY\ta".to_owned(), "--output json"),
-            (r#"[{"leaseKey":"a"}]"#.to_owned(), "item 1 lacks the types"),
-            ("7".to_owned(), "item 1 lacks the types"),
+            (r#"[{"leaseKey":"a"}]"#.to_owned(), "item 1 has values without DynamoDB type"),
+            ("7".to_owned(), "item 1 has values without DynamoDB type"),
             (String::new(), "no items"),
         ] {
             assert!(parse(&text).unwrap_err().contains(said), "{text}");

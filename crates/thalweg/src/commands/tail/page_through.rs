@@ -44,8 +44,8 @@ pub(super) async fn run(
         shards.iter().zip(&ends).filter(|(_, end)| end.is_none()).map(|(shard, _)| shard.id.to_string()).collect();
     if !unconfirmed.is_empty() {
         tell(&format!(
-            "no majority of the replicas answers for {}: this is what a node has that does, and the newest records may \
-             be missing",
+            "no majority of the replicas is reachable for {}: reading from an available replica, so the newest \
+             records may be missing",
             unconfirmed.join(", ")
         ));
     }

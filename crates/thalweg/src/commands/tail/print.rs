@@ -14,11 +14,11 @@ use crate::human;
 /// How to print records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Form {
-    /// Time, shard, key, headers and data
+    /// Time, shard, partition key, headers and data
     Text,
-    /// One JSON object a line; data that is not UTF-8 comes as `data_base64`
+    /// One JSON object per line; data that is not UTF-8 is printed as `data_base64`
     Json,
-    /// The data alone, each record followed by a line end
+    /// Only the data, with a newline after each record
     Raw,
 }
 

@@ -15,7 +15,7 @@ use crate::human;
 
 /// The last moment that can be written as a date, in the year 9999. A later time is shown as a number.
 const DATE_MS_MAX: u64 = 253_402_207_200_000;
-const FIELDS: &str = "{time}, {key}, {shard}, {seq}, {data}, {data.MEMBER}, {header.NAME} or {producer_time}";
+const FIELDS: &str = "{time}, {key}, {shard}, {seq}, {data}, {data.FIELD}, {header.NAME} or {producer_time}";
 const ESCAPES: [(&str, char); 5] = [("{{", '{'), ("}}", '}'), (r"\t", '\t'), (r"\n", '\n'), (r"\\", '\\')];
 
 /// Each field with the text before it, and the text after the last field.
@@ -57,7 +57,9 @@ impl FromStr for Template {
             }
         }
         if fields.is_empty() {
-            return Err(format!("it has no field: use {FIELDS}; -o chooses text, json or raw"));
+            return Err(format!(
+                "the template has no placeholder: use {FIELDS}; to select text, json or raw output, use -o"
+            ));
         }
         // Users of printf end their template with a line end.
         if !text.ends_with('\n') {
@@ -93,11 +95,18 @@ impl Field {
             ["data"] => Field::Data,
             ["producer_time"] => Field::ProducerTime,
             ["header" | "headers", name @ ..] if !name.is_empty() => Field::Header(name.join(".")),
-            _ if name.contains('[') => return Err("name an element with a dot, as in {data.items.0}".to_owned()),
+            _ if name.contains('[') => {
+                return Err("select an array element with a dot, as in {data.items.0}".to_owned());
+            }
             ["data", path @ ..] if !path.contains(&"") => {
                 Field::Member(path.iter().map(|&step| step.to_owned()).collect())
             }
-            _ => return Err(format!("`{}` is not a field: use {FIELDS}, and `{{{{` for a brace", visible(name))),
+            _ => {
+                return Err(format!(
+                    "`{}` is not a valid placeholder: use {FIELDS}, and `{{{{` for a brace",
+                    visible(name)
+                ));
+            }
         })
     }
 
@@ -177,7 +186,7 @@ mod tests {
         for (template, hint) in [
             ("json", "-o"),
             ("%k %v", "{key}"),
-            ("{total}", "{data.MEMBER}"),
+            ("{total}", "{data.FIELD}"),
             ("{key", "not closed"),
             ("{data.a[0]}", "dot"),
         ] {

@@ -19,7 +19,7 @@ This cannot be undone. If the bucket has a version or a replica of the object, c
 Example:
   thalweg tiering abandon 's3://thalweg/site-a/tiered/5f0c9a1e/records/7/0000000000/00000000000412-*'")]
 pub(crate) struct AbandonArgs {
-    /// The address of the object, as `status`, `tiering describe` or the error of a reader prints it
+    /// The object's URL, as shown by `status`, `tiering describe` or a reader's error message
     object: String,
     /// Do not ask for confirmation
     #[arg(short, long)]

@@ -37,19 +37,19 @@ pub(crate) struct RestoreArgs {
     /// The stream to restore
     #[arg(long, value_name = "NAME")]
     stream: Option<StreamArg>,
-    /// The id of the stream's cluster, if several clusters have a stream of this name
+    /// ID of the stream's cluster, if several clusters have a stream with this name
     #[arg(long, value_name = "ID")]
     cluster: Option<String>,
-    /// The id of the stream, if it was deleted and created again
+    /// ID of the stream, if it was deleted and created again
     #[arg(long, value_name = "ID", requires = "stream")]
     stream_id: Option<u64>,
     /// Give the restored stream another name
     #[arg(long = "as", value_name = "NAME", requires = "stream")]
     name: Option<StreamArg>,
-    /// Keep the records for this long instead, such as 365d; needed if they are older than the retention
+    /// Override the stream's retention, such as 365d; needed if the records are older than the original retention
     #[arg(long, value_name = "DURATION", value_parser = human::parse_hours, requires = "stream")]
     retention: Option<u32>,
-    /// Leave out records that are damaged or missing, and list them
+    /// Skip damaged or missing records, and list them
     #[arg(long, requires = "stream")]
     skip_damaged: bool,
     #[command(flatten)]
@@ -65,8 +65,8 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
     let done = Progress::default();
     let mut found = watched(None, "listing the objects", &done, find_streams(&store)).await?;
     if found.is_empty() {
-        let text = "there are no tiered objects here; give the location of `thalweg tiering create`, which contains the \
-            folder `tiered`";
+        let text = "there are no tiered objects here; specify the location that was passed to `thalweg tiering \
+            create`, which contains the folder `tiered`";
         return Err(Failure::new(Exit::NotFound, text).into());
     }
     found.retain(|stream| args.cluster.as_ref().is_none_or(|cluster| stream.cluster == *cluster));
@@ -178,7 +178,7 @@ fn show(found: &FoundStream, restored: &Restored, format: Format) -> anyhow::Res
         tell(&format!("abandoned before the restore: {gap}"));
     }
     for LeftOut { object, what, records } in left_out {
-        tell(&format!("{records} records are left out: {object}: {what}"));
+        tell(&format!("{records} records were skipped: {object}: {what}"));
     }
     let facts = [
         ("stream", name.to_string()),

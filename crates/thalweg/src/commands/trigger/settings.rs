@@ -23,54 +23,57 @@ const SECRET_FILE_BYTES_MAX: u64 = 64 * 1024;
 /// What a trigger calls, and how.
 #[derive(Args, Debug)]
 pub(super) struct SettingsArgs {
-    /// The address of a webhook. Its calls are signed
+    /// URL of a webhook. Calls to it are signed
     #[arg(long, value_parser = names::plain, conflicts_with = "function")]
     url: Option<String>,
     /// A Lambda function: its name (see `thalweg function`), or the address of its Runtime Interface Emulator, such as
     /// `http://mail:8080`
     #[arg(long, value_name = "NAME|URL", value_parser = names::plain)]
     function: Option<String>,
-    /// File with the secret that signs the calls of a webhook; `-` is standard input [default: a new secret, which is printed]
+    /// File with the secret for signing webhook calls; `-` reads standard input [default: a new secret, which is
+    /// printed]
     #[arg(long, value_name = "FILE", conflicts_with = "function")]
     secret_file: Option<PathBuf>,
-    /// A header for each call of a webhook, which is kept as a secret: 'Authorization: Bearer TOKEN', or @FILE with one a line,
-    /// or @- for standard input. May be repeated
+    /// A header to send with each webhook call, stored as a secret: 'Authorization: Bearer TOKEN', @FILE with one
+    /// header per line, or @- for standard input. May be repeated
     #[arg(long, value_name = "HEADER|@FILE", conflicts_with = "function")]
     header: Vec<String>,
-    /// Most bytes of the body of a call, such as 100kB; a larger record comes alone [default: 4MiB, for a function 6MB]
+    /// Maximum size of a request body, such as 100kB; a larger record is sent on its own [default: 4MiB, for a function
+    /// 6MB]
     #[arg(long, value_name = "SIZE", value_parser = size::parse)]
     batch_bytes: Option<u64>,
-    /// Most records of a call, up to 10000 [default: 100]
+    /// Maximum number of records per call, up to 10000 [default: 100]
     #[arg(long, value_name = "N")]
     batch_size: Option<u32>,
     /// How long a record may wait for a full batch, up to 5min [default: 0s]
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     window: Option<Duration>,
-    /// Only records that match this pattern of Lambda, such as {"data":{"type":["paid"]}}; if repeated, one must match
+    /// Only records that match this Lambda filter pattern, such as {"data":{"type":["paid"]}}; if repeated, at least
+    /// one must match
     #[arg(long, value_name = "PATTERN")]
     filter: Vec<String>,
-    /// Only records that meet this condition of SQL, such as "status = 'failed' AND _key LIKE 'eu-%'"
+    /// Only records that match this SQL condition, such as "status = 'failed' AND _key LIKE 'eu-%'"
     #[arg(long = "where", value_name = "CONDITION")]
     sql_filter: Option<Filter>,
-    /// Calls at a time for one shard, up to 10; the records of a key stay in order [default: 1]
+    /// Concurrent calls per shard, up to 10; records with the same partition key stay in order [default: 1]
     #[arg(long, value_name = "N")]
     lanes: Option<u32>,
-    /// Calls at a time from one node, up to 256 [default: 32, for the address of a function 1]
+    /// Concurrent calls per node, up to 256 [default: 32, for the address of a function 1]
     #[arg(long, value_name = "N")]
     concurrency: Option<u32>,
     /// How long a call may take, up to 15min [default: 30s, for the address of a function 310s, else the function's timeout]
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     call_timeout: Option<Duration>,
-    /// The stream for records that are given up, which is created if it does not exist
+    /// The dead-letter stream, which is created if it does not exist
     #[arg(long, value_name = "STREAM")]
     dead_letters: Option<StreamArg>,
-    /// How often a failed record is tried again before it becomes a dead letter [default: 5]
+    /// Number of retries before a failed record is dead-lettered [default: 5]
     #[arg(long, value_name = "N")]
     retries: Option<u32>,
-    /// Records that arrived longer ago become dead letters, such as 6h
+    /// Dead-letter records that are older than this, such as 6h
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     max_age: Option<Duration>,
-    /// Halve a failing batch until the failing record is alone
+    /// Bisect a failing batch to isolate the failing record
     #[arg(long)]
     halve: bool,
 }

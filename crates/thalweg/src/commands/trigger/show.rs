@@ -64,19 +64,24 @@ fn facts(trigger: &Trigger) -> Vec<(&'static str, String)> {
         ("stream", trigger.stream_name.clone()),
         (if settings.url.is_empty() { "function" } else { "webhook" }, address(&settings)),
         ("batches", format!("up to {} records, window {}", settings.batch_size(), time(settings.window_ms))),
-        ("calls", format!("{lanes} a shard and {concurrency} a node at a time, up to {}", time(settings.timeout_ms()))),
+        (
+            "calls",
+            format!("{lanes} concurrent per shard and {concurrency} per node, timeout {}", time(settings.timeout_ms())),
+        ),
     ];
     facts.extend(settings.batch_bytes.map(|bytes| ("bodies", format!("up to {}", size::format(bytes)))));
     facts.extend((!trigger.header_names.is_empty()).then(|| ("headers", trigger.header_names.join(", "))));
     facts.extend(
-        trigger.has_old_secret.then(|| ("old secret", "signs too, until `change --drop-old-secret`".to_owned())),
+        trigger
+            .has_old_secret
+            .then(|| ("old secret", "also used for signing, until `change --drop-old-secret`".to_owned())),
     );
     facts.extend((!settings.sql_filter.is_empty()).then(|| ("where", settings.sql_filter.clone())));
     facts.extend(settings.filters.iter().map(|filter| ("filter", filter.clone())));
     let halved = if settings.halve { "halved, then " } else { "" };
     let failures = match settings.retries.filter(|retries| *retries != RETRIES_ENDLESS) {
         Some(retries) => format!("{halved}{retries} retries, then to `{}`", settings.dead_letters),
-        None => format!("{halved}retried without end"),
+        None => format!("{halved}retried indefinitely"),
     };
     facts.push(("failures", failures));
     facts.extend(settings.max_age_ms.map(|age| ("max age", time(age))));
@@ -100,7 +105,7 @@ pub(super) fn changed(trigger: &Trigger, secret: Option<&str>, format: Format) -
     if let Some(secret) = secret {
         facts.push(("secret", secret.to_owned()));
         object["secret"] = secret.into();
-        tell("the receiver checks the calls with the secret; it is shown only now");
+        tell("save the secret now: the receiver needs it to verify calls, and it will not be shown again");
     }
     Ok(print_facts(format, &facts, &object)?)
 }
@@ -110,9 +115,9 @@ fn problems(described: &TriggerDescription, is_paused: bool) -> Vec<String> {
     let of_nodes = described.nodes.iter().filter(|node| !node.problem.is_empty() && !is_paused);
     let mut problems: Vec<String> = of_nodes.map(|node| format!("{}, {}", node.name, node.problem)).collect();
     for (state, text) in [
-        (GroupShardState::Unknown, "shards whose leader does not answer"),
-        (GroupShardState::WaitsForParents, "shards that wait for the records of their parents"),
-        (GroupShardState::Free, "shards that no node has taken yet"),
+        (GroupShardState::Unknown, "shards whose leader is not responding"),
+        (GroupShardState::WaitsForParents, "shards waiting for their parent shards to be processed"),
+        (GroupShardState::Free, "shards not yet assigned to a node"),
     ] {
         let shards = described.shards.iter().filter(|shard| shard.state() == state).count();
         if shards > 0 && !(is_paused && state == GroupShardState::Free) {
@@ -134,8 +139,12 @@ pub(super) fn description(
     let loss = shards.iter().filter_map(|shard| shard.millis_to_loss).min();
     let behind = match records {
         0 => "nothing".to_owned(),
-        1 if !has_more => format!("1 record, for {}", about(oldest)),
-        _ => format!("{records}{} records, the oldest for {}", if has_more { " or more" } else { "" }, about(oldest)),
+        1 if !has_more => format!("1 record, waiting for {}", about(oldest)),
+        _ => format!(
+            "{records}{} records, the oldest waiting for {}",
+            if has_more { " or more" } else { "" },
+            about(oldest)
+        ),
     };
     let (mut facts, mut object, problems) = (facts(&trigger), object(&trigger), problems(described, trigger.paused));
     facts.extend(health::facts(health, trigger.paused));

@@ -29,7 +29,7 @@ const TOLERANCE_MS: u64 = 3_000;
 /// Arguments of `thalweg video clip`.
 #[derive(Args, Debug)]
 #[command(mut_arg("from", |from| from.required(true)), after_help = "\
-A clip has whole fragments, so it may begin earlier and end later than asked. Gaps are left out.
+A clip consists of whole fragments, so it may begin earlier and end later than requested. Gaps are skipped.
 Examples:
   thalweg video clip door --from 14:05 --for 2m > visitor.mp4
   thalweg video clip door --from 'yesterday 22:00+01:00' --until 23:00+01:00 -o night.mp4
@@ -49,7 +49,7 @@ pub(crate) struct ClipArgs {
 fn parse_path(given: &str) -> Result<PathBuf, &'static str> {
     let is_other = ["json", "table"].contains(&given)
         || [".mkv", ".webm", ".avi", ".ts", ".gif"].iter().any(|end| given.ends_with(end));
-    if is_other { Err("a clip is always MP4: name a file such as clip.mp4") } else { Ok(given.into()) }
+    if is_other { Err("a clip is always MP4: use a file name such as clip.mp4") } else { Ok(given.into()) }
 }
 
 /// What a clip has so far.
@@ -76,7 +76,7 @@ pub(super) async fn run(args: ClipArgs) -> anyhow::Result<()> {
     let selection = outcome.with_context(|| format!("the clip ends early, with {said}"))?;
     tell(&format!("wrote {said}, {}", human::bytes(covered.bytes)));
     if covered.gaps > 0 {
-        tell(&format!("gaps that it leaves out: {}; `thalweg video ls {}` shows them", covered.gaps, args.stream));
+        tell(&format!("gaps skipped: {}; `thalweg video ls {}` shows them", covered.gaps, args.stream));
     }
     let missing_before = range.from.0.saturating_sub(selection.from.0);
     let missing_after = selection.until.map_or(0, |until| until.0.saturating_sub(range.until.0));
@@ -87,7 +87,7 @@ pub(super) async fn run(args: ClipArgs) -> anyhow::Result<()> {
     }
     let is_dense = range.duration_ms > range.until.0.saturating_sub(range.from.0) + TOLERANCE_MS;
     if is_dense && selection.until.is_some() && args.period.clock == VideoClock::Server {
-        tell("this video arrived faster than it plays: to cut it by its own times, add `--clock producer`");
+        tell("this video was uploaded faster than real time: to cut it by its own timestamps, add `--clock producer`");
     }
     Ok(())
 }
@@ -117,7 +117,7 @@ async fn cut(args: &ClipArgs, covered: &mut Covered) -> anyhow::Result<Selection
     cluster.wait(&doing, covered.copy(&mut clip, file, clock)).await?;
     let Some(changed) = clip.changed_at else { return Ok(selection) };
     let text = format!(
-        "the codecs or the size of the picture change there: cut the rest into another file, with `{}`",
+        "the codecs or the resolution change at that point: export the rest to another file with `{}`",
         clock.resume_option(&changed)
     );
     Err(Failure::new(Exit::Conflict, text).into())

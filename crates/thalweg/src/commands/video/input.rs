@@ -42,13 +42,13 @@ impl Input {
         let file = match path.filter(|path| *path != Path::new("-")) {
             // The address of a camera often has a password, so the message does not repeat it.
             Some(path) if path.to_string_lossy().contains("://") => {
-                return Err(Failure::usage(format!("this command opens no URL: use {EXAMPLE}")).into());
+                return Err(Failure::usage(format!("this command cannot read from a URL: use {EXAMPLE}")).into());
             }
             Some(path) => File::open(path).await.with_context(|| format!("cannot open `{}`", path.display()))?,
             None => File::from_std(std::io::stdin().as_fd().try_clone_to_owned()?.into()),
         };
         if file.as_fd().is_terminal() {
-            return Err(Failure::usage(format!("the input is a terminal: name a file, or use {EXAMPLE}")).into());
+            return Err(Failure::usage(format!("the input is a terminal: specify a file, or use {EXAMPLE}")).into());
         }
         let is_pipe = !file.metadata().await?.is_file();
         let buffer = Share::new(if is_pipe { PIPE_BUFFER_BYTES } else { FILE_BUFFER_BYTES });
@@ -78,7 +78,7 @@ impl Input {
             0 => "the input is empty".to_owned(),
             bytes => format!("the input has no frame in its first {bytes} bytes"),
         };
-        Err(Failure::usage(format!("{problem}: see whether the program that writes it has failed, or use {EXAMPLE}"))
+        Err(Failure::usage(format!("{problem}: check whether the program that writes it has failed, or use {EXAMPLE}"))
             .into())
     }
 }

@@ -32,10 +32,10 @@ const FRAGMENTS_MAX: usize = 100_000;
 #[command(after_help = "\
 Examples:
   thalweg video ls                       all video streams
-  thalweg video ls door                  the last recorded hour, with a line between each two gaps
+  thalweg video ls door                  the last recorded hour, one line per continuous period
   thalweg video ls door --from yesterday --for 6h")]
 pub(crate) struct LsArgs {
-    /// The stream whose recorded times to list
+    /// The stream whose recorded periods to list
     stream: Option<StreamArg>,
     #[command(flatten)]
     period: PeriodArgs,
@@ -57,7 +57,7 @@ pub(super) async fn run(args: LsArgs) -> anyhow::Result<()> {
 async fn list_streams(cluster: &Connection, args: &LsArgs) -> anyhow::Result<()> {
     let mut streams = cluster.wait("listing the streams", cluster.streams().list()).await?;
     streams.retain(|stream| stream.settings.video.is_some() && stream.status != StreamStatus::Deleting);
-    let sizes = cluster.wait("measuring the streams", cluster.streams().sizes()).await.unwrap_or_default();
+    let sizes = cluster.wait("fetching the stream sizes", cluster.streams().sizes()).await.unwrap_or_default();
     let memory = Share::new(MEMORY_BYTES);
     let read = |stream: &StreamDescription| {
         contents(Reader::new(&cluster.client(), &stream.name, stream.id, memory.clone()), args.period.clock)
@@ -92,7 +92,7 @@ async fn list_streams(cluster: &Connection, args: &LsArgs) -> anyhow::Result<()>
         );
     }
     if streams.is_empty() {
-        tell("there is no video stream: `thalweg video put NAME` creates one");
+        tell("there are no video streams: create one with `thalweg video put NAME`");
     }
     Ok(listing.print(args.output.format())?)
 }

@@ -15,17 +15,18 @@ use crate::human::instant;
 /// A period.
 #[derive(Args, Debug)]
 pub(super) struct PeriodArgs {
-    /// Where to begin: oldest, -10m, 14:05, "yesterday 3pm" or 2026-12-20T14:05+01:00; UTC without an offset
+    /// Start of the period: oldest, -10m, 14:05, "yesterday 3pm" or 2026-12-20T14:05+01:00; times without an offset are
+    /// UTC
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, requires = "stream", value_parser = time::parse)]
     pub(super) from: Option<Moment>,
-    /// How long the period is, such as 2m [default: up to the newest video]
+    /// Length of the period, such as 2m [default: up to the newest video]
     #[arg(long = "for", value_name = "DURATION", requires = "from", value_parser = duration::parse)]
     length: Option<Duration>,
-    /// Where to end: a time as for --from
+    /// End of the period, in the same format as --from
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = time::parse)]
     #[arg(requires = "from", conflicts_with = "length")]
     until: Option<Moment>,
-    /// Whose times count
+    /// Which timestamps to use
     #[arg(long, value_enum, default_value_t = VideoClock::Server)]
     pub(super) clock: VideoClock,
 }
@@ -35,7 +36,7 @@ pub(super) struct PeriodArgs {
 pub(super) enum VideoClock {
     /// When the video arrived
     Server,
-    /// When its producer says that it was filmed; for files, and video that arrived late
+    /// When the video was captured, according to its producer; use this for files and for video that arrived late
     Producer,
 }
 
@@ -100,8 +101,8 @@ impl Stored {
     /// For a period without video.
     pub(super) fn said_instead(&self, name: &StreamName) -> String {
         format!(
-            "`{name}` has no video in this period: its oldest is of {}, and its newest of {}; `thalweg video ls {name}` shows \
-             the gaps",
+            "`{name}` has no video in this period: its recordings range from {} to {}; `thalweg video ls {name}` \
+             shows the gaps",
             instant(self.from),
             instant(self.until)
         )
@@ -109,5 +110,5 @@ impl Stored {
 }
 
 pub(super) fn said_empty(name: &StreamName) -> String {
-    format!("`{name}` has no video: none was written, or all has expired")
+    format!("`{name}` has no video: none was written, or all of it has expired")
 }

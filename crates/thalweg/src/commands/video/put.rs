@@ -46,24 +46,25 @@ const SILENT_WAIT: Duration = Duration::from_secs(1);
 /// Arguments of `thalweg video put`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-H.264, H.265 and AAC are played; other tracks are only stored. Nothing is transcoded.
-A camera of 4 Mbit/s writes 43 GB a day to each replica, so give a new stream --max-size.
-After Ctrl-C the command writes the frames that it has; a second Ctrl-C ends it at once.
+H.264, H.265 and AAC tracks can be played back; other tracks are only stored. Nothing is transcoded. A 4 Mbit/s \
+camera writes 43 GB per day to each replica, so set --max-size for a new stream. On Ctrl-C, the command writes the \
+frames that it has read; a second Ctrl-C stops it immediately.
+
 Examples:
   ffmpeg -i rtsp://camera -c:v copy -c:a aac -f matroska - | thalweg video put door --max-size 50GB
   thalweg video put door recording.mkv")]
 pub(crate) struct PutArgs {
     /// The stream
     stream: StreamArg,
-    /// A file of Matroska [default: standard input]
+    /// A Matroska file [default: standard input]
     file: Option<PathBuf>,
     /// For a new stream: how long video is kept, 24h to 365d [default: 24h]
     #[arg(long, value_name = "DURATION", value_parser = parse_hours)]
     retention: Option<u32>,
-    /// For a new stream: the size in one replica at which the oldest video is deleted, such as 50GB
+    /// For a new stream: the size per replica at which the oldest video is deleted, such as 50GB
     #[arg(long, value_name = "SIZE")]
     max_size: Option<Size>,
-    /// How long to retry each write; without it --timeout counts [default: 2m]
+    /// How long to retry each write; falls back to --timeout if that is set [default: 2m]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     deadline: Option<Duration>,
     #[command(flatten)]
@@ -94,7 +95,7 @@ pub(super) async fn run(args: PutArgs) -> anyhow::Result<ExitCode> {
     let name = args.stream.as_str();
     if args.file.is_none() && name.ends_with(".mkv") && Path::new(name).is_file() {
         return Err(Failure::usage(format!(
-            "`{name}` is a file: name the stream first, as in `thalweg video put door {name}`"
+            "`{name}` is a file: specify the stream first, as in `thalweg video put door {name}`"
         ))
         .into());
     }
@@ -105,7 +106,7 @@ pub(super) async fn run(args: PutArgs) -> anyhow::Result<ExitCode> {
     let mut written = Written::default();
     let outcome = tokio::select! {
         outcome = record(&args, input, &mut written) => outcome,
-        () = given_up => Err(Failure::new(Exit::Interrupted, "interrupted; the rest is lost").into()),
+        () = given_up => Err(Failure::new(Exit::Interrupted, "interrupted; the remaining video is lost").into()),
     };
     let Written { fragments, bytes, duration_ms } = written;
     let is_interrupted = interruption.get() != Interruption::None;
@@ -139,7 +140,7 @@ async fn second_signal(mut signals: Signals, reading: AbortHandle, grace: Durati
         reading.abort();
     }
     if timeout(SILENT_WAIT, signals.next()).await.is_err() {
-        tell("writing the video that has been read; press Ctrl-C again to end at once");
+        tell("writing the video that has been read; press Ctrl-C again to stop immediately");
         signals.next().await;
     }
 }
@@ -203,15 +204,18 @@ fn warn_of_settings(stream: &StreamDescription, args: &PutArgs) {
     if args.retention.is_some_and(|hours| hours != stream.retention_hours)
         || args.max_size.is_some_and(|Size(bytes)| bytes != limit.map_or(0, |limit| limit.bytes))
     {
-        tell(&format!("warning: `{name}` exists with another retention or size limit, which only `{change}` changes"));
+        tell(&format!(
+            "warning: `{name}` already exists with a different retention or size limit; use `{change}` to change it"
+        ));
     }
     match limit.map(|limit| limit.when_full) {
         None => tell(&format!(
-            "warning: `{name}` has no size limit, and a full disk stops the writes of all streams: set one with \
+            "warning: `{name}` has no size limit, and a full disk stops writes to all streams: set one with \
              `{change} --max-size SIZE --when-full drop-oldest`"
         )),
         Some(WhenFull::Refuse) => tell(&format!(
-            "warning: the recording ends when `{name}` is full; with `{change} --when-full drop-oldest` it goes on"
+            "warning: the recording will stop when `{name}` is full; to keep recording, run `{change} --when-full \
+             drop-oldest`"
         )),
         Some(WhenFull::DropOldest) => {}
     }

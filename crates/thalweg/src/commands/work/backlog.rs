@@ -92,11 +92,13 @@ impl Backlog {
     }
 
     async fn write(&self, records: Vec<GivenUp<UserRecord>>) -> anyhow::Result<Answer> {
-        let Some(Letters { to, stream, group }) = &self.letters else { anyhow::bail!("no stream takes dead letters") };
+        let Some(Letters { to, stream, group }) = &self.letters else {
+            anyhow::bail!("no dead-letter stream is configured")
+        };
         let letters: Vec<_> = records.into_iter().map(|record| DeadLetter::new(stream, group, record)).collect();
         let said = |letter: &DeadLetter| {
             let (number, cause) = (letter.record.sequence_number, letter.cause_name());
-            format!("record {number} is a dead letter in `{}` ({cause})", to.stream())
+            format!("record {number} was dead-lettered to `{}` ({cause})", to.stream())
         };
         let said: Vec<String> = letters.iter().map(said).collect();
         match to.write(letters).await {

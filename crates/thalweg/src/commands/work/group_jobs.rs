@@ -34,7 +34,9 @@ pub(super) async fn run(args: &WorkArgs) -> anyhow::Result<ExitCode> {
     match watchdog.until_interrupted_twice(work, &mut signals).await {
         Some(Err(RunError::Work(error))) => Err(error.into()),
         Some(Err(RunError::Handler(reason))) => {
-            let text = format!("{reason}; the record is delivered again. With --dead-letters the command goes on");
+            let text = format!(
+                "{reason}; the record will be delivered again. Use --dead-letters to continue after such failures"
+            );
             Err(Failure::new(Exit::Generic, text).into())
         }
         Some(Ok(())) | None => watchdog.exit(),
@@ -45,5 +47,5 @@ async fn job(args: &WorkArgs, handed: GroupRecord, watchdog: &Watchdog) -> Resul
     let line = format!("{}\n", object(&handed.record));
     let limit = args.time_limit.filter(|limit| !limit.is_zero()).unwrap_or(Duration::MAX);
     let ended = tokio::time::timeout(limit, job_process::run(&args.handler, line.as_bytes(), watchdog)).await;
-    ended.map_err(|_| format!("the job has passed its time limit of {}", duration::format(limit)))?
+    ended.map_err(|_| format!("the job exceeded its time limit of {}", duration::format(limit)))?
 }

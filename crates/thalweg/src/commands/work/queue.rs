@@ -92,8 +92,8 @@ impl Handlers<'_> {
         if !self.is_told.replace(true) {
             let seconds = SILENCE.as_secs();
             tell(&format!(
-                "the handler has not answered a record for {seconds} s: if it has handled it, let it flush its output, \
-                 such as with `python3 -u`"
+                "the handler has not acknowledged a record for {seconds} s: if it has processed the record, make \
+                 sure that it flushes its output, for example with `python3 -u`"
             ));
         }
         answer.await
@@ -139,7 +139,7 @@ pub(super) async fn run(args: &WorkArgs, name: &str) -> anyhow::Result<ExitCode>
 async fn create(connection: &Connection, args: &WorkArgs, name: &str) -> anyhow::Result<()> {
     let max_receives = args.retries.map(|retries| retries.saturating_add(1));
     if max_receives.is_some_and(|receives| receives > 1_000) {
-        return Err(Failure::usage("--retries is at most 999 for a queue").into());
+        return Err(Failure::usage("--retries must be at most 999 for a queue").into());
     }
     let (queues, settings) = (connection.client().queues(), QueueSettings { max_receives, visibility_ms: None });
     let creating = queues.create(name, &args.stream, settings, group_start(args.from));
@@ -148,8 +148,8 @@ async fn create(connection: &Connection, args: &WorkArgs, name: &str) -> anyhow:
             let has = queue.settings.unwrap_or_default().max_receives();
             if let Some(wanted) = max_receives.filter(|wanted| *wanted != has) {
                 tell(&format!(
-                    "--retries has no effect, because the queue exists: `thalweg queue change {name} --max-receives \
-                     {wanted}` sets it for all workers"
+                    "--retries has no effect, because the queue already exists: `thalweg queue change {name} \
+                     --max-receives {wanted}` sets it for all workers"
                 ));
             }
             Ok(())

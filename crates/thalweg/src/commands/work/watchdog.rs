@@ -68,7 +68,7 @@ impl Watchdog {
         is_retry: bool,
         job: impl Future<Output = Result<(), Unhandled<String>>>,
     ) -> Result<(), Unhandled<String>> {
-        let failure = Some("its handler is killed, because of the time limit or a second signal".to_owned());
+        let failure = Some("its handler was killed because of the time limit or a second signal".to_owned());
         let mut attempt = Attempt { watchdog: self, number, is_retry, failure };
         let handled = job.await;
         attempt.failure = if let Err(Unhandled::Failed(reason)) = &handled { Some(reason.clone()) } else { None };
@@ -86,8 +86,10 @@ impl Watchdog {
             failed.pop_first();
         }
         if self.failures_in_a_row.get() >= FAILURES_MAX {
-            let text =
-                format!("the handler has failed at {FAILURES_MAX} records in a row, so the others are left to wait");
+            let text = format!(
+                "the handler failed on {FAILURES_MAX} records in a row; stopping, so that the remaining records \
+                     stay pending"
+            );
             self.stop(Err(Failure::new(Exit::Generic, text)));
         }
     }
@@ -113,7 +115,7 @@ impl Watchdog {
     ) -> Option<T> {
         let interrupt = async {
             signals.next().await;
-            tell("waiting until the handler has finished what it has begun; interrupt again to end it");
+            tell("waiting for the handler to finish; interrupt again to stop it");
             self.stop(Ok(Exit::Interrupted));
             signals.next().await;
         };

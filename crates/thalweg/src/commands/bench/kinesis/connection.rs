@@ -72,7 +72,7 @@ impl Connection {
     /// Sends, and decodes the answer.
     pub(super) async fn send(&mut self, prepared: &Prepared) -> Result<Struct, RequestError> {
         let asked = timeout(REQUEST_TIMEOUT, self.exchange(prepared)).await;
-        let (status, body) = match asked.unwrap_or_else(|_| Err(format!("no answer within {REQUEST_TIMEOUT:?}"))) {
+        let (status, body) = match asked.unwrap_or_else(|_| Err(format!("no response within {REQUEST_TIMEOUT:?}"))) {
             Ok(answered) => answered,
             Err(why) => {
                 self.open = None;
@@ -81,11 +81,12 @@ impl Connection {
             }
         };
         if status != StatusCode::OK {
-            let said = format!("{} answered {status}: {}", prepared.operation.name(), String::from_utf8_lossy(&body));
+            let said = format!("{} returned {status}: {}", prepared.operation.name(), String::from_utf8_lossy(&body));
             return Err(if status.is_server_error() { RequestError::Again(said) } else { RequestError::Final(said) });
         }
         let shape = prepared.operation.output().expect("only operations with an output are measured");
-        decode(self.target.format, shape, &body).map_err(|error| RequestError::Final(format!("an answer: {error:?}")))
+        decode(self.target.format, shape, &body)
+            .map_err(|error| RequestError::Final(format!("invalid response: {error:?}")))
     }
 
     async fn exchange(&mut self, prepared: &Prepared) -> Result<(StatusCode, Bytes), String> {

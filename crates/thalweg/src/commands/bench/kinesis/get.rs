@@ -73,7 +73,7 @@ async fn read_shard(caller: &mut Connection, stream: &str, shard: ShardId, end: 
 fn taken(answer: &mut Struct, name: &'static str) -> anyhow::Result<String> {
     match answer.take(name) {
         Some(Value::Text(text)) => Ok(text),
-        _ => anyhow::bail!("an answer has no {name}"),
+        _ => anyhow::bail!("the response has no {name} field"),
     }
 }
 

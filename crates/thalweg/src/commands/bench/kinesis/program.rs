@@ -108,7 +108,10 @@ impl Program {
 
     /// Runs one measurement. Returns the counts, and the number of batches into which the records were packed.
     pub(super) async fn measure(&mut self) -> anyhow::Result<(Counts, u64)> {
-        self.input.write_all(b"\n").await.with_context(|| format!("{} takes no input", self.path.display()))?;
+        self.input
+            .write_all(b"\n")
+            .await
+            .with_context(|| format!("cannot write to the standard input of {}", self.path.display()))?;
         let counted: ProgramCounts = self.line(self.run_timeout).await?;
         let records = self.records(&counted)?;
         let batches = (records as f64 * begins_batch(&counted.sequence_numbers)?).round() as u64;
@@ -117,7 +120,7 @@ impl Program {
 
     /// Records of the whole run. The program only counts those within the measured time, but the bytes of all.
     fn records(&self, counted: &ProgramCounts) -> anyhow::Result<u64> {
-        ensure!(counted.records > 0, "{} put nothing: {:?}", self.path.display(), counted.first_error);
+        ensure!(counted.records > 0, "{} wrote no records: {:?}", self.path.display(), counted.first_error);
         Ok(counted.total_bytes / (counted.bytes / counted.records).max(1))
     }
 
@@ -125,7 +128,7 @@ impl Program {
         let path = self.path.display().to_string();
         let line = timeout(patience, self.output.next_line()).await;
         let Some(line) = line.with_context(|| format!("{path} printed nothing for {patience:?}"))?? else {
-            bail!("{path} ended: {}", self.child.wait().await?)
+            bail!("{path} exited: {}", self.child.wait().await?)
         };
         serde_json::from_str(&line).with_context(|| format!("{path} printed an invalid line: {line:.200}"))
     }

@@ -68,7 +68,7 @@ impl RequestSource {
     ) -> anyhow::Result<RequestSource> {
         if let Some(path) = &args.put.client {
             if !matches!(args.rate, Rate::Max) {
-                return Err(Failure::usage("--client always uses the maximum rate; leave out --rate").into());
+                return Err(Failure::usage("--client always uses the maximum rate; omit --rate").into());
             }
             return Ok(RequestSource::Program(Box::new(Program::start(path, session, target, args).await?)));
         }

@@ -60,11 +60,11 @@ impl Requests {
         let (failed, entries) = (answer.int("FailedRecordCount").unwrap_or(-1), answer.list("Records"));
         if failed != 0 || entries.len() != self.records {
             let first = entries.iter().find(|entry| matches!(entry, Value::Struct(e) if e.text("ErrorCode").is_some()));
-            return Err(format!("{failed} of {} records failed, the first: {first:?}", entries.len()));
+            return Err(format!("{failed} of {} records failed; first failure: {first:?}", entries.len()));
         }
         let entries = entries.iter().map(|entry| match entry {
             Value::Struct(entry) => begins_batch(entry),
-            _ => Err("an entry is no structure".to_owned()),
+            _ => Err("a response entry is not a structure".to_owned()),
         });
         entries.map(|begins| begins.map(u64::from)).sum()
     }
