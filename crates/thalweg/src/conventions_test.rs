@@ -118,6 +118,13 @@ fn a_guess_means_the_same_as_the_line_of_the_manual() {
         ("produce --topic orders a b", "put orders a b"),
         ("consume --stream=orders", "tail orders"),
         ("topic list", "stream ls"),
+        ("standby promote", "standby open"),
+        ("dead-letters redrive dead", "dead-letters put-back dead"),
+        ("queue redrive q", "queue restore q"),
+        ("admin rotate-secret", "admin replace-secret"),
+        ("admin access-key revoke AKIA1", "admin access-key delete AKIA1"),
+        ("table export billing", "table save billing"),
+        ("table import billing file", "table load billing file"),
         ("stream merge 1 2 --stream orders", "stream merge orders 1 2"),
         ("backup create --stream a dir --stream b", "backup create dir a b"),
         ("work --stream orders --group g -- run --stream x", "work orders --group g -- run --stream x"),
@@ -144,6 +151,7 @@ fn a_wrong_guess_is_told_what_to_write() {
         ("stream get z", "use 'describe'"),
         ("version", "'--version'"),
         ("stream ls --json", "'-o json'"),
+        ("--json stream ls", "'-o json'"),
         ("read orders", "'thalweg tail STREAM'"),
         ("get orders", "'thalweg tail STREAM'"),
         ("group lag", "'describe' show the lag"),
@@ -170,6 +178,9 @@ fn a_wrong_guess_is_never_told_a_destructive_command() {
         ("stream select orders", "'delete'"),
         ("stream stop orders", "standby stop"),
         ("stream remov orders", "remove'"),
+        ("queue drop-dead q", "drop-dead-letters"),
+        ("claim", "tiering claim"),
+        ("admin rotate", "rotate-secret"),
     ] {
         let error = meaning(&format!("thalweg {guess}")).unwrap_err();
         assert!(!error.contains(destructive), "{guess}: {error}");

@@ -16,14 +16,18 @@ const TIPS_MAX: usize = 4;
 /// The verbs of commands that delete data or stop something permanently. A user may paste a suggestion without reading it.
 const DESTRUCTIVE: &[&str] = &[
     "abandon",
+    "claim",
     "delete",
+    "drop-dead-letters",
     "purge",
     "recover",
     "remove",
     "replace-secret",
     "reset",
+    "revoke",
     "rm",
     "rolled-back",
+    "rotate-secret",
     "stop",
     "take-over",
     "takeover",
@@ -147,7 +151,9 @@ fn tip_for_guess(error: &clap::Error, root: &Command, words: &[OsString]) -> Opt
         ("--stream" | "--topic", ["queue" | "deliver" | "trigger", verb]) if !["create", "ls"].contains(verb) => {
             "omit the stream: the name is enough, because it is unique in the cluster"
         }
-        ("--json", _) if has("output") => "use '-o json'",
+        // In these two, `-o` does not accept `json`.
+        ("--json", ["export"] | ["video", "clip"]) => return None,
+        ("--json", _) if has("output") || command.is_subcommand_required_set() => "use '-o json'",
         ("version", []) => "use '--version'",
         ("read" | "get" | "cat", []) | ("read" | "cat", ["stream"]) => "to read records, use 'thalweg tail STREAM'",
         ("write" | "send", [] | ["stream"]) => "to write records, use 'thalweg put STREAM'",

@@ -60,6 +60,7 @@ pub(crate) enum AdminCommand {
     #[command(subcommand)]
     Schema(schema::SchemaCommand),
     /// Rotate the cluster secret and the operator's access key, for example after a leak
+    #[command(alias = "rotate-secret")]
     ReplaceSecret(ReplaceSecretArgs),
 }
 

@@ -28,7 +28,7 @@ pub(crate) enum DeadLettersCommand {
     /// Count the dead letters that have not been put back, by origin and cause
     Count(StreamArgs),
     /// Redrive dead letters: write their records to a stream for all its readers, or send them to one trigger
-    #[command(visible_alias = "restore")]
+    #[command(visible_alias = "restore", alias = "redrive")]
     PutBack(PutBackArgs),
 }
 

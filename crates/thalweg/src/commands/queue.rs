@@ -46,7 +46,7 @@ pub(crate) enum QueueCommand {
     /// List the dead letters of a queue, with their reasons
     DeadLetters(dead_letters::ListArgs),
     /// Redrive all or selected dead letters by making them visible in the queue again
-    #[command(visible_alias = "put-back")]
+    #[command(visible_alias = "put-back", alias = "redrive")]
     Restore(dead_letters::ChosenArgs),
     /// Delete all or selected dead letters from the queue; the stream keeps their records
     DropDeadLetters(dead_letters::DropArgs),

@@ -29,8 +29,10 @@ pub(crate) enum TableCommand {
     /// The same as `describe`
     Show(DescribeArgs),
     /// Print a consistent snapshot of a table, in the JSON format of `aws dynamodb scan`
+    #[command(alias = "export")]
     Save(SaveArgs),
     /// Create a table from the output of `aws dynamodb scan` or of `thalweg table save`
+    #[command(alias = "import")]
     Load(LoadArgs),
     /// Delete a table; its application then starts again from its initial position
     #[command(visible_alias = "rm")]

@@ -29,6 +29,7 @@ pub(crate) enum AccessKeyCommand {
     #[command(visible_alias = "list")]
     Ls(LsArgs),
     /// Delete an access key, and list the jobs that were created with it
+    #[command(alias = "revoke")]
     Delete(DeleteArgs),
     /// The same as `delete`
     Rm(DeleteArgs),
