@@ -115,7 +115,7 @@ fn with_a_process_for_each_job_only_the_exit_code_counts() {
         let output = work(&dev, &[reader, &["--each", "--retries", "0", "--time-limit", "2s"]].concat(), JOB);
         assert!(output.status.code() == Some(130) && text(&output.stdout) == "one\ntwo\n".repeat(4), "{output:?}");
         let reasons = Vec::from_iter(dev.ok(&list).lines().map(|line| object(line)["reason"].clone()));
-        assert_eq!(reasons, ["the handler ended (exit status: 7)", "the job exceeded its time limit of 2s"]);
+        assert_eq!(reasons, ["the handler ended (exit status: 7)", "the job has passed its time limit of 2s"]);
     }
 }
 

@@ -160,7 +160,7 @@ async fn handle_all<E: Display, F: Future<Output = Result<(), Unhandled<E>>>>(
 async fn guarded<T>(handler: impl Future<Output = T>, time_limit: Duration) -> Result<T, String> {
     // A panic would otherwise end the other jobs too.
     let caught = AssertUnwindSafe(handler).catch_unwind();
-    let late = |_| format!("the job exceeded its time limit of {time_limit:?}");
+    let late = |_| format!("the job has passed its time limit of {time_limit:?}");
     let ended = if time_limit.is_zero() {
         caught.await
     } else {
@@ -168,7 +168,7 @@ async fn guarded<T>(handler: impl Future<Output = T>, time_limit: Duration) -> R
     };
     ended.map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
-        format!("the handler panicked: {}", text.unwrap_or("no message"))
+        format!("the handler has panicked: {}", text.unwrap_or("no message"))
     })
 }
 

@@ -47,5 +47,5 @@ async fn job(args: &WorkArgs, handed: GroupRecord, watchdog: &Watchdog) -> Resul
     let line = format!("{}\n", object(&handed.record));
     let limit = args.time_limit.filter(|limit| !limit.is_zero()).unwrap_or(Duration::MAX);
     let ended = tokio::time::timeout(limit, job_process::run(&args.handler, line.as_bytes(), watchdog)).await;
-    ended.map_err(|_| format!("the job exceeded its time limit of {}", duration::format(limit)))?
+    ended.map_err(|_| format!("the job has passed its time limit of {}", duration::format(limit)))?
 }
