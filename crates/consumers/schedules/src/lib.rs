@@ -57,7 +57,7 @@ pub enum ScheduleError {
     /// It cannot be resumed, because a stream that it reads or writes is missing or not open.
     #[error(
         "schedule `{name}` cannot run, because its stream `{stream}` does not exist or is not open: restore or \
-         create the stream (on a standby, run `thalweg standby promote`), and then resume the schedule"
+         create the stream (on a standby, run `thalweg standby open`), and then resume the schedule"
     )]
     StreamMissing {
         /// The schedule.
