@@ -86,7 +86,7 @@ func TestStreamsAreCreatedListedChangedAndDeleted(t *testing.T) {
 	checkError(t, err, thalweg.ErrAlreadyExists, false, "archive")
 	producer := closed(t, &thalweg.Producer{Stream: "archive", Cluster: &cluster.Cluster})
 	_, err = producer.Put(limited(t), record("key", strings.Repeat("a", 1<<20)))
-	checkError(t, err, thalweg.ErrInvalidArgument, false, "the stream allows 1048576")
+	checkError(t, err, thalweg.ErrInvalidArgument, false, "the stream's maximum of 1048576")
 	for range 2 {
 		// The second time, the change has begun.
 		if err := streams.SetShards(limited(t), "archive", 3); err != nil {

@@ -85,7 +85,7 @@ def test_java_logs_in_over_tls(topic):
 def test_a_wrong_secret_is_refused(topic, mechanism):
     key, errors = new_key(topic, "*"), []
     producer = login(topic, (key[0], "not-the-secret"), mechanism).producer({"error_cb": errors.append})
-    assert "has another secret" in await_refused_login(producer, errors)
+    assert "the secret is wrong" in await_refused_login(producer, errors)
     eventually(lambda: topic.cluster.has_logged(AUDIT, "kafka:SaslAuthenticate", key[0]))
     assert "not-the-secret" not in topic.cluster.log()
 

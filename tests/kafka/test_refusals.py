@@ -42,14 +42,14 @@ def test_no_topic_is_created_by_writing_to_it(cluster):
 def test_compaction_is_refused(cluster):
     topic = Topic(cluster)
     admin = topic.admin()
-    with refusal("INVALID_CONFIG", "no compaction"):
+    with refusal("INVALID_CONFIG", "does not support compaction"):
         admin.create_topics([NewTopic(topic.name, 1, config={"cleanup.policy": "compact"})])[topic.name].result()
     assert cluster.attempt("stream", "describe", topic.name).returncode != 0
 
 
 def test_transactions_are_refused(topic):
     def begin():
-        with refusal("TRANSACTIONAL_ID_AUTHORIZATION_FAILED", "no transactions"):
+        with refusal("TRANSACTIONAL_ID_AUTHORIZATION_FAILED", "does not support transactions"):
             topic.producer({"transactional.id": "once"}).init_transactions(PATIENCE_SECONDS)
 
     logged(topic.cluster, begin, "remove `transactional.id`")

@@ -354,7 +354,10 @@ async fn what_the_account_may_have_is_bounded_and_a_commitment_allows_more() {
     let created = json!({ "StreamName": "warm", "WarmThroughputMiBps": 4 });
     for (operation, input) in [("UpdateStreamWarmThroughput", warm.clone()), ("CreateStream", created)] {
         let refused = api.refused(operation, input).await;
-        assert_eq!(refused, invalid("warm throughput needs the account's commitment to a minimum throughput"));
+        assert_eq!(
+            refused,
+            invalid("warm throughput requires a minimum throughput commitment in the account settings")
+        );
     }
     let register = |n: usize| json!({ "StreamARN": arn("busy"), "ConsumerName": format!("c{n}") });
     for n in 0..20 {

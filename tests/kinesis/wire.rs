@@ -155,7 +155,7 @@ async fn a_person_with_a_browser_is_told_what_this_is() {
         assert!(page.text().contains(&format!("<a href=\"{path}\">")), "{}", page.text());
     }
     let line = admin.send(raw("GET", &[], "")).await;
-    assert_eq!((line.status, line.text()), (404, "this port has /livez, /readyz and /metrics\n"));
+    assert_eq!((line.status, line.text()), (404, "this port serves /livez, /readyz and /metrics\n"));
 }
 
 #[tokio::test]

@@ -32,7 +32,7 @@ def late_names(trial: Trial) -> None:
     cluster.let_names_change(False)
     try:
         delete(pod)
-        cluster.wait_until("the node waits for its name", lambda: "does not lead to it" in cluster.readiness(pod))
+        cluster.wait_until("the node waits for its name", lambda: "is not reachable at" in cluster.readiness(pod))
         assert not cluster.is_ready(cluster.pods()[pod])
     finally:
         cluster.let_names_change(True)

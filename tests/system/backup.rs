@@ -287,5 +287,5 @@ async fn an_interrupted_restore_shows_nothing_and_is_continued() {
         now: UnixMillis(0),
     };
     let refused = thalweg_backup::restore(&client, &store, repeated, &Progress::default()).await.unwrap_err();
-    assert!(refused.to_string().contains("exists already"), "{refused}");
+    assert!(refused.to_string().contains("already exists"), "{refused}");
 }

@@ -360,7 +360,7 @@ async fn a_time_limit_ends_a_request_with_the_last_error() {
     let endpoint = serve(&bucket).await;
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let silent_endpoint = format!("http://{}", silent.local_addr().unwrap());
-    for (endpoint, told) in [(endpoint, "SlowDown"), (silent_endpoint, "no answer within 2")] {
+    for (endpoint, told) in [(endpoint, "SlowDown"), (silent_endpoint, "did not respond within 2")] {
         bucket.faults.lock().unwrap().extend([Some(Fault::SlowDown); 100]);
         let access = S3Access { timeout: Some(Duration::from_secs(2)), ..access(&endpoint, "key") };
         let store = "s3://logs/a/records".parse::<Location>().unwrap().create(&access).unwrap();

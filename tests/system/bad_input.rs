@@ -163,7 +163,7 @@ async fn changes_of_streams_that_cannot_be_are_refused() {
     assert_call_refused(streams.create(stream, CreateStream::default()).await, Reason::AlreadyExists, "`orders`");
     for edge in [HashKey::MIN, HashKey::MAX] {
         let split = streams.split(stream, ShardId(0), Some(edge)).await;
-        assert_call_refused(split, Reason::InvalidArgument, "choose a hash key above");
+        assert_call_refused(split, Reason::InvalidArgument, "choose a hash key greater than");
     }
     assert_call_refused(streams.split(stream, ShardId(9), None).await, Reason::ShardNotFound, "shardId-000000000009");
     streams.split(stream, ShardId(0), None).await.unwrap();

@@ -119,7 +119,7 @@ async fn a_replaced_secret_works_for_ten_minutes_and_the_operators_key_follows_o
     for node in 0..3 {
         let client = cluster.client(node, &former);
         let is_refused =
-            async || client.streams().list().await.is_err_and(|error| error.to_string().contains("does not belong"));
+            async || client.streams().list().await.is_err_and(|error| error.to_string().contains("wrong secret"));
         eventually("the former key is refused", is_refused).await;
     }
     let events = cluster.client(1, &newest).cluster().events(&ListEvents::default()).await.unwrap().events;

@@ -167,12 +167,12 @@ async fn a_change_needs_the_setting_the_right_and_a_confirmation_and_is_audited(
     let confirm = async |browser: &Browser, form: &str| {
         browser.ask("POST", "/console/change", &format!("{form}&confirm=yes")).await
     };
-    assert!(confirm(&browser, split).await.contains("This console only reads"));
+    assert!(confirm(&browser, split).await.contains("This console is read-only"));
 
     // The session holds on every node.
     browser.node = cluster.endpoints()[0].clone();
-    browser.sees(&format!("change?{split}&confirm=yes"), "Shard 0 closes").await;
-    assert!(browser.ask("POST", "/console/change", split).await.contains("Shard 0 closes"));
+    browser.sees(&format!("change?{split}&confirm=yes"), "Shard 0 will be closed").await;
+    assert!(browser.ask("POST", "/console/change", split).await.contains("Shard 0 will be closed"));
     browser.log_in(&writer).await;
     assert!(confirm(&browser, split).await.contains("does not allow SplitShard"));
     assert!(confirm(&browser, put).await.contains("done=put"));
@@ -202,8 +202,8 @@ async fn it_names_a_missing_node_shows_records_without_a_majority_and_can_be_swi
     browser.sees("cluster", "The controller has no leader").await;
     browser.sees("records?stream=orders", "kept").await;
     let page = browser.sees("records?stream=orders", "may be missing here").await;
-    assert!(!page.contains("which is all") && !page.contains("--last"), "{page}");
-    browser.sees("letters?stream=orders", "see whether a majority of its replicas runs").await;
+    assert!(!page.contains("nothing left to read") && !page.contains("--last"), "{page}");
+    browser.sees("letters?stream=orders", "check that a majority of the shard's replicas are running").await;
 
     cluster.node(NodeId(1)).set("THALWEG_CONSOLE", "off");
     cluster.node(NodeId(1)).kill().unwrap();

@@ -157,6 +157,6 @@ async fn the_secret_of_a_place_goes_to_no_other_address() {
     for (endpoint, to) in [(own.clone(), other.clone()), (own, format!("opensearch+{other}/x")), (String::new(), other)]
     {
         let refused = deliver(&client, &stream, endpoint, to).await.unwrap_err().to_string();
-        assert!(refused.contains("its secret goes to no other address"), "{refused}");
+        assert!(refused.contains("its secret is sent only to its own URL"), "{refused}");
     }
 }

@@ -103,7 +103,7 @@ async fn a_flipped_byte_in_the_write_ahead_log_is_noticed_and_made_good_by_peers
     node.kill().unwrap();
     flip_a_record(node, &file_with_records(node, ".seg").expect("the records are in the log"));
     node.restart().await.unwrap();
-    assert!(node.log().contains("acknowledged bytes may be missing"), "{}", node.log_end());
+    assert!(node.log().contains("acknowledged data may be missing"), "{}", node.log_end());
     assert_whole(&mut cluster, &stream, id, &written).await;
 }
 
@@ -171,7 +171,7 @@ async fn a_node_whose_sync_fails_ends_with_a_message_and_the_others_go_on() {
     let strace = Strace::attach(node, &failing).await.unwrap();
     assert!(!node.wait_ended().await.unwrap().success());
     drop(strace);
-    assert!(node.log().contains("storage failed and takes no more writes"), "{}", node.log_end());
+    assert!(node.log().contains("storage failed and no longer accepts writes"), "{}", node.log_end());
     load.wait_acked(500).await.unwrap();
     cluster.node(VICTIM).restart().await.unwrap();
     load.wait_acked(500).await.unwrap();
@@ -227,7 +227,7 @@ async fn a_full_disk_refuses_writes_serves_reads_and_recovers_with_room() {
         (!error.perhaps_applied()).then_some(error)
     };
     let refused = eventually("a write is refused for certain", REPAIR_TIMEOUT, refused).await.unwrap();
-    assert!(refused.to_string().contains("the disk has no room for writes"), "{refused}");
+    assert!(refused.to_string().contains("the disk is full"), "{refused}");
     let page = client.read_page(&stream, ShardId(0), Position::TrimHorizon, ReadOptions::default()).await.unwrap();
     assert_eq!(&page.records[0].data[..], b"before");
 

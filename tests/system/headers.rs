@@ -155,7 +155,7 @@ async fn a_put_writes_headers_once_and_a_trace_fails_no_record() {
     let mut other = numbered;
     other.records[0].headers.clear();
     let failure = service.put(other).await.unwrap().into_inner().results.remove(0).failure.unwrap();
-    assert!(failure.message.contains("for other records"), "{failure:?}");
+    assert!(failure.message.contains("for different records"), "{failure:?}");
 
     let producer = client.producer(&orders()).traceparent(|| Some(TRACE.to_owned())).build();
     for data_bytes in [1, limit - 1] {
@@ -251,5 +251,5 @@ async fn a_program_of_an_earlier_release_cannot_back_up_a_topic() {
     let request = |name: &str| v1::GetStreamDefinitionRequest { name: name.to_owned(), ..Default::default() };
     service.get_stream_definition(request("orders")).await.unwrap();
     let refused = service.get_stream_definition(request("topic")).await.unwrap_err();
-    assert!(refused.message().contains("is a topic, which this program cannot back up"), "{refused}");
+    assert!(refused.message().contains("is a topic, which this client version cannot back up"), "{refused}");
 }

@@ -75,7 +75,7 @@ async fn copies_of_all_nodes_end_with_the_reason_and_the_cluster_goes_on() {
     copies.iter_mut().for_each(|copy| copy.start().unwrap());
     for copy in &mut copies {
         assert!(!copy.wait_ended().await.unwrap().success());
-        let reason = format!("This data directory is a copy of the one of node {}", copy.id());
+        let reason = format!("This data directory is a copy of node {}'s directory", copy.id());
         assert!(copy.log().contains(&reason), "{}", copy.log_end());
     }
     load.wait_acked(200).await.unwrap();
@@ -99,7 +99,7 @@ async fn copies_beside_a_cluster_with_a_node_under_maintenance_end_and_disturb_n
     copies.iter_mut().for_each(|copy| copy.start().unwrap());
     for copy in &mut copies {
         assert!(!copy.wait_ended().await.unwrap().success());
-        assert!(copy.log().contains("runs at"), "{}", copy.log_end());
+        assert!(copy.log().contains("running at"), "{}", copy.log_end());
     }
     cluster.node(NodeId(3)).restart().await.unwrap();
     cluster.wait_ready().await.unwrap();
@@ -139,7 +139,7 @@ async fn copies_that_start_while_all_originals_are_down_form_a_cluster_of_their_
     cluster.wait_ready().await.unwrap();
     for copy in &mut copies {
         copy.wait_ready().await.unwrap();
-        assert!(copy.log().contains("there are two clusters"), "{}", copy.log_end());
+        assert!(copy.log().contains("there will be two separate clusters"), "{}", copy.log_end());
     }
     let client = Client::connect(Options::new(copies.iter().map(TestNode::public_address))).unwrap();
     let originals: BTreeSet<String> = cluster.nodes().iter().map(TestNode::peer_address).collect();
@@ -202,7 +202,7 @@ async fn a_node_with_a_new_address_is_accepted_once_its_old_one_has_been_silent_
     cluster.node(moved).start().unwrap();
     let told = async || cluster.node(moved).ready().await.err().filter(|why| why.contains(&before));
     let why = eventually("the node says what it waits for", PATIENCE, told).await.unwrap();
-    assert!(why.contains("out of its `seeds`"), "{why}");
+    assert!(why.contains("from its `seeds`"), "{why}");
     let written = write(&cluster.client(), 200).await;
     cluster.node(moved).wait_ready().await.unwrap();
     check(&cluster, &written).await;
@@ -245,7 +245,7 @@ async fn nodes_whose_names_lead_to_each_other_are_told_so_and_keep_their_address
         cluster.node(NodeId(id)).start().unwrap();
     }
     for (id, address) in [(2, &third), (3, &second)] {
-        let expected = format!("other nodes do not reach this one at {address}");
+        let expected = format!("other nodes cannot reach this node at {address}");
         let told = async || cluster.node(NodeId(id)).log().contains(&expected).then_some(());
         eventually("the node says that its address is wrong", PATIENCE, told).await.unwrap();
     }

@@ -63,7 +63,7 @@ async fn any_node_answers_the_calls_of_the_kcl_and_no_list_shows_a_stream_for_it
     let (streams, internal) = (cluster.client().streams(), StreamName::of_lease_tables());
     assert_eq!(streams.list().await.unwrap().len(), 0);
     let refusals = [streams.delete(&internal).await.unwrap_err(), streams.scale(&internal, 2).await.unwrap_err()];
-    assert!(refusals.iter().all(|refused| refused.to_string().contains("has the lease tables")), "{refusals:?}");
+    assert!(refusals.iter().all(|refused| refused.to_string().contains("stores the lease tables")), "{refusals:?}");
     let leader = leader(&cluster).await;
     let metrics = cluster.node(leader).metrics().await.unwrap();
     assert!(metrics.contains("thalweg_lease_table_items{table=\"app\"} 2"), "{metrics}");
@@ -234,7 +234,7 @@ async fn a_key_needs_the_name_of_each_table_or_its_policy_and_only_changes_of_ta
         json!({ "Effect": effect, "Principal": { "AWS": user }, "Action": action, "Resource": format!("{arn}*") })
     };
     let wrong = put_policy(statement("Allow", "kinesis:*")).await.unwrap_err();
-    assert!(wrong.message().contains("is not one of dynamodb:"), "{wrong:?}");
+    assert!(wrong.message().contains("must start with `dynamodb:`"), "{wrong:?}");
     put_policy(json!([statement("Allow", "dynamodb:Query"), statement("Deny", "dynamodb:Scan")])).await.unwrap();
     reader.call("Query", &wire::leases_of("app", "a")).await.unwrap();
     assert!(reader.call("Scan", &json!({ "TableName": "app" })).await.unwrap_err().message().contains("explicit deny"));

@@ -120,7 +120,7 @@ async fn a_node_that_stays_dead_has_its_replicas_rebuilt_elsewhere() {
     // Otherwise the balancer may give the node its replicas back before it has deleted them.
     story.client.cluster().drain(dead).await.unwrap();
     let returned = story.cluster.node(dead);
-    let deletions = |log: String| log.matches("deletes a replica that was released").count();
+    let deletions = |log: String| log.matches("deleting a released replica").count();
     let before = deletions(returned.log());
     returned.restart().await.unwrap();
     let gave_up = async || (deletions(returned.log()) - before >= held).then_some(());

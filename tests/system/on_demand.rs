@@ -73,7 +73,10 @@ async fn hot_shards_are_split_cold_ones_are_merged_and_every_node_tells_why() {
     let merged = async || (open_shards(&client, &stream).await == 4).then_some(());
     eventually("cold shards are merged until four are left", PATIENCE, merged).await.unwrap();
     let merges = events(&client, &stream, "shards_merged").await;
-    assert!(!merges.is_empty() && merges.iter().all(|merge| merge.why.starts_with("together at most ")), "{merges:?}");
+    assert!(
+        !merges.is_empty() && merges.iter().all(|merge| merge.why.starts_with("combined traffic of at most ")),
+        "{merges:?}"
+    );
     assert_eq!(open_shards(&client, &provisioned).await, 4, "a provisioned stream is left to its user");
     assert_eq!(events(&client, &provisioned, "shard_split").await, []);
 

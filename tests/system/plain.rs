@@ -194,7 +194,8 @@ async fn a_plain_client_learns_what_is_wrong_and_what_was_written() {
     let results = service.put(request.clone()).await.unwrap().into_inner().results;
     let failures: Vec<_> = results.iter().map(|result| result.failure.clone()).collect();
     assert!(failures[0].is_none() && failures[3].is_none(), "{failures:?}");
-    for (failure, says) in [(&failures[1], "partition key is empty"), (&failures[2], "the stream allows 1048576")] {
+    for (failure, says) in [(&failures[1], "partition key is empty"), (&failures[2], "the stream's maximum of 1048576")]
+    {
         let failure = failure.as_ref().unwrap();
         assert!(failure.message.contains(says) && !failure.perhaps_applied, "{failure:?}");
         assert_eq!(failure.reason(), error::Reason::InvalidArgument);
@@ -213,7 +214,7 @@ async fn a_plain_client_learns_what_is_wrong_and_what_was_written() {
     for records in [vec![record("a", 1), record("b", 1)], vec![record("a", 2)], vec![record("b", 1)]] {
         let results = service.put(PutRequest { records, ..used.clone() }).await.unwrap().into_inner().results;
         let failure = results[0].failure.as_ref().unwrap();
-        assert!(failure.message.contains("raise it with each request") && !failure.perhaps_applied, "{failure:?}");
+        assert!(failure.message.contains("increase it with each request") && !failure.perhaps_applied, "{failure:?}");
     }
 
     let latest = GroupStart { at: Some(group_start::At::Latest(true)) };
@@ -338,7 +339,7 @@ async fn the_last_records_and_those_of_a_time_are_read_without_a_consumer_group(
     let mut service = connect(&nodes[0]).await.unwrap();
     let future = FollowRequest { end: until(follow_end::At::AtTimestampMs(u64::MAX)), ..all.clone() };
     let too_many = FollowRequest { last: 100_001, ..all };
-    for (request, says) in [(future, "in the future"), (too_many, "at most 100000")] {
+    for (request, says) in [(future, "in the future"), (too_many, "exceeds the maximum of 100000")] {
         let refused = WireError::from_status(&service.follow(request).await.unwrap_err());
         assert!(refused.reason == Reason::InvalidArgument && refused.message.contains(says), "{refused}");
     }

@@ -119,7 +119,7 @@ async fn a_drained_node_is_ready_and_a_removed_one_ends_with_the_same_words_at_e
 
     client.cluster().remove(drained).await.unwrap();
     let node = cluster.node(drained);
-    let said = "node 4 was removed from the cluster for good";
+    let said = "node 4 was permanently removed from the cluster";
     let says_so = |line: &&str| line.to_lowercase().starts_with("error") && line.contains(said);
     for times in 1..=2 {
         assert!(!node.wait_ended().await.unwrap().success());

@@ -73,10 +73,10 @@ async fn no_file_of_a_node_with_a_key_contains_a_secret_and_only_its_keys_open_i
     cluster.node(id).stop().await.unwrap();
     std::fs::write(&keys, &old).unwrap();
     let refused = refusal(cluster.node(id)).await;
-    assert!(refused.contains("sealed with a key that `sealing_key_file`"), "{refused}");
+    assert!(refused.contains("sealed with a key that is not in `sealing_key_file`"), "{refused}");
     cluster.node(id).unset(KEY_FILE);
     let refused = refusal(cluster.node(id)).await;
-    assert!(refused.contains("set `sealing_key_file` to the file with their key"), "{refused}");
+    assert!(refused.contains("set `sealing_key_file` to the file that contains their sealing key"), "{refused}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -99,8 +99,8 @@ async fn a_node_that_gets_a_key_later_opens_what_it_had_and_seals_what_is_new() 
     std::fs::write(&keys, "6b".repeat(32)).unwrap();
     let node = cluster.node(NodeId(1));
     let told = async || node.metrics().await.ok()?.contains("thalweg_sealing_key_lost 1").then_some(());
-    eventually("the node tells that it could not start again", PATIENCE, told).await.unwrap();
-    let logged = async || node.log().contains("it could not start again").then_some(());
+    eventually("the node reports that it would fail to restart", PATIENCE, told).await.unwrap();
+    let logged = async || node.log().contains("would fail to restart").then_some(());
     eventually("its log tells that too", PATIENCE, logged).await.unwrap();
     node.stop().await.unwrap();
     assert_eq!(files_with(&node.data_dir(), &[after.secret.reveal()]), Vec::<PathBuf>::new());

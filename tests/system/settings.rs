@@ -97,7 +97,7 @@ async fn a_node_with_a_cluster_of_its_own_says_that_its_seeds_have_another_one()
     node.stop().await.unwrap();
     node.join(&seed);
     node.restart().await.unwrap();
-    let told = async || node.log().contains("start it with an empty data directory").then_some(());
+    let told = async || node.log().contains("start the node with an empty data directory").then_some(());
     eventually("the log says that the node does not join its seeds", PATIENCE, told).await.unwrap();
     assert!(node.log().contains(&format!("seed {seed} belongs to cluster")), "{}", node.log_end());
 }
@@ -112,6 +112,6 @@ async fn an_address_that_leads_nowhere_is_named_and_the_node_itself_goes_on() {
     node.set("THALWEG_ADVERTISE_PUBLIC", "127.0.0.1:1");
     node.set("THALWEG_ADVERTISE_PEER", "127.0.0.1:2");
     node.restart().await.unwrap();
-    let told = async || node.log().contains("address for clients 127.0.0.1:1 cannot be reached").then_some(());
+    let told = async || node.log().contains("cannot reach its own public address 127.0.0.1:1 (").then_some(());
     eventually("the log names the address", PATIENCE, told).await.unwrap();
 }

@@ -206,7 +206,7 @@ async fn readers_go_on_where_they_were_although_the_storage_is_lost_with_the_sou
     bucket.set(Gate::Hangs);
     site_b.kill_all().unwrap();
     site_b.restart_all().await.unwrap();
-    assert!(open(&b, false).await.unread.contains("no answer"));
+    assert!(open(&b, false).await.unread.contains("did not respond"));
     let streams = b.streams().list().await.unwrap();
     let found: Vec<_> = streams.iter().map(|stream| (stream.name.as_str(), stream.retention_hours)).collect();
     assert_eq!((found, streams[0].id), (vec![("again", 24), ("orders", 48)], id));

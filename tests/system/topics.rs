@@ -299,7 +299,7 @@ async fn every_node_describes_a_group_with_its_members_and_a_seek_dismisses_them
             v1::Join { stream_name: "orders".into(), group: GROUP.into(), member: "a".into(), ..Default::default() };
         let requests = tokio_stream::once(v1::WorkRequest { what: Some(v1::work_request::What::Join(join)) });
         let refused = async { node.work(requests).await?.into_inner().message().await }.await.unwrap_err();
-        assert!(refused.message().contains("is one of another protocol"), "{refused}");
+        assert!(refused.message().contains("uses another protocol"), "{refused}");
     }
     let health = site.client.readers().named(GROUP).health().await.unwrap().readers.remove(0);
     assert_eq!((health.is_kafka, health.records_behind, health.records_done), (true, 11, 5));
@@ -308,7 +308,7 @@ async fn every_node_describes_a_group_with_its_members_and_a_seek_dismisses_them
     let oldest = GroupStart::TrimHorizon;
     assert_eq!(Lag::of(&groups.preview_seek(&orders(), GROUP, oldest).await.unwrap().shards).records, 32);
     let in_one = groups.preview_seek_shard(&orders(), GROUP, ShardId(1), ShardStart::Common(oldest)).await;
-    assert!(in_one.unwrap_err().to_string().contains("move all of it"));
+    assert!(in_one.unwrap_err().to_string().contains("seek the whole group"));
     groups.seek(&orders(), GROUP, oldest).await.unwrap();
     site.has_lag(32).await;
     groups.seek(&orders(), GROUP, GroupStart::Latest).await.unwrap();

@@ -132,7 +132,7 @@ async fn a_change_waits_only_in_the_shard_whose_call_hangs() {
     eventually("a call hangs", PATIENCE, async || scene.receiver().is_hanging.then_some(())).await.unwrap();
     let smaller = TriggerSettings { batch_bytes: Some(5_000), ..scene.settings.clone() };
     scene.client.triggers().update("mail", smaller, 0).await.unwrap();
-    scene.reports("a call from before a change").await;
+    scene.reports("a call that started before the last change").await;
     scene.put("b", &[&*"\"".repeat(500); 20]).await;
     eventually("the other shard goes on", PATIENCE, async || (scene.receiver().taken.len() == 20).then_some(()))
         .await
@@ -164,5 +164,5 @@ async fn a_webhook_gets_its_header_and_two_signatures_and_nothing_shows_them() {
     all_done(&scene.client).await;
     assert!(letters(&scene.client, &scene.dead).await[0].reason.contains("\"***\""));
     let elsewhere = TriggerSettings { url: serve(Router::new()).await, ..scene.settings.clone() };
-    assert!(triggers.update("mail", elsewhere, 0).await.unwrap_err().to_string().contains("another host"));
+    assert!(triggers.update("mail", elsewhere, 0).await.unwrap_err().to_string().contains("a different host"));
 }

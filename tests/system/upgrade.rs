@@ -23,10 +23,12 @@ async fn replace(cluster: &mut TestCluster, id: u64, binary: &Path) {
 
 /// Waits until the cluster has raised its feature level to this one. A new cluster begins at the first, without an event.
 async fn reaches_level(client: &Client, level: FeatureLevel) {
-    let what = format!("features of level {level};");
+    // Released versions use the second text.
+    let texts = [format!("feature level {level};"), format!("features of level {level};")];
+    let names_level = |what: &str| texts.iter().any(|text| what.contains(text.as_str()));
     let raised = async || {
         let page = client.cluster().events(&ListEvents { limit: Some(1_000), ..ListEvents::default() }).await.ok()?;
-        page.events.iter().any(|event| event.kind == "feature_level_raised" && event.what.contains(&what)).then_some(())
+        page.events.iter().any(|event| event.kind == "feature_level_raised" && names_level(&event.what)).then_some(())
     };
     if level > FeatureLevel::FIRST {
         eventually(&format!("the feature level is {level}"), PATIENCE, raised).await.unwrap();
@@ -41,7 +43,12 @@ async fn is_refused(cluster: &mut TestCluster, old: &Path, new: &Path) {
     late.start().unwrap();
     assert!(!late.wait_ended().await.unwrap().success());
     // The older version does not know the segments to which the record store refers, if there are some by now.
-    let reasons = ["start it with the version of the other nodes", "strange key in `meta`"];
+    // Either version may word the refusal.
+    let reasons = [
+        "start it with the same version as the other nodes",
+        "start it with the version of the other nodes",
+        "strange key in `meta`",
+    ];
     assert!(reasons.iter().any(|reason| late.log().contains(reason)), "{}", late.log_end());
     late.run_with(new);
     late.restart().await.unwrap();

@@ -95,6 +95,6 @@ fn a_letter_reaches_a_stream_without_its_group_or_trigger_only_with_an_option() 
     assert_eq!((records("orders").len(), records("mine").len()), (1, 1));
 
     forge("deleted", None);
-    put_back(&["--to", "mine", "--trust", "orders"], 0, "read 1 record of `orders`");
+    put_back(&["--to", "mine", "--trust", "orders"], 0, "read 1 record from `orders`");
     assert_eq!(Vec::from_iter(records("mine").iter().map(|record| &record["data"])), ["forged", "secret"]);
 }

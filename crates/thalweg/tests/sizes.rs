@@ -55,15 +55,15 @@ fn a_deletion_delivers_first_and_names_what_is_lost() {
     dev.ok(&["queue", "create", "work", "--stream", "orders"]);
     dev.ok(&["put", "orders", "trimmed", "--key", "k"]);
     let trimmed = told(&["stream", "trim", "orders", "--before", "now", "--now"]);
-    assert!(trimmed.contains("lost: 1 record that the delivery `held` has not handled"), "{trimmed}");
+    assert!(trimmed.contains("lost: 1 record that the delivery `held` has not processed"), "{trimmed}");
     assert_eq!(dev.ok(&["tail", "orders", "--from", "trim-horizon", "--no-follow"]), "");
 
     dev.ok(&["put", "orders", "one", "--key", "k"]);
     dev.ok(&["put", "orders", "two", "--key", "k"]);
-    let of_queue = "2 records that the queue `work` has not handled";
+    let of_queue = "2 records that the queue `work` has not processed";
     assert!(told(&["queue", "delete", "work"]).contains(of_queue));
     let deleted = told(&["stream", "delete", "orders"]);
-    let of_delivery = "2 records that the delivery `held` has not handled";
+    let of_delivery = "2 records that the delivery `held` has not processed";
     assert!(deleted.contains(of_delivery) && !deleted.contains("`lake`"), "{deleted}");
     assert!(std::fs::read_dir(folder.path().join("delivered/lake")).unwrap().next().is_some());
     let events = dev.ok(&["admin", "events"]);

@@ -92,7 +92,7 @@ fn a_program_of_another_version_is_not_run() {
     installation.add_sql("installed", "0.0.1", "echo ran");
     let output = installation.run(&["sql", "SELECT 1"]);
     assert_eq!((output.status.code(), text(&output.stdout)), (Some(1), ""), "{output:?}");
-    for part in ["/installed/thalweg-sql`", "thalweg-sql 0.0.1", VERSION, "install both"] {
+    for part in ["/installed/thalweg-sql`", "thalweg-sql 0.0.1", VERSION, "install the same version of both"] {
         assert!(text(&output.stderr).contains(part), "{part}: {output:?}");
     }
 }

@@ -128,7 +128,7 @@ async fn a_file_has_the_schedule_of_backups_and_only_a_confirmed_prune_deletes_i
         format!("apply {}", file.display())
     };
     let with = |settings: &str| apply(&format!("backup_schedule:\n  default: {{{settings}}}\n"));
-    refused(&dev, &with("to: 'file:///backups', every: 2d"), 2, "1s to 24h");
+    refused(&dev, &with("to: 'file:///backups', every: 2d"), 2, "between 1s and 24h");
     refused(&dev, &with("to: 's3://backups', connection: none"), 2, "connection `none`");
     let command = with("to: 'file:///backups/', every: 1h");
     assert_eq!([typed(&dev, &command).len(), typed(&dev, &command).len()], [1, 0]);

@@ -127,7 +127,7 @@ fn a_line_that_is_larger_than_its_stream_allows_ends_the_command_before_what_fol
     }
     assert_eq!(cluster.records("trim-horizon"), pairs(&[("k", "1"), ("k", "2")]));
     let output = cluster.run(&[&PREFIX[..], &["--keep-going"]].concat(), lines.as_bytes());
-    assert!(text(&output.stderr).contains("4 records written, 0 refused, 0 unknown, 1 left out"), "{output:?}");
+    assert!(text(&output.stderr).contains("4 records written, 0 refused, 0 unknown, 1 skipped"), "{output:?}");
 }
 
 #[test]
@@ -154,7 +154,13 @@ fn bad_lines_can_be_left_out_and_are_named_up_to_a_bound() {
     let output = cluster.run(&[&PREFIX[..], &["--keep-going"]].concat(), lines.as_bytes());
     let error = text(&output.stderr);
     assert_eq!(output.status.code(), Some(2), "{error}");
-    for part in ["line 2: no `:`", "line 3: partition key has 257", "line 5: ", "3 records written", "1002 left out"] {
+    for part in [
+        "line 2: no `:`",
+        "line 3: partition key must be 1 to 256 characters long, but has 257",
+        "line 5: ",
+        "3 records written",
+        "1002 skipped",
+    ] {
         assert!(error.contains(part), "{part}: {error}");
     }
     assert!((100..110).contains(&error.lines().count()), "{error}");

@@ -94,7 +94,7 @@ def test_no_acknowledged_record_is_lost_while_pods_come_and_go(cluster: Stateful
     known = {node["node"] for node in nodes(cluster.pods[0])}
     wait_until("an upgrade may begin", lambda: not may_upgrade(cluster))
     lost.kill()
-    wait_until("an upgrade would be refused", lambda: f"node {lost.address} does not run" in may_upgrade(cluster))
+    wait_until("an upgrade would be refused", lambda: f"node {lost.address} is not running" in may_upgrade(cluster))
     lost.lose_volume()
     cluster.restart(lost)
     lost.wait_ready()

@@ -91,7 +91,7 @@ promise("which shard is hot, and because of which key", async () => {
   await page.goto("./");
   await link(/is hot/).click();
   await page.getByText(new RegExp(`Shard 4 is hot.* ${HOT_KEY} accounts for \\d+\\s% of`)).waitFor();
-  assert.match(await text(".note"), /No split helps/);
+  assert.match(await text(".note"), /A split would not help/);
   const [hottest] = await thalweg("stream hot orders");
   assert.deepEqual([hottest.hot, hottest.keys[0].key, hottest.advice], [true, HOT_KEY, "spread-key"]);
 });
@@ -116,7 +116,7 @@ promise("what a customer ordered at a time of the viewer's day", async () => {
 });
 
 promise("why a group is late", async () => {
-  await shows("./", /billing.*late.*does not acknowledge/);
+  await shows("./", /billing.*late.*is not acknowledging/);
   await link("billing").click();
   await page.getByText(/billing-1 has held records for/).waitFor();
   await link("See that record").click();

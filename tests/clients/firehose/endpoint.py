@@ -93,8 +93,8 @@ right = receiver.answer
 change(BufferingHints={"SizeInMBs": 1, "IntervalInSeconds": 0})
 receiver.answer = lambda request, _: (403, f"no {request.headers['X-Amz-Firehose-Access-Key']} for {request.path}")
 put(firehose, STREAM, [b"fourth"])
-problems = json.dumps(json.loads(problem_with("answers 403"))["nodes"])
-assert "answers 403" in problems and "hush" not in problems, problems
+problems = json.dumps(json.loads(problem_with("returned 403"))["nodes"])
+assert "returned 403" in problems and "hush" not in problems, problems
 receiver.answer = lambda _, text: (200, text + " " * 2_000_000)
 problem_with("longer than 1 MiB")
 receiver.answer = right

@@ -46,7 +46,7 @@ def keys_of_roles_and_profiles_are_renewed_from_their_files():
     token.write_text("wrong-token")
     place("role", "--url", storage.url, "--role", ROLE)
     place("profile", "--url", storage.url, "--profile", "lake")
-    for name, text in [("role", "InvalidIdentityToken"), ("profile", "gives no key for the profile `lake`")]:
+    for name, text in [("role", "InvalidIdentityToken"), ("profile", "has no credentials for the profile `lake`")]:
         create(name, f"s3://lake/{name}/")
         assert "wrong-token" not in problem(name, text)
     for key_id in ["first", "second"]:
@@ -101,7 +101,7 @@ def the_proxy_gets_all_calls_but_those_to_excepted_and_unlisted_hosts():
 
 def no_input_and_no_option_is_ignored_in_silence():
     assert "needs --key-id" in place("x", secret="key", succeeds=False)
-    assert "only the first is the secret" in place("x", *KEY, secret="lake\nkey")
+    assert "only the first is used as the secret" in place("x", *KEY, secret="lake\nkey")
     trigger = ["trigger", "create", "hook", "--stream", "orders", "--from", "latest", "--url", near.url]
     for command in [
         ["admin", "place", "put", "x", "--url", storage.url, "--role", ROLE],

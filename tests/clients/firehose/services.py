@@ -104,7 +104,7 @@ def a_service_that_hangs_is_reported_and_its_late_answer_counts(service):
     released = threading.Event()
     service.answer = lambda _: released.wait() and 200
     service.deliver(3)
-    service.fails_with("has not answered for more than 30s")
+    service.fails_with("has not responded for more than 30s")
     released.set()
     assert (service.given_up(), service.taken) == ([], [0, 1, 2])
 
@@ -124,7 +124,7 @@ def events_that_vector_rejects_are_given_up_and_a_retry_outlasts_throttling(serv
 def a_short_trouble_after_a_success_costs_no_record(service):
     service.answer = lambda _: 400 if service.taken else 200
     service.deliver(10_100)
-    service.fails_with("answers 400")
+    service.fails_with("returned 400")
     service.answer = lambda _: 200
     assert (service.given_up(), sorted(service.taken)) == ([], list(range(10_100)))
 

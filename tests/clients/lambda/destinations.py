@@ -41,7 +41,7 @@ for code, text, wrong in [
     ("ValidationException", "eventSourceArn", {"EventSourceArn": arn("kinesis", NAME)}),
     ("ValidationException", "onFailure", to("failed")),
     (INVALID, "destination_arn", to(arn("events", "event-bus/default"))),
-    (INVALID, "another stream", to(arn("sqs", NAME))),
+    (INVALID, "another dead-letter stream", to(arn("sqs", NAME))),
     (INVALID, "filter", {**to(BUCKET), "FilterCriteria": {"Filters": [{"Pattern": "{"}]}}),
 ]:
     refused(code, text, api.create_event_source_mapping, **{**MAPPING, **wrong})

@@ -88,7 +88,7 @@ def test_no_web_page_and_no_link_causes_a_reset(localstack):
         for origin in ("https://example.com", "null", "http://localhost:3000", localstack.url):
             assert localstack.http("POST", path, {"Origin": origin})[0] == 403
         assert localstack.http("POST", path, {"Sec-Fetch-Site": "same-origin"})[0] == 403
-        assert localstack.http("GET", path) == (403, "a reset needs the method POST\n")
+        assert localstack.http("GET", path) == (403, "a reset requires the POST method\n")
     assert localstack.records("audit") == [b"kept"]
     # The `fetch` of Node.js sends this.
     assert localstack.http("POST", "/reset", {"Sec-Fetch-Mode": "cors"})[0] == 200
@@ -121,7 +121,7 @@ def test_a_real_node_refuses_it_whatever_its_variables_say(variables, tmp_path):
     with Container(variables, "server", "--node-id=1", f"--data-dir={tmp_path}", *ports) as node:
         node.thalweg("stream create real")
         assert node.http("POST", "/_localstack/state/reset")[0] == 403
-        assert "only a cluster of `thalweg dev`" in node.exec([THALWEG, "dev", "reset"]).stderr
+        assert "only a `thalweg dev` cluster" in node.exec([THALWEG, "dev", "reset"]).stderr
         assert node.streams() == {"real": 1}
         del node.variables["THALWEG_DEV"]
         assert node.exec(of_image("HEALTHCHECK")).returncode == 0

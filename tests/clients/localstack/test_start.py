@@ -61,10 +61,10 @@ def test_a_second_start_keeps_the_records(variables, tmp_path):
     ("name", "value", "said"),
     [
         ("THALWEG_DEV", "0", "Usage:"),
-        ("THALWEG_DEV_STREAM", "orders:four", "`four` is no number of shards"),
+        ("THALWEG_DEV_STREAM", "orders:four", "`four` is not a valid number of shards"),
         ("THALWEG_DEV_STREAM", "orders:9999999", "cannot create stream `orders`"),
         ("THALWEG_DEV_APPLY", "missing.yaml", "missing.yaml"),
-        ("THALWEG_DEV_OUTGOING_HOSTS", "a b", "is no host"),
+        ("THALWEG_DEV_OUTGOING_HOSTS", "a b", "is not a valid host"),
     ],
 )
 def test_a_wrong_variable_ends_the_container_with_the_reason(name, value, said):

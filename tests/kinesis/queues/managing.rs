@@ -70,11 +70,11 @@ async fn wrong_creations_are_refused_with_their_cause() {
         (wanted("q-wrong", "q-wrong", json!({})), "ResourceInUse", "already exists"),
         (wanted("q-wrong-2", "q-missing", json!({})), "ResourceNotFound", "q-missing"),
         (with(json!({ "StreamConfigurationList": [source, source] })), "Validation", "exactly one stream"),
-        (with(json!({ "QueueAttributes": built_in })), "Validation", "needs a MaxReceiveCount"),
+        (with(json!({ "QueueAttributes": built_in })), "Validation", "requires a MaxReceiveCount"),
         (with(json!({ "QueueAttributes": { "VisibilityTimeoutSeconds": 43_201 } })), "Validation", "43200"),
         (with(json!({ "Tags": { "aws:own": "x" } })), "InvalidArgument", "aws:"),
-        (from(json!({ "Type": "AT_TIMESTAMP" })), "Validation", "needs a Timestamp"),
-        (from(json!({ "Type": "LATEST", "Timestamp": 1 })), "Validation", "takes no Timestamp"),
+        (from(json!({ "Type": "AT_TIMESTAMP" })), "Validation", "requires a Timestamp"),
+        (from(json!({ "Type": "LATEST", "Timestamp": 1 })), "Validation", "does not accept a Timestamp"),
         (from(json!({ "Type": "AT_TIMESTAMP", "Timestamp": 4_000_000_000u64 })), "InvalidArgument", "future"),
     ];
     for (input, kind, cause) in cases {

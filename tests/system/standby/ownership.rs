@@ -111,7 +111,7 @@ async fn a_standby_keeps_a_stream_that_a_second_writer_lacks_and_the_original_ca
     next_backup(&copy).await;
     has_problem(&b, "a second cluster writes the backups").await;
     let why = b.standby().describe().await.unwrap().unwrap().failure.unwrap().text;
-    assert!(why.contains("lacks the stream orders"), "{why}");
+    assert!(why.contains("without stream orders"), "{why}");
     assert_eq!(stream_names(&b).await, ["orders"]);
 
     site_a.restart_all().await.unwrap();

@@ -14,7 +14,7 @@ async fn the_shards_of_a_lost_node_are_loaded_again_and_never_opened_empty_by_th
     let remedy = format!("thalweg admin remove {lost}");
     standby_is(&b, "it names the node", |it| it.failure.as_ref().is_some_and(|failure| failure.text.contains(&remedy)))
         .await;
-    has_problem(&b, "nodes or shards refuse or do not answer").await;
+    has_problem(&b, "nodes or shards reject requests or do not respond").await;
 
     let of_a = all(&a, &orders()).await;
     site_a.kill_all().unwrap();

@@ -101,7 +101,7 @@ async fn a_standby_opens_with_a_gap_and_with_shard_ids_from_the_clock() {
     standby.client.standby().follow(location(&bucket), None).await.unwrap();
     caught_up(&standby.client).await;
     let refused = standby.client.cluster().confirm_rollback(None).await.unwrap_err();
-    assert!(refused.to_string().contains("a standby that is not open"), "{refused}");
+    assert!(refused.to_string().contains("a standby that has not been promoted"), "{refused}");
     let refused = standby.client.triggers().pause("mail", false).await.unwrap_err();
     assert!(refused.to_string().contains("thalweg standby open"), "{refused}");
 

@@ -31,7 +31,7 @@ const BLKIO: &str = "/sys/fs/cgroup/blkio";
 /// Part of the message of a node that ends because it cannot read its files.
 const CANNOT_OPEN: &str = "cannot open the data";
 /// Part of the message of a node that has detected damage to its log.
-const NOTICED: &str = "acknowledged bytes may be missing here";
+const NOTICED: &str = "acknowledged data may be missing on this node";
 /// Number of blocks at the end of a log for which the node may not have recorded yet that they are
 /// durable. It is more than a node writes within 100 ms.
 const UNSETTLED_BLOCKS: usize = 256;

@@ -110,7 +110,7 @@ mod tests {
         let backups = [of_one("1", "a", 9), partial];
         for stream in [None, Some("orders")] {
             assert_eq!(chosen(&backups, stream), "1");
-            assert!(chosen(&backups[1..], stream).contains("only by its id"));
+            assert!(chosen(&backups[1..], stream).contains("specify its id"));
         }
         assert!(crate::superseded(&backups, 1, None).is_empty());
     }

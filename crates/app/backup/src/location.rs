@@ -99,7 +99,9 @@ mod tests {
         ] {
             assert_eq!(given.parse(), Ok(location), "{given}");
         }
-        for (given, why) in [("", "name a folder"), ("s3:///x", "bucket is missing"), ("gs://b", "S3-compatible")] {
+        for (given, why) in
+            [("", "specify a folder"), ("s3:///x", "bucket name is missing"), ("gs://b", "S3-compatible")]
+        {
             assert!(given.parse::<Location>().unwrap_err().to_string().contains(why), "{given}");
         }
     }

@@ -104,7 +104,7 @@ async fn the_log_names_failed_calls_and_what_a_policy_has_in_vain_and_events_nam
     for (id, action) in [(&*id, "DescribeStreamSummary"), ("ticket-4711", "StreamService/DescribeStream")] {
         assert!(log.lines().any(|line| line.contains(id) && line.contains(action)), "{id}: {log}");
     }
-    let in_vain = "principal lambda.amazonaws.com: no access key of this cluster";
+    let in_vain = "principal lambda.amazonaws.com: matches no access key of this cluster";
     assert!(log.lines().any(|line| line.contains(arn) && line.contains(in_vain)), "{log}");
     cluster.shutdown().await;
 }

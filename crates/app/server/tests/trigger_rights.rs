@@ -68,8 +68,7 @@ async fn a_key_sets_up_a_trigger_only_if_it_may_read_the_stream_and_write_the_de
     assert_denied(blind.create("mine", &orders, plain.clone(), "", start).await, "does not allow GetShardIterator");
     assert_denied(blind.update("mail", plain.clone(), 0).await, "does not allow GetShardIterator");
     operator.append(&orders, vec![thalweg_client::Record::new("k", "private")]).await.unwrap();
-    for (key, shown) in
-        [(&reader, "has not answered"), (&blind, "use an access key that is allowed to read the stream")]
+    for (key, shown) in [(&reader, "did not respond"), (&blind, "use an access key that is allowed to read the stream")]
     {
         let fails = async {
             while !key.describe("mail").await.unwrap().nodes.iter().any(|node| node.problem.contains(shown)) {}

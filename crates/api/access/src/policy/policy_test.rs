@@ -300,7 +300,7 @@ fn what_is_not_judged_is_named() {
         [
             "condition key aws:SourceAccount: the Allow statement grants nothing",
             "condition key aws:SourceVpce: the Deny statement applies regardless of the value",
-            "principal arn:aws:iam::000000000000:role/etl: no access key of this cluster",
+            "principal arn:aws:iam::000000000000:role/etl: matches no access key of this cluster",
             "principal lambda.amazonaws.com: matches no access key of this cluster",
         ]
     );

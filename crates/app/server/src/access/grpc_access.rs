@@ -417,8 +417,8 @@ mod tests {
         let wrong = token(NODE_KEY, "secret", LIST, UnixMillis(1_000_000_000), "n");
         let (late, other) = (node_token(LIST, 1), node_token("/thalweg.v1.StreamService/DeleteStream", 1_000_000_000));
         for (shown, said) in [
-            (None, "shows none: set AWS_ACCESS_KEY_ID"),
-            (Some("Bearer x"), "another form"),
+            (None, "has none: set AWS_ACCESS_KEY_ID"),
+            (Some("Bearer x"), "metadata: expected `THALWEG-HMAC-SHA256"),
             (Some(&*unknown), "no access key `nokey`"),
             (Some(&*wrong), "check AWS_SECRET_ACCESS_KEY"),
             (Some(&*other), "check AWS_SECRET_ACCESS_KEY"),

@@ -195,9 +195,9 @@ async fn a_missing_or_damaged_object_is_named_and_never_passed_over() {
     let mut flipped = content.concat();
     flipped[40] ^= 1;
     for (stored, told) in [
-        (None, "s3://lake/tiered/c/records/1/0000000000/00000000000021-* with tiered records is missing".to_owned()),
-        (Some(content.concat()[..50].to_vec()), format!("{name} with tiered records has 50 bytes instead of")),
-        (Some(flipped), format!("{name} with tiered records is damaged: the block at byte 8 fails its checksum")),
+        (None, "tiered object s3://lake/tiered/c/records/1/0000000000/00000000000021-* is missing".to_owned()),
+        (Some(content.concat()[..50].to_vec()), format!("tiered object {name} has 50 bytes instead of")),
+        (Some(flipped), format!("tiered object {name} is damaged: the block at byte 8 fails its checksum")),
     ] {
         match stored {
             Some(stored) => bench.objects.put(SHARD, &second, vec![stored.into()]).await.unwrap(),

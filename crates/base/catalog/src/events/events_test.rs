@@ -166,7 +166,7 @@ fn a_scaling_is_two_lines_however_many_steps_it_takes() {
         world.settle();
     }
     let lines = &world.lines()[told as usize..];
-    assert_eq!(lines, ["scaling_started scales from 1 to 9 shards|", "scaling_ended scaled to 9 shards|"]);
+    assert_eq!(lines, ["scaling_started scaling from 1 to 9 shards|", "scaling_ended scaled to 9 shards|"]);
 }
 
 #[test]
