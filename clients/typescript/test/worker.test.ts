@@ -1,6 +1,7 @@
 /** Workers against a running cluster. */
 
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
@@ -320,4 +321,35 @@ test("a handler whose result would never begin its work is refused, and its reco
     await assert.rejects(worker(stream).run(handle), { name: "InvalidRequestError", message: text });
   }
   assert.deepEqual(await read(stream, 1), ["a"]);
+});
+
+test("a handler that evidently continues in a callback is refused, and its record comes again", async () => {
+  const stream = await cluster.stream();
+  cluster.put(stream, ["key:a"]);
+  const cases: [RegExp, (input: unknown) => unknown][] = [
+    [/expects the callback `done`/, (_, done?: () => void) => void setImmediate(() => done?.())],
+    [/returned a timer/, () => setTimeout(() => undefined)],
+    [/returned a child process/, () => execFile("true", () => undefined)],
+  ];
+  for (const [message, handle] of cases) {
+    await assert.rejects(worker(stream).run(handle), { name: "InvalidRequestError", message });
+    await assert.rejects(worker(stream).runBatches(handle), { name: "InvalidRequestError", message });
+  }
+  assert.deepEqual(await read(stream, 1), ["a"]);
+});
+
+test("a handler may have optional parameters, and may use callbacks if it acknowledges by itself", async () => {
+  const stream = await cluster.stream();
+  cluster.put(stream, ["key:a", "key:b", "key:c"]);
+  const plain = worker(stream);
+  await plain.run((_, options?: object) => options ?? plain.stop());
+  const promising = worker(stream);
+  await promising.run((_, callback?: () => void) => callback ?? Promise.resolve().then(() => promising.stop()));
+  const manual = worker(stream, { autoAck: false });
+  await manual.run((record) =>
+    setImmediate(() => {
+      record.ack();
+      manual.stop();
+    }),
+  );
 });

@@ -16,6 +16,7 @@ import { HIDDEN_MAX_MS, RECEIVES_MAX, refuseForQueue, VISIBILITY_MIN_MS, within 
 import { TimeLimit } from "../queue/time-limit.js";
 import { type QueueOptions, QueueWork } from "../queue/work.js";
 import { handleInTrace } from "../tracing.js";
+import { refusingCallbacks } from "./callbacks.js";
 import { Lanes } from "./lanes.js";
 import { inventMember } from "./member.js";
 import { Membership } from "./membership.js";
@@ -228,6 +229,7 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
    */
   async run(handle: (record: StreamRecord) => unknown, options: RunOptions = {}): Promise<void> {
     checkHandler(handle);
+    if (this.#autoAck) handle = refusingCallbacks(handle);
     checkOptions("run", options);
     const { concurrency = 16, order } = options;
     await this.#handleAll(([delivery]) => handleInTrace(handle, delivery!.record), order, 1, concurrency);
@@ -243,6 +245,7 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
     options: RunBatchesOptions = {},
   ): Promise<void> {
     checkHandler(handle);
+    if (this.#autoAck) handle = refusingCallbacks(handle);
     checkOptions("runBatches", options);
     const { concurrency = 16, maxRecords = 1_000, order } = options;
     const handleBatch = (batch: Delivery[]): unknown => handle(batch.map((delivery) => delivery.record));
