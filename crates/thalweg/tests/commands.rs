@@ -1,5 +1,6 @@
 //! The commands as processes, one module a subject.
 
+mod acknowledging;
 mod applying;
 mod backups;
 mod backups_with_jobs;

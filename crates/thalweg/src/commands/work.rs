@@ -16,6 +16,7 @@ mod group_jobs;
 mod input;
 mod job_process;
 mod line_handler;
+mod output_lines;
 mod pace;
 mod queue;
 mod watchdog;
@@ -69,9 +70,9 @@ With --each, the handler is started once per record. It receives the record on s
 failed.
 
 Without --each, the handler keeps running and receives one record per line, which is faster. It acknowledges each \
-record, in order, by writing one line of any text to standard output. Write log messages to standard error: a stray \
-line on standard output acknowledges a record too early, and the command exits when it detects this. Many languages \
-buffer their output, so make sure that the handler flushes each line, for example with `python3 -u`.
+record, in order, by writing the line given with --ack to standard output; other lines are passed on as log messages. \
+Without --ack, every line acknowledges a record, so a log message can acknowledge one that was never processed. Many \
+languages buffer their output, so make sure that the handler flushes each line, for example with `python3 -u`.
 
 If the handler exits without acknowledging a record, this command exits too. With --retries or --dead-letters, it \
 restarts the handler instead, and passes it the unacknowledged records one at a time.
@@ -85,10 +86,10 @@ the rest. A second signal stops it immediately. Without --each, Ctrl-C in a term
 
 Examples:
   thalweg work signups --queue crm --each --time-limit 5min -- ./job
-  thalweg work orders --group billing -- ./handler
-  thalweg work orders --group billing --retries 3 --dead-letters orders.dead -- ./handler
-  thalweg work signups --queue crm --in-flight 8 -- ./handler
-  thalweg work orders --group audit -- sh -c 'while read -r r; do echo \"$r\" >> audit.log; echo; done'")]
+  thalweg work orders --group billing --ack ACK -- ./handler
+  thalweg work orders --group billing --each --retries 3 --dead-letters orders.dead -- ./handler
+  thalweg work signups --queue crm --ack ACK --in-flight 8 -- ./handler
+  thalweg work orders --group audit --ack ACK -- sh -c 'while read -r r; do echo \"$r\" >> audit.log; echo ACK; done'")]
 pub(crate) struct WorkArgs {
     /// The stream
     stream: StreamArg,
@@ -114,6 +115,10 @@ pub(crate) struct WorkArgs {
     /// Start the handler once per record, and use its exit code as the result
     #[arg(long)]
     each: bool,
+    /// The line with which a long-running handler acknowledges a record, such as ACK. Recommended: without it, any line
+    /// on the handler's standard output does
+    #[arg(long, value_name = "LINE", value_parser = output_lines::parse_ack, conflicts_with = "each")]
+    ack: Option<String>,
     /// With --queue or --each: kill the handler and fail the record after this long; 0 for no limit [default: that of
     /// the queue]
     #[arg(long, value_name = "TIME", value_parser = super::queue::hidden_time)]
@@ -193,7 +198,7 @@ pub(crate) async fn run(args: WorkArgs) -> anyhow::Result<ExitCode> {
     }
     let mut signals = Signals::listen();
     let connection = args.connect.open_for(&args.stream).await?;
-    let mut handler = Handler::start(&args.handler)?;
+    let mut handler = Handler::start(&args)?;
     // Not earlier: a mistake in the command must leave no group.
     let mut backlog = backlog(&connection, &args).await?;
     let mut worker = join_group(&connection, &args).await?;
@@ -246,17 +251,22 @@ fn cannot_start(words: &[String], cause: impl std::fmt::Display) -> Failure {
 }
 
 fn surplus_line() -> Failure {
-    let text = "the handler wrote more lines than it received records: write log messages to standard error. Its \
-        last record may have been acknowledged too early. With --each, a handler may print anything, and reports \
-        the result through its exit code";
+    let text = "the handler wrote more lines than it received records, so its last record may have been acknowledged \
+        too early: write exactly one acknowledgement per record. Log messages on standard output count too, unless \
+        you use --ack or --each";
     Failure::new(Exit::Generic, text)
 }
 
 fn failed_after_answer(status: ExitStatus) -> String {
     format!(
-        "the handler ended ({status}) after its last line. If that line was a log message, a record was acknowledged \
-         without being processed: write log messages to standard error, or use --each"
+        "the handler ended ({status}) after its last line. Unless you use --ack or --each, a log message on standard \
+         output may have acknowledged a record that was not processed"
     )
+}
+
+fn silence_remedy(ack: Option<&str>) -> String {
+    let writes = ack.map(|ack| format!("writes `{ack}` on a line of its own and ")).unwrap_or_default();
+    format!("make sure that it {writes}flushes its output, for example with `python3 -u`")
 }
 
 fn is_interrupt(status: ExitStatus) -> bool {
@@ -272,14 +282,14 @@ async fn serve(
 ) -> anyhow::Result<End> {
     let may_go_on = args.retries.is_some_and(|retries| retries > 0) || args.dead_letters.is_some();
     loop {
-        let end = handler.serve(worker, backlog, args.in_flight as usize, signals).await?;
+        let end = handler.serve(worker, backlog, args, signals).await?;
         let (End::Handler(status), Some(number)) = (&end, backlog.oldest_unanswered()) else { return Ok(end) };
         let reason = format!("the handler ended ({status})");
         if !may_go_on || is_interrupt(*status) || !backlog.fail(reason.clone()) {
             return Ok(end);
         }
         tell(&format!("{reason} without acknowledging record {number}; restarting it"));
-        *handler = Handler::start(&args.handler)?;
+        *handler = Handler::start(args)?;
     }
 }
 
@@ -319,13 +329,14 @@ async fn create_group(connection: &Connection, args: &WorkArgs) -> anyhow::Resul
 }
 
 impl Handler {
-    fn start(words: &[String]) -> anyhow::Result<Handler> {
+    fn start(args: &WorkArgs) -> anyhow::Result<Handler> {
+        let words = &args.handler;
         let (input, stdin) = Input::new()?;
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]).stdin(stdin).stdout(Stdio::piped()).kill_on_drop(true);
         let started = command.spawn();
         let mut process = started.map_err(|error| cannot_start(words, error))?;
-        let answers = Answers::of(&mut process);
+        let answers = Answers::of(&mut process, args.ack.as_deref());
         Ok(Handler { process, input: Some(input), answers })
     }
 
@@ -334,10 +345,11 @@ impl Handler {
         &mut self,
         worker: &mut Worker,
         backlog: &mut Backlog,
-        in_flight: usize,
+        args: &WorkArgs,
         signals: &mut Signals,
     ) -> anyhow::Result<End> {
         let (mut wants_more, mut is_told, mut answered_at) = (false, false, Instant::now());
+        let in_flight = args.in_flight as usize;
         let mut pace = Pace::new(answered_at);
         loop {
             let Some(input) = &mut self.input else { anyhow::bail!("the handler's input is closed") };
@@ -372,8 +384,9 @@ impl Handler {
                     let more = if is_full { ", or raise --in-flight if it is waiting for more records" } else { "" };
                     tell(&format!(
                         "the handler has {unanswered} records, but has acknowledged none for {} s: if it has \
-                         processed them, make sure that it flushes its output, for example with `python3 -u`{more}",
-                        SILENCE.as_secs()
+                         processed them, {}{more}",
+                        SILENCE.as_secs(),
+                        silence_remedy(args.ack.as_deref())
                     ));
                     is_told = true;
                 }
@@ -428,7 +441,7 @@ impl Handler {
     async fn end(&mut self, signals: &mut Signals) {
         self.input = None;
         tokio::select! {
-            ended = tokio::time::timeout(END_TIMEOUT, self.process.wait()) => match ended {
+            ended = tokio::time::timeout(END_TIMEOUT, self.answers.until_exit(&mut self.process)) => match ended {
                 Ok(Ok(status)) if status.code().is_some_and(|code| code != 0) => tell(&failed_after_answer(status)),
                 _ => {}
             },

@@ -4,7 +4,8 @@
 //! was first. An epoll instance tells it, because it reports files in the order in which they became ready. The input has
 //! room for one page, and so becomes ready when the handler has read that.
 //!
-//! Holds: a line that was written before the handler read a record is no answer to that record.
+//! Holds: a line that was written before the handler read a record is no answer to that record. With `--ack`, the
+//! first output may be a log message, so the order proves nothing, and only a record that is still unread is protected.
 
 use std::io;
 use std::os::fd::AsRawFd;
@@ -49,12 +50,12 @@ pub(super) struct LineHandler {
 }
 
 impl LineHandler {
-    pub(super) fn start(words: &[String]) -> Result<LineHandler, Failure> {
+    pub(super) fn start(words: &[String], ack: Option<&str>) -> Result<LineHandler, Failure> {
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
         let mut process = command.spawn().map_err(|error| cannot_start(words, error))?;
         let input = process.stdin.take().expect("it is piped");
-        let answers = Answers::of(&mut process);
+        let answers = Answers::of(&mut process, ack);
         rustix::pipe::fcntl_setpipe_size(&input, PIPE_BYTES).map_err(|error| cannot_start(words, error))?;
         Ok(LineHandler { process, input: Some(input), answers, answered: 0 })
     }
@@ -67,17 +68,25 @@ impl LineHandler {
         if answers.take_written().await? {
             return Ok(Reply::Surplus);
         }
-        answers.forget_text();
-        let order = observe(input, answers)?;
+        let order = if answers.allows_logs() {
+            None
+        } else {
+            answers.forget_text();
+            Some(observe(input, answers)?)
+        };
         let is_given = input.write_all(head).await.is_ok();
-        if is_output_first(order).await? && answers.take_written().await? {
+        if let Some(order) = order
+            && is_output_first(order).await?
+            && answers.take_written().await?
+        {
             return Ok(Reply::Surplus);
         }
         // A handler may write while it reads, and may end without reading all.
-        if tokio::join!(input.write_all(rest), answers.next(process)).1? {
-            return Ok(Reply::Answer);
-        }
+        let is_answered = tokio::join!(input.write_all(rest), answers.next(process)).1?;
         let has_read = is_given && (!rest.is_empty() || rustix::io::ioctl_fionread(input)? < head.len() as u64);
+        if is_answered {
+            return Ok(if answers.allows_logs() && !has_read { Reply::Surplus } else { Reply::Answer });
+        }
         Ok(match self.end().await {
             Some(status) if has_read && self.answers.ends_with_answer(status) => Reply::Answer,
             Some(status) => Reply::Ended { status, has_read },
@@ -88,7 +97,7 @@ impl LineHandler {
     /// Ends its input, and waits until it has ended.
     pub(super) async fn end(&mut self) -> Option<ExitStatus> {
         self.input = None;
-        tokio::time::timeout(END_TIMEOUT, self.process.wait()).await.ok()?.ok()
+        tokio::time::timeout(END_TIMEOUT, self.answers.until_exit(&mut self.process)).await.ok()?.ok()
     }
 }
 

@@ -10,12 +10,14 @@ use std::cell::RefCell;
 use std::process::ExitCode;
 
 use futures::FutureExt;
-use thalweg_client::queues::QueueSettings;
-use thalweg_client::{QueueRecord, Reason, Unhandled};
+use thalweg_client::queues::{CreateQueueRequest, QueueSettings};
+use thalweg_client::{GroupStart, QueueRecord, Reason, Unhandled, wire};
 
 use super::line_handler::{LineHandler, Reply};
 use super::watchdog::Watchdog;
-use super::{SILENCE, WorkArgs, cannot_start, failed_after_answer, is_interrupt, job_process, surplus_line};
+use super::{
+    SILENCE, WorkArgs, cannot_start, failed_after_answer, is_interrupt, job_process, silence_remedy, surplus_line,
+};
 use crate::commands::group::group_start;
 use crate::commands::signals::Signals;
 use crate::commands::tail::object;
@@ -26,6 +28,7 @@ use crate::output::tell;
 /// The handlers of the command.
 struct Handlers<'a> {
     words: &'a [String],
+    ack: Option<&'a str>,
     /// Whether each record gets a process of its own.
     is_each: bool,
     idle: RefCell<Vec<LineHandler>>,
@@ -52,7 +55,7 @@ impl Handlers<'_> {
         let broken = |failure| self.watchdog.stop(Err(failure));
         loop {
             let idle = self.idle.borrow_mut().pop();
-            let mut handler = idle.map_or_else(|| LineHandler::start(self.words), Ok).map_err(broken)?;
+            let mut handler = idle.map_or_else(|| LineHandler::start(self.words, self.ack), Ok).map_err(broken)?;
             let reply =
                 self.with_hint(handler.ask(line)).await.map_err(|error| broken(cannot_start(self.words, error)))?;
             match (reply, handler.answered) {
@@ -74,7 +77,7 @@ impl Handlers<'_> {
                 // A program that handles one record and ends has not seen this one.
                 (Reply::Ended { status, .. }, 1..) if status.success() => {}
                 // Started again and again, it would acknowledge each record with a message, and handle none.
-                (Reply::Ended { status, has_read: false }, 1) if status.code().is_some() => {
+                (Reply::Ended { status, has_read: false }, 1) if status.code().is_some() && self.ack.is_none() => {
                     return Err(broken(Failure::new(Exit::Generic, failed_after_answer(status))));
                 }
                 (Reply::Ended { status, has_read: false }, 1..) => tell(&failed_after_answer(status)),
@@ -92,8 +95,8 @@ impl Handlers<'_> {
         if !self.is_told.replace(true) {
             let seconds = SILENCE.as_secs();
             tell(&format!(
-                "the handler has not acknowledged a record for {seconds} s: if it has processed the record, make \
-                 sure that it flushes its output, for example with `python3 -u`"
+                "the handler has not acknowledged a record for {seconds} s: if it has processed the record, {}",
+                silence_remedy(self.ack)
             ));
         }
         answer.await
@@ -104,10 +107,12 @@ impl Handlers<'_> {
 pub(super) async fn run(args: &WorkArgs, name: &str) -> anyhow::Result<ExitCode> {
     let mut signals = Signals::listen();
     let connection = args.connect.open_for(&args.stream).await?;
+    let ack = args.ack.as_deref();
     let handlers = Handlers {
         words: &args.handler,
+        ack,
         is_each: args.each,
-        idle: RefCell::new(if args.each { Vec::new() } else { vec![LineHandler::start(&args.handler)?] }),
+        idle: RefCell::new(if args.each { Vec::new() } else { vec![LineHandler::start(&args.handler, ack)?] }),
         is_told: RefCell::default(),
         watchdog: Watchdog::default(),
     };
@@ -141,10 +146,23 @@ async fn create(connection: &Connection, args: &WorkArgs, name: &str) -> anyhow:
     if max_receives.is_some_and(|receives| receives > 1_000) {
         return Err(Failure::usage("--retries must be at most 999 for a queue").into());
     }
-    let (queues, settings) = (connection.client().queues(), QueueSettings { max_receives, visibility_ms: None });
-    let creating = queues.create(name, &args.stream, settings, group_start(args.from));
+    let queues = connection.client().queues();
+    let creating = queues.create_with(CreateQueueRequest {
+        queue: name.to_owned(),
+        stream_name: args.stream.to_string(),
+        settings: Some(QueueSettings { max_receives, visibility_ms: None }),
+        start: Some(wire::to_group_start(group_start(args.from))),
+        if_missing: true,
+        ..CreateQueueRequest::default()
+    });
     match connection.wait(format!("looking for the queue `{name}`"), creating).await {
-        Ok(queue) => {
+        Ok((queue, existed)) => {
+            if !existed && matches!(group_start(args.from), GroupStart::TrimHorizon) {
+                tell(&format!(
+                    "created the queue `{name}`, which starts at the oldest record; if it replaces a deleted queue, \
+                     finished jobs will run again"
+                ));
+            }
             let has = queue.settings.unwrap_or_default().max_receives();
             if let Some(wanted) = max_receives.filter(|wanted| *wanted != has) {
                 tell(&format!(
