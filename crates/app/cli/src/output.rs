@@ -57,7 +57,7 @@ impl Listing {
 
     /// An object a line.
     fn lines(&self) -> String {
-        self.objects.iter().map(|object| format!("{object}\n")).collect()
+        self.objects.iter().map(json_line).collect()
     }
 
     /// Widths of the columns that fit into `room` characters, or of all columns without a bound.
@@ -113,10 +113,33 @@ fn chars(text: &str) -> usize {
     text.chars().count()
 }
 
+/// Whether a terminal may act on a character instead of showing it. That includes changes of the text direction.
+pub fn is_control(character: char) -> bool {
+    character.is_control() && character != '\t'
+        || matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// A value as one line of JSON. It also escapes the control characters that JSON allows in strings.
+pub fn json_line(value: &Value) -> String {
+    let line = value.to_string() + "\n";
+    if line.is_ascii() && !line.contains('\u{7f}') {
+        return line;
+    }
+    let mut escaped = String::with_capacity(line.len());
+    for character in line.chars() {
+        if character != '\n' && is_control(character) {
+            escaped += &format!("\\u{:04x}", u32::from(character));
+        } else {
+            escaped.push(character);
+        }
+    }
+    escaped
+}
+
 /// One thing and its facts: a fact a line for people, one object for programs.
 pub fn print_facts(format: Format, facts: &[(&str, String)], object: &Value) -> std::io::Result<()> {
     print_text(&match format {
-        Format::Json => format!("{object}\n"),
+        Format::Json => json_line(object),
         Format::Table => render_facts(facts, terminal_width()),
     })
 }
@@ -211,6 +234,17 @@ mod tests {
     #[test]
     fn programs_get_one_object_a_line() {
         assert_eq!(listing().lines(), "{\"name\":\"orders\",\"shards\":4}\n{\"name\":\"a\",\"shards\":16}\n");
+    }
+
+    #[test]
+    fn json_has_no_raw_control_characters_and_keeps_its_value() {
+        for character in '\0'..'\u{2100}' {
+            let text = format!("\\{character}");
+            let value = json!({ &text: &text });
+            let line = json_line(&value);
+            assert!(!line.strip_suffix('\n').unwrap().contains(is_control), "{line:?}");
+            assert_eq!(serde_json::from_str::<Value>(&line).unwrap(), value);
+        }
     }
 
     #[test]

@@ -10,6 +10,7 @@ use thalweg_types::AttributeFields;
 
 use super::template::Template;
 use crate::human;
+use crate::output::{is_control, json_line};
 
 /// How to print records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -56,7 +57,7 @@ impl Printer {
 fn render(form: Form, record: &UserRecord, out: &mut Vec<u8>) {
     match form {
         Form::Raw => out.extend_from_slice(&record.data),
-        Form::Json => out.extend_from_slice(object(record).to_string().as_bytes()),
+        Form::Json => return out.extend_from_slice(json_line(&object(record)).as_bytes()),
         Form::Text => {
             let (time, shard, key) =
                 (human::instant(record.arrived), record.shard, record.partition_key.escape_debug());
@@ -69,12 +70,6 @@ fn render(form: Form, record: &UserRecord, out: &mut Vec<u8>) {
         }
     }
     out.push(b'\n');
-}
-
-/// Those that change the direction of the following text count too.
-fn is_control(character: char) -> bool {
-    character.is_control() && character != '\t'
-        || matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// Data as text, with control characters escaped so that they have no effect on the terminal.
@@ -152,6 +147,11 @@ mod tests {
         assert_eq!((text["data"].as_str(), text["partition_key"].as_str()), (Some("hi"), Some("k")));
         let bytes: Value = serde_json::from_str(&printed(Form::Json, b"\xff\x00")).unwrap();
         assert_eq!(bytes["data_base64"], "/wA=");
+    }
+
+    #[test]
+    fn json_escapes_what_a_terminal_would_act_on() {
+        assert!(printed(Form::Json, "é\u{9b}\u{7f}\u{202e}".as_bytes()).contains(r"é\u009b\u007f\u202e"));
     }
 
     #[test]
