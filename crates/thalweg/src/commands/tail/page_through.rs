@@ -11,8 +11,8 @@ use std::time::Duration;
 use futures::{StreamExt, TryStreamExt};
 use thalweg_client::call::CallError;
 use thalweg_client::{
-    Client, HashRange, ListShards, Position, ReadError, ReadOptions, Reason, ShardDescription, ShardId, StreamId,
-    StreamName, WireError,
+    Client, ConsumeError, HashRange, ListShards, Position, ReadError, ReadOptions, Reason, ShardDescription, ShardId,
+    StreamId, StreamName, WireError,
 };
 use thalweg_types::UnixMillis;
 
@@ -33,8 +33,9 @@ pub(super) async fn run(
     mut printer: Printer,
     now: UnixMillis,
 ) -> anyhow::Result<()> {
-    let incarnation = Some(client.streams().describe(&args.stream).await?.id);
-    let options = ReadOptions { incarnation, ..ReadOptions::default() };
+    let incarnation = client.streams().describe(&args.stream).await?.id;
+    let options = ReadOptions { incarnation: Some(incarnation), ..ReadOptions::default() };
+    let pages = client.pages(&args.stream, incarnation);
     let mut shards = shards(client, &args.stream, args.shard).await?;
     shards.sort_unstable_by_key(|shard| shard.id);
     let lost_majority = AtomicBool::new(false);
@@ -53,7 +54,9 @@ pub(super) async fn run(
         let mut position = args.from.of_shard(shard.id, now);
         // Nothing follows the newest record, and only a majority knows which it is.
         while (end, position) != (None, Position::Latest) {
-            let page = client.read_page_with_headers(&args.stream, shard.id, position, options).await?;
+            // An empty page below a confirmed end comes from a lagging replica, and is requested again.
+            let page = pages.read_with_headers_up_to(shard.id, position, end.unwrap_or(0), options.max_bytes).await;
+            let page = page.map_err(read_error)?.ok_or_else(|| no_shard(&args.stream, shard.id))?;
             let is_at_end = end.is_some_and(|end| page.next_index >= end);
             let is_last = page.end.is_some() || page.records.is_empty() || is_at_end;
             printer.print(&sieve.pass(page.records, &shard.range))?;
@@ -103,11 +106,22 @@ async fn shards(
     if let Some(wanted) = wanted {
         shards.retain(|shard| shard.id == wanted);
         if shards.is_empty() {
-            let text = format!("stream `{stream}` has no {wanted}");
-            return Err(CallError::Refused(WireError::new(Reason::ShardNotFound, text)));
+            return Err(no_shard(stream, wanted));
         }
     }
     Ok(shards)
+}
+
+/// A refused read has its own exit code and advice.
+fn read_error(error: ConsumeError) -> anyhow::Error {
+    match error {
+        ConsumeError::Refused { shard, error } => ReadError::Refused { shard, error }.into(),
+        other => other.into(),
+    }
+}
+
+fn no_shard(stream: &StreamName, shard: ShardId) -> CallError {
+    CallError::Refused(WireError::new(Reason::ShardNotFound, format!("stream `{stream}` has no {shard}")))
 }
 
 /// The incarnation of a stream that has this shard, and the shard's range.
