@@ -163,7 +163,8 @@ impl Kafka {
         }
     }
 
-    /// Runs a step of a group, which may have no members. Those of a group that an operator has moved are dismissed first.
+    /// Runs a step of a group, which may have no members. They are dismissed first if an operator has moved the group, or
+    /// has recreated one of its topics.
     fn with_group<T>(&self, name: &str, step: impl FnOnce(&mut Group, Now) -> Result<T>) -> Result<T> {
         let catalog = self.parts.node.catalog.borrow().clone();
         let mut tenure = self.coordinator.tenure.lock();
@@ -178,6 +179,7 @@ impl Kafka {
             !tenure.emptied.contains(name) && saved.values().all(|generation| *generation <= tenure.revision);
         if let Some(group) = tenure.groups.get_mut(name) {
             group.follow(generation);
+            group.follow_topics(|topic| Some(catalog.stream(topic)?.id));
             return step(group, now);
         }
         let mut group = Group::new(self.coordinator.memory.clone(), saved);

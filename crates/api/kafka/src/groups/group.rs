@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_memory::{Reservation, Share};
-use thalweg_types::{StreamName, UnixMillis};
+use thalweg_types::{StreamId, StreamName, UnixMillis};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -99,6 +99,8 @@ pub(super) struct Group {
     leader: String,
     /// The generation of the group in each stream that has it.
     stream_generations: BTreeMap<StreamName, u64>,
+    /// The incarnation of each topic to which the offsets of the members refer.
+    incarnations: BTreeMap<StreamName, StreamId>,
     /// All that its members subscribe to.
     topics: BTreeSet<StreamName>,
     memory: Share,
@@ -136,8 +138,18 @@ fn no_memory() -> Failure {
 
 impl Group {
     pub(super) fn new(memory: Share, stream_generations: BTreeMap<StreamName, u64>) -> Group {
-        let (seats, protocol, leader, topics) = Default::default();
-        Group { seats, phase: Phase::Stable, generation: 0, protocol, leader, stream_generations, topics, memory }
+        let (seats, protocol, leader, incarnations, topics) = Default::default();
+        Group {
+            seats,
+            phase: Phase::Stable,
+            generation: 0,
+            protocol,
+            leader,
+            stream_generations,
+            incarnations,
+            topics,
+            memory,
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -165,13 +177,27 @@ impl Group {
     /// Dismisses all members if the group was moved or deleted in a stream. They would overwrite the new position.
     pub(super) fn follow(&mut self, generation_in: impl Fn(&StreamName) -> Option<u64>) {
         if self.stream_generations.iter().any(|(stream, known)| generation_in(stream) != Some(*known)) {
-            std::mem::take(&mut self.seats).values_mut().for_each(|seat| seat.refuse(Code::UnknownMember));
-            self.topics.clear();
-            self.stream_generations.clear();
-            self.generation = self.generation.max(1);
+            self.dismiss();
         }
         let generations = self.topics.iter().filter_map(|stream| Some((stream.clone(), generation_in(stream)?)));
         self.stream_generations.extend(generations);
+    }
+
+    /// Dismisses all members if a topic was deleted and created again. They would continue at their old offsets, because
+    /// these versions of the protocol have no topic ids.
+    pub(super) fn follow_topics(&mut self, incarnation_of: impl Fn(&StreamName) -> Option<StreamId>) {
+        if self.incarnations.iter().any(|(topic, known)| incarnation_of(topic).is_some_and(|id| id != *known)) {
+            self.dismiss();
+        }
+        self.incarnations.extend(self.topics.iter().filter_map(|topic| Some((topic.clone(), incarnation_of(topic)?))));
+    }
+
+    fn dismiss(&mut self) {
+        std::mem::take(&mut self.seats).values_mut().for_each(|seat| seat.refuse(Code::UnknownMember));
+        self.topics.clear();
+        self.stream_generations.clear();
+        self.incarnations.clear();
+        self.generation = self.generation.max(1);
     }
 
     /// Adds a member or replaces it, and begins a rebalance unless a static member returns as it was. `has_restarted` is false if it came with its id.
@@ -362,6 +388,7 @@ impl Group {
         self.phase = Phase::Syncing { since: now.at };
         self.topics = self.members().flat_map(|(_, member)| member.topics.iter().cloned()).collect();
         self.stream_generations.retain(|stream, _| self.topics.contains(stream));
+        self.incarnations.retain(|topic, _| self.topics.contains(topic));
         let answers = Vec::from_iter(self.seats.keys().map(|id| self.joined(id)));
         for (seat, joined) in self.seats.values_mut().zip(answers) {
             seat.heard = now.at;
