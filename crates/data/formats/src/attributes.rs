@@ -1,7 +1,9 @@
-//! The headers and the producer's time of a record, in JSON and in the columns of a file or a query.
+//! The headers, the producer's time and the Kafka key of a record, in JSON and in the columns of a file or a query.
+
+use std::borrow::Cow;
 
 use base64_simd::STANDARD as BASE64;
-use thalweg_types::{AttributeFields, AttributeView, Attributes, HeaderFields};
+use thalweg_types::{AttributeFields, AttributeView, Attributes, HeaderFields, OriginalKey};
 
 use crate::{ColumnType, data_text};
 
@@ -12,17 +14,21 @@ pub enum AttributeColumn {
     Headers,
     /// `_producer_time`: the time of [`producer_micros`].
     ProducerTime,
+    /// `_tombstone`: whether the value of a Kafka record was null.
+    Tombstone,
 }
 
 impl AttributeColumn {
     /// All of them, in the order of a file.
-    pub const ALL: [AttributeColumn; 2] = [AttributeColumn::Headers, AttributeColumn::ProducerTime];
+    pub const ALL: [AttributeColumn; 3] =
+        [AttributeColumn::Headers, AttributeColumn::ProducerTime, AttributeColumn::Tombstone];
 
     /// The name of the column.
     pub const fn name(self) -> &'static str {
         match self {
             AttributeColumn::Headers => "_headers",
             AttributeColumn::ProducerTime => "_producer_time",
+            AttributeColumn::Tombstone => "_tombstone",
         }
     }
 
@@ -31,6 +37,7 @@ impl AttributeColumn {
         match self {
             AttributeColumn::Headers => "_record_headers",
             AttributeColumn::ProducerTime => "_record_producer_time",
+            AttributeColumn::Tombstone => "_record_tombstone",
         }
     }
 
@@ -39,6 +46,7 @@ impl AttributeColumn {
         match self {
             AttributeColumn::Headers => ColumnType::String,
             AttributeColumn::ProducerTime => ColumnType::Timestamp,
+            AttributeColumn::Tombstone => ColumnType::Boolean,
         }
     }
 
@@ -47,8 +55,23 @@ impl AttributeColumn {
         match self {
             AttributeColumn::Headers => attributes.headers().next().is_some(),
             AttributeColumn::ProducerTime => producer_micros(attributes).is_some(),
+            AttributeColumn::Tombstone => attributes.marks().is_tombstone,
         }
     }
+}
+
+/// The key that the producer gave; `None` for Kafka's null key. The partition key may be only a stand-in for it.
+pub fn key_bytes<'r>(partition_key: &'r str, attributes: AttributeView<'r>) -> Option<&'r [u8]> {
+    match attributes.marks().key {
+        OriginalKey::PartitionKey => Some(partition_key.as_bytes()),
+        OriginalKey::Null => None,
+        OriginalKey::Binary(key) => Some(key),
+    }
+}
+
+/// The value of the column `_key`: [`key_bytes`] as [`data_text`] writes them.
+pub fn key_text<'r>(partition_key: &'r str, attributes: AttributeView<'r>) -> Option<Cow<'r, str>> {
+    key_bytes(partition_key, attributes).map(data_text)
 }
 
 /// The members that attributes add to the JSON object of their record.
@@ -81,7 +104,7 @@ pub fn producer_micros(attributes: AttributeView<'_>) -> Option<i64> {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use thalweg_types::{Header, Marks, OriginalKey};
+    use thalweg_types::{Header, Marks};
 
     use super::*;
 

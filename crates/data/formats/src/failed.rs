@@ -43,7 +43,7 @@ pub struct FailedRecord {
 #[derive(Debug, thiserror::Error)]
 pub enum FailedRecordError {
     /// It is not JSON of this form.
-    #[error("the line is none of an error output: {0}")]
+    #[error("the line is not an error output entry: {0}")]
     Form(#[from] serde_json::Error),
     /// Its data is damaged.
     #[error("`rawData` is not base64, so the record cannot be read")]
@@ -186,7 +186,7 @@ mod tests {
     fn another_line_is_refused() {
         let refused = |line: &str| FailedRecord::from_line(line.as_bytes()).unwrap_err().to_string();
         assert!(refused("{\"a\": 1}").contains("missing field `rawData`"));
-        assert!(refused("hello").contains("none of an error output"));
+        assert!(refused("hello").contains("not an error output entry"));
         assert!(refused("{\"rawData\": \"?\"}").contains("not base64"));
     }
 

@@ -27,7 +27,9 @@ mod schema;
 mod table_writer;
 mod value;
 
-pub use attributes::{AttributeColumn, attribute_fields, header_text, headers_json, producer_micros};
+pub use attributes::{
+    AttributeColumn, attribute_fields, header_text, headers_json, key_bytes, key_text, producer_micros,
+};
 pub use choice::ChoiceError;
 pub use content::{
     Compression, DecodeError, Decompress, Extract, Format, ObjectRecord, ObjectWriter, Split, Unpack, UnpackError,
@@ -37,10 +39,10 @@ pub use failed::{FailedRecord, FailedRecordError};
 pub use names::{NameFacts, Prefix, PrefixError, PrefixKind, TimeZoneError, object_name, short_object_name, time_zone};
 pub use parquet_writer::{ParquetCompression, ParquetOptions, ParquetWriter};
 pub use partition::{FolderRules, SelectError, Selector, SelectorError, partition_value};
-pub use rows::{Matching, Picked, Picker, Scalar, Unfit, data_text, member};
+pub use rows::{Matching, Picked, Picker, Scalar, Unfit, Unmapped, data_text, member};
 pub use schema::{
     Column, ColumnType, Field, FieldType, Inference, KeptColumns, Numbers, REST, RecordColumn, Schema, SchemaError,
     column_name, format_columns, infer, parse_columns, widen_columns,
 };
 pub use table_writer::{ColumnFacts, TableFile, TableWriter};
-pub use value::{Json, Number, TimeColumn, TimeMisfit};
+pub use value::{Json, Number, TimeColumn, TimeMisfit, TimeUnit};

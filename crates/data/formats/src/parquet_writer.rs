@@ -10,9 +10,9 @@ use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::types::TypePtr;
 use serde::{Deserialize, Serialize};
 
-use crate::rows::{Cell, Columns, Leaf, Matching, Place, Unfit};
-use crate::schema::{RecordColumn, Schema, message};
-use crate::{AttributeColumn, ObjectRecord, headers_json, producer_micros};
+use crate::rows::{Cell, Columns, Leaf, Matching, Place, RowBuffer, Unfit, Unmapped};
+use crate::schema::{ColumnType, Field, RecordColumn, Schema, message};
+use crate::{AttributeColumn, ObjectRecord, TimeUnit, headers_json, key_bytes, key_text, producer_micros};
 
 /// Records of this length together form a row group, which a reader can skip as a whole.
 const GROUP_BYTES: usize = 64 * 1024 * 1024;
@@ -46,6 +46,18 @@ pub struct ParquetOptions {
     pub matching: Matching,
     /// The file of a table drops fractions of a microsecond too, as other files always do.
     pub cut_times: bool,
+    /// The unit of numbers in date and timestamp columns. Without one, it is [inferred](TimeUnit::infer).
+    pub time_unit: Option<TimeUnit>,
+    /// A record with an [unmapped](Unmapped) field does not fit.
+    pub refuse_unmapped: bool,
+    /// The dotted paths of fields that never count as unmapped, with all fields within them.
+    pub ignored_fields: Vec<String>,
+    /// In a `binary` column, a string of `\x` and hex digits stands for those bytes.
+    pub hex_bytes: bool,
+    /// The types of a table were inferred, so a value that one of them would change goes to `_rest`, if that exists.
+    pub is_inferred: bool,
+    /// The ids of the fields whose values never go to `_rest`: partition sources, and columns that a user declared.
+    pub partition_sources: Vec<i32>,
     /// Repeated values are not kept in a dictionary.
     pub no_dictionary: bool,
     /// Pages of version 2 of the format.
@@ -56,6 +68,12 @@ pub struct ParquetOptions {
     pub row_group_bytes: Option<usize>,
 }
 
+impl ParquetOptions {
+    pub(crate) fn may_divert(&self, field: &Field) -> bool {
+        !field.is_required && !self.partition_sources.contains(&field.id)
+    }
+}
+
 impl From<ParquetCompression> for ParquetOptions {
     fn from(compression: ParquetCompression) -> ParquetOptions {
         ParquetOptions { compression, ..ParquetOptions::default() }
@@ -64,7 +82,7 @@ impl From<ParquetCompression> for ParquetOptions {
 
 /// Writes records into one Parquet file. The caller decides when the object is large enough.
 pub struct ParquetWriter {
-    pub(crate) columns: Columns,
+    pub(crate) columns: RowBuffer,
     record_columns: Vec<(RecordColumn, Leaf)>,
     attribute_columns: Vec<(AttributeColumn, Leaf)>,
     file: SerializedFileWriter<Vec<u8>>,
@@ -84,10 +102,11 @@ impl ParquetWriter {
     pub fn new(schema: &Schema, options: impl Into<ParquetOptions>) -> Self {
         let options = options.into();
         let message = message(schema).expect("the schema has been checked");
-        let columns = Columns::new(schema.columns(), (!schema.is_inferred).then_some(&options.matching));
-        let leaf = |column: &RecordColumn| (*column, Leaf::new(&column.kind()));
+        let columns = Columns::of_schema(schema, &options);
+        let leaf = |column: &RecordColumn| (*column, Leaf::new(&column.kind(), &options));
         let record_columns = schema.record_columns().iter().map(leaf).collect();
-        let attribute_columns = schema.attribute_columns.iter().map(|(it, _)| (*it, Leaf::new(&it.kind()))).collect();
+        let attribute_columns =
+            schema.attribute_columns.iter().map(|(it, _)| (*it, Leaf::new(&it.kind(), &options))).collect();
         ParquetWriter { attribute_columns, ..ParquetWriter::of_columns(message, columns, record_columns, &options) }
     }
 
@@ -110,7 +129,7 @@ impl ParquetWriter {
             .set_data_page_size_limit(options.page_bytes.unwrap_or(PAGE_BYTES))
             .build();
         ParquetWriter {
-            columns,
+            columns: RowBuffer::new(columns, options),
             record_columns,
             attribute_columns: Vec::new(),
             file: SerializedFileWriter::new(Vec::new(), message, Arc::new(properties)).expect(IN_MEMORY),
@@ -124,29 +143,50 @@ impl ParquetWriter {
 
     /// Adds a record of JSON. Each object in it becomes a row. A record that does not fit leaves no trace.
     pub fn add(&mut self, record: &ObjectRecord<'_>) -> Result<(), Unfit> {
-        let rows = self.columns.add_record(record.data, self.rows_max(record))?;
+        let is_tombstone = record.attributes.marks().is_tombstone;
+        let data = match record.data {
+            [] if is_tombstone && self.has_column(AttributeColumn::Tombstone) => b"{}",
+            [] if is_tombstone => return Err(Unfit::Tombstone),
+            data => data,
+        };
+        let requires_key = |(column, leaf): &(RecordColumn, Leaf)| *column == RecordColumn::Key && leaf.is_required();
+        if self.record_columns.iter().any(requires_key) && key_bytes(record.partition_key, record.attributes).is_none()
+        {
+            return Err(Unfit::of_required().within(RecordColumn::Key.name()));
+        }
+        let rows = self.columns.add_record(data, self.rows_max(record))?;
         for (column, leaf) in &mut self.record_columns {
-            std::iter::repeat_n(cell(*column, record), rows).for_each(|cell| leaf.push(cell, Default::default()));
+            std::iter::repeat_n(cell(*column, &leaf.kind, record), rows).for_each(|cell| leaf.push_optional(cell));
         }
         for (column, leaf) in &mut self.attribute_columns {
             let cell = match column {
                 AttributeColumn::Headers => headers_json(record.attributes).map(Cell::text),
                 AttributeColumn::ProducerTime => producer_micros(record.attributes).map(Cell::Int64),
+                AttributeColumn::Tombstone => Some(Cell::Boolean(is_tombstone)),
             };
             std::iter::repeat_n(cell, rows).for_each(|cell| leaf.push_optional(cell));
         }
         self.group_rows += rows;
         self.records += 1;
         self.raw_bytes += record.data.len();
-        self.group_bytes += record.data.len();
+        self.group_bytes += data.len();
         if self.group_bytes >= self.group_bytes_max {
             self.write_group();
         }
         Ok(())
     }
 
+    /// The fields of the added records that filled no column.
+    pub fn unmapped(&mut self) -> &Unmapped {
+        self.columns.unmapped()
+    }
+
+    fn has_column(&self, wanted: AttributeColumn) -> bool {
+        self.attribute_columns.iter().any(|(column, _)| *column == wanted)
+    }
+
     fn rows_max(&self, record: &ObjectRecord<'_>) -> usize {
-        let has_column = self.attribute_columns.iter().any(|(column, _)| *column == AttributeColumn::Headers);
+        let has_column = self.has_column(AttributeColumn::Headers);
         let has_headers = has_column && AttributeColumn::Headers.is_filled_by(record.attributes);
         let repeated_bytes = if has_headers { record.attributes.bytes().len() } else { 0 };
         (REPETITION_MAX * (record.data.len() + repeated_bytes)).checked_div(repeated_bytes).unwrap_or(usize::MAX)
@@ -197,13 +237,16 @@ impl ParquetWriter {
     }
 }
 
-fn cell(column: RecordColumn, record: &ObjectRecord<'_>) -> Cell {
-    match column {
+fn cell(column: RecordColumn, kind: &ColumnType, record: &ObjectRecord<'_>) -> Option<Cell> {
+    Some(match column {
         RecordColumn::Time => Cell::Int64(i64::try_from(record.arrived.0).unwrap_or(i64::MAX).saturating_mul(1_000)),
-        RecordColumn::Key => Cell::text(record.partition_key.to_owned()),
+        RecordColumn::Key if *kind == ColumnType::Binary => {
+            Cell::Bytes(key_bytes(record.partition_key, record.attributes)?.to_vec().into())
+        }
+        RecordColumn::Key => Cell::text(key_text(record.partition_key, record.attributes)?.into_owned()),
         RecordColumn::Shard => Cell::text(record.shard.to_string()),
         RecordColumn::Seq => Cell::text(record.sequence_number.to_owned()),
-    }
+    })
 }
 
 #[cfg(test)]

@@ -3,10 +3,10 @@
 use parquet::file::reader::{FileReader, SerializedFileReader};
 use proptest::prelude::*;
 use serde_json::{Value, json};
-use thalweg_types::{AttributeView, ShardId, UnixMillis};
+use thalweg_types::{AttributeView, Attributes, Marks, OriginalKey, ShardId, UnixMillis};
 
 use super::*;
-use crate::schema::{ColumnType, Inference, KeptColumns};
+use crate::schema::{ColumnType, Field, FieldType, Inference, KeptColumns};
 
 fn schema(columns: &str, record_columns: &[RecordColumn]) -> Schema {
     let ColumnType::Struct(columns) = format!("struct<{columns}>").parse().unwrap() else { unreachable!() };
@@ -62,8 +62,8 @@ fn records_become_rows_with_all_types() {
         let nulls = "{s: null, b: null, i: null, l: null, d: null, m: null, t: null, day: null";
         let expected = [
             format!(
-                "{{s: \"é\", b: true, i: 1, l: 2, d: 0.5, m: 1.25, t: 2019-08-09 20:20:27.000000 +00:00, \
-                 day: 2019-08-09, tags: [\"x\", null, \"y\"], o: {{a: 1, list: [{{x: 1}}, {{x: 2}}]}}, {record_columns}"
+                "{{s: \"é\", b: true, i: 1, l: 2, d: 0.5, m: 1.25, t: 2019-08-09 20:20:27.000000 +00:00, day: \
+                 2019-08-09, tags: [\"x\", null, \"y\"], o: {{a: 1, list: [{{x: 1}}, {{x: 2}}]}}, {record_columns}"
             ),
             format!("{nulls}, tags: [], o: {{a: null, list: []}}, {record_columns}"),
             format!("{nulls}, tags: null, o: {{a: null, list: [null, {{x: null}}]}}, {record_columns}"),
@@ -89,12 +89,12 @@ fn a_record_that_does_not_fit_is_left_out_as_a_whole() {
     assert_eq!(
         failures,
         [
-            "DataFormatConversion.MalformedData column `b` is int, and the record has \"x\" there",
-            "DataFormatConversion.MalformedData column `a` is int, and the record has \"y\" there",
-            "DataFormatConversion.MalformedData column `a` is array<int>, and the record has 7 there",
+            "DataFormatConversion.MalformedData column `b` is int, but the record has \"x\"",
+            "DataFormatConversion.MalformedData column `a` is int, but the record has \"y\"",
+            "DataFormatConversion.MalformedData column `a` is array<int>, but the record has 7",
             "DataFormatConversion.ParseError the record is not JSON: expected value at line 1 column 1",
-            "DataFormatConversion.MalformedData the record is an array, and only a JSON object has columns",
-            "DataFormatConversion.MalformedData the record is empty, and only a JSON object has columns",
+            "DataFormatConversion.MalformedData the record is an array, but a row requires a JSON object",
+            "DataFormatConversion.MalformedData the record is empty, but a row requires a JSON object",
         ]
     );
     assert_eq!(rows(file), ["{a: [1, 2], b: 1}", "{a: [8], b: 4}"]);
@@ -232,4 +232,88 @@ fn large_headers_are_not_repeated_in_thousands_of_rows() {
     assert_eq!(add(10_000), Err(Unfit::Rows { rows: 10_000, rows_max: 138 }));
     assert_eq!(add(64), Ok(()));
     assert_eq!(rows(writer.finish().concat().into()).len(), 64);
+}
+
+#[test]
+fn an_ambiguous_number_is_a_time_only_with_a_unit() {
+    let schema = schema("at:timestamp", &[]);
+    let never = record(br#"{"at":253402214400000}"#);
+    let refusal = ParquetWriter::new(&schema, ParquetOptions::default()).add(&never).unwrap_err().to_string();
+    assert!(refusal.contains("--time-unit"), "{refusal}");
+    let options = ParquetOptions { time_unit: Some(TimeUnit::Milliseconds), ..Default::default() };
+    let mut writer = ParquetWriter::new(&schema, options);
+    writer.add(&never).unwrap();
+    assert_eq!(rows(writer.finish().concat().into()), ["{at: 9999-12-31 00:00:00.000000 +00:00}"]);
+}
+
+#[test]
+fn unmapped_fields_are_counted_or_refused_at_every_level() {
+    let schema = schema("id:int,items:array<struct<sku:int>>,meta:struct<a:int>", &[]);
+    let ignored_fields = vec!["meta".to_owned(), "items.note".to_owned()];
+    let options = ParquetOptions { ignored_fields, ..Default::default() };
+    let records = [
+        r#"{"ID":1,"gone":null,"meta":{"b":1},"items":[{"note":1}]}"#,
+        r#"{"id":2,"sum":5,"items":[{"size":1},{"size":2}]}"#,
+        r#"{"id":3,"sum":5} {"sum":6}"#,
+        r#"{"id":"refused","other":1}"#,
+    ];
+    let add_all = |writer: &mut ParquetWriter| records.map(|data| writer.add(&record(data.as_bytes())).is_ok());
+    let mut writer = ParquetWriter::new(&schema, options.clone());
+    assert_eq!(add_all(&mut writer), [true, true, true, false]);
+    let fields = [("items.size".to_owned(), 1), ("sum".to_owned(), 2)].into();
+    assert_eq!(writer.unmapped(), &Unmapped { records: 2, fields });
+
+    let mut writer = ParquetWriter::new(&schema, ParquetOptions { refuse_unmapped: true, ..options });
+    assert_eq!(add_all(&mut writer), [true, false, false, false]);
+    assert_eq!(rows(writer.finish().concat().into()).len(), 1);
+}
+
+#[test]
+fn tombstones_null_keys_and_binary_keys_are_visible() {
+    let marked = |key, is_tombstone| Attributes::new(Marks { key, is_tombstone, ..Marks::default() }, []).unwrap();
+    let attributes = [marked(OriginalKey::Null, false), marked(OriginalKey::Binary(b"\0\xff"), true)];
+    let schema = schema("a:int", &[RecordColumn::Key]).with_attributes_of(attributes.iter().map(Attributes::view));
+    let mut writer = ParquetWriter::new(&schema, ParquetOptions { row_group_bytes: Some(1), ..Default::default() });
+    writer.add(&ObjectRecord { attributes: attributes[0].view(), ..record(br#"{"a":1}"#) }).unwrap();
+    writer.add(&ObjectRecord { attributes: attributes[1].view(), ..record(b"") }).unwrap();
+    let expected = ["{a: 1, _key: null, _tombstone: false}", r#"{a: null, _key: "\x00ff", _tombstone: true}"#];
+    assert_eq!(rows(writer.finish().concat().into()), expected);
+}
+
+#[test]
+fn declared_types_are_kept_and_refuse_no_record() {
+    let records = [r#"{"b":"\\x00ff","d":"2026-01-02","m":{"k":1},"x":"NaN"}"#, r#"{"d":"infinity"}"#];
+    let mut inference = Inference::of(records.map(str::as_bytes));
+    let declared = schema("b:binary,d:date,m:map<string,int>,n:decimal(9,2),x:double", &[]);
+    inference.declare(declared.columns());
+    let kept = inference.widen(&KeptColumns::default(), &[]);
+    assert_eq!(inference.widen(&kept, &[]), kept);
+    assert_eq!(kept.schema(&[]).columns()[..5], *declared.columns());
+    let mut writer = ParquetWriter::new(&kept.schema(&[]), ParquetOptions { hex_bytes: true, ..Default::default() });
+    records.iter().for_each(|data| writer.add(&record(data.as_bytes())).unwrap());
+    let expected = [
+        r#"{b: [0, 255], d: 2026-01-02, m: {"k" -> 1}, n: null, x: NaN, _rest: null}"#,
+        r#"{b: null, d: null, m: null, n: null, x: null, _rest: "{"d":"infinity"}"}"#,
+    ];
+    assert_eq!(rows(writer.finish().concat().into()), expected);
+}
+
+#[test]
+fn a_table_inferred_from_its_first_record_stores_later_ones_unchanged() {
+    let first = br#"{"day":"2026-01-02","id":1,"mag":2,"none":null,"zip":10115}"#;
+    let later = br#"{"day":"soon","id":9007199254740993,"mag":2.5,"zip":"01067"}"#;
+    let columns = Inference::of([&first[..]]).extend_inferred(Vec::new());
+    let columns = Inference::of([&later[..]]).extend_inferred(columns);
+    let field =
+        |(id, crate::Column { name, kind })| Field { id, name, is_required: false, kind: FieldType::Plain(kind) };
+    let fields: Vec<Field> = (1..).zip(columns).map(field).collect();
+    let options = ParquetOptions { is_inferred: true, ..Default::default() };
+    let mut writer = crate::TableWriter::new(&fields, &options);
+    writer.add(&record(later)).unwrap();
+    assert_eq!(writer.unmapped().fields, [("zip".to_owned(), 1)].into());
+    let expected = r#"{day: "soon", id: 9007199254740993, mag: 2.5, zip: null, _rest: "{"zip":"01067"}"}"#;
+    assert_eq!(rows(writer.finish().unwrap().content.concat().into()), [expected]);
+
+    let by_zip = ParquetOptions { partition_sources: vec![4], ..options };
+    assert!(crate::TableWriter::new(&fields, &by_zip).check(later).is_err());
 }

@@ -9,7 +9,7 @@ use parquet::file::statistics::Statistics;
 
 use crate::rows::{Columns, Leaf};
 use crate::schema::table_message;
-use crate::{Field, ObjectRecord, ParquetOptions, ParquetWriter, RecordColumn, Unfit};
+use crate::{Field, ObjectRecord, ParquetOptions, ParquetWriter, RecordColumn, Unfit, Unmapped};
 
 /// Parquet shortens longer bounds where it can.
 const BOUND_BYTES_MAX: usize = 64;
@@ -47,11 +47,11 @@ struct Bound {
 }
 
 impl TableWriter {
-    /// A file without records. A field with the name of a [`RecordColumn`] must have its type.
+    /// A file without records. A field with the name of a [`RecordColumn`] must have its type; `_key` may be binary.
     pub fn new(fields: &[Field], options: &ParquetOptions) -> TableWriter {
         let (mut filled, own): (Vec<Field>, Vec<Field>) =
             fields.iter().cloned().partition(|field| RecordColumn::named(&field.name).is_none());
-        let columns = Columns::of_fields(&filled, options);
+        let columns = Columns::of_fields(&filled, options, "");
         let leaf = |field: &Field| Some((RecordColumn::named(&field.name)?, Leaf::of_field(field, options)));
         let record_columns = own.iter().filter_map(leaf).collect();
         filled.extend(own);
@@ -62,6 +62,11 @@ impl TableWriter {
     /// See [`ParquetWriter::add`].
     pub fn add(&mut self, record: &ObjectRecord<'_>) -> Result<(), Unfit> {
         self.0.add(record)
+    }
+
+    /// See [`ParquetWriter::unmapped`].
+    pub fn unmapped(&mut self) -> &Unmapped {
+        self.0.unmapped()
     }
 
     /// Whether a record would fit.

@@ -22,7 +22,7 @@ pub enum DecodeError {
         reason: String,
     },
     /// The content is longer than the caller takes.
-    #[error("the object has more than {bytes_max} bytes without its compression")]
+    #[error("the decompressed object exceeds the maximum of {bytes_max} bytes")]
     TooLong {
         /// The bound.
         bytes_max: usize,
@@ -37,7 +37,7 @@ pub fn decompress(object: &[u8], compression: Compression, bytes_max: usize) -> 
         Compression::Zstd => zstd::Decoder::with_buffer(object).and_then(|zstd| read_all(zstd, bytes_max)),
         Compression::Snappy => match object.strip_prefix(&XERIAL_HEADER) {
             Some(blocks) => snappy_blocks(blocks, bytes_max),
-            None => Err(io::Error::other("it does not begin like a stream of snappy-java")),
+            None => Err(io::Error::other("the snappy-java header is missing")),
         },
         Compression::HadoopSnappy => hadoop_blocks(object, bytes_max),
         Compression::Zip => unzip(object, bytes_max),
@@ -100,18 +100,19 @@ fn length(rest: &[u8]) -> io::Result<(usize, &[u8])> {
 
 /// The first file of an archive.
 fn unzip(archive: &[u8], bytes_max: usize) -> io::Result<Vec<u8>> {
-    let file = archive.strip_prefix(&FILE_SIGNATURE).ok_or_else(|| io::Error::other("it begins with no file"))?;
+    let file =
+        archive.strip_prefix(&FILE_SIGNATURE).ok_or_else(|| io::Error::other("the ZIP file header is missing"))?;
     let (facts, rest) = file.split_first_chunk::<26>().ok_or_else(ends_early)?;
     let number = |at: usize| u16::from_le_bytes([facts[at], facts[at + 1]]);
     if number(4) != DEFLATED {
-        return Err(io::Error::other("its file is not deflated"));
+        return Err(io::Error::other("the archived file does not use deflate compression"));
     }
     let names = usize::from(number(22)) + usize::from(number(24));
     read_all(DeflateDecoder::new(rest.get(names..).ok_or_else(ends_early)?), bytes_max)
 }
 
 fn ends_early() -> io::Error {
-    io::Error::other("it ends too early")
+    io::Error::other("the data is truncated")
 }
 
 #[cfg(test)]

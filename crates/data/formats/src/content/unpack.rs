@@ -63,16 +63,18 @@ pub enum UnpackError {
     #[error("the record is not {0}, or it is damaged: {1}")]
     Damaged(Compression, String),
     /// Its content is longer than the caller allows.
-    #[error("the record has more than {0} bytes without its compression: send smaller ones")]
+    #[error("the decompressed record exceeds the maximum of {0} bytes: send smaller records")]
     TooLong(usize),
     /// It lacks the envelope.
-    #[error("the record is none of CloudWatch Logs: it needs `messageType`, and `logEvents` with a `message` each")]
+    #[error(
+        "the record is not a CloudWatch Logs message: it needs `messageType`, and `logEvents` with a `message` each"
+    )]
     NoEnvelope,
     /// It cannot be split.
-    #[error("the record is no series of JSON values: {0}")]
+    #[error("the record is not a sequence of JSON values: {0}")]
     NoJson(String),
     /// It has too many parts.
-    #[error("the record has more than {} parts: send smaller ones", Unpack::PARTS_MAX)]
+    #[error("the record has more than {} parts: send smaller records", Unpack::PARTS_MAX)]
     TooManyParts,
 }
 
@@ -182,7 +184,7 @@ impl FromStr for Decompress {
     type Err = ChoiceError;
 
     fn from_str(given: &str) -> Result<Self, ChoiceError> {
-        choice::parse("way to decompress", given, &[Decompress::Gzip, Decompress::Auto], Self::name)
+        choice::parse("decompression method", given, &[Decompress::Gzip, Decompress::Auto], Self::name)
     }
 }
 
@@ -199,7 +201,7 @@ impl FromStr for Extract {
     type Err = ChoiceError;
 
     fn from_str(given: &str) -> Result<Self, ChoiceError> {
-        choice::parse("kind of envelope", given, &[Extract::CloudwatchLogs], Self::name)
+        choice::parse("supported envelope", given, &[Extract::CloudwatchLogs], Self::name)
     }
 }
 
@@ -223,7 +225,7 @@ impl FromStr for Split {
             ("lines", _) => Ok(Split::Delimiter(b"\n".to_vec())),
             (_, Some(delimiter)) if !delimiter.is_empty() => Ok(Split::Delimiter(delimiter)),
             _ => Err(ChoiceError {
-                setting: "way to split records",
+                setting: "record splitting method",
                 given: given.chars().take(64).collect(),
                 words: vec!["json", "lines", "base64:DELIMITER"],
             }),

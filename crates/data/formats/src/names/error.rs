@@ -60,7 +60,7 @@ pub enum PrefixError {
         key: String,
     },
     /// The prefix is too long.
-    #[error("a prefix has at most {chars_max} characters")]
+    #[error("the prefix exceeds the maximum of {chars_max} characters")]
     TooLong {
         /// The bound.
         chars_max: usize,
@@ -82,16 +82,16 @@ impl PrefixError {
             }
             PrefixError::Value { kind: PrefixKind::Records, .. } => {
                 "use `!{firehose:random-string}`, or a pattern such as `!{timestamp:yyyy/MM/dd}`; \
-                 `!{firehose:error-output-type}` is for the prefix of errors"
+                 `!{firehose:error-output-type}` is only valid in the error prefix"
                     .to_owned()
             }
             PrefixError::Pattern { .. } => format!(
-                "a pattern may have the letters {LETTERS}, as in `yyyy-MM-dd'T'HH`; put other letters in single quotes"
+                "a pattern supports the letters {LETTERS}, as in `yyyy-MM-dd'T'HH`; put other letters in single quotes"
             ),
             PrefixError::ErrorsMissing => {
-                "add a prefix for errors, such as `errors/!{firehose:error-output-type}/`".to_owned()
+                "add an error prefix, such as `errors/!{firehose:error-output-type}/`".to_owned()
             }
-            PrefixError::KeyOfErrors { .. } => "remove it: a record with an error may have no such key".to_owned(),
+            PrefixError::KeyOfErrors { .. } => "remove it: a failed record may not have that key".to_owned(),
             PrefixError::TooLong { .. } => "shorten it".to_owned(),
         }
     }

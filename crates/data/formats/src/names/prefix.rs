@@ -259,10 +259,7 @@ mod tests {
         assert_eq!(evaluated(&prefix, "Asia/Tokyo", &[]), "2018/08/28/07/");
         assert_eq!(evaluated(&prefix, "america/new_york", &[]), "2018/08/27/18/");
         let error = time_zone("Mars/Base").unwrap_err().to_string();
-        assert_eq!(
-            error,
-            "there is no time zone `Mars/Base`: use a name of the IANA database, such as Europe/Berlin or UTC"
-        );
+        assert_eq!(error, "unknown time zone `Mars/Base`: use an IANA name, such as Europe/Berlin or UTC");
     }
 
     #[test]

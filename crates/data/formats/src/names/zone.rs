@@ -8,7 +8,7 @@ use thalweg_types::visible;
 
 /// There is no time zone of this name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("there is no time zone `{}`: use a name of the IANA database, such as Europe/Berlin or UTC", visible(.given))]
+#[error("unknown time zone `{}`: use an IANA name, such as Europe/Berlin or UTC", visible(.given))]
 pub struct TimeZoneError {
     /// The given name, cut to 64 characters.
     pub given: String,

@@ -7,9 +7,9 @@ use thalweg_types::visible;
 pub enum SelectorError {
     /// It has a part of jq that Thalweg lacks, or is no jq at all.
     #[error(
-        "partition keys cannot be selected by `{}`: use a path such as `.customer.id`, `.items[0]` or `.[\"a b\"]`; \
-         after it, `// \"other\"`, `| tostring`, `| ascii_downcase`, `| ascii_upcase` and `| strftime(\"%Y\")` can \
-         follow", visible(.part)
+        "`{}` is not supported in a partition key query: use a path such as `.customer.id`, `.items[0]` or `.[\"a \
+         b\"]`; after it, `// \"other\"`, `| tostring`, `| ascii_downcase`, `| ascii_upcase` and `| \
+         strftime(\"%Y\")` can follow", visible(.part)
     )]
     Unsupported {
         /// What is not understood, and up to 40 characters after it.
@@ -22,7 +22,7 @@ pub enum SelectorError {
         query: String,
     },
     /// The pattern of `strftime` has no meaning.
-    #[error("strftime cannot write `{}`: {reason}", visible(.pattern))]
+    #[error("invalid strftime pattern `{}`: {reason}", visible(.pattern))]
     TimePattern {
         /// The pattern.
         pattern: String,
@@ -36,7 +36,7 @@ pub enum SelectorError {
         name: String,
     },
     /// No key, or more than a delivery can have.
-    #[error("a delivery has 1 to {keys_max} partition keys, and {given} are selected")]
+    #[error("a delivery supports 1 to {keys_max} partition keys, but {given} were given")]
     Count {
         /// How many were given.
         given: usize,
@@ -44,7 +44,7 @@ pub enum SelectorError {
         keys_max: usize,
     },
     /// The text is too long.
-    #[error("the queries for partition keys have at most {chars_max} characters together")]
+    #[error("the partition key queries exceed the maximum of {chars_max} characters in total")]
     TooLong {
         /// The bound.
         chars_max: usize,
@@ -55,7 +55,7 @@ pub enum SelectorError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SelectError {
     /// The record is not one JSON value.
-    #[error("partition keys need records of JSON: {reason}")]
+    #[error("cannot extract partition keys because the record is not JSON: {reason}")]
     NotJson {
         /// Where reading it failed.
         reason: String,

@@ -1,10 +1,10 @@
 //! Queries: the part of jq that partition keys need.
 
-use jiff::Timestamp;
 use jiff::fmt::strtime;
+use jiff::{SignedDuration, Timestamp};
 
 use super::FolderRules;
-use crate::value::{Json, Name, Number, Time};
+use crate::value::{EPOCH, Json, Name, Number, Time, TimeMisfit, TimeUnit};
 
 /// A query, which makes one value of another.
 #[derive(Clone, Debug, PartialEq)]
@@ -35,6 +35,7 @@ pub(super) enum Query {
 pub(super) type Reason = &'static str;
 
 const NO_TIME: Reason = "strftime needs a time, such as 2026-12-28T10:30:00Z or the seconds or milliseconds since 1970";
+const NO_UNIT: Reason = "the unit of the number for strftime is ambiguous or does not match; set --time-unit";
 
 /// What a query takes and gives.
 #[derive(Clone)]
@@ -49,7 +50,12 @@ pub(super) enum Value<'v> {
 
 impl Query {
     /// The result for a value. As in jq, what is missing is null.
-    pub(super) fn run<'v>(&self, value: Value<'v>, rules: FolderRules) -> Result<Value<'v>, Reason> {
+    pub(super) fn run<'v>(
+        &self,
+        value: Value<'v>,
+        rules: FolderRules,
+        unit: Option<TimeUnit>,
+    ) -> Result<Value<'v>, Reason> {
         let found = |part: Option<Json<'v>>| Ok(Value::Json(part.unwrap_or(Json::NULL)));
         match (self, value) {
             (Query::Itself, value) => Ok(value),
@@ -59,12 +65,12 @@ impl Query {
                 found(members.iter().rfind(|(known, _)| known.0 == *name).map(|(_, value)| *value))
             }
             (Query::Member(name), Value::Json(json)) if json.is_object() => found(json.get(name)),
-            (Query::Member(_), _) => Err("a name is looked up in a value that is no object"),
+            (Query::Member(_), _) => Err("the query reads a field of a value that is not an object"),
             (Query::Element(place), Value::Json(json)) if json.is_array() => found(element(json, *place)),
-            (Query::Element(_), _) => Err("a place is looked up in a value that is no array"),
-            (Query::Pipe(first, then), value) => then.run(first.run(value, rules)?, rules),
-            (Query::Or(first, other), value) => match first.run(value.clone(), rules) {
-                Ok(Value::Json(Json("null" | "false"))) | Err(_) => other.run(value, rules),
+            (Query::Element(_), _) => Err("the query indexes a value that is not an array"),
+            (Query::Pipe(first, then), value) => then.run(first.run(value, rules, unit)?, rules, unit),
+            (Query::Or(first, other), value) => match first.run(value.clone(), rules, unit) {
+                Ok(Value::Json(Json("null" | "false"))) | Err(_) => other.run(value, rules, unit),
                 found => found,
             },
             (Query::ToText, Value::Json(json)) => to_text(json, rules).map(Value::Text),
@@ -72,8 +78,7 @@ impl Query {
             (Query::LowerCase, value) => value.with_text(str::to_ascii_lowercase),
             (Query::UpperCase, value) => value.with_text(str::to_ascii_uppercase),
             (Query::Time(pattern), value) => {
-                let time = value.time(rules).ok_or(NO_TIME)?;
-                format_time(pattern, time).map(Value::Time).map_err(|_| "strftime failed")
+                format_seconds(pattern, value.time(rules, unit)?).map(Value::Time).map_err(|_| NO_TIME)
             }
         }
     }
@@ -98,6 +103,14 @@ pub(super) fn format_time(pattern: &str, time: Timestamp) -> Result<String, jiff
     strtime::format(pattern, time)
 }
 
+fn format_seconds(pattern: &str, seconds: i64) -> Result<String, jiff::Error> {
+    match Timestamp::from_second(seconds) {
+        Ok(time) => format_time(pattern, time),
+        // `Timestamp` ends a day before 9999-12-31, which databases use for "never".
+        Err(_) => strtime::format(pattern, EPOCH.checked_add(SignedDuration::from_secs(seconds))?),
+    }
+}
+
 /// Any value as a text. A number has one spelling where that keeps its value, so that `1.5` and `1.50` share a folder.
 pub(super) fn to_text(value: Json<'_>, rules: FolderRules) -> Result<String, Reason> {
     if let Some(text) = value.text() {
@@ -108,7 +121,7 @@ pub(super) fn to_text(value: Json<'_>, rules: FolderRules) -> Result<String, Rea
         Some(usual) if rules == FolderRules::Former || has_same_numbers(value, &usual) => Some(usual.to_string()),
         _ => value.to_text().map(String::from),
     };
-    text.ok_or("it has half of a surrogate pair")
+    text.ok_or("it contains an unpaired Unicode surrogate")
 }
 
 fn has_same_numbers(value: Json<'_>, parsed: &serde_json::Value) -> bool {
@@ -139,16 +152,19 @@ impl Value<'_> {
             Value::Text(text) => Some(Value::Text(change(&text))),
             Value::Time(text) => Some(Value::Time(change(&text))),
         };
-        changed.ok_or("a function for texts got a value that is none")
+        changed.ok_or("ascii_downcase and ascii_upcase require a string")
     }
 
-    fn time(&self, rules: FolderRules) -> Option<Timestamp> {
-        let seconds = match (self, rules) {
-            (Value::Json(json), FolderRules::Former) => json.number()?.parse::<f64>().ok()?.floor() as i64,
-            (Value::Record(_), _) | (_, FolderRules::Former) => return None,
-            (Value::Json(json), _) => Time::of(*json)?.seconds(),
-            (Value::Text(text) | Value::Time(text), _) => Time::of_text(text)?.seconds(),
-        };
-        Timestamp::from_second(seconds).ok()
+    /// Seconds since 1970.
+    fn time(&self, rules: FolderRules, unit: Option<TimeUnit>) -> Result<i64, Reason> {
+        let reason = |misfit| if misfit == TimeMisfit::Unit { NO_UNIT } else { NO_TIME };
+        Ok(match (self, rules) {
+            (Value::Json(json), FolderRules::Former) => {
+                json.number().and_then(|number| number.parse::<f64>().ok()).ok_or(NO_TIME)?.floor() as i64
+            }
+            (Value::Record(_), _) | (_, FolderRules::Former) => return Err(NO_TIME),
+            (Value::Json(json), _) => Time::of(*json, unit).map_err(reason)?.seconds(),
+            (Value::Text(text) | Value::Time(text), _) => Time::of_text(text, unit).map_err(reason)?.seconds(),
+        })
     }
 }

@@ -7,7 +7,7 @@ use serde::de::DeserializeSeed;
 use super::pruned::Members;
 use super::query::{Query, Reason, Value, to_text};
 use super::{FolderRules, SelectError, SelectorError, syntax};
-use crate::{Json, Prefix};
+use crate::{Json, Prefix, TimeUnit};
 
 /// As in the API of Amazon Data Firehose, like the next one.
 const KEYS_MAX: usize = 50;
@@ -23,6 +23,7 @@ pub struct Selector {
     keys: Vec<(String, Query)>,
     /// The members of a record that the queries read; none if they need the whole record.
     members: Option<Vec<String>>,
+    time_unit: Option<TimeUnit>,
 }
 
 impl Selector {
@@ -50,7 +51,13 @@ impl Selector {
         let mut members = Vec::new();
         let are_enough = keys.iter().all(|(_, query)| query.members(&mut members));
         let members = are_enough.then(|| members.into_iter().map(str::to_owned).collect());
-        Ok(Selector { keys, members })
+        Ok(Selector { keys, members, time_unit: None })
+    }
+
+    /// Sets the unit of the numbers that `strftime` formats. Without one, it is [inferred](TimeUnit::infer).
+    #[must_use]
+    pub fn with_time_unit(self, time_unit: Option<TimeUnit>) -> Selector {
+        Selector { time_unit, ..self }
     }
 
     /// The names of the keys.
@@ -77,7 +84,7 @@ impl Selector {
             _ => Value::Json(serde::Deserialize::deserialize(&mut json).map_err(not_json)?),
         };
         json.end().map_err(not_json)?;
-        let value = |name: &str, query: &Query| match query.run(record.clone(), rules)? {
+        let value = |name: &str, query: &Query| match query.run(record.clone(), rules, self.time_unit)? {
             time @ Value::Time(_) => text(time, rules),
             other => text(other, rules).map(|text| rules.in_prefix(prefix, name, text)),
         };
@@ -104,9 +111,9 @@ fn text(value: Value<'_>, rules: FolderRules) -> Result<String, Reason> {
     let text = match value {
         Value::Text(text) | Value::Time(text) => text,
         Value::Json(json) if json.is_null() => return Err("it is missing or null"),
-        Value::Json(json) if json.is_array() => return Err("it is an array, not a text"),
+        Value::Json(json) if json.is_array() => return Err("it is an array, not a string"),
         Value::Json(json) if !json.is_object() => to_text(json, rules)?,
-        Value::Json(_) | Value::Record(_) => return Err("it is an object, not a text"),
+        Value::Json(_) | Value::Record(_) => return Err("it is an object, not a string"),
     };
     match text {
         text if text.is_empty() => Err("it is empty"),
@@ -165,9 +172,9 @@ mod tests {
         for (query, expected) in [
             (".none", "the record has no partition key `key`: it is missing or null"),
             (".nowhere.else", "the record has no partition key `key`: it is missing or null"),
-            (".items", "the record has no partition key `key`: it is an array, not a text"),
-            (".a", "the record has no partition key `key`: it is an object, not a text"),
-            (".n.b", "the record has no partition key `key`: a name is looked up in a value that is no object"),
+            (".items", "the record has no partition key `key`: it is an array, not a string"),
+            (".a", "the record has no partition key `key`: it is an object, not a string"),
+            (".n.b", "the record has no partition key `key`: the query reads a field of a value that is not an object"),
             (
                 ".customer|strftime(\"%Y\")",
                 "the record has no partition key `key`: strftime needs a time, such as 2026-12-28T10:30:00Z or the \
@@ -178,11 +185,11 @@ mod tests {
         }
         let selector = Selector::parse("{a}").unwrap();
         for (record, reason) in [
-            (&b"hello"[..], "need records of JSON"),
-            (b"{\"a\": 1} {}", "need records of JSON: trailing characters"),
+            (&b"hello"[..], "the record is not JSON"),
+            (b"{\"a\": 1} {}", "is not JSON: trailing characters"),
             (b"{\"a\": \"\"}", "it is empty"),
             (b"{\"a\": \"b\\n\"}", "control characters"),
-            (b"[1]", "no object"),
+            (b"[1]", "not an object"),
         ] {
             assert!(select(&selector, record).unwrap_err().to_string().contains(reason), "{reason}");
         }
@@ -200,18 +207,18 @@ mod tests {
     #[test]
     fn a_refusal_names_what_is_not_understood() {
         for (text, expected) in [
-            ("{a: .b | map(.c)}", "by `map(.c)}`"),
-            ("{a: .b[]}", "by `[]}`"),
-            ("{a: .b[1:2]}", "by `[1:2]}`"),
-            ("{a: .b..c}", "by `..c}`"),
-            ("{a: .b + .c}", "by `+ .c}`"),
+            ("{a: .b | map(.c)}", "`map(.c)}` is not supported"),
+            ("{a: .b[]}", "`[]}` is not supported"),
+            ("{a: .b[1:2]}", "`[1:2]}` is not supported"),
+            ("{a: .b..c}", "`..c}` is not supported"),
+            ("{a: .b + .c}", "`+ .c}` is not supported"),
             ("{a: .b", "ends too early"),
             ("{a: .b.", "ends too early"),
             ("{a: .[\"b", "ends too early"),
-            (".b", "by `.b`"),
+            (".b", "`.b` is not supported"),
             ("{a: .b, a: .c}", "`a` is selected twice"),
-            ("{}", "1 to 50 partition keys, and 0 are"),
-            ("{a: .b|strftime(\"%&\")}", "strftime cannot write `%&`"),
+            ("{}", "1 to 50 partition keys, but 0 were"),
+            ("{a: .b|strftime(\"%&\")}", "invalid strftime pattern `%&`"),
         ] {
             let error = Selector::parse(text).unwrap_err().to_string();
             assert!(error.contains(expected), "{text}: {error}");

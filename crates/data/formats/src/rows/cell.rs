@@ -5,7 +5,6 @@ use parquet::data_type::{ByteArray, FixedLenByteArray};
 
 use super::Scalar;
 use crate::schema::{ColumnType, SHORT_DECIMAL_DIGITS};
-use crate::value::Json;
 
 /// A value as Parquet has it.
 #[derive(Clone, Debug, PartialEq)]
@@ -26,9 +25,9 @@ impl Cell {
         Cell::Bytes(Bytes::from(text).into())
     }
 
-    /// The value as a column of this type has it; `None` if it does not fit.
-    pub(super) fn convert(value: Json<'_>, kind: &ColumnType) -> Option<Cell> {
-        Cell::of(Scalar::convert(value, kind)?, kind)
+    /// The bytes that a string spells as `\x` and hex digits.
+    pub(super) fn of_hex(text: &str) -> Option<Cell> {
+        Some(Cell::Bytes(base16ct::mixed::decode_vec(text.strip_prefix("\\x")?).ok()?.into()))
     }
 
     /// The cell of a value that was converted to this type.

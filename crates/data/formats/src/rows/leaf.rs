@@ -9,21 +9,23 @@ use parquet::file::writer::SerializedColumnWriter;
 
 use super::places::{Levels, Place, Places};
 use super::strict::{Strict, narrowed};
-use super::{Cell, Unfit};
+use super::{Cell, Scalar, Unfit};
 use crate::ParquetOptions;
 use crate::schema::{ColumnType, Field, INT_DECIMAL_DIGITS};
-use crate::value::Json;
+use crate::value::{Json, TimeUnit};
 
 /// A column with values of its own.
 #[derive(Debug)]
 pub(crate) struct Leaf {
-    pub(super) kind: ColumnType,
+    pub(crate) kind: ColumnType,
     values: Values,
     pub(super) places: Places,
     /// The number of values before the current record.
     kept: usize,
     /// Only in a table.
     pub(super) strict: Option<Strict>,
+    time_unit: Option<TimeUnit>,
+    hex_bytes: bool,
 }
 
 #[derive(Debug)]
@@ -53,7 +55,7 @@ macro_rules! with_values {
 }
 
 impl Leaf {
-    pub(crate) fn new(kind: &ColumnType) -> Leaf {
+    pub(crate) fn new(kind: &ColumnType, options: &ParquetOptions) -> Leaf {
         let values = match kind {
             ColumnType::Boolean => Values::Boolean(Vec::new()),
             ColumnType::TinyInt | ColumnType::SmallInt | ColumnType::Int | ColumnType::Date | ColumnType::Void => {
@@ -68,19 +70,27 @@ impl Leaf {
             ColumnType::Double => Values::Double(Vec::new()),
             _ => Values::Bytes(Vec::new()),
         };
-        Leaf { kind: kind.clone(), values, places: Places::default(), kept: 0, strict: None }
+        Leaf {
+            kind: kind.clone(),
+            values,
+            places: Places::default(),
+            kept: 0,
+            strict: None,
+            time_unit: options.time_unit,
+            hex_bytes: options.hex_bytes,
+        }
     }
 
     /// A column of a table.
     pub(crate) fn of_field(field: &Field, options: &ParquetOptions) -> Leaf {
-        let mut leaf = Leaf { strict: Some(Strict::of(field, options)), ..Leaf::new(&field.column().kind) };
+        let mut leaf = Leaf { strict: Some(Strict::of(field, options)), ..Leaf::new(&field.column().kind, options) };
         if let ColumnType::Decimal { precision: ..=INT_DECIMAL_DIGITS, .. } = leaf.kind {
             leaf.values = Values::Int32(Vec::new());
         }
         leaf
     }
 
-    fn is_required(&self) -> bool {
+    pub(crate) fn is_required(&self) -> bool {
         self.strict.is_some_and(|strict| strict.is_required)
     }
 
@@ -93,12 +103,39 @@ impl Leaf {
             self.places.push(Place::End(levels));
             return Ok(());
         }
-        let cell = Cell::convert(value, &self.kind).ok_or_else(|| Unfit::of_value(value, &self.kind))?;
+        self.push(self.convert(value)?, levels);
+        Ok(())
+    }
+
+    /// The cell for a value that is not null.
+    pub(super) fn convert(&self, value: Json<'_>) -> std::result::Result<Cell, Unfit> {
+        if self.hex_bytes
+            && self.kind == ColumnType::Binary
+            && let Some(bytes) = value.text().and_then(|text| Cell::of_hex(&text))
+        {
+            return Ok(bytes);
+        }
+        let scalar = Scalar::convert_in(value, &self.kind, self.time_unit);
+        let cell = scalar.and_then(|scalar| Cell::of(scalar, &self.kind));
+        let cell = cell.ok_or_else(|| Unfit::of_value(value, &self.kind))?;
         if let Some(strict) = self.strict {
             strict.check(value, &self.kind)?;
         }
-        self.push(cell, levels);
-        Ok(())
+        Ok(cell)
+    }
+
+    /// Whether an inferred column of a file holds a value as it is.
+    pub(super) fn holds(&self, value: Json<'_>) -> bool {
+        match self.kind {
+            ColumnType::String => true,
+            ColumnType::Boolean => value.boolean().is_some(),
+            // Only the schema of a record declares these types, and spells these values.
+            ColumnType::Binary | ColumnType::Date | ColumnType::Timestamp => self.convert(value).is_ok(),
+            ColumnType::Float | ColumnType::Double if value.number().is_none() => {
+                matches!(value.text().as_deref(), Some("NaN" | "Infinity" | "-Infinity"))
+            }
+            _ => value.number().is_some_and(|number| self.kind.holds_number(number)),
+        }
     }
 
     /// Adds a cell of the type of the column.

@@ -4,9 +4,10 @@ use serde_json::Deserializer;
 use serde_json::de::StrRead;
 
 use super::places::{Levels, Place, Places};
-use super::{Cell, Leaf, Matching, Picked, Picker, Scalar, Unfit};
+use super::unmapped::Paths;
+use super::{Cell, Leaf, Picked, Picker, Scalar, Unfit};
 use crate::ParquetOptions;
-use crate::schema::{Column, ColumnType, Field, FieldType};
+use crate::schema::{Column, ColumnType, Field, FieldType, Schema};
 use crate::value::Json;
 
 /// The columns of a file, or of a struct.
@@ -17,6 +18,16 @@ pub(crate) struct Columns {
     /// The values of the current object.
     values: Picked,
     origin: Origin,
+    /// The names of the columns around these, each followed by a dot.
+    path: String,
+}
+
+/// One attempt to add a record.
+#[derive(Debug, Default)]
+pub(super) struct Attempt {
+    /// Whether a value that does not fit an inferred column of a table goes to `_rest`.
+    pub(super) diverts: bool,
+    pub(super) unmapped: Paths,
 }
 
 /// Where columns come from.
@@ -24,7 +35,7 @@ pub(crate) struct Columns {
 enum Origin {
     Inferred,
     Given,
-    Table,
+    Table { is_inferred: bool },
 }
 
 /// What is known of a nested column as a whole.
@@ -33,6 +44,8 @@ struct Whole {
     /// For errors.
     kind: ColumnType,
     is_required: bool,
+    /// Whether a value of another shape may go to `_rest`.
+    may_divert: bool,
 }
 
 /// A column with all columns within it.
@@ -62,37 +75,42 @@ impl Inner {
 }
 
 impl Columns {
-    /// Columns that were given have a `matching`, inferred ones have none.
-    pub(crate) fn new(columns: &[Column], matching: Option<&Matching>) -> Columns {
-        let nodes = columns.iter().map(|column| (column.name.clone(), Node::new(&column.kind, matching))).collect();
-        let picker = match matching {
-            Some(matching) => Picker::of_given(columns, matching),
-            None => Picker::of_columns(columns, columns),
+    /// The columns of a file that belongs to no table.
+    pub(crate) fn of_schema(schema: &Schema, options: &ParquetOptions) -> Columns {
+        Columns::new(schema.columns(), if schema.is_inferred { Origin::Inferred } else { Origin::Given }, options, "")
+    }
+
+    fn new(columns: &[Column], origin: Origin, options: &ParquetOptions, path: &str) -> Columns {
+        let node = |Column { name, kind }: &Column| {
+            (name.clone(), Node::new(kind, origin, options, &format!("{path}{name}.")))
         };
-        let origin = if matching.is_some() { Origin::Given } else { Origin::Inferred };
-        Columns { nodes, picker, values: Picked::default(), origin }
+        let picker = match origin {
+            Origin::Inferred => Picker::of_columns(columns, columns),
+            _ => Picker::of_given(columns, &options.matching).ignoring_within(path, &options.ignored_fields),
+        };
+        let nodes = columns.iter().map(node).collect();
+        Columns { nodes, picker, values: Picked::default(), origin, path: path.to_owned() }
     }
 
-    /// The columns of a table.
-    pub(crate) fn of_fields(fields: &[Field], options: &ParquetOptions) -> Columns {
-        let nodes = fields.iter().map(|field| (field.name.clone(), Node::of_field(field, options))).collect();
+    /// The columns of a table, or of the struct at `path`.
+    pub(crate) fn of_fields(fields: &[Field], options: &ParquetOptions, path: &str) -> Columns {
+        let node = |field: &Field| Node::of_field(field, options, &format!("{path}{}.", field.name));
+        let nodes = fields.iter().map(|field| (field.name.clone(), node(field))).collect();
         let picker = Picker::of_flat_table(fields.iter().map(|field| field.name.as_str()), &options.matching);
-        Columns { nodes, picker, values: Picked::default(), origin: Origin::Table }
+        let picker = if options.is_inferred { picker.reporting_rest() } else { picker };
+        let picker = picker.ignoring_within(path, &options.ignored_fields);
+        let origin = Origin::Table { is_inferred: options.is_inferred };
+        Columns { nodes, picker, values: Picked::default(), origin, path: path.to_owned() }
     }
 
-    /// Whether a record would fit.
-    pub(crate) fn check_record(&mut self, record: &[u8]) -> Result<(), Unfit> {
-        let added = self.add_rows(record);
-        self.nodes.iter_mut().for_each(|(_, node)| node.end_record(false));
-        added.map(drop)
+    /// See [`Attempt::diverts`].
+    pub(super) fn may_divert(&self) -> bool {
+        self.origin == Origin::Table { is_inferred: true }
     }
 
-    /// Adds a row for each object of a record, and returns their number. A record that does not fit leaves no trace.
-    pub(crate) fn add_record(&mut self, record: &[u8], rows_max: usize) -> Result<usize, Unfit> {
-        let added = self.add_rows(record);
-        let added = added.and_then(|rows| if rows > rows_max { Err(Unfit::Rows { rows, rows_max }) } else { Ok(rows) });
-        self.nodes.iter_mut().for_each(|(_, node)| node.end_record(added.is_ok()));
-        added
+    /// Keeps what the current record has added, or removes it.
+    pub(super) fn end_record(&mut self, keeps: bool) {
+        self.nodes.iter_mut().for_each(|(_, node)| node.end_record(keeps));
     }
 
     /// Calls `write` with each column that has values of its own and the places around it, in the order of a file.
@@ -100,35 +118,45 @@ impl Columns {
         self.nodes.iter_mut().for_each(|(_, node)| node.write(rows, write));
     }
 
-    fn add_rows(&mut self, record: &[u8]) -> Result<usize, Unfit> {
+    /// Adds a row for each object of a record, and returns their number.
+    pub(super) fn add_rows(&mut self, record: &[u8], attempt: &mut Attempt) -> Result<usize, Unfit> {
         let mut reader = Deserializer::from_str(std::str::from_utf8(record).map_err(|_| Unfit::of_record(record))?);
         let mut rows = 0;
         while rows == 0 || reader.end().is_err() {
-            if !self.pick(&mut reader) {
+            if !self.pick(&mut reader, attempt) {
                 return Err(Unfit::of_record(record));
             }
-            if self.origin == Origin::Table && (0..self.nodes.len()).all(|place| self.values.get(place).is_null()) {
+            let is_table = matches!(self.origin, Origin::Table { .. });
+            if is_table && (0..self.nodes.len()).all(|place| self.values.get(place).is_null()) {
                 return Err(Unfit::NoValue);
             }
-            self.add_picked(Levels::default(), 0)?;
+            self.add_picked(Levels::default(), 0, attempt)?;
             rows += 1;
         }
         Ok(rows)
     }
 
     /// Reads the next object. False if there is none, or if inferred columns would lose one of its members.
-    fn pick(&mut self, reader: &mut Deserializer<StrRead<'_>>) -> bool {
+    fn pick(&mut self, reader: &mut Deserializer<StrRead<'_>>, attempt: &mut Attempt) -> bool {
         let is_inferred = self.origin == Origin::Inferred;
         // Inferred columns without `_rest` have been widened for all values.
-        let takes_all = !is_inferred || !self.picker.has_rest();
-        let holds = |place: usize, value: Json<'_>| takes_all || self.nodes[place].1.holds(value);
+        let takes_all = !(is_inferred || attempt.diverts) || !self.picker.has_rest();
+        let holds = |place: usize, value: Json<'_>| match &self.nodes[place].1 {
+            _ if takes_all => true,
+            node if is_inferred => node.holds(value),
+            node => !node.diverts(value),
+        };
         self.values.clear();
-        self.picker.pick_row(reader, &mut self.values, &holds).is_ok_and(|is_complete| is_complete || !is_inferred)
+        let picked = self.picker.pick_row(reader, &mut self.values, &holds);
+        if picked.is_ok() {
+            self.values.unmapped().for_each(|name| attempt.unmapped.push(&self.path, name));
+        }
+        picked.is_ok_and(|is_complete| is_complete || !is_inferred)
     }
 
-    fn add_picked(&mut self, levels: Levels, lists: i16) -> Result<(), Unfit> {
+    fn add_picked(&mut self, levels: Levels, lists: i16, attempt: &mut Attempt) -> Result<(), Unfit> {
         for (place, (name, node)) in self.nodes.iter_mut().enumerate() {
-            node.add(self.values.get(place), levels, lists).map_err(|error| error.within(name))?;
+            node.add(self.values.get(place), levels, lists, attempt).map_err(|error| error.within(name))?;
         }
         Ok(())
     }
@@ -141,42 +169,62 @@ impl Columns {
 }
 
 impl Node {
-    fn new(kind: &ColumnType, matching: Option<&Matching>) -> Node {
+    fn new(kind: &ColumnType, origin: Origin, options: &ParquetOptions, path: &str) -> Node {
         let inner = match kind {
-            ColumnType::Array(element) => Inner::Array(Node::new(element, matching).into()),
-            ColumnType::Map(key, value) => Inner::Map([Node::Leaf(Leaf::new(key)), Node::new(value, matching)].into()),
-            ColumnType::Struct(columns) => Inner::Struct(Columns::new(columns, matching)),
-            _ => return Node::Leaf(Leaf::new(kind)),
+            ColumnType::Array(element) => Inner::Array(Node::new(element, origin, options, path).into()),
+            ColumnType::Map(key, value) => {
+                Inner::Map([Node::Leaf(Leaf::new(key, options)), Node::new(value, origin, options, path)].into())
+            }
+            ColumnType::Struct(columns) => Inner::Struct(Columns::new(columns, origin, options, path)),
+            _ => return Node::Leaf(Leaf::new(kind, options)),
         };
-        Node::Nested(Places::default(), inner, Whole { kind: kind.clone(), is_required: false })
+        Node::Nested(Places::default(), inner, Whole { kind: kind.clone(), is_required: false, may_divert: false })
     }
 
-    fn of_field(field: &Field, options: &ParquetOptions) -> Node {
+    fn of_field(field: &Field, options: &ParquetOptions, path: &str) -> Node {
         let inner = match &field.kind {
-            FieldType::List(element) => Inner::Array(Node::of_field(element, options).into()),
+            FieldType::List(element) => Inner::Array(Node::of_field(element, options, path).into()),
             FieldType::Map(pair) => {
                 // `add` leaves out the level of a key itself.
                 let keys = Leaf::of_field(&Field { is_required: false, ..pair[0].clone() }, options);
-                Inner::Map([Node::Leaf(keys), Node::of_field(&pair[1], options)].into())
+                Inner::Map([Node::Leaf(keys), Node::of_field(&pair[1], options, path)].into())
             }
-            FieldType::Struct(fields) => Inner::Struct(Columns::of_fields(fields, options)),
+            FieldType::Struct(fields) => Inner::Struct(Columns::of_fields(fields, options, path)),
             FieldType::Plain(_) | FieldType::LocalTimestamp => return Node::Leaf(Leaf::of_field(field, options)),
         };
-        Node::Nested(Places::default(), inner, Whole { kind: field.column().kind, is_required: field.is_required })
+        Node::Nested(
+            Places::default(),
+            inner,
+            Whole { kind: field.column().kind, is_required: field.is_required, may_divert: options.may_divert(field) },
+        )
     }
 
     /// Whether an inferred column holds a value as it is.
     fn holds(&self, value: Json<'_>) -> bool {
         match self {
             _ if value.is_null() => true,
-            Node::Leaf(Leaf { kind: ColumnType::String, .. }) => true,
-            Node::Leaf(Leaf { kind: ColumnType::Boolean, .. }) => value.boolean().is_some(),
-            Node::Leaf(leaf) => value.number().is_some_and(|number| leaf.kind.holds_number(number)),
+            Node::Leaf(leaf) => leaf.holds(value),
             Node::Nested(_, Inner::Array(element), _) => {
                 value.elements().is_some_and(|values| values.into_iter().all(|value| element.holds(value)))
             }
             Node::Nested(_, Inner::Struct(columns), _) => value.is_object() && columns.holds(value),
-            Node::Nested(_, Inner::Map(_), _) => false,
+            Node::Nested(_, Inner::Map(pair), _) => {
+                let [Node::Leaf(keys), values] = &**pair else { unreachable!("a key is not nested") };
+                Scalar::entries(value, &keys.kind).is_some_and(|all| all.iter().all(|(_, value)| values.holds(*value)))
+            }
+        }
+    }
+
+    /// Whether a value goes to `_rest` instead of this column of a table. A struct diverts to its own `_rest`.
+    fn diverts(&self, value: Json<'_>) -> bool {
+        match self {
+            _ if value.is_null() => false,
+            Node::Leaf(leaf) => leaf.strict.is_some_and(|strict| strict.may_divert) && leaf.convert(value).is_err(),
+            Node::Nested(_, _, Whole { may_divert: false, .. }) | Node::Nested(_, Inner::Map(_), _) => false,
+            Node::Nested(_, Inner::Array(element), _) => {
+                value.elements().is_none_or(|values| values.into_iter().any(|value| element.diverts(value)))
+            }
+            Node::Nested(_, Inner::Struct(_), _) => !value.is_object(),
         }
     }
 
@@ -202,7 +250,7 @@ impl Node {
     }
 
     /// Adds a value, which is within `lists` lists.
-    fn add(&mut self, value: Json<'_>, levels: Levels, lists: i16) -> Result<(), Unfit> {
+    fn add(&mut self, value: Json<'_>, levels: Levels, lists: i16, attempt: &mut Attempt) -> Result<(), Unfit> {
         let (places, inner, whole) = match self {
             Node::Leaf(leaf) => return leaf.add(value, levels),
             Node::Nested(places, inner, whole) => (places, inner, &*whole),
@@ -218,16 +266,16 @@ impl Node {
             _ if value.is_null() && whole.is_required => return Err(Unfit::of_required()),
             _ if value.is_null() => places.push(Place::End(levels)),
             Inner::Struct(columns) => {
-                if !columns.pick(&mut Deserializer::from_str(value.as_written())) {
+                if !columns.pick(&mut Deserializer::from_str(value.as_written()), attempt) {
                     return Err(unfit());
                 }
                 places.push(Place::First);
-                columns.add_picked(present, lists)?;
+                columns.add_picked(present, lists, attempt)?;
             }
             Inner::Array(element) => {
                 let values = value.elements().ok_or_else(unfit)?;
                 for (index, value) in values.iter().enumerate() {
-                    element.add(*value, next_element(index), lists + 1)?;
+                    element.add(*value, next_element(index), lists + 1, attempt)?;
                 }
                 if values.is_empty() {
                     places.push(Place::End(present));
@@ -247,7 +295,7 @@ impl Node {
                     // A key is never null, so it has no level of its own.
                     let of_key = Levels { definition: present.definition, ..element };
                     keys.push(Cell::of(key, &keys.kind).ok_or_else(unfit)?, of_key);
-                    values.add(value, element, lists + 1)?;
+                    values.add(value, element, lists + 1, attempt)?;
                 }
                 if is_empty {
                     places.push(Place::End(present));
@@ -283,8 +331,13 @@ mod tests {
         };
         let records: Vec<Value> = (0..500).map(record).collect();
         let texts: Vec<String> = records.iter().map(Value::to_string).collect();
-        let mut columns = Columns::new(&crate::infer(texts.iter().map(String::as_bytes)), None);
-        texts.iter().for_each(|text| assert_eq!(columns.add_record(text.as_bytes(), 1), Ok(1)));
+        let mut columns = Columns::new(
+            &crate::infer(texts.iter().map(String::as_bytes)),
+            Origin::Inferred,
+            &ParquetOptions::default(),
+            "",
+        );
+        texts.iter().for_each(|text| assert_eq!(columns.add_rows(text.as_bytes(), &mut Attempt::default()), Ok(1)));
         let bytes: usize = columns.nodes.iter_mut().map(|(_, column)| memory_bytes(column)).sum();
         // Four runs a record. Its levels in all columns would take 2,000 bytes.
         assert!(bytes <= 32 * records.len(), "{bytes}");

@@ -12,6 +12,7 @@ use std::ops::Range;
 use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::Value;
 
+use super::unmapped::Paths;
 use super::{Matching, Unfit};
 use crate::schema::{Column, ColumnType, REST, member_names};
 use crate::value::{Json, Name};
@@ -26,6 +27,20 @@ pub struct Picker {
     width: usize,
     /// The place of the column for the members that fill no other one.
     rest: Option<usize>,
+    reports: Reports,
+    /// The fields that are never reported.
+    ignored: Vec<String>,
+}
+
+/// Which fields a picker reports as [unmapped](Picked::unmapped).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Reports {
+    #[default]
+    Nothing,
+    /// The fields that are stored nowhere.
+    Dropped,
+    /// Also the fields in `_rest`.
+    DroppedAndRest,
 }
 
 /// A column.
@@ -44,6 +59,7 @@ pub struct Picked {
     text: String,
     /// Where each value is in `text`. An empty range stands for null.
     spans: Vec<Range<usize>>,
+    unmapped: Paths,
 }
 
 impl Picked {
@@ -70,6 +86,12 @@ impl Picked {
     pub fn clear(&mut self) {
         self.text.clear();
         self.spans.clear();
+        self.unmapped.clear();
+    }
+
+    /// The fields that have filled no column of a table since the last [`clear`](Self::clear), except null ones.
+    pub fn unmapped(&self) -> impl Iterator<Item = &str> {
+        self.unmapped.iter()
     }
 
     fn set(&mut self, place: usize, value: Json<'_>) {
@@ -109,12 +131,32 @@ impl Picker {
 
     /// A picker for the columns that the settings of a delivery give.
     pub(super) fn of_given(columns: &[Column], matching: &Matching) -> Picker {
-        let mut picker = Picker { matching: matching.clone(), width: columns.len(), ..Picker::default() };
+        let mut picker =
+            Picker { matching: matching.clone(), width: columns.len(), reports: Reports::Dropped, ..Picker::default() };
         for (place, member) in member_names(columns).into_iter().enumerate() {
             let member = matching.mapped(&columns[place].name).unwrap_or(member).to_owned();
             picker.add(Target { member, place: Some(place), takes_similar: true });
         }
         picker.with_distinct_spellings()
+    }
+
+    /// Does not report these fields as [unmapped](Picked::unmapped).
+    #[must_use]
+    pub fn ignoring(self, fields: &[String]) -> Picker {
+        self.ignoring_within("", fields)
+    }
+
+    /// The same for the struct whose fields have paths with this prefix.
+    pub(super) fn ignoring_within(self, prefix: &str, paths: &[String]) -> Picker {
+        let is_outer = |path: &String| prefix.strip_prefix(path.as_str()).is_some_and(|rest| rest.starts_with('.'));
+        let reports = if paths.iter().any(is_outer) { Reports::Nothing } else { self.reports };
+        let ignored = paths.iter().filter_map(|path| path.strip_prefix(prefix)).map(str::to_owned).collect();
+        Picker { reports, ignored, ..self }
+    }
+
+    /// Also reports the fields in `_rest`, for a table whose owner did not ask for that column.
+    pub(super) fn reporting_rest(self) -> Picker {
+        Picker { reports: Reports::DroppedAndRest, ..self }
     }
 
     fn add(&mut self, target: Target) {
@@ -195,8 +237,23 @@ impl Row<'_> {
         if self.picker.has_rest() && !value.is_null() {
             let before = if self.rest.is_empty() { "{" } else { "," };
             self.rest.extend([before, &Value::from(name).to_string(), ":", value.as_written()]);
-        } else {
-            self.is_complete &= value.is_null();
+            // An empty list has no data, and no column until its elements show a type.
+            if self.picker.reports == Reports::DroppedAndRest && value.as_written() != "[]" {
+                self.report(name);
+            }
+        } else if !value.is_null() {
+            self.drop_field(name);
+        }
+    }
+
+    fn drop_field(&mut self, name: &str) {
+        self.is_complete = false;
+        self.report(name);
+    }
+
+    fn report(&mut self, name: &str) {
+        if self.picker.reports != Reports::Nothing && !self.picker.ignored.iter().any(|ignored| ignored == name) {
+            self.values.unmapped.push("", name);
         }
     }
 }
@@ -215,7 +272,9 @@ impl<'t> Visitor<'t> for Row<'_> {
         while let Some(Name(name)) = members.next_key()? {
             let targets = picker.targets.get(&*picker.matching.key(&name)).map_or(&[][..], Vec::as_slice);
             if targets.is_empty() && !picker.has_rest() {
-                self.is_complete &= members.next_value::<Option<IgnoredAny>>()?.is_none();
+                if members.next_value::<Option<IgnoredAny>>()?.is_some() {
+                    self.drop_field(&name);
+                }
                 continue;
             }
             let value = members.next_value()?;

@@ -9,7 +9,7 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use crate::schema::ColumnType;
-use crate::value::{Json, Number, Time};
+use crate::value::{Json, Number, Time, TimeUnit};
 
 /// The value of a column that is not nested. Only values of the same column have a meaningful order.
 #[derive(Clone, Debug, PartialEq, PartialOrd)]
@@ -29,11 +29,16 @@ pub enum Scalar<'v> {
 impl<'v> Scalar<'v> {
     /// A value that is not null, as a column of this type has it; `None` if it does not fit.
     pub fn convert(value: Json<'v>, kind: &ColumnType) -> Option<Scalar<'v>> {
+        Scalar::convert_in(value, kind, None)
+    }
+
+    /// The same, with the unit of numbers that become dates or timestamps.
+    pub fn convert_in(value: Json<'v>, kind: &ColumnType, unit: Option<TimeUnit>) -> Option<Scalar<'v>> {
         match kind {
             ColumnType::String => value.to_text().map(Scalar::Text),
             ColumnType::Binary => value.text().map(Scalar::Text),
-            ColumnType::Date => Time::of(value)?.days.map(Scalar::Integer),
-            ColumnType::Timestamp => Some(Scalar::Integer(Time::of(value)?.micros)),
+            ColumnType::Date => Some(Scalar::Integer(Time::of_date(value, unit).ok()?.days())),
+            ColumnType::Timestamp => Some(Scalar::Integer(Time::of(value, unit).ok()?.micros)),
             _ => parse(value.text().as_deref().map_or(value.as_written(), str::trim), kind),
         }
     }
@@ -76,8 +81,8 @@ fn parse(text: &str, kind: &ColumnType) -> Option<Scalar<'static>> {
         ColumnType::BigInt => Scalar::Integer(integer()?),
         ColumnType::Float => floating(text, text.parse::<f32>().ok()?.into(), f32::MANTISSA_DIGITS)?,
         ColumnType::Double => floating(text, text.parse().ok()?, f64::MANTISSA_DIGITS)?,
-        ColumnType::Date => Scalar::Integer(Time::of_text(text)?.days?),
-        ColumnType::Timestamp => Scalar::Integer(Time::of_text(text)?.micros),
+        ColumnType::Date => Scalar::Integer(Time::of_text(text, None).ok()?.days()),
+        ColumnType::Timestamp => Scalar::Integer(Time::of_text(text, None).ok()?.micros),
         ColumnType::Decimal { precision, scale } => {
             let fits = |unscaled: &i128| unscaled.unsigned_abs() < 10u128.pow((*precision).into());
             Scalar::Decimal(Number::parse(text)?.shifted(*scale).filter(fits)?)
@@ -108,7 +113,8 @@ mod tests {
     use crate::rows::Cell;
 
     fn converted(value: impl ToString, kind: &str) -> Option<Cell> {
-        Cell::convert(Json::parse(&value.to_string()).unwrap(), &kind.parse().unwrap())
+        let kind = kind.parse().unwrap();
+        Cell::of(Scalar::convert(Json::parse(&value.to_string()).unwrap(), &kind)?, &kind)
     }
 
     #[test]

@@ -2,8 +2,10 @@
 
 use thalweg_types::visible;
 
+use super::strict::time_note;
+use super::unmapped::truncated;
 use crate::schema::ColumnType;
-use crate::value::{Json, Members};
+use crate::value::{Json, Members, Number, TimeMisfit};
 
 /// Characters of a value that an error repeats.
 const SHOWN_CHARS: usize = 64;
@@ -18,13 +20,18 @@ pub enum Unfit {
         reason: String,
     },
     /// The record is JSON, and has no columns.
-    #[error("the record is {found}, and only a JSON object has columns")]
+    #[error("the record is {found}, but a row requires a JSON object")]
     NoObject {
         /// What it is.
         found: &'static str,
     },
     /// A value does not fit its column.
-    #[error("column `{}` is {expected}, and the record has {} there", visible(.column), visible(.found))]
+    #[error(
+        "column `{}` is {expected}, but the record has {}{}",
+        visible(.column),
+        visible(.found),
+        .reason.map(|reason| format!(": {reason}")).unwrap_or_default()
+    )]
     Value {
         /// The path of the column, with dots.
         column: String,
@@ -32,15 +39,29 @@ pub enum Unfit {
         expected: String,
         /// The value, cut to 64 characters.
         found: String,
+        /// Why the value does not fit, unless that is obvious.
+        reason: Option<&'static str>,
     },
+    /// A field fills no column, and the settings refuse such records.
+    #[error("field `{}` has no column: add the column, map the field with --map, or list it in --ignore-fields", visible(.field))]
+    Unmapped {
+        /// The path of the field, with dots.
+        field: String,
+    },
+    /// The file has no column that could mark the record as a tombstone.
+    #[error("the record is a Kafka tombstone, which has no value: `--tombstones delete` stores it as a delete")]
+    Tombstone,
     /// The columns were inferred from other records.
-    #[error("the record has a member for which no column was inferred")]
+    #[error("the record has a field for which no column was inferred")]
     NoColumn,
     /// Its row in a table would have only nulls.
-    #[error("the record has a value for no column of the table")]
+    #[error("the record has no value for any column of the table")]
     NoValue,
     /// Each row would repeat its headers.
-    #[error("the record has {rows} objects, and its headers fit into {rows_max} rows: write fewer objects in a record")]
+    #[error(
+        "the record has {rows} objects, but its headers can be repeated in at most {rows_max} rows: write fewer \
+         objects per record"
+    )]
     Rows {
         /// Its objects.
         rows: usize,
@@ -53,18 +74,36 @@ impl Unfit {
     /// The error for a value that does not fit a type.
     pub fn of_value(value: Json<'_>, kind: &ColumnType) -> Unfit {
         let shown = |text: &str| text.chars().take(SHOWN_CHARS).collect();
-        Unfit::Value { column: String::new(), expected: shown(&kind.to_string()), found: shown(value.as_written()) }
+        let is_time = matches!(kind, ColumnType::Date | ColumnType::Timestamp);
+        let is_number = || value.to_text().is_some_and(|text| Number::parse(text.trim()).is_some());
+        let reason = (is_time && is_number()).then(|| time_note(TimeMisfit::Unit));
+        Unfit::Value {
+            column: String::new(),
+            expected: shown(&kind.to_string()),
+            found: shown(value.as_written()),
+            reason,
+        }
+    }
+
+    /// The error for a field without a column.
+    pub fn of_unmapped(path: &str) -> Unfit {
+        Unfit::Unmapped { field: truncated(path).to_owned() }
     }
 
     /// The error for a required column without a value.
-    pub(super) fn of_required() -> Unfit {
-        Unfit::Value { column: String::new(), expected: "required".to_owned(), found: "no value".to_owned() }
+    pub(crate) fn of_required() -> Unfit {
+        Unfit::Value {
+            column: String::new(),
+            expected: "required".to_owned(),
+            found: "no value".to_owned(),
+            reason: None,
+        }
     }
 
-    /// The same error, with words after the type.
-    pub(super) fn with_type_note(mut self, note: &str) -> Unfit {
-        if let Unfit::Value { expected, .. } = &mut self {
-            *expected = format!("{expected} {note}");
+    /// The same error, with a reason.
+    pub(super) fn because(mut self, note: &'static str) -> Unfit {
+        if let Unfit::Value { reason, .. } = &mut self {
+            *reason = Some(note);
         }
         self
     }
@@ -82,7 +121,7 @@ impl Unfit {
                 Ok(value) if value.is_array() => "an array",
                 Ok(value) if value.boolean().is_some() => "a boolean",
                 Ok(value) if value.number().is_some() => "a number",
-                Ok(_) => "a text",
+                Ok(_) => "a string",
             };
             Some(Unfit::NoObject { found })
         };
@@ -95,9 +134,13 @@ impl Unfit {
     pub fn code(&self) -> &'static str {
         match self {
             Unfit::NotJson { .. } => "DataFormatConversion.ParseError",
-            Unfit::NoObject { .. } | Unfit::Value { .. } | Unfit::NoColumn | Unfit::NoValue | Unfit::Rows { .. } => {
-                "DataFormatConversion.MalformedData"
-            }
+            Unfit::NoObject { .. }
+            | Unfit::Value { .. }
+            | Unfit::Unmapped { .. }
+            | Unfit::Tombstone
+            | Unfit::NoColumn
+            | Unfit::NoValue
+            | Unfit::Rows { .. } => "DataFormatConversion.MalformedData",
         }
     }
 

@@ -7,7 +7,7 @@ use thalweg_types::visible;
 pub enum SchemaError {
     /// The text is no type, or Thalweg lacks it.
     #[error(
-        "`{}` is not a type of a column: use string, int, bigint, double, float, boolean, timestamp, date, \
+        "`{}` is not a column type: use string, int, bigint, double, float, boolean, timestamp, date, \
          decimal(10,2), binary, smallint, tinyint, array<…>, map<string,…> or struct<name:type,…>", visible(.given)
     )]
     Type {
@@ -15,7 +15,9 @@ pub enum SchemaError {
         given: String,
     },
     /// A decimal has too many digits.
-    #[error("decimal({precision},{scale}) is not a type: use 1 to 38 digits, and no more of them after the point")]
+    #[error(
+        "decimal({precision},{scale}) is not valid: the precision must be 1 to 38, and the scale must not exceed it"
+    )]
     Decimal {
         /// All digits.
         precision: u8,
@@ -23,7 +25,9 @@ pub enum SchemaError {
         scale: u8,
     },
     /// Types are nested too deep.
-    #[error("types may be nested {depth_max} levels deep: use string for the inner ones, which then contain JSON")]
+    #[error(
+        "types are nested more than {depth_max} levels deep: declare the inner ones as string to store them as JSON"
+    )]
     TooDeep {
         /// The bound.
         depth_max: usize,
@@ -38,8 +42,8 @@ pub enum SchemaError {
     },
     /// A list of columns is malformed.
     #[error(
-        "line {line}: `{}` is no column: write a name and a type, such as `total decimal(10,2)`, with commas or line \
-         breaks between columns", visible(.given)
+        "line {line}: `{}` is not a column definition: write a name and a type, such as `total decimal(10,2)`, with \
+         commas or line breaks between columns", visible(.given)
     )]
     Syntax {
         /// The line, from 1.
@@ -48,7 +52,7 @@ pub enum SchemaError {
         given: String,
     },
     /// A statement ends within its columns.
-    #[error("the bracket around the columns is not closed")]
+    #[error("the parenthesis around the columns is not closed")]
     Unclosed,
     /// The text begins as JSON and is none.
     #[error("the JSON is malformed: {reason}")]
@@ -63,19 +67,19 @@ pub enum SchemaError {
     )]
     NoTable,
     /// There is no column.
-    #[error("a schema needs a column")]
+    #[error("a schema needs at least one column")]
     Empty,
     /// A column has no name.
     #[error("a column has no name")]
     NoName,
     /// The name of a column is no text that people type.
-    #[error("the name of the column `{}` has a control character: remove it", visible(.name))]
+    #[error("the column name `{}` contains a control character: remove it", visible(.name))]
     Control {
         /// The name.
         name: String,
     },
     /// A column in JSON is incomplete.
-    #[error("column {number} has no `{member}`: give it as a text")]
+    #[error("column {number} has no `{member}`: add it as a string")]
     Incomplete {
         /// Which column, from 1.
         number: usize,
@@ -83,14 +87,15 @@ pub enum SchemaError {
         member: &'static str,
     },
     /// Two columns have the same name.
-    #[error("two columns are called `{}`, if case is ignored: rename one", visible(.name))]
+    #[error("duplicate column name `{}` (names are case-insensitive): rename one", visible(.name))]
     Repeated {
         /// The name.
         name: String,
     },
     /// There are too many columns.
     #[error(
-        "a schema may have {columns_max} columns, with those within others: use string for some, which then contain JSON"
+        "the schema exceeds the maximum of {columns_max} columns, including nested ones: declare some structs as \
+         string to store them as JSON"
     )]
     TooMany {
         /// The bound.

@@ -198,11 +198,11 @@ mod tests {
     #[test]
     fn a_refusal_names_the_part_that_is_no_type() {
         let refused = |text: &str| text.parse::<ColumnType>().unwrap_err().to_string();
-        assert!(refused("array<text>").starts_with("`text>` is not a type"));
-        assert!(refused("map<array<int>,int>").starts_with("`map<array<int>,int>` is not a type"));
-        assert!(refused("int int").starts_with("`int int` is not a type"));
-        assert!(refused("array<int").starts_with("`` is not a type"));
-        assert!(refused("decimal(39,2)").contains("1 to 38 digits"));
+        assert!(refused("array<text>").starts_with("`text>` is not a column type"));
+        assert!(refused("map<array<int>,int>").starts_with("`map<array<int>,int>` is not a column type"));
+        assert!(refused("int int").starts_with("`int int` is not a column type"));
+        assert!(refused("array<int").starts_with("`` is not a column type"));
+        assert!(refused("decimal(39,2)").contains("must be 1 to 38"));
         assert!(refused(&"array<".repeat(100_000)).contains("16 levels"));
     }
 

@@ -11,6 +11,7 @@
 mod choose;
 #[cfg(test)]
 mod infer_test;
+mod permanent;
 mod seen;
 
 use std::collections::BTreeSet;
@@ -19,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Deserializer;
 
 use super::naming::folded;
-use super::{Column, RecordColumn, Schema};
+use super::{Column, ColumnType, RecordColumn, Schema};
 use crate::value::Members;
 use choose::Purpose;
 use seen::{NAMES_MAX, Objects};
@@ -78,6 +79,17 @@ impl Inference {
         }
     }
 
+    /// Notes the types that a schema gives to top-level fields. They take precedence over the types of the values. A
+    /// type that exceeds the bounds of a [`Schema`] is ignored.
+    pub fn declare(&mut self, columns: &[Column]) {
+        let is_valid = |column: &&Column| {
+            column.kind != ColumnType::Void
+                && column.kind.to_string().parse().as_ref() == Ok(&column.kind)
+                && Schema::new(vec![(*column).clone()], &[]).is_ok()
+        };
+        self.records.declare(&columns.iter().filter(is_valid).collect::<Vec<_>>(), &mut self.name_count);
+    }
+
     /// The columns for a query, in the order of their names. Where records differ, the type holds all values: a column
     /// with integers and other numbers is a double or a decimal, one with numbers and texts a string.
     pub fn columns(&self) -> Vec<Column> {
@@ -92,10 +104,17 @@ impl Inference {
         choose::widened(kept, &self.records, Purpose::Files(record_columns))
     }
 
-    /// The columns of a table, with those for further members at the end of each level.
+    /// The columns of a table, with those for further members at the end of each level. The type of a column can
+    /// never change, so new columns get types with room for later values.
     pub fn extend(&self, columns: Vec<Column>) -> Vec<Column> {
         let known = KeptColumns { columns, ..KeptColumns::default() };
-        choose::widened(known, &self.records, Purpose::Files(&RecordColumn::ALL)).columns
+        choose::widened(known, &self.records, Purpose::Table { is_inferred: false }).columns
+    }
+
+    /// The same for a table whose columns were all inferred. A level also gets `_rest` if a column cannot hold a value.
+    pub fn extend_inferred(&self, columns: Vec<Column>) -> Vec<Column> {
+        let known = KeptColumns { columns, ..KeptColumns::default() };
+        choose::widened(known, &self.records, Purpose::Table { is_inferred: true }).columns
     }
 
     /// An inferred schema without the columns that these records leave empty.

@@ -213,7 +213,8 @@ mod tests {
         for text in [
             ORDERS,
             "customer:string , total : DECIMAL (10, 2),comment array<struct<sku:string,n:int>>;\n",
-            "# orders\r\ncustomer\tvarchar(20)\r\ntotal  decimal(10,2) -- net\r\n\r\ncomment array<struct<\n`sku`:string,n:int>>,",
+            "# orders\r\ncustomer\tvarchar(20)\r\ntotal  decimal(10,2) -- net\r\n\r\ncomment \
+             array<struct<\n`sku`:string,n:int>>,",
             "CREATE EXTERNAL TABLE `shop`.`orders`(\n `customer` string COMMENT 'it\\'s (an) id, or ''none''',\n\
              total decimal(10,2) NOT NULL, \"comment\" array<struct<sku:string,n:int>>)\nPARTITIONED BY (day string);",
             glue,
@@ -229,11 +230,11 @@ mod tests {
     #[test]
     fn a_refusal_names_the_line_or_the_column() {
         for (text, expected) in [
-            ("a int\nb\nc int", "line 2: `b` is no column"),
-            ("a int b int", "line 1: `a int b int` is no column"),
-            ("a int, b text", "column `b`: `text` is not a type"),
+            ("a int\nb\nc int", "line 2: `b` is not a column definition"),
+            ("a int b int", "line 1: `a int b int` is not a column definition"),
+            ("a int, b text", "column `b`: `text` is not a column type"),
             ("a array<int", "column `a`"),
-            ("CREATE TABLE t (a int,", "the bracket"),
+            ("CREATE TABLE t (a int,", "the parenthesis"),
             (r#"{"TableList": []}"#, "aws glue get-table"),
             (r#"[{"Name": "a", "Type": "int"}, {"Name": "b"}]"#, "column 2 has no `Type`"),
             (r#"{"Table": "#, "line 1"),

@@ -11,7 +11,7 @@ use super::naming::folded;
 use super::{Column, ColumnType};
 use crate::value::Number;
 
-const DECIMAL_DIGITS_MAX: u64 = 38;
+pub(super) const DECIMAL_DIGITS_MAX: u64 = 38;
 const BIGINT_DIGITS: u64 = 19;
 
 /// What a type needs in order to hold some numbers.
@@ -19,7 +19,7 @@ const BIGINT_DIGITS: u64 = 19;
 pub struct Numbers {
     are_bigints: bool,
     pub(super) are_doubles: bool,
-    whole_digits: u64,
+    pub(super) whole_digits: u64,
     scale: u64,
 }
 
@@ -62,6 +62,18 @@ impl Numbers {
         }
     }
 
+    /// Whether a column of this type, which inference may have chosen, holds them.
+    pub(super) fn fit(self, kind: &ColumnType) -> bool {
+        match *kind {
+            ColumnType::BigInt => self.are_bigints,
+            ColumnType::Double => self.are_doubles,
+            ColumnType::Decimal { precision, scale } => {
+                self.scale <= scale.into() && self.whole_digits + u64::from(scale) <= precision.into()
+            }
+            _ => false,
+        }
+    }
+
     /// The first of `bigint`, `double`, `decimal` and `string` that holds them.
     pub fn narrowest_type(self) -> ColumnType {
         match self.whole_digits + self.scale {
@@ -89,6 +101,29 @@ impl ColumnType {
             }
             _ => false,
         })
+    }
+
+    /// The type of a column of files after a schema has declared another one. A nested column keeps its shape.
+    pub(super) fn redeclared(&self, declared: &ColumnType) -> ColumnType {
+        use ColumnType::{Array, BigInt, Double, Float, Map, Struct};
+        match (self, declared) {
+            (Array(element), Array(other)) => Array(element.redeclared(other).into()),
+            (Map(key, value), Map(_, other)) => Map(key.clone(), value.redeclared(other).into()),
+            (Struct(columns), Struct(others)) => {
+                let mut columns = columns.clone();
+                for other in others {
+                    match columns.iter_mut().find(|column| folded(&column.name) == folded(&other.name)) {
+                        Some(column) => column.kind = column.kind.redeclared(&other.kind),
+                        None => columns.push(other.clone()),
+                    }
+                }
+                Struct(columns)
+            }
+            (Array(_) | Map(..) | Struct(_), _) => self.clone(),
+            // Readers would round the large integers of earlier files.
+            (BigInt, Float | Double) => ColumnType::String,
+            _ => self.widened(declared),
+        }
     }
 
     /// The type for the values of both. That of `bigint` and `double` is `double`, which lacks integers above 2^53.

@@ -1,6 +1,6 @@
 //! Times for the columns of tables, which must not change them unasked.
 
-use super::{Json, Time};
+use super::{Json, Time, TimeUnit};
 
 /// What a column keeps of a timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,6 +11,8 @@ pub struct TimeColumn {
     pub has_zone: bool,
     /// Whether it may drop the digits beyond its precision.
     pub may_cut: bool,
+    /// The unit of numbers. Without one, it is [inferred](TimeUnit::infer) for each number.
+    pub unit: Option<TimeUnit>,
 }
 
 /// Why a column does not hold a time.
@@ -31,7 +33,7 @@ pub enum TimeMisfit {
 impl Json<'_> {
     /// Microseconds since 1970, as this column keeps them.
     pub fn exact_micros(self, column: TimeColumn) -> Result<i64, TimeMisfit> {
-        let time = self.clear_time()?;
+        let time = self.without_leap_second(Time::of(self, column.unit)?)?;
         let excess_micros = time.micros.rem_euclid(column.step_micros);
         if !column.may_cut && (time.is_rounded || excess_micros != 0) {
             return Err(TimeMisfit::Digits);
@@ -40,18 +42,13 @@ impl Json<'_> {
     }
 
     /// Days since 1970.
-    pub fn exact_days(self) -> Result<i64, TimeMisfit> {
-        let time = self.clear_time()?;
-        let days = time.days.ok_or(TimeMisfit::Unit)?;
-        time.is_midnight().then_some(days).ok_or(TimeMisfit::TimeOfDay)
+    pub fn exact_days(self, unit: Option<TimeUnit>) -> Result<i64, TimeMisfit> {
+        let time = self.without_leap_second(Time::of_date(self, unit)?)?;
+        time.is_midnight().then_some(time.days()).ok_or(TimeMisfit::TimeOfDay)
     }
 
-    fn clear_time(self) -> Result<Time, TimeMisfit> {
-        let time = Time::of(self).ok_or(TimeMisfit::Spelling)?;
-        // The parser takes a leap second for the one before it.
-        if self.as_written().contains(":59:60") {
-            return Err(TimeMisfit::Spelling);
-        }
-        if time.is_doubtful { Err(TimeMisfit::Unit) } else { Ok(time) }
+    /// The parser takes a leap second for the one before it.
+    fn without_leap_second(self, time: Time) -> Result<Time, TimeMisfit> {
+        if self.as_written().contains(":59:60") { Err(TimeMisfit::Spelling) } else { Ok(time) }
     }
 }

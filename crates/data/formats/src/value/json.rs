@@ -12,6 +12,8 @@ use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
+use super::Number;
+
 /// The text of one well-formed value, without white space around it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Json<'t>(pub(crate) &'t str);
@@ -62,6 +64,15 @@ impl<'t> Json<'t> {
             true => serde_json::from_str(self.0).ok().map(Cow::Owned),
             false => Some(inner.into()),
         }
+    }
+
+    /// Whether it is a numeric string that is more likely a code: the postcode `01067`, the phone number `+49351`, `12E3`.
+    pub fn is_code(self) -> bool {
+        let Some(text) = self.text() else { return false };
+        let text = text.trim();
+        let has_prefix = matches!(text.trim_start_matches('-').as_bytes(), [b'+', ..] | [b'0', b'0'..=b'9', ..]);
+        let has_letter = text.contains(['e', 'E']) && !text.contains(['.', '-', '+']);
+        (has_prefix || has_letter) && Number::parse(text).is_some()
     }
 
     /// The elements of an array.

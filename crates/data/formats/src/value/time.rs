@@ -9,17 +9,16 @@ use jiff::fmt::temporal::Pieces;
 use jiff::fmt::{rfc2822, strtime};
 use jiff::tz::Offset;
 
-use super::{Json, Number};
+use super::time_unit::{CALENDAR_SECONDS, NEAR_EPOCH_SECONDS};
+use super::{Json, Number, TimeMisfit, TimeUnit};
 
-const EPOCH: DateTime = civil::date(1970, 1, 1).at(0, 0, 0, 0);
+pub(crate) const EPOCH: DateTime = civil::date(1970, 1, 1).at(0, 0, 0, 0);
 const SECOND_MICROS: i64 = 1_000_000;
 const DAY_MICROS: i64 = 86_400 * SECOND_MICROS;
 /// The years with which digits alone are read as a date of the calendar.
 const COMPACT_YEARS: RangeInclusive<&str> = "1900"..="2199";
-/// Seconds since 1970 have had so many digits since 1973. A shorter number may as well be a year or a count of days.
-const SECONDS_DIGITS_MIN: u64 = 9;
-/// The years 1900 to 2199 in seconds since 1970. Milliseconds of 1967 to 1972, read as seconds, are mostly outside.
-const LIKELY_SECONDS: RangeInclusive<i64> = -2_208_988_800..=7_258_118_399;
+/// A number with no more digits may count days.
+const DAY_COUNT_DIGITS_MAX: u64 = 7;
 /// Spellings beside ISO 8601 that begin with the year. Slashes have been replaced by hyphens.
 const YEAR_FIRST: [&str; 5] =
     ["%Y-%m-%d %H:%M:%S%.f", "%Y-%m-%d %H:%M:%S%.f %z", "%Y-%m-%d %H:%M:%S%.f %:z", "%Y-%m-%d %H:%M", "%Y-%m-%d"];
@@ -31,36 +30,55 @@ const COMMON_LOG: &str = "%d/%b/%Y:%H:%M:%S %z";
 pub(crate) struct Time {
     /// Microseconds since 1970.
     pub(crate) micros: i64,
-    /// Days since 1970; `None` for a small number, which programs use for days as well as for seconds.
-    pub(crate) days: Option<i64>,
     /// Whether its spelling has a fraction of a microsecond.
     pub(crate) is_rounded: bool,
-    /// Whether it is a number that more likely has another unit than its size suggests.
-    pub(crate) is_doubtful: bool,
     /// How far the zone of its spelling is ahead of UTC.
     pub(crate) offset_micros: i64,
 }
 
 impl Time {
-    pub(crate) fn of(value: Json<'_>) -> Option<Time> {
+    /// `unit` is that of numbers. Without one, it is [inferred](TimeUnit::infer).
+    pub(crate) fn of(value: Json<'_>, unit: Option<TimeUnit>) -> Result<Time, TimeMisfit> {
         match value.number() {
             // Twelve digits are also the milliseconds of 1976.
-            Some(digits) if is_compact(digits) && digits.len() != 12 => Time::compact(digits),
-            Some(number) => Time::since_epoch(Number::parse(number)?),
-            None => Time::of_text(&value.text()?),
+            Some(digits) if unit.is_none() && is_compact(digits) && digits.len() != 12 => {
+                Time::compact(digits).ok_or(TimeMisfit::Unit)
+            }
+            Some(number) => Time::since_epoch(Number::parse(number).ok_or(TimeMisfit::Spelling)?, unit),
+            None => Time::of_text(&value.text().ok_or(TimeMisfit::Spelling)?, unit),
+        }
+    }
+
+    /// The same for a date column. Feeds that count times in one unit often write dates as `20261228`, or count days.
+    pub(crate) fn of_date(value: Json<'_>, unit: Option<TimeUnit>) -> Result<Time, TimeMisfit> {
+        let time = Time::of(value, unit);
+        let is_clear = |time: Time| time.is_midnight() || i128::from(time.seconds()).abs() >= NEAR_EPOCH_SECONDS;
+        if unit.is_none() || time.is_ok_and(is_clear) {
+            return time;
+        }
+        let text = value.to_text().ok_or(TimeMisfit::Spelling)?;
+        // No unit is inferred here: that would override the given one.
+        match Number::parse(text.trim()) {
+            Some(_) if is_compact(&text) => Time::compact(&text).ok_or(TimeMisfit::Unit),
+            Some(number) if number.whole_digits() <= DAY_COUNT_DIGITS_MAX => Err(TimeMisfit::Unit),
+            _ => time,
         }
     }
 
     /// A time without a zone is in UTC.
-    pub(crate) fn of_text(text: &str) -> Option<Time> {
+    pub(crate) fn of_text(text: &str, unit: Option<TimeUnit>) -> Result<Time, TimeMisfit> {
         let text = text.trim();
-        match Number::parse(text) {
-            Some(number) if is_compact(text) => {
-                Time::compact(text).or_else(|| Time::since_epoch(number).filter(|_| text.len() == 12))
-            }
-            Some(number) => Time::since_epoch(number).filter(|time| time.days.is_some()),
-            None => Time::iso(text).or_else(|| Time::year_first(text)).or_else(|| Time::with_month_name(text)),
-        }
+        let Some(number) = Number::parse(text) else {
+            let time = Time::iso(text).or_else(|| Time::year_first(text)).or_else(|| Time::with_month_name(text));
+            return time.ok_or(TimeMisfit::Spelling);
+        };
+        let may_be_compact = is_compact(text) && (unit.is_none() || text.len() != 12);
+        may_be_compact.then(|| Time::compact(text)).flatten().map_or_else(|| Time::since_epoch(number, unit), Ok)
+    }
+
+    /// The day that its spelling names, counted from 1970.
+    pub(crate) fn days(self) -> i64 {
+        (self.micros + self.offset_micros).div_euclid(DAY_MICROS)
     }
 
     /// Whether its spelling names the beginning of a day.
@@ -73,26 +91,14 @@ impl Time {
         self.micros.div_euclid(SECOND_MICROS)
     }
 
-    /// The size tells the unit: seconds reach the year 5138, and milliseconds begin in 1973.
-    fn since_epoch(number: Number<'_>) -> Option<Time> {
-        let micros = match number.whole_digits() {
-            ..=11 => number.shifted(6)?,
-            12..=14 => number.shifted(3)?,
-            15..=17 => number.shifted(0)?,
-            18..=19 => number.shifted(0)?.div_euclid(1_000),
-            _ => return None,
-        };
-        let micros = i64::try_from(micros).ok()?;
-        let is_clear = micros == 0 || number.whole_digits() >= SECONDS_DIGITS_MIN;
-        let is_rounded = !number.is_time_in_whole_micros();
-        let is_doubtful = !LIKELY_SECONDS.contains(&(micros / SECOND_MICROS));
-        Some(Time {
-            micros,
-            days: is_clear.then_some(micros.div_euclid(DAY_MICROS)),
-            is_rounded,
-            is_doubtful,
-            offset_micros: 0,
-        })
+    fn since_epoch(number: Number<'_>, unit: Option<TimeUnit>) -> Result<Time, TimeMisfit> {
+        let is_in_calendar = |micros: i128| CALENDAR_SECONDS.contains(&(micros / i128::from(SECOND_MICROS)));
+        match unit.or_else(|| TimeUnit::infer(number)).and_then(|unit| unit.micros(number)) {
+            Some((micros, is_rounded)) if is_in_calendar(micros) => {
+                Ok(Time { micros: micros as i64, is_rounded, offset_micros: 0 })
+            }
+            _ => Err(TimeMisfit::Unit),
+        }
     }
 
     fn compact(digits: &str) -> Option<Time> {
@@ -141,13 +147,7 @@ impl Time {
         let local = i64::try_from(time.duration_since(EPOCH).as_nanos().div_euclid(1_000)).ok()?;
         let micros = local - i64::from(offset.seconds()) * SECOND_MICROS;
         let is_rounded = time.subsec_nanosecond() % 1_000 != 0;
-        Some(Time {
-            micros,
-            days: Some(local.div_euclid(DAY_MICROS)),
-            is_rounded,
-            is_doubtful: false,
-            offset_micros: local - micros,
-        })
+        Some(Time { micros, is_rounded, offset_micros: local - micros })
     }
 }
 
@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     fn time(json: &str) -> Option<Time> {
-        Time::of(Json::parse(json).unwrap())
+        Time::of(Json::parse(json).unwrap(), None).ok()
     }
 
     #[test]
@@ -188,17 +188,27 @@ mod tests {
             (r#""1798416000.5""#, "2026-12-28T00:00:00.5Z"),
             ("1.7984160001235e12", "2026-12-28T00:00:00.1235Z"),
         ] {
-            let expected = (instant.parse::<Timestamp>().unwrap().as_microsecond(), Some(20_815));
-            assert_eq!(time(json).map(|time| (time.micros, time.days)), Some(expected), "{json}");
+            let expected = (instant.parse::<Timestamp>().unwrap().as_microsecond(), 20_815);
+            assert_eq!(time(json).map(|time| (time.micros, time.days())), Some(expected), "{json}");
         }
-        assert_eq!(time(r#""9999-12-31""#).unwrap().days, Some(2_932_896));
+        assert_eq!(time(r#""9999-12-31""#).unwrap().days(), 2_932_896);
     }
 
     #[test]
     fn a_spelling_with_several_meanings_or_none_is_refused() {
         let texts = "2026|202612|261228|28122026|20261328|01/02/2026|26-12-28 10:30:59|2026-02-30|10:30|1e300|\
             2026-12-28 10:30:59 CET|Mon, 28 Dec 2026 10:30:59 CET|2026-10-25T02:30[Europe/Berlin]|";
-        texts.split('|').for_each(|text| assert!(Time::of_text(text).is_none(), "{text}"));
-        assert_eq!(time("20815").unwrap().days, None);
+        texts.split('|').for_each(|text| assert!(Time::of_text(text, None).is_err(), "{text}"));
+        assert!(time("20815").is_none());
+    }
+
+    #[test]
+    fn the_unit_of_timestamps_does_not_move_dates_to_1970() {
+        let days = |json, unit| Time::of_date(Json(json), Some(unit)).map(Time::days);
+        assert_eq!(days("20261228", TimeUnit::Milliseconds), Ok(20_815));
+        assert_eq!(days("86400000", TimeUnit::Milliseconds), Ok(1));
+        assert_eq!(days("20815", TimeUnit::Milliseconds), Err(TimeMisfit::Unit));
+        assert_eq!(days("20815", TimeUnit::Days), Ok(20_815));
+        assert_eq!(days("1798416000000", TimeUnit::Seconds), Err(TimeMisfit::Unit));
     }
 }

@@ -1,6 +1,6 @@
 //! Picks members for a table of a database, where a missing member is not the same as null.
 
-use super::{Picked, Picker, Target};
+use super::{Picked, Picker, Reports, Target};
 use crate::rows::Matching;
 use crate::schema::{Column, ColumnType, REST, member_names};
 use crate::value::Json;
@@ -9,7 +9,8 @@ impl Picker {
     /// A picker for the columns of these names. `_rest` gets the members without a column.
     pub fn of_flat_table<'n>(names: impl Iterator<Item = &'n str>, matching: &Matching) -> Picker {
         let columns: Vec<_> = names.map(|name| Column { name: name.to_owned(), kind: ColumnType::String }).collect();
-        let mut picker = Picker { matching: matching.clone(), width: columns.len(), ..Picker::default() };
+        let mut picker =
+            Picker { matching: matching.clone(), width: columns.len(), reports: Reports::Dropped, ..Picker::default() };
         for (place, member) in member_names(&columns).into_iter().enumerate() {
             match columns[place].name.as_str() {
                 REST => picker.rest = Some(place),

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::seen::{Objects, Seen, Spellings};
-use super::{ColumnPath, KeptColumns};
+use super::{ColumnPath, KeptColumns, permanent};
 use crate::schema::naming::{REST, TABLE_NAMES, column_name, folded, is_numbered, member_names};
 use crate::schema::widen::Numbers;
 use crate::schema::{COLUMNS_MAX, Column, ColumnType, RecordColumn};
@@ -28,6 +28,8 @@ pub(super) enum Purpose<'p> {
     Query,
     /// Files that also have these columns. A member that was only null has no column yet, because a type would stay.
     Files(&'p [RecordColumn]),
+    /// A table with all record columns, whose types never change.
+    Table { is_inferred: bool },
 }
 
 /// A member, or all spellings of one.
@@ -88,14 +90,19 @@ impl Chooser<'_> {
     /// Returns whether the columns hold all members without `_rest`.
     fn widen_level(&mut self, columns: &mut Vec<Column>, objects: &Objects) -> bool {
         let mut candidates = candidates(columns, objects);
-        candidates.retain(|candidate| self.purpose == Purpose::Query || candidate.seen.kinds() > 0);
+        candidates.retain(|candidate| {
+            self.purpose == Purpose::Query || candidate.seen.kinds() > 0 || candidate.seen.declared.is_some()
+        });
         let mut holds_all = self.add_columns(columns, &mut candidates, objects) && !objects.has_more;
         // If the bounds are reached, the largest members go without columns.
         candidates.sort_by_cached_key(|candidate| candidate.seen.name_count());
-        for Candidate { seen, place, .. } in &candidates {
+        for Candidate { name, seen, place, .. } in &candidates {
             let Some(place) = *place else { continue };
             self.path.push(place);
-            holds_all &= self.widen(&mut columns[place].kind, seen);
+            holds_all &= match &seen.declared {
+                Some(declared) => self.declare(&mut columns[place].kind, declared),
+                None => self.widen(name, &mut columns[place].kind, seen),
+            };
             self.path.pop();
         }
         // Parquet has no group without a column.
@@ -142,17 +149,41 @@ impl Chooser<'_> {
             && match self.purpose {
                 Purpose::Query => TABLE_NAMES.contains(&name),
                 Purpose::Files(columns) => columns.iter().any(|column| column.name() == name),
+                Purpose::Table { .. } => RecordColumn::named(name).is_some(),
             }
     }
 
+    /// Applies a declared type within the bounds. Returns whether the level can do without `_rest`. Files cannot, because
+    /// they accept every record, also one with a timestamp of `infinity`.
+    fn declare(&mut self, kind: &mut ColumnType, declared: &ColumnType) -> bool {
+        let wider = kind.redeclared(declared);
+        let (columns_before, bytes_before) = inner_size(kind);
+        let (columns, bytes) = inner_size(&wider);
+        let free_columns = (self.free_columns + columns_before).checked_sub(columns);
+        match free_columns.zip((self.free_bytes + bytes_before).checked_sub(bytes)) {
+            Some(free) => {
+                (self.free_columns, self.free_bytes) = free;
+                *kind = wider;
+            }
+            None if *kind == ColumnType::Void => *kind = ColumnType::String,
+            None => {}
+        }
+        // Values of declared fields are not examined, so a later fraction must not turn this column into a double.
+        if *kind == ColumnType::BigInt {
+            self.large_integers.insert(self.path.clone());
+        }
+        !matches!(self.purpose, Purpose::Files(_))
+    }
+
     /// Returns whether the type then holds all values.
-    fn widen(&mut self, kind: &mut ColumnType, seen: &Seen) -> bool {
+    fn widen(&mut self, name: &str, kind: &mut ColumnType, seen: &Seen) -> bool {
         let is_uniform = seen.kinds() == 1;
         match kind {
-            ColumnType::Void => *kind = self.first_type(seen),
+            ColumnType::Void => *kind = self.first_type(name, seen),
             _ if seen.kinds() == 0 => {}
             ColumnType::Array(element) => {
-                return seen.elements.as_ref().is_some_and(|elements| self.widen(element, elements)) && is_uniform;
+                return seen.elements.as_ref().is_some_and(|elements| self.widen(name, element, elements))
+                    && is_uniform;
             }
             ColumnType::Struct(columns) => {
                 let Some(objects) = &seen.objects else { return false };
@@ -160,8 +191,15 @@ impl Chooser<'_> {
                 return is_uniform;
             }
             ColumnType::Boolean if is_uniform && seen.has_booleans => {}
-            // These were given, and are never inferred.
-            ColumnType::Binary | ColumnType::Date | ColumnType::Timestamp | ColumnType::Map(..) => {}
+            // These were declared, and are never inferred.
+            ColumnType::Binary | ColumnType::Date | ColumnType::Timestamp | ColumnType::Map(..) => {
+                return !matches!(self.purpose, Purpose::Files(_));
+            }
+            ColumnType::String => {}
+            _ if self.purpose == (Purpose::Table { is_inferred: false }) => {}
+            _ if self.purpose == (Purpose::Table { is_inferred: true }) => {
+                return is_uniform && seen.numbers.is_some_and(|numbers| numbers.fit(kind));
+            }
             _ => match (Numbers::of_type(kind), seen.numbers) {
                 (Some(known), Some(numbers)) if is_uniform => *kind = self.number_type(known.and(numbers)),
                 _ => *kind = ColumnType::String,
@@ -170,12 +208,15 @@ impl Chooser<'_> {
         true
     }
 
-    fn first_type(&mut self, seen: &Seen) -> ColumnType {
+    fn first_type(&mut self, name: &str, seen: &Seen) -> ColumnType {
         match (seen.kinds(), seen) {
             (0, _) if self.purpose != Purpose::Query => ColumnType::Void,
             (1, Seen { has_booleans: true, .. }) => ColumnType::Boolean,
-            (1, Seen { numbers: Some(numbers), .. }) => self.number_type(*numbers),
-            (1, Seen { elements: Some(elements), .. }) => ColumnType::Array(self.first_type(elements).into()),
+            (1, Seen { numbers: Some(numbers), .. }) => match self.purpose {
+                Purpose::Table { .. } => permanent::number_type(name, *numbers),
+                Purpose::Query | Purpose::Files(_) => self.number_type(*numbers),
+            },
+            (1, Seen { elements: Some(elements), .. }) => ColumnType::Array(self.first_type(name, elements).into()),
             (1, Seen { objects: Some(objects), .. }) if self.try_deduct(0) => {
                 let mut columns = Vec::new();
                 let holds_all = self.widen_level(&mut columns, objects);
@@ -194,6 +235,15 @@ impl Chooser<'_> {
         }
         kind
     }
+}
+
+/// The number of columns within a type, counting a `_rest` for each level, and the bytes of their names.
+fn inner_size(kind: &ColumnType) -> (usize, usize) {
+    let Some(level) = kind.members() else { return (0, 0) };
+    level.iter().fold((1, 0), |(columns, bytes), column| {
+        let (inner_columns, inner_bytes) = inner_size(&column.kind);
+        (columns + 1 + inner_columns, bytes + column.name.len() + inner_bytes)
+    })
 }
 
 /// The members of a level, each with the column that a [`Picker`](crate::Picker) would fill with it.

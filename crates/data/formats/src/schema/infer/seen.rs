@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use crate::schema::naming::folded;
 use crate::schema::widen::Numbers;
+use crate::schema::{Column, ColumnType};
 use crate::value::{Json, Members};
 
 /// Values that are nested deeper become JSON in a text.
@@ -27,6 +28,8 @@ pub(super) struct Seen {
     /// The elements of its arrays.
     pub(super) elements: Option<Box<Seen>>,
     pub(super) objects: Option<Box<Objects>>,
+    /// The type that the schemas of the records give it.
+    pub(super) declared: Option<Box<ColumnType>>,
 }
 
 /// The objects of one level.
@@ -84,7 +87,12 @@ impl Seen {
         }
     }
 
+    fn declare(&mut self, kind: &ColumnType) {
+        self.declared = Some(self.declared.as_deref().unwrap_or(&ColumnType::Void).redeclared(kind).into());
+    }
+
     fn merge(&mut self, other: &Seen) {
+        other.declared.iter().for_each(|kind| self.declare(kind));
         self.has_booleans |= other.has_booleans;
         self.has_texts |= other.has_texts;
         self.numbers = self.numbers.into_iter().chain(other.numbers).reduce(Numbers::and);
@@ -118,6 +126,16 @@ impl Objects {
                 Some(seen) => seen.add(value, depth + 1, name_count),
                 None => self.has_more = true,
             }
+        }
+    }
+
+    /// Notes the types that a schema gives to members.
+    pub(super) fn declare(&mut self, columns: &[&Column], name_count: &mut usize) {
+        let nulls = columns.iter().map(|column| (column.name.as_str().into(), Json::NULL));
+        self.add(Members(nulls.collect()), 0, name_count);
+        for column in columns {
+            let members = self.names.get_mut(&*folded(&column.name)).into_iter().flat_map(|all| &mut all.members);
+            members.filter(|(name, _)| *name == column.name).for_each(|(_, seen)| seen.declare(&column.kind));
         }
     }
 

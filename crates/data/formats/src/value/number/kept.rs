@@ -13,14 +13,4 @@ impl Number<'_> {
         let is_short = self.digit_count() <= DOUBLE_DIGITS_MIN && double.is_normal();
         (is_short && self.nearest_double() == double) || self.is_spelling_of(double)
     }
-
-    /// Whether microseconds hold it as a time since 1970, whose size tells its unit.
-    pub fn is_time_in_whole_micros(&self) -> bool {
-        self.is_kept_at_scale(match self.whole_digits() {
-            ..=11 => 6,
-            12..=14 => 3,
-            15..=17 => 0,
-            _ => -3,
-        })
-    }
 }
