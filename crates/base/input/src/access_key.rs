@@ -14,8 +14,8 @@ pub const FORM: &str = "the file has no access key: it needs the lines `aws_acce
 /// What a secret begins with that its node has sealed.
 pub const SEALED: &str = "sealed:";
 /// What to do if a program without the node's sealing key gets such a secret, for error messages.
-pub const IS_SEALED: &str = "the secret is sealed, and only the `thalweg` command opens it: create a key for this \
-    program with `thalweg admin access-key create`";
+pub const IS_SEALED: &str = "the secret is sealed, and only the `thalweg` command can decrypt it: create a key for \
+     this program with `thalweg admin access-key create`";
 
 /// Id and secret in a file of AWS credentials, in the output of `thalweg admin access-key create`, or in the
 /// commands that set the two variables.

@@ -23,7 +23,7 @@ pub enum DurationError {
         number: String,
     },
     /// The unit is unknown.
-    #[error("`{unit}` is not a unit of time; there are ns, us, ms, s, min, h, days, weeks, months and years")]
+    #[error("`{unit}` is not a unit of time; use ns, us, ms, s, min, h, days, weeks, months or years")]
     UnknownUnit {
         /// The text in place of the unit.
         unit: String,

@@ -27,7 +27,9 @@ impl std::str::FromStr for SavedAs {
             "auto" => Ok(SavedAs::Marked),
             "bytes" => Ok(SavedAs::Bytes),
             label => Encoding::for_label_no_replacement(label.as_bytes()).map(SavedAs::Encoding).ok_or_else(|| {
-                format!("`{given}` is not an encoding; write auto, bytes, utf-8, utf-16le, windows-1252 or another one's name")
+                format!(
+                    "`{given}` is not an encoding; use auto, bytes, or a name such as utf-8, utf-16le or windows-1252"
+                )
             }),
         }
     }
@@ -69,9 +71,17 @@ pub type Line = Result<Vec<u8>, LineError>;
 
 /// Divides bytes into lines, and converts them to UTF-8 if their encoding is known.
 pub struct Lines {
-    form: Form,
+    transcoder: Transcoder,
     divider: Divider,
 }
+
+/// Converts a stream of bytes to UTF-8 if its encoding is known, and passes it on unchanged otherwise.
+pub struct Transcoder {
+    form: Form,
+}
+
+/// Receives the pieces of a stream, and an error in place of bytes that are not valid in its encoding.
+pub type Pieces<'p> = dyn FnMut(Result<&[u8], LineError>) + 'p;
 
 enum Form {
     /// The first bytes, until there are enough to detect the encoding.
@@ -86,12 +96,10 @@ const DECODED_BYTES: usize = 8 * 1024;
 impl Lines {
     /// Divides into lines of at most `line_bytes_max` bytes.
     pub fn new(saved_as: SavedAs, line_bytes_max: usize) -> Lines {
-        let form = match saved_as {
-            SavedAs::Marked => Form::Undecided(Vec::new()),
-            SavedAs::Bytes => Form::Bytes,
-            SavedAs::Encoding(encoding) => Form::Encoded(encoding.new_decoder_with_bom_removal()),
-        };
-        Lines { form, divider: Divider { line: Vec::new(), flaw: None, line_bytes_max } }
+        Lines {
+            transcoder: Transcoder::new(saved_as),
+            divider: Divider { line: Vec::new(), flaw: None, line_bytes_max },
+        }
     }
 
     /// Takes the next bytes and returns the lines that they complete.
@@ -112,6 +120,26 @@ impl Lines {
     }
 
     fn take_in(&mut self, bytes: &[u8], last: bool, lines: &mut Vec<Line>) -> Result<(), LinesError> {
+        self.transcoder.feed(bytes, last, &mut |piece| match piece {
+            Ok(text) => self.divider.divide(text, lines),
+            Err(flaw) => self.divider.flaw = self.divider.flaw.or(Some(flaw)),
+        })
+    }
+}
+
+impl Transcoder {
+    /// A transcoder at the start of a stream.
+    pub fn new(saved_as: SavedAs) -> Transcoder {
+        let form = match saved_as {
+            SavedAs::Marked => Form::Undecided(Vec::new()),
+            SavedAs::Bytes => Form::Bytes,
+            SavedAs::Encoding(encoding) => Form::Encoded(encoding.new_decoder_with_bom_removal()),
+        };
+        Transcoder { form }
+    }
+
+    /// Converts the next bytes. No call may follow the `last` one.
+    pub fn feed(&mut self, bytes: &[u8], last: bool, pieces: &mut Pieces<'_>) -> Result<(), LinesError> {
         match &mut self.form {
             Form::Undecided(head) => {
                 head.extend_from_slice(bytes);
@@ -119,12 +147,26 @@ impl Lines {
                 let head = std::mem::take(head);
                 let (form, mark_bytes) = form_of(beginning)?;
                 self.form = form;
-                return self.take_in(&head[mark_bytes..], last, lines);
+                return self.feed(&head[mark_bytes..], last, pieces);
             }
-            Form::Bytes => self.divider.divide(bytes, lines),
-            Form::Encoded(decoder) => self.divider.decode(decoder, bytes, last, lines),
+            Form::Bytes => pieces(Ok(bytes)),
+            Form::Encoded(decoder) => decode(decoder, bytes, last, pieces),
         }
         Ok(())
+    }
+}
+
+fn decode(decoder: &mut Decoder, mut bytes: &[u8], last: bool, pieces: &mut Pieces<'_>) {
+    let mut text = [0; DECODED_BYTES];
+    loop {
+        let (result, read, written) = decoder.decode_to_utf8_without_replacement(bytes, &mut text, last);
+        bytes = &bytes[read..];
+        pieces(Ok(&text[..written]));
+        match result {
+            DecoderResult::InputEmpty => return,
+            DecoderResult::OutputFull => {}
+            DecoderResult::Malformed(..) => pieces(Err(LineError::Malformed { encoding: decoder.encoding().name() })),
+        }
     }
 }
 
@@ -149,22 +191,6 @@ struct Divider {
 }
 
 impl Divider {
-    fn decode(&mut self, decoder: &mut Decoder, mut bytes: &[u8], last: bool, lines: &mut Vec<Line>) {
-        let mut text = [0; DECODED_BYTES];
-        loop {
-            let (result, read, written) = decoder.decode_to_utf8_without_replacement(bytes, &mut text, last);
-            bytes = &bytes[read..];
-            self.divide(&text[..written], lines);
-            match result {
-                DecoderResult::InputEmpty => return,
-                DecoderResult::OutputFull => {}
-                DecoderResult::Malformed(..) => {
-                    self.flaw.get_or_insert(LineError::Malformed { encoding: decoder.encoding().name() });
-                }
-            }
-        }
-    }
-
     fn divide(&mut self, bytes: &[u8], lines: &mut Vec<Line>) {
         for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
             let (content, ended) = piece.strip_suffix(b"\n").map_or((piece, false), |content| (content, true));

@@ -78,8 +78,8 @@ pub enum TimeError {
     },
     /// It is a number whose unit cannot be determined from its digits.
     #[error(
-        "`{given}` may be a date or a number of seconds, milliseconds or else; write the date as 2026-12-20, \
-         or the time since 1970 with 10 digits in seconds, 13 in milliseconds"
+        "`{given}` is ambiguous as a time; write a date as 2026-12-20, or a Unix timestamp with 10 digits for \
+         seconds or 13 for milliseconds"
     )]
     Number {
         /// What was written.

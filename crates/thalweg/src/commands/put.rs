@@ -14,6 +14,7 @@ mod objects;
 mod outcome;
 mod report;
 mod source;
+mod split;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -41,6 +42,7 @@ use objects::Object;
 use outcome::StopReason;
 use report::{Report, Tally};
 use source::{InputPlace, Source};
+use split::Split;
 
 /// Records that may be sent and not yet reported, at most.
 const UNPRINTED_MAX: usize = 10_000;
@@ -61,11 +63,13 @@ The hash of a record's key selects the shard; records with the same key keep the
 A line ends with LF or CR LF. A byte-order mark is not part of the first line, and UTF-16
 becomes UTF-8; all other bytes are kept. @PATH writes a whole file unchanged.
 An empty line is an empty record; if the key comes from the line, it is skipped.
-At a line that cannot be a record the command stops, after writing those before it.
+The command stops at the first invalid record, after writing the records before it.
 Examples:
   thalweg put orders hello world --key k     two records
   thalweg put orders @picture.png            a file as one record
   thalweg put orders --file events.jsonl     each line of a file is a record
+  thalweg put orders --file export.json      each element of a JSON array is a record
+  thalweg put orders --split csv < a.csv     each CSV row is a record
   seq 1000 | thalweg put orders --key n      each line of standard input is a record
   printf 'k1:a\\nk2:b\\n' | thalweg put orders --key-from prefix
   thalweg tail orders --from oldest --no-follow -o json | thalweg put copy --input json")]
@@ -75,17 +79,20 @@ pub(crate) struct PutArgs {
     /// Records, or @PATH for a file as one record [default: lines of standard input]
     #[arg(conflicts_with = "file")]
     data: Vec<String>,
-    /// A file whose lines are records; `-` is standard input
+    /// A file whose lines, CSV rows or JSON array elements are the records; `-` is standard input
     #[arg(long, short, value_name = "PATH")]
     file: Vec<PathBuf>,
-    /// What each line, or argument, is
+    /// How to split the input into records [default: detected for files; lines for standard input and pipes]
+    #[arg(long, value_enum, value_name = "FORMAT", conflicts_with = "data")]
+    split: Option<Split>,
+    /// What each line, element or argument contains
     #[arg(long, value_enum, default_value_t = InputForm::Data)]
     input: InputForm,
     /// Encoding of the lines, such as utf-16le or windows-1252; they are written in UTF-8. `auto`
     /// detects it from the byte-order mark, `bytes` changes nothing
     #[arg(long, value_name = "NAME", default_value = "auto")]
     encoding: SavedAs,
-    /// Skip input that cannot be a record instead of stopping, and list the first 100 records that fail
+    /// Skip invalid records instead of stopping, and list the first 100 records that fail
     #[arg(long)]
     keep_going: bool,
     /// The partition key of all records
@@ -102,7 +109,7 @@ pub(crate) struct PutArgs {
     hash_key: Option<HashKey>,
     #[command(flatten)]
     headers: HeaderArgs,
-    /// How long to retry each record; without it --timeout counts [default: 30s]
+    /// How long to retry each record; if omitted, --timeout applies [default: 30s]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     deadline: Option<Duration>,
     #[command(flatten)]
@@ -124,10 +131,12 @@ enum InputForm {
 /// ends once the outcome of all sent records is known, or at the next signal.
 pub(crate) async fn run(args: PutArgs) -> anyhow::Result<()> {
     if args.key_from == KeyFrom::Prefix && args.separator.is_empty() {
-        return Err(Failure::usage("--separator is empty: give the text between key and data, such as `:`").into());
+        return Err(
+            Failure::usage("--separator is empty: specify the text between the key and the data, such as `:`").into()
+        );
     }
     if args.input == InputForm::Json && args.key_from != KeyFrom::Random {
-        return Err(Failure::usage("--input json has the keys: leave out --key-from").into());
+        return Err(Failure::usage("--input json takes the partition keys from the input: remove --key-from").into());
     }
     if args.key_from != KeyFrom::Prefix && args.separator != SEPARATOR_DEFAULT {
         tell("warning: --separator has no effect without --key-from prefix");
@@ -140,7 +149,7 @@ pub(crate) async fn run(args: PutArgs) -> anyhow::Result<()> {
     };
     let doing = format!("writing to `{}`", args.stream);
     connection.attend(doing, write(connection.watcher(), args, attributes, &mut signals)).await?;
-    unread::warn("the records came from arguments or files; `--file -` takes its lines");
+    unread::warn("the records came from arguments or files; use `--file -` to read it");
     Ok(())
 }
 
@@ -149,7 +158,7 @@ async fn write(client: &Client, args: PutArgs, attributes: Attributes, signals: 
     let format = args.output.format();
     // On a terminal, print positions only for records from the command line: a file may have thousands.
     let each = format == Format::Json || !args.data.is_empty();
-    let source = Source::new(args.data, args.file, args.encoding).await?;
+    let source = Source::new(args.data, args.file, args.encoding, args.split).await?;
     super::video::refuse_records(client, &args.stream, "write Matroska to it with `thalweg video put`").await?;
     let (sent, queue) = mpsc::channel(UNPRINTED_MAX);
     let (give_up, given_up) = watch::channel(false);
@@ -195,7 +204,7 @@ async fn asked_to_give_up(signals: &mut Signals, interrupted: bool) {
     let explain = async {
         if interrupted {
             tokio::time::sleep(SILENT_WAIT).await;
-            tell("waiting for the outcome of records that were sent; press Ctrl-C again to end at once");
+            tell("waiting for the outcome of records that were sent; press Ctrl-C again to exit immediately");
         }
         std::future::pending().await
     };

@@ -10,10 +10,10 @@ use crate::exit::Failure;
 /// Options of `thalweg put`.
 #[derive(Args, Debug)]
 pub(super) struct HeaderArgs {
-    /// A header of all records; may be given several times
+    /// Add this header to every record; can be repeated
     #[arg(long = "header", value_name = "NAME=VALUE", value_parser = header)]
     headers: Vec<(String, String)>,
-    /// The producer's time of all records: `now`, `-1h`, or a time such as 2026-12-20T14:00Z
+    /// The producer time of every record: `now`, `-1h`, or a time such as 2026-12-20T14:00Z
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = time::parse)]
     producer_time: Option<Moment>,
 }
@@ -25,7 +25,7 @@ fn header(text: &str) -> Result<(String, String), &'static str> {
 
 impl HeaderArgs {
     pub(super) fn attributes(&self, now: UnixMillis) -> Result<Attributes, Failure> {
-        let time = self.producer_time.map(|moment| thalweg_cli::moment::resolve("producer's time", moment, now));
+        let time = self.producer_time.map(|moment| thalweg_cli::moment::resolve("producer time", moment, now));
         let marks = Marks { producer_time_ms: time.map(|time| time.0.cast_signed()), ..Marks::default() };
         let headers = self.headers.iter().map(|(name, value)| Header::new(name, value));
         Attributes::new(marks, headers).map_err(|error| Failure::usage(format!("--header: {error}")))

@@ -75,7 +75,7 @@ impl Keys {
         let separator = self.separator.as_bytes();
         let at = data.windows(separator.len().max(1)).position(|window| window == separator).ok_or_else(|| {
             let shown = String::from_utf8_lossy(data).chars().take(40).collect::<String>();
-            Failure::usage(format!("no `{}` in `{shown}`: its key is missing", self.separator))
+            Failure::usage(format!("the partition key is missing: no `{}` in `{shown}`", self.separator))
         })?;
         Ok((text(&data[..at])?.to_owned(), data.slice(at + separator.len()..)))
     }
@@ -83,7 +83,7 @@ impl Keys {
 
 fn text(bytes: &[u8]) -> Result<&str, Failure> {
     let text = std::str::from_utf8(bytes).map_err(|_| {
-        Failure::usage("its key is not UTF-8 text; --encoding reads lines that were saved in another encoding")
+        Failure::usage("the partition key is not UTF-8 text; use --encoding if the input has another encoding")
     })?;
     Ok(text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text))
 }

@@ -22,23 +22,24 @@ pub(super) struct Object {
 
 impl Object {
     pub(super) fn parse(line: &[u8]) -> Result<Object, Failure> {
-        let object: Map<String, Value> = serde_json::from_slice(line)
-            .map_err(|error| Failure::usage(format!("it is no JSON object such as `tail -o json` prints: {error}")))?;
+        let object: Map<String, Value> = serde_json::from_slice(line).map_err(|error| {
+            Failure::usage(format!("expected a JSON object in the format of `tail -o json`: {error}"))
+        })?;
         let hash_key = text(&object, "hash_key")?.map(names::hash_key).transpose();
         let hash_key = hash_key.map_err(|error| Failure::usage(error.to_string()))?;
         let data = match (text(&object, "data")?, text(&object, "data_base64")?) {
             (Some(data), None) => Bytes::from(data.to_owned()),
             (None, Some(data)) => {
                 let decoded = BASE64.decode_to_vec(data);
-                decoded.map_err(|error| Failure::usage(format!("`data_base64` is no base64: {error}")))?.into()
+                decoded.map_err(|error| Failure::usage(format!("`data_base64` is not valid base64: {error}")))?.into()
             }
             (None, None) => return Err(Failure::usage("it has neither `data` nor `data_base64`")),
-            (Some(_), Some(_)) => return Err(Failure::usage("it has both `data` and `data_base64`: leave one out")),
+            (Some(_), Some(_)) => return Err(Failure::usage("it has both `data` and `data_base64`: remove one")),
         };
         let partition_key = text(&object, "partition_key")?.map(str::to_owned);
         let attributes = attributes(object)?;
         if attributes.view().marks().is_tombstone && !data.is_empty() {
-            return Err(Failure::usage("a `tombstone` has no data: leave it out, or make `data` empty"));
+            return Err(Failure::usage("a `tombstone` has no data: remove `tombstone`, or make `data` empty"));
         }
         Ok(Object { partition_key, hash_key, attributes, data })
     }
@@ -48,7 +49,7 @@ fn attributes(mut object: Map<String, Value>) -> Result<Attributes, Failure> {
     object.retain(|_, value| !value.is_null());
     let fields: AttributeFields = serde_json::from_value(object.into()).map_err(|error| {
         let form = r#""headers": [{"name": "a", "value": "b"}], "producer_time_ms": 1797748598000"#;
-        Failure::usage(format!("its headers or its producer's time are not like {form}: {error}"))
+        Failure::usage(format!("invalid headers or producer time; expected {form}: {error}"))
     })?;
     fields.attributes(|text| BASE64.decode_to_vec(text).ok()).map_err(Failure::usage)
 }
@@ -58,7 +59,7 @@ fn text<'o>(object: &'o Map<String, Value>, field: &str) -> Result<Option<&'o st
     match object.get(field) {
         None | Some(Value::Null) => Ok(None),
         Some(Value::String(text)) => Ok(Some(text)),
-        Some(_) => Err(Failure::usage(format!("`{field}` is not a text: jq's `tojson` makes one of any value"))),
+        Some(_) => Err(Failure::usage(format!("`{field}` must be a string: convert it with jq's `tojson`"))),
     }
 }
 
@@ -100,11 +101,13 @@ mod tests {
         assert!(refused("hello").contains("tail -o json"));
         assert!(refused("[1]").contains("tail -o json"));
         assert!(refused("{}").contains("neither `data` nor"));
-        assert!(refused(r#"{"data": {"a": 1}}"#).contains("`data` is not a text: jq's `tojson`"));
-        assert!(refused(r#"{"data_base64": "?"}"#).contains("no base64"));
+        assert!(refused(r#"{"data": {"a": 1}}"#).contains("`data` must be a string: convert it with jq's `tojson`"));
+        assert!(refused(r#"{"data_base64": "?"}"#).contains("not valid base64"));
         assert!(refused(r#"{"data": "a", "hash_key": "x"}"#).contains('x'));
         assert!(refused(r#"{"data": "a", "headers": {"a": "b"}}"#).contains(r#"[{"name": "a", "value": "b"}]"#));
-        assert!(refused(r#"{"data": "a", "headers": [{"name": "a", "value_base64": "?"}]}"#).contains("no base64"));
+        assert!(
+            refused(r#"{"data": "a", "headers": [{"name": "a", "value_base64": "?"}]}"#).contains("not valid base64")
+        );
         assert!(refused(r#"{"data": "a", "headers": [{"name": "a", "valu": "7"}]}"#).contains("`valu`"));
         assert!(refused(r#"{"data": "a", "tombstone": true}"#).contains("has no data"));
     }

@@ -30,7 +30,7 @@ pub(super) fn conclude(end: StopReason, last: Option<&InputPlace>, bad: Failures
         sums += &format!(", {late} not written in time");
     }
     if bad.count > 0 {
-        sums += &format!(", {} left out", bad.count);
+        sums += &format!(", {} skipped", bad.count);
     }
     let after = last.map_or_else(String::new, |place| format!(" after {place}"));
     let only_one = written + refused + late + unknown + bad.count == 1;
@@ -38,7 +38,7 @@ pub(super) fn conclude(end: StopReason, last: Option<&InputPlace>, bad: Failures
     match end {
         StopReason::Interrupted => Err(Failure::new(Exit::Interrupted, format!("interrupted{after}: {sums}")).into()),
         StopReason::BadRecord(place, cause) => {
-            Err(cause.context(format!("stopped at {place} ({sums}; --keep-going leaves such records out)")))
+            Err(cause.context(format!("stopped at {place} ({sums}; --keep-going skips such records)")))
         }
         StopReason::Failed(cause) if last.is_none() => Err(cause),
         StopReason::Failed(cause) => {
@@ -55,7 +55,7 @@ pub(super) fn conclude(end: StopReason, last: Option<&InputPlace>, bad: Failures
         StopReason::Complete => match (first, unprinted) {
             (Some((_, cause)), _) if only_one => Err(cause),
             (Some((place, cause)), _) => {
-                Err(cause.context(format!("not every record was written ({sums}); the first is {place}")))
+                Err(cause.context(format!("not every record was written ({sums}); the first failure is at {place}")))
             }
             (None, Some(error)) => Err(anyhow::Error::from(error).context(format!("cannot print positions ({sums})"))),
             (None, None) => Ok(()),

@@ -60,7 +60,7 @@ impl Report {
                 biased;
                 outcome = delivery => outcome,
                 _ = given_up.wait_for(|given_up| *given_up) => {
-                    Err(ProduceError::OutcomeUnknown { last: "interrupted before there was an answer".to_owned() })
+                    Err(ProduceError::OutcomeUnknown { last: "interrupted before the node responded".to_owned() })
                 }
             };
             match outcome {

@@ -1,4 +1,4 @@
-//! Where records come from: arguments, whole files, lines of files, lines of standard input.
+//! Where records come from: arguments, whole files, and the parts of files or of standard input.
 //!
 //! Holds: every record has a place that messages can name; memory is bounded by the largest record.
 
@@ -10,10 +10,11 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use bytes::Bytes;
-use thalweg_input::lines::{Line, Lines, LinesError, SavedAs};
+use thalweg_input::lines::{LinesError, SavedAs};
 use thalweg_types::limits::{BATCH_BYTES_MAX, RECORD_BYTES_MAX};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
+use super::split::{self, Part, Split, Splitter};
 use crate::exit::Failure;
 use crate::output::tell;
 
@@ -22,6 +23,8 @@ const STDIN: &str = "-";
 const CHUNK_BYTES: usize = 64 * 1024;
 /// Longest line: the largest record with its key and the separator.
 const LINE_BYTES_MAX: usize = BATCH_BYTES_MAX;
+/// Enough of a file to see what follows its first line.
+const HEAD_BYTES: usize = LINE_BYTES_MAX + CHUNK_BYTES;
 
 /// Where a record was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,6 +54,8 @@ pub(super) struct Source {
     arguments_read: u64,
     files: VecDeque<PathBuf>,
     saved_as: SavedAs,
+    /// `None` if it is detected for each file.
+    split: Option<Split>,
     open: Option<OpenFile>,
 }
 
@@ -61,6 +66,7 @@ impl Source {
         arguments: Vec<String>,
         mut files: Vec<PathBuf>,
         saved_as: SavedAs,
+        split: Option<Split>,
     ) -> anyhow::Result<Source> {
         if arguments.is_empty() && files.is_empty() {
             files.push(PathBuf::from(STDIN));
@@ -73,7 +79,7 @@ impl Source {
                 anyhow::bail!("`{}` is a directory, not a file", file.display());
             }
         }
-        Ok(Source { arguments: arguments.into(), arguments_read: 0, files: files.into(), saved_as, open: None })
+        Ok(Source { arguments: arguments.into(), arguments_read: 0, files: files.into(), saved_as, split, open: None })
     }
 
     /// The next record's data.
@@ -89,7 +95,7 @@ impl Source {
                 return Ok(Some(found));
             }
             let Some(file) = self.files.pop_front() else { return Ok(None) };
-            self.open = Some(OpenFile::new(&file, self.saved_as).await?);
+            self.open = Some(OpenFile::new(&file, self.saved_as, self.split).await?);
         }
     }
 }
@@ -103,24 +109,23 @@ async fn argument_data(argument: String) -> anyhow::Result<Result<Bytes, Failure
     };
     let data = read.await.with_context(|| format!("cannot read `{path}`"))?;
     Ok(match data.len() > RECORD_BYTES_MAX {
-        true => Err(Failure::usage(format!("`{path}` is larger than the largest record, {RECORD_BYTES_MAX} bytes"))),
+        true => Err(Failure::usage(format!("`{path}` exceeds the maximum record size of {RECORD_BYTES_MAX} bytes"))),
         false => Ok(data.into()),
     })
 }
 
-/// A file that is being read line by line.
+/// A file that is being read record by record.
 struct OpenFile {
     /// `None` for standard input.
     name: Option<Arc<str>>,
     bytes: Box<dyn AsyncRead + Send + Unpin>,
     /// `None` after the end.
-    divider: Option<Lines>,
-    lines: std::vec::IntoIter<Line>,
-    read: u64,
+    splitter: Option<Splitter>,
+    parts: std::vec::IntoIter<Part>,
 }
 
 impl OpenFile {
-    async fn new(path: &Path, saved_as: SavedAs) -> anyhow::Result<OpenFile> {
+    async fn new(path: &Path, saved_as: SavedAs, mut split: Option<Split>) -> anyhow::Result<OpenFile> {
         let (name, bytes): (_, Box<dyn AsyncRead + Send + Unpin>) = if path == Path::new(STDIN) {
             if std::io::stdin().is_terminal() {
                 tell("reading from this terminal: each line is a record, Ctrl-D on an empty line ends the input");
@@ -128,29 +133,34 @@ impl OpenFile {
             (None, Box::new(tokio::io::stdin()))
         } else {
             let shown = path.display();
-            let file = tokio::fs::File::open(path).await.with_context(|| format!("cannot open `{shown}`"))?;
-            (Some(shown.to_string().into()), Box::new(file))
+            let mut file = tokio::fs::File::open(path).await.with_context(|| format!("cannot open `{shown}`"))?;
+            let mut head = Vec::new();
+            // Reading ahead in a pipe would delay its records.
+            if split.is_none() && file.metadata().await.is_ok_and(|metadata| metadata.is_file()) {
+                let read = (&mut file).take(HEAD_BYTES as u64).read_to_end(&mut head).await;
+                let is_whole = read.with_context(|| format!("cannot read `{shown}`"))? < HEAD_BYTES;
+                split = Some(split::detect(path, &head, is_whole, saved_as));
+            }
+            (Some(shown.to_string().into()), Box::new(std::io::Cursor::new(head).chain(file)))
         };
-        let divider = Some(Lines::new(saved_as, LINE_BYTES_MAX));
-        Ok(OpenFile { name, bytes, divider, lines: Vec::new().into_iter(), read: 0 })
+        let splitter = Some(Splitter::new(split.unwrap_or(Split::Lines), saved_as, LINE_BYTES_MAX));
+        Ok(OpenFile { name, bytes, splitter, parts: Vec::new().into_iter() })
     }
 
     async fn next(&mut self) -> anyhow::Result<Option<Found>> {
         loop {
-            if let Some(line) = self.lines.next() {
-                self.read += 1;
-                let data = line.map(Bytes::from).map_err(|error| Failure::usage(error.to_string()));
-                return Ok(Some((InputPlace::Line(self.read, self.name.clone()), data)));
+            if let Some(Part { line, data }) = self.parts.next() {
+                let data = data.map(Bytes::from).map_err(Failure::usage);
+                return Ok(Some((InputPlace::Line(line, self.name.clone()), data)));
             }
-            let Some(divider) = &mut self.divider else { return Ok(None) };
+            let Some(splitter) = &mut self.splitter else { return Ok(None) };
             let mut chunk = vec![0; CHUNK_BYTES];
             let name = || self.name.as_ref().map_or_else(|| "standard input".to_owned(), |name| format!("`{name}`"));
             let length = self.bytes.read(&mut chunk).await.with_context(|| format!("cannot read {}", name()))?;
-            let lines = match length {
-                0 => self.divider.take().map_or(Ok(Vec::new()), Lines::finish),
-                length => divider.feed(&chunk[..length]),
-            };
-            self.lines = lines.map_err(|error| undivided(&name(), error))?.into_iter();
+            self.parts = splitter.feed(&chunk[..length]).map_err(|error| undivided(&name(), error))?.into_iter();
+            if length == 0 {
+                self.splitter = None;
+            }
         }
     }
 }
@@ -161,7 +171,7 @@ fn undivided(name: &str, error: LinesError) -> Failure {
         LinesError::Utf32 => String::new(),
         LinesError::LikeUtf16 { encoding } => {
             let encoding = encoding.to_lowercase();
-            format!("; --encoding {encoding} reads it as text, --encoding bytes takes it as it is")
+            format!("; --encoding {encoding} reads it as text, --encoding bytes leaves it unchanged")
         }
     };
     Failure::usage(format!("{name}: {error}{remedy}"))
@@ -184,27 +194,27 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("lines");
         std::fs::write(&path, "\u{feff}a\n\nb\r\nc").unwrap();
-        let lines = Source::new(Vec::new(), vec![path.clone(), path.clone()], SavedAs::Marked).await.unwrap();
+        let lines = Source::new(Vec::new(), vec![path.clone(), path.clone()], SavedAs::Marked, None).await.unwrap();
         let place = |number: u64| format!("line {number} of `{}`", path.display());
         let expected = ["a", "", "b", "c"].map(|data| Ok(data.into()));
         let expected: Vec<_> = (1..=4).map(place).zip(expected).collect();
         assert_eq!(all(lines).await, [expected.clone(), expected].concat());
         let arguments = vec!["x".to_owned(), format!("@{}", path.display())];
-        let whole = Source::new(arguments, Vec::new(), SavedAs::Marked).await.unwrap();
+        let whole = Source::new(arguments, Vec::new(), SavedAs::Marked, None).await.unwrap();
         let expected = [("argument 1", "x"), ("argument 2", "\u{feff}a\n\nb\r\nc")];
         assert_eq!(all(whole).await, expected.map(|(place, data)| (place.to_owned(), Ok(data.into()))));
     }
 
     #[tokio::test]
     async fn what_is_larger_than_any_record_is_not_read_into_memory() {
-        let zeros = Source::new(vec!["@/dev/zero".to_owned()], Vec::new(), SavedAs::Marked).await.unwrap();
+        let zeros = Source::new(vec!["@/dev/zero".to_owned()], Vec::new(), SavedAs::Marked, None).await.unwrap();
         let [(_, Err(error))] = &all(zeros).await[..] else { panic!("it was taken") };
-        assert!(error.contains("largest record"), "{error}");
+        assert!(error.contains("maximum record size"), "{error}");
     }
 
     #[tokio::test]
     async fn a_file_that_is_not_there_is_told_before_anything_is_read() {
         let missing = vec![PathBuf::from("-"), PathBuf::from("/nonexistent/file")];
-        assert!(Source::new(Vec::new(), missing, SavedAs::Marked).await.is_err());
+        assert!(Source::new(Vec::new(), missing, SavedAs::Marked, None).await.is_err());
     }
 }

@@ -20,7 +20,7 @@ use crate::exit::Failure;
 
 const PROGRAM: &str = "thalweg-sql";
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-const REMEDY: &str = "the packages have both programs, and in a checkout `make dev SQL=1` builds both";
+const REMEDY: &str = "all packages include both programs, and in a checkout `make dev SQL=1` builds both";
 
 /// Returns only if `thalweg-sql` cannot take over. It parses the arguments again.
 pub(crate) async fn run(_: SqlArgs) -> anyhow::Result<ExitCode> {
@@ -46,9 +46,9 @@ fn find() -> anyhow::Result<PathBuf> {
         return Ok(program.clone());
     }
     if let Some(file) = files.first() {
-        bail!("{}: Permission denied; allow it with `chmod +x`", cannot_start(file));
+        bail!("{}: Permission denied; make it executable with `chmod +x`", cannot_start(file));
     }
-    let folder = beside.as_deref().map_or_else(|| "the folder of this one".to_owned(), shown);
+    let folder = beside.as_deref().map_or_else(|| "this program's directory".to_owned(), shown);
     let text = format!("SQL needs the program `{PROGRAM}`, which is neither in {folder} nor on PATH: {REMEDY}");
     Err(Failure::usage(text).into())
 }
@@ -58,12 +58,12 @@ fn check_version(program: &Path) -> anyhow::Result<()> {
     let answer = Command::new(program).arg("--version").output().with_context(|| cannot_start(program))?;
     if !answer.status.success() {
         let why = String::from_utf8_lossy(&answer.stderr);
-        bail!("{}: `--version` ended with {}: {}", cannot_start(program), answer.status, visible(why.trim()));
+        bail!("{}: `--version` failed with {}: {}", cannot_start(program), answer.status, visible(why.trim()));
     }
     let version = String::from_utf8_lossy(&answer.stdout);
     if version.trim() != format!("{PROGRAM} {VERSION}") {
         let (program, version) = (shown(program), visible(version.trim()));
-        bail!("{program} is `{version}`, but this is thalweg {VERSION}: install both of one version; {REMEDY}");
+        bail!("{program} is `{version}`, but this is thalweg {VERSION}: install the same version of both; {REMEDY}");
     }
     Ok(())
 }

@@ -1,0 +1,61 @@
+//! Detects the format of a file from its name and its beginning.
+//!
+//! Holds: JSON Lines and logs are split into lines, even if their lines start with a bracket or are malformed.
+
+use std::path::Path;
+
+use serde::de::IgnoredAny;
+use thalweg_input::lines::{SavedAs, Transcoder};
+
+use super::csv::SEPARATORS;
+use super::{Split, Splitter};
+
+/// `head` is the whole file if it `is_whole`, and otherwise longer than any record.
+pub(crate) fn detect(path: &Path, head: &[u8], is_whole: bool, saved_as: SavedAs) -> Split {
+    let mut text = Vec::new();
+    let decoded = Transcoder::new(saved_as).feed(head, is_whole, &mut |piece| text.extend(piece.unwrap_or_default()));
+    let extension = path.extension().unwrap_or_default().to_string_lossy().to_lowercase();
+    match extension.as_str() {
+        _ if decoded.is_err() || saved_as == SavedAs::Bytes => Split::Lines,
+        "jsonl" | "ndjson" => Split::Lines,
+        "csv" => Split::Csv,
+        _ if is_json_document(text.trim_ascii(), is_whole, extension.ends_with("json")) => Split::Json,
+        "tsv" | "txt" | "" if has_quoted_line_break(&text, is_whole) => Split::Csv,
+        _ => Split::Lines,
+    }
+}
+
+/// Whether the text is a single array, or starts with an array or object that spans lines.
+fn is_json_document(text: &[u8], is_whole: bool, is_named_json: bool) -> bool {
+    let Some((first @ (b'[' | b'{'), rest)) = text.split_first() else {
+        // A document after a comment or a Markdown fence.
+        return is_named_json && text.split(|byte| *byte == b'\n').any(|line| matches!(line.trim_ascii(), b"[" | b"{"));
+    };
+    let is_array = *first == b'[';
+    let mut values = serde_json::Deserializer::from_slice(text).into_iter::<IgnoredAny>();
+    match values.next() {
+        Some(Err(error)) if error.is_eof() && !is_whole => is_array || text.contains(&b'\n'),
+        // A damaged document must be reported, not cut into lines.
+        Some(Err(_)) if is_array => is_named_json || rest.trim_ascii_start().starts_with(b"{"),
+        Some(Err(_)) => is_named_json && first_line(rest).trim_ascii().is_empty(),
+        _ => {
+            let (value, after) = text.split_at(values.byte_offset());
+            value.contains(&b'\n') || (is_array && after.is_empty())
+        }
+    }
+}
+
+fn has_quoted_line_break(text: &[u8], is_whole: bool) -> bool {
+    let has_separator = first_line(text).iter().any(|byte| SEPARATORS.contains(byte));
+    if !has_separator || text.starts_with(b"{") || text.starts_with(b"[") || !text.contains(&b'"') {
+        return false;
+    }
+    let mut splitter = Splitter::new(Split::Csv, SavedAs::Bytes, text.len());
+    let lines = text.split_inclusive(|byte| *byte == b'\n').chain(is_whole.then_some(&[][..]));
+    let mut rows = lines.flat_map(|line| splitter.feed(line).unwrap_or_default());
+    rows.try_fold(false, |found, row| row.data.map(|data| found || data.contains(&b'\n'))).unwrap_or(false)
+}
+
+fn first_line(text: &[u8]) -> &[u8] {
+    text.split(|byte| *byte == b'\n').next().unwrap_or_default()
+}
