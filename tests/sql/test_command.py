@@ -21,7 +21,7 @@ def test_a_record_that_does_not_fit_ends_nothing_and_is_mentioned(cluster):
         "sql", "--columns", "Mixed=n int", "SELECT n, _error IS NULL AS fits FROM mixed", "-o", "csv"
     )
     assert (ended.returncode, ended.stdout) == (0, "n,fits\n1,true\n,false\n,false\n")
-    assert "rows that do not fit and have nulls: 2" in ended.stderr
+    assert "were read as null: 2" in ended.stderr
 
 
 def test_columns_have_short_names_and_only_streams_are_listed(cluster, orders):
@@ -73,7 +73,7 @@ def test_a_file_has_the_whole_result_or_stays_as_it_was(cluster, orders, tmp_pat
 @pytest.mark.parametrize(
     ("query", "code", "said"),
     [
-        ("SELECT * FROM order_s", 3, "there is no stream `order_s`"),
+        ("SELECT * FROM order_s", 3, "stream `order_s` does not exist"),
         ("SELECT * FROM history.orders", 3, "thalweg deliver create"),
         ("SELECT state FROM orders", 2, "_data ->> 'name'"),
         ("SELECT * FROM sign-ups", 2, "double quotes"),

@@ -216,7 +216,7 @@ def test_windows_go_by_the_time_of_the_producer_if_asked(nodes):
 @pytest.mark.parametrize(
     ("options", "said"),
     [
-        (["SELECT random() FROM ready"], "same rows each time"),
+        (["SELECT random() FROM ready"], "must be deterministic"),
         (["SELECT status FROM ready"], "--columns"),
         (["SELECT 1"], "must read a stream"),
         (["SELECT count(*) FROM ready", "--delay", "1s"], "--by"),

@@ -59,7 +59,7 @@ def test_a_group_gets_what_a_query_returns_and_is_not_behind_by_the_rest(cluster
     worker.terminate()
     assert ids(json.loads(line)["data"] for line in handled.read_text().splitlines()) == queried(cluster, CONDITIONS[0])
     refused = cluster.attempt("group", "create", "orders", "failed", "--where", CONDITIONS[1])
-    assert (refused.returncode, "another filter" in refused.stderr) == (4, True)
+    assert (refused.returncode, "a different filter" in refused.stderr) == (4, True)
 
 
 def test_a_trigger_calls_with_what_a_query_returns(cluster, orders):

@@ -96,7 +96,7 @@ def test_a_prefix_without_its_last_slash_and_another_extension_hide_no_object(cl
     ("name", "layout", "change", "said"),
     [
         ("reformatted", "lines", ["--format", "parquet"], "is not Parquet"),
-        ("moved", "parquet", ["--to", "file:///elsewhere/"], "50 records that were delivered"),
+        ("moved", "parquet", ["--to", "file:///elsewhere/"], "50 delivered records are not in"),
     ],
 )
 def test_records_from_before_a_change_come_from_the_log_or_are_missed_aloud(cluster, name, layout, change, said):

@@ -147,7 +147,7 @@ def test_a_statement_that_outgrows_the_memory_ends_only_its_own_connection(addre
 
 
 def test_a_full_stack_ends_only_its_own_connection(address, user):
-    with connect(address) as connection, pytest.raises(psycopg.OperationalError, match="has ended"):
+    with connect(address) as connection, pytest.raises(psycopg.OperationalError, match="process exited"):
         connection.execute(f"SELECT arrow_cast(NULL, '{'List(' * 400_000}')")
     assert user.execute("SELECT 1").fetchall() == [(1,)]
 
@@ -217,7 +217,7 @@ def test_connections_without_a_login_keep_no_user_out_and_are_closed(address):
         psycopg.connect(host=address[0], port=address[1], user=KEY[0], password=KEY[1], connect_timeout=30).close()
         said = [until_closed(connection) for connection in silent]
         assert b"timed out" in said[-1]
-        assert b"refuses this access key" in said[-2]
+        assert b"rejected this access key" in said[-2]
 
 
 def test_the_connection_of_a_deleted_key_ends(cluster, address):

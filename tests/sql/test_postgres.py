@@ -46,7 +46,7 @@ def test_a_user_reads_only_what_the_key_may_read(cluster, listener):
         )
         assert shown.fetchall() == [("customers",)]
     # The listener itself runs with the operator's key in its environment.
-    with pytest.raises(psycopg.OperationalError, match="refuses this access key"):
+    with pytest.raises(psycopg.OperationalError, match="rejected this access key"):
         connect(listener, (KEY[0], "another"))
 
 

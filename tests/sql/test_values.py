@@ -85,7 +85,7 @@ def assert_rows(records, rows, reader, lower=False):
         sent = exact(record)
         if row.get("_error"):
             # A query says so if a value has another shape than its column. The row's numbers still arrive.
-            kind, found = re.search(r"` is (\w+).*?, and the record has (.)", row["_error"]).groups()
+            kind, found = re.search(r"` is (\w+).*?, but the record has (.)", row["_error"]).groups()
             assert kind in ("array", "struct", "boolean") or found in '[{"tf', row["_error"]
             sent = {name: sent[name] for name in ("id", "e", "E")}
             columns = {name: row[name] for name in ("id", "e", "e__2")}

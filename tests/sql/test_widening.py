@@ -35,7 +35,7 @@ def test_given_types_stay_and_what_does_not_fit_is_mentioned(cluster, drifting):
         ["SELECT sum(total) FROM drifting", "--columns", "drifting=total bigint"],
         ["SELECT sum(count) FROM drifting"],
     ):
-        assert "do not fit and have nulls: 300" in cluster.attempt("sql", *arguments).stderr
+        assert "were read as null: 300" in cluster.attempt("sql", *arguments).stderr
 
 
 def test_a_result_that_has_begun_with_a_narrow_column_fails_and_names_the_columns(cluster):

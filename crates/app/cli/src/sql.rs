@@ -55,6 +55,10 @@ pub struct SqlArgs {
     /// explicit hash key
     #[arg(long)]
     pub no_pushdown: bool,
+    /// The unit of numbers in timestamp and date columns: seconds, milliseconds, microseconds, nanoseconds or days
+    /// [default: inferred for each number if only one unit is plausible]
+    #[arg(long, value_name = "UNIT")]
+    pub time_unit: Option<String>,
     /// For `history` tables: the folder that the nodes deliver to (DATA_DIR/delivered for `thalweg dev`) [default: S3,
     /// with the key in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, at AWS_ENDPOINT_URL_S3]
     #[arg(long, value_name = "DIR")]

@@ -24,7 +24,7 @@ use thalweg_cli::{logging, text_file};
 use thalweg_client::{Client, TlsFiles};
 use thalweg_sql::postgres::Listener;
 use thalweg_sql::schedule::ScheduleError;
-use thalweg_sql::{ArchiveAccess, Engine, Options, SqlError, process};
+use thalweg_sql::{ArchiveAccess, Engine, Options, SqlError, TimeUnit, process};
 use tokio::net::TcpListener;
 
 use crate::query::Runner;
@@ -32,7 +32,14 @@ use crate::query::Runner;
 /// Options for streams of JSON, of which any amount may be read.
 fn options(memory: &MemoryArgs) -> Options {
     let (tables, archives) = Default::default();
-    Options { tables, archives, read_bytes_max: u64::MAX, memory_bytes: memory.memory, pushes_down: true }
+    Options {
+        tables,
+        archives,
+        read_bytes_max: u64::MAX,
+        memory_bytes: memory.memory,
+        pushes_down: true,
+        time_unit: None,
+    }
 }
 
 /// Runs the command.
@@ -56,7 +63,9 @@ pub async fn run(mut args: SqlArgs) -> anyhow::Result<ExitCode> {
 fn query_options(args: &SqlArgs) -> anyhow::Result<Options> {
     let archives = ArchiveAccess { folder: args.archive_dir.clone(), s3: s3_access(args.connect.timeout)? };
     let read_bytes_max = if args.yes { u64::MAX } else { args.max_read };
-    Ok(Options { archives, read_bytes_max, pushes_down: !args.no_pushdown, ..options(&args.memory) })
+    let time_unit = args.time_unit.as_deref().map(str::parse::<TimeUnit>).transpose();
+    let time_unit = time_unit.map_err(|error| Failure::usage(format!("--time-unit: {error}")))?;
+    Ok(Options { archives, time_unit, read_bytes_max, pushes_down: !args.no_pushdown, ..options(&args.memory) })
 }
 
 async fn connect(args: &SqlArgs) -> anyhow::Result<(Client, Options)> {
@@ -86,7 +95,7 @@ async fn ask(args: SqlArgs) -> anyhow::Result<ExitCode> {
         (None, file) => text_file::read(file.as_deref().unwrap_or(Path::new("-")))?,
     };
     let exit = interruptible(runner.run(&text)).await;
-    thalweg_cli::unread::warn("it is taken for statements only without a query and without --file");
+    thalweg_cli::unread::warn("statements are read from it only if neither a query nor --file is given");
     exit
 }
 

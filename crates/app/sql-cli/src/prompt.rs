@@ -13,7 +13,10 @@ pub(super) async fn run(runner: &Runner) -> anyhow::Result<()> {
     let (mut editor, history) = (DefaultEditor::new()?, history_file());
     // The prompt also works without a home folder.
     let _ = history.as_ref().map(|file| editor.load_history(file));
-    tell("End a statement with `;`. SHOW TABLES; lists the streams, DESCRIBE orders; the columns of one. Ctrl-D ends.");
+    tell(
+        "End a statement with `;`. SHOW TABLES; lists the streams, and DESCRIBE STREAM; lists a stream's columns. \
+         Press Ctrl-D to exit.",
+    );
     while let Some(text) = tokio::task::block_in_place(|| read(&mut editor))? {
         editor.add_history_entry(text.trim())?;
         let _ = history.as_ref().map(|file| editor.append_history(file));

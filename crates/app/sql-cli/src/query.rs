@@ -40,14 +40,21 @@ impl Runner {
         let is_terminal = to.is_none() && std::io::stdout().is_terminal();
         let ending = to.as_deref().and_then(Path::extension).map(|ending| ending.to_string_lossy().to_lowercase());
         let form = match (form, ending.as_deref()) {
-            (Some(Form::Parquet), _) if is_terminal => return Err(Failure::usage("Parquet is no text: add --to FILE")),
-            (Some(Form::Table), _) if to.is_some() => return Err(Failure::usage("--to takes json, csv or parquet")),
+            (Some(Form::Parquet), _) if is_terminal => {
+                return Err(Failure::usage("cannot print Parquet to a terminal: add --to FILE"));
+            }
+            (Some(Form::Table), _) if to.is_some() => {
+                return Err(Failure::usage("--to requires the output format json, csv or parquet"));
+            }
             (Some(form), _) => form,
             (None, Some("csv")) => Form::Csv,
             (None, Some("parquet")) => Form::Parquet,
             (None, Some("json" | "jsonl" | "ndjson")) => Form::Json,
             (None, _) if to.is_some() => {
-                return Err(Failure::usage("end --to with .json, .csv or .parquet, or add -o"));
+                return Err(Failure::usage(
+                    "cannot determine the output format: use a --to file that ends in .json, .csv or .parquet, or \
+                     add -o",
+                ));
             }
             (None, _) if is_terminal => Form::Table,
             (None, _) => Form::Json,
@@ -59,21 +66,22 @@ impl Runner {
     pub(super) async fn run(&self, text: &str) -> anyhow::Result<()> {
         let statements = Session::parse(text)?;
         if statements.is_empty() {
-            return Err(Failure::usage("there is no statement: give one such as \"SHOW TABLES\"").into());
+            return Err(Failure::usage("no statement was given: try \"SHOW TABLES\"").into());
         }
         if statements.len() > 1 && (self.to.is_some() || self.form == Form::Parquet) {
-            return Err(Failure::usage("a file has the rows of exactly one statement").into());
+            return Err(Failure::usage("--to and Parquet output require exactly one statement").into());
         }
         for statement in statements {
             let began = Instant::now();
             let mut query = match self.waiting(self.session.run(statement.clone())).await {
                 Err(SqlError::TooLarge { bytes, .. }) if std::io::stdin().is_terminal() => {
                     let question = format!(
-                        "The query would read about {}; a condition on _time reads less. Type yes to go on: ",
+                        "The query would read about {}; a condition on _time reads less. Type yes to continue: ",
                         human::bytes(bytes)
                     );
                     // On a thread of its own, so that Ctrl-C is noticed meanwhile.
-                    tokio::task::spawn_blocking(move || confirm::by_word("read it", &question, "yes", false)).await??;
+                    tokio::task::spawn_blocking(move || confirm::by_word("run the query", &question, "yes", false))
+                        .await??;
                     self.waiting(self.session.run_unlimited(statement)).await?
                 }
                 started => started?,
@@ -94,7 +102,7 @@ impl Runner {
             read => format!("read {} of about {}", human::bytes(read.bytes), human::bytes(read.planned_bytes)),
         };
         let text = || match self.client.connection_trouble() {
-            Some(trouble) => Some(format!("{}: {trouble}; trying again", doing())),
+            Some(trouble) => Some(format!("{}: {trouble}; retrying", doing())),
             None => std::io::stderr().is_terminal().then(doing),
         };
         progress::with_progress(text, work).await
@@ -149,11 +157,11 @@ impl Runner {
     }
 
     fn tell_about(&self, figures: &Figures, began: Instant) {
-        figures.notices().iter().for_each(|notice| tell(notice));
         if self.tells_figures {
             let (seconds, Figures { records, bytes, .. }) = (began.elapsed().as_secs_f64(), figures);
             tell(&format!("read {records} records, {bytes} bytes, in {seconds:.3} s"));
         }
+        figures.notices().iter().for_each(|notice| tell(notice));
     }
 }
 

@@ -59,7 +59,7 @@ pub(super) async fn run(command: ScheduleCommand) -> anyhow::Result<()> {
         ScheduleCommand::Pause(args) => set_paused(args, true).await,
         ScheduleCommand::Resume(args) => set_paused(args, false).await,
         ScheduleCommand::Delete { args: NameArgs { name, common }, yes } => {
-            confirm::by_typing("delete the schedule", &name, "no further window is computed", yes)?;
+            confirm::by_typing("delete the schedule", &name, "no more windows will be computed", yes)?;
             let cluster = common.connect.open()?;
             let schedules = Schedules::of(&cluster.client());
             let deleting = async { schedules.delete(&name).await.map_err(|error| super::with_exit(error.into())) };
@@ -135,11 +135,11 @@ fn behind_ms(stored: &Stored, now: UnixMillis) -> u64 {
 fn state(stored: &Stored) -> (&'static str, String) {
     let now = SystemClock.now();
     match (&stored.progress.problem, stored.progress.owner.as_ref().filter(|owner| owner.until > now)) {
-        _ if stored.is_paused => ("paused", "no worker takes it".to_owned()),
+        _ if stored.is_paused => ("paused", "it is not computed until the schedule is resumed".to_owned()),
         (Some(problem), _) => ("failing", visible(problem).to_string()),
-        (None, Some(owner)) => ("running", format!("at {}", visible(&owner.name))),
+        (None, Some(owner)) => ("running", format!("on worker {}", visible(&owner.name))),
         (None, None) if behind_ms(stored, now) > UNTAKEN_MS => {
-            ("behind", "it needs a free `thalweg sql worker`".to_owned())
+            ("behind", "waiting for an available `thalweg sql worker`".to_owned())
         }
         (None, None) => ("waiting", "`thalweg sql worker` computes a window when it has ended".to_owned()),
     }
@@ -186,8 +186,8 @@ async fn describe(cluster: &Connection, stored: &Stored, format: Format) -> anyh
     ];
     let counts = [
         ("rows that did not fit", progress.unfit_rows),
-        ("rows that came too late", progress.missed.late_rows),
-        ("rows that came too early", progress.missed.early_rows),
+        ("rows that arrived too late", progress.missed.late_rows),
+        ("rows that arrived too early", progress.missed.early_rows),
         ("rows without a time", progress.missed.untimed_rows),
     ];
     facts.extend(counts.into_iter().filter(|(_, count)| *count > 0).map(|(name, count)| (name, count.to_string())));

@@ -51,7 +51,9 @@ async fn of_schema(given: &str, client: &Client) -> anyhow::Result<TableDefiniti
             let stored =
                 client.deliveries().schemas().await?.into_iter().find(|schema| schema.name.eq_ignore_ascii_case(given));
             stored
-                .ok_or_else(|| refuse("there is no such file, and `thalweg schema ls` has no such name".to_owned()))?
+                .ok_or_else(|| {
+                    refuse("no such file or stored schema; `thalweg schema ls` lists the schemas".to_owned())
+                })?
                 .columns
         }
         _ => text_file::read(file)?,

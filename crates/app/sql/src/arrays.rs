@@ -31,6 +31,7 @@ pub(crate) struct Remarks {
     /// The columns that are too narrow, if they may widen.
     pub(crate) needs: Needs,
     pub(crate) caveats: Caveats,
+    pub(crate) time_unit: Option<thalweg_formats::TimeUnit>,
     widens: bool,
     /// The column that is being converted.
     path: Vec<String>,
@@ -38,7 +39,7 @@ pub(crate) struct Remarks {
 
 impl Remarks {
     pub(crate) fn new(reasons: Vec<Option<String>>, widens: bool) -> Remarks {
-        Remarks { reasons, needs: Needs::new(), caveats: Caveats::default(), widens, path: Vec::new() }
+        Remarks { reasons, needs: Needs::new(), caveats: Caveats::default(), time_unit: None, widens, path: Vec::new() }
     }
 
     /// Converts a column, or a member of the present one.
@@ -130,7 +131,7 @@ fn entry_field(key: &ColumnType, value: &ColumnType) -> FieldRef {
 }
 
 /// The array of these values. One that does not fit becomes null.
-pub(crate) fn array(values: &[Placed<'_>], kind: &ColumnType, remarks: &mut Remarks) -> ArrayRef {
+pub(crate) fn array<'v>(values: &[Placed<'v>], kind: &ColumnType, remarks: &mut Remarks) -> ArrayRef {
     match kind {
         ColumnType::Struct(columns) => structs(values, kind, columns, remarks),
         ColumnType::Array(element) => {
@@ -144,8 +145,13 @@ pub(crate) fn array(values: &[Placed<'_>], kind: &ColumnType, remarks: &mut Rema
         _ => {
             let widens = remarks.widens;
             let mut is_too_narrow = false;
-            let convert = |value| {
-                let scalar = Scalar::convert(value, kind);
+            let time_unit = remarks.time_unit;
+            let is_inferred_number = widens && widening::is_number(kind);
+            let convert = |value: Json<'v>| {
+                if is_inferred_number && value.is_code() {
+                    return None;
+                }
+                let scalar = Scalar::convert_in(value, kind, time_unit);
                 is_too_narrow |=
                     widens && (scalar.is_none() || widening::may_round(value, kind)) && widening::exceeds(value, kind);
                 scalar

@@ -3,12 +3,14 @@
 //! Holds: every record for which the conditions can be true is within the bounds. A condition that is not understood bounds
 //! nothing.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use thalweg_client::{HashKey, HashRange, SequenceNumber, ShardId, UnixMillis};
+use thalweg_types::limits::PARTITION_KEY_CHARS_MAX;
 
 use crate::rows::{KEY, SEQ, SHARD, TIME};
 
@@ -30,15 +32,20 @@ impl Bounds {
         conditions.iter().map(of_condition).fold(Bounds::default(), Bounds::and)
     }
 
-    /// Whether a shard may have such records. `by_key` says that records lie in the shard of their key's hash.
-    pub(crate) fn may_be_in(&self, shard: ShardId, range: &HashRange, by_key: bool) -> bool {
-        let has_key = |keys: &BTreeSet<String>| keys.iter().any(|key| range.contains(HashKey::of_partition_key(key)));
+    pub(crate) fn has_shard(&self, shard: ShardId) -> bool {
         self.shards.as_ref().is_none_or(|shards| shards.contains(&shard.to_string()))
-            && self.keys.as_ref().is_none_or(|keys| !by_key || has_key(keys))
     }
 
-    pub(crate) fn has_key(&self, key: &str) -> bool {
-        self.keys.as_ref().is_none_or(|keys| keys.contains(key))
+    /// Whether one of the keys may hash into a range. The `_key` of a binary key is not its partition key.
+    pub(crate) fn may_hash_into(&self, range: &HashRange) -> bool {
+        let may_be_binary = |key: &str| key.starts_with("\\x") || !(1..=PARTITION_KEY_CHARS_MAX).contains(&key.len());
+        let may_hash = |key: &String| may_be_binary(key) || range.contains(HashKey::of_partition_key(key));
+        self.keys.as_ref().is_none_or(|keys| keys.iter().any(may_hash))
+    }
+
+    /// `key` is only computed if the keys are bounded.
+    pub(crate) fn has_key<'k>(&self, key: impl FnOnce() -> Option<Cow<'k, str>>) -> bool {
+        self.keys.as_ref().is_none_or(|keys| key().is_some_and(|key| keys.contains(&*key)))
     }
 
     /// Whether any time from `first` to `last` is within the bounds.
@@ -221,7 +228,8 @@ mod tests {
             let bounds = Bounds::of(&[condition]);
             for ((millis, key), holds) in records().zip(holds) {
                 let arrived = UnixMillis(millis as u64);
-                prop_assert!(!holds || (bounds.overlaps(arrived, arrived) && bounds.has_key(&key)), "{millis} {key}");
+                let has_key = bounds.has_key(|| Some(key.as_str().into()));
+                prop_assert!(!holds || (bounds.overlaps(arrived, arrived) && has_key), "{millis} {key}");
             }
         }
     }

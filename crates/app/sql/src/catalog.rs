@@ -83,7 +83,7 @@ impl Streams {
     /// SQL turns a name without quotes into lower case, so another case counts if no stream has this one.
     async fn log(&self, name: &str) -> Result<Log, SqlError> {
         let missing =
-            || SqlError::NotFound(format!("there is no stream `{}`; SHOW TABLES lists the streams", visible(name)));
+            || SqlError::NotFound(format!("stream `{}` does not exist; SHOW TABLES lists the streams", visible(name)));
         let parse = |name: &str| name.parse::<StreamName>().map_err(|_| missing());
         match Log::open(&self.context.client, &parse(name)?).await {
             Err(SqlError::Call(error)) if error.reason() == Some(Reason::StreamNotFound) => {

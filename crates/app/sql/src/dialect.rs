@@ -10,6 +10,7 @@
 
 mod alternatives;
 mod conditions;
+mod epochs;
 pub(crate) mod function;
 mod functions;
 mod headers;

@@ -27,8 +27,8 @@ pub enum SqlError {
     OutOfRange(String),
     /// The query would read more than it may. Nothing but samples has been read.
     #[error(
-        "the query would read about {}, and may read {}: add a condition such as _time > now() - interval '1 hour', or raise \
-         --max-read",
+        "the query would read about {}, which exceeds the limit of {}: add a condition such as _time > now() - \
+         interval '1 hour', or raise --max-read",
         size::format(*bytes),
         size::format(*bytes_max)
     )]
@@ -58,7 +58,7 @@ pub enum SqlError {
 impl SqlError {
     pub(crate) fn panicked() -> SqlError {
         SqlError::failed(
-            "the engine has failed on this statement, perhaps on a value out of range: write it another way",
+            "internal error in the query engine, possibly caused by a value out of range: rewrite the statement",
         )
     }
 
@@ -86,7 +86,7 @@ impl From<ScheduleError> for SqlError {
             }
             ScheduleError::Table(TableError::Failed(error)) => SqlError::Call(error),
             ScheduleError::Table(TableError::Refused(refusal)) => {
-                SqlError::Failed(format!("the table of schedules refuses: {refusal}"))
+                SqlError::Failed(format!("the schedule table rejected the request: {refusal}"))
             }
         }
     }
@@ -105,18 +105,20 @@ impl From<DataFusionError> for SqlError {
                 inner.downcast_ref().cloned().unwrap_or_else(|| SqlError::failed(inner))
             }
             DataFusionError::SQL(error, _) => SqlError::Invalid(format!(
-                "{error}; a name such as \"sign-ups\" needs double quotes, and a text single quotes"
+                "{error}; a name such as \"sign-ups\" needs double quotes, and a string needs single quotes"
             )),
             DataFusionError::SchemaError(error, _) if matches!(**error, SchemaError::FieldNotFound { .. }) => {
                 SqlError::Invalid(format!(
-                    "{error}\nColumns follow from a sample of the records, in lower case; any other member is _data ->> 'name'"
+                    "{error}\nColumn names are in lower case. To read a field that was not found, declare it with \
+                     --columns or use _data ->> 'name'"
                 ))
             }
             error @ (DataFusionError::Plan(_)
             | DataFusionError::SchemaError(..)
             | DataFusionError::NotImplemented(_)) => SqlError::invalid(error.message()),
             DataFusionError::ResourcesExhausted(_) => SqlError::failed(
-                "the query needs more memory than it may have, also with files on the disk: read less, or raise --memory",
+                "the query needs more memory than allowed, even when spilling to disk: read less data, or raise \
+                 --memory",
             ),
             error => SqlError::failed(error.message()),
         }

@@ -30,7 +30,7 @@ use object_store::path::Path;
 use thalweg_client::deliveries::Delivery;
 use thalweg_client::{Client, Reason};
 use thalweg_egress::{S3Access, StorageApi, bucket};
-use thalweg_formats::Column;
+use thalweg_formats::{Column, TimeUnit};
 use thalweg_types::visible;
 
 use crate::SqlError;
@@ -56,6 +56,8 @@ pub(crate) struct Archive {
     delivery: String,
     /// The columns of the delivery, if it has fixed ones.
     columns: Option<Vec<Column>>,
+    /// Records that are still in the log are converted as the delivery will convert them.
+    pub(crate) time_unit: Option<TimeUnit>,
     store: Arc<dyn ObjectStore>,
     /// The folder below which all objects lie.
     folder: Path,
@@ -81,10 +83,11 @@ impl Archive {
             Ok(described) => Ok(described.delivery.unwrap_or_default()),
             Err(_) if !usable.is_empty() => {
                 let names: Vec<_> = usable.iter().map(|delivery| format!("history.\"{}\"", delivery.name)).collect();
-                Err(SqlError::Invalid(format!("several deliveries have this history: ask {}", names.join(" or "))))
+                Err(SqlError::Invalid(format!("several deliveries archive this stream: query {}", names.join(" or "))))
             }
             Err(error) if error.reason().is_some_and(is_missing) => Err(SqlError::NotFound(format!(
-                "`{0}` has no history: `thalweg deliver create NAME --stream {0} --format parquet --to URL` begins one",
+                "`{0}` has no history: start one with `thalweg deliver create NAME --stream {0} --format parquet \
+                 --to URL`",
                 visible(name)
             ))),
             Err(error) => Err(error.into()),
@@ -110,7 +113,7 @@ impl Archive {
             Some(folder) => Arc::new(LocalFileSystem::new_with_prefix(folder.join(bucket)).map_err(|_| {
                 refuse(&format!("are not in {}: there is no such folder", folder.join(bucket).display()))
             })?),
-            None if is_folder => return Err(refuse("are in a folder of the nodes: name it with --archive-dir")),
+            None if is_folder => return Err(refuse("are in a folder on the nodes: pass that folder as --archive-dir")),
             None => Arc::new(bucket::open(&api.bucket(bucket), &access.s3, None).map_err(|error| {
                 refuse(&format!(
                     "cannot be read: {error}; set {}, or for \
@@ -131,6 +134,7 @@ impl Archive {
             client: client.clone(),
             delivery: delivery.name.clone(),
             columns,
+            time_unit: settings.mapping.and_then(|mapping| mapping.time_unit.parse().ok()),
             store,
             folder,
             names,
@@ -164,14 +168,23 @@ fn is_missing(reason: Reason) -> bool {
 /// Why the objects of a delivery cannot be joined with the log.
 fn unusable(delivery: &Delivery) -> Option<&'static str> {
     let settings = delivery.settings.clone().unwrap_or_default();
+    let is_mapped = settings.mapping.as_ref().is_some_and(|it| {
+        let options = [&it.input_format, &it.input_schema, &it.registry, &it.change_events, &it.tombstones, &it.filter];
+        options.into_iter().chain(&it.map).any(|option| !option.is_empty())
+    });
     if settings.format != "parquet" {
         Some("are not Parquet")
     } else if settings.table.is_some_and(|table| table.only_columns) || settings.short_names {
-        Some("do not say which records they have: `thalweg deliver create --format parquet` writes some that do")
+        Some(
+            "lack the metadata that identifies their records: create an archive with `thalweg deliver create \
+             --format parquet`",
+        )
     } else if !settings.function.is_empty() {
-        Some("have what a function made of the records")
+        Some("contain the output of a function, not the original records")
+    } else if is_mapped {
+        Some("contain decoded, filtered or mapped rows, not the original records")
     } else if !settings.decompress.is_empty() || !settings.split.is_empty() {
-        Some("have the unpacked parts of the records")
+        Some("contain decompressed or split records, not the original ones")
     } else {
         None
     }

@@ -35,13 +35,13 @@ pub(crate) fn check_text(text: &str) -> Result<(), SqlError> {
     let Ok(tokens) = Tokenizer::new(&PostgreSqlDialect {}, text).tokenize_with_location() else { return Ok(()) };
     if depth::of(tokens.iter().map(|found| &found.token)) > DEPTH_MAX {
         return Err(SqlError::Limit(format!(
-            "the statement is too deep: the limit is {DEPTH_MAX} operators in a chain, such as OR, + or ::; use IN (…) or \
-             VALUES for a long list"
+            "the statement is too deep: the limit is {DEPTH_MAX} operators in a chain, such as OR, + or ::; use IN \
+             (…) or VALUES for a long list"
         )));
     }
     if depth::of_calls(tokens.iter().map(|found| &found.token)) > CALLS_MAX {
         return Err(SqlError::Limit(format!(
-            "the statement is nested too deeply: the limit is {CALLS_MAX} calls of functions within each other; compute \
+            "the statement is nested too deeply: the limit is {CALLS_MAX} nested function calls; compute \
              the inner ones in a subquery"
         )));
     }
@@ -50,8 +50,8 @@ pub(crate) fn check_text(text: &str) -> Result<(), SqlError> {
     let mut parser = Parser::new(&dialect).with_recursion_limit(NESTING_MAX).with_tokens_with_locations(tokens);
     if matches!(parser.parse_statements(), Err(ParserError::RecursionLimitExceeded)) || dialect.is_exhausted() {
         return Err(SqlError::Limit(format!(
-            "the statement is nested too deeply, or has a mistake deep within: the limit is {NESTING_MAX} levels, of which \
-             a subquery takes two; name its parts with WITH"
+            "the statement is nested too deeply, or has a syntax error in a deeply nested part: the limit is \
+             {NESTING_MAX} levels, and a subquery counts as two; split it up using WITH"
         )));
     }
     Ok(())
@@ -64,6 +64,6 @@ pub(crate) fn check_length(text: &str) -> Result<(), SqlError> {
     }
     let most = size::format(TEXT_BYTES_MAX as u64);
     Err(SqlError::Limit(format!(
-        "the text is too long: the limit is {most}; put long lists into a stream, and join it"
+        "the SQL text is too long: the limit is {most}; put long lists into a stream, and join it"
     )))
 }

@@ -109,6 +109,21 @@ impl Log {
         Ok(Some(Span { shard: shard.id, range: shard.range, indexes, bytes }))
     }
 
+    /// All records, unpacked and page by page, each page with the range of its shard.
+    pub(crate) fn read_all(&self) -> impl Stream<Item = Result<(HashRange, Vec<UserRecord>), SqlError>> + '_ {
+        try_stream! {
+            let shards = self.shards().await?;
+            for shard in shards {
+                let end = self.end(shard.id).await?;
+                let span = Span { shard: shard.id, range: shard.range, indexes: 0..end, bytes: 0 };
+                for await page in self.read(&span) {
+                    let records: Vec<UserRecord> = unpacked(page?, span.range).collect();
+                    yield (span.range, records);
+                }
+            }
+        }
+    }
+
     /// The records of a span, page by page. The next page is fetched while the caller works on this one.
     pub(crate) fn read(&self, span: &Span) -> impl Stream<Item = Result<Vec<UserRecord>, SqlError>> + use<> {
         let (log, shard, Range { start, end }) = (self.clone(), span.shard, span.indexes.clone());

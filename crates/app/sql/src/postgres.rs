@@ -119,7 +119,7 @@ impl Listener {
             tokio::spawn(async move {
                 tokio::select! {
                     ended = listener.attend(stream, login) => if let Err(error) = ended {
-                        tracing::debug!(%peer, %error, "a connection broke");
+                        tracing::debug!(%peer, %error, "connection failed");
                     },
                     () = end => {}
                 }
@@ -139,7 +139,8 @@ impl Listener {
         let Some(mut peer) = greeted else { return Ok(()) };
         let admitted = tokio::select! {
             admitted = self.admit(&mut peer) => admitted,
-            _ = late => Err(fatal(CONNECTION_REJECTED, "the login has timed out: the password is late, or the cluster does not answer")),
+            _ = late => Err(fatal(CONNECTION_REJECTED, "the login timed out: the client sent no password in time, \
+                 or the cluster is not responding")),
         };
         let (client, _permit) = match admitted {
             Ok(admitted) => admitted,
@@ -154,7 +155,8 @@ impl Listener {
         let client = self.log_in(peer).await?;
         let Ok(Ok(permit)) = timeout(FULL_TIMEOUT, self.connections.acquire()).await else {
             let why = format!(
-                "the listener has its limit of {CONNECTIONS_MAX} connections: close some, or start another one"
+                "the listener has reached its limit of {CONNECTIONS_MAX} connections: close some, or start another \
+                 listener"
             );
             return Err(fatal(TOO_MANY_CONNECTIONS, why));
         };

@@ -100,7 +100,7 @@ impl Processes {
 
     /// Starts a child with the key of `client`. Returns it with the socket for its work.
     pub(crate) async fn start(&self, role: Role, client: &Client) -> Result<(Arc<Process>, UnixStream), SqlError> {
-        let failed = |error| SqlError::Failed(format!("cannot start a process for the statements: {error}"));
+        let failed = |error| SqlError::Failed(format!("cannot start the query process: {error}"));
         let (process, mut socket) = Process::spawn(self.budget).map_err(failed)?;
         self.running.lock().push(Arc::downgrade(&process));
         let setup = Setup { role, key: client.credentials().and_then(Credentials::key), tables: self.tables.clone() };
@@ -189,7 +189,7 @@ impl Process {
             return planning::refusal();
         }
         SqlError::failed(
-            "the process of the statement has ended, perhaps beyond a limit of its memory or stack: use smaller values or \
+            "the query process exited, possibly because it exceeded its memory or stack limit: use smaller values or \
              a simpler statement",
         )
     }

@@ -6,11 +6,15 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, StringArray, TimestampMicrosecondArray};
+use datafusion::arrow::array::{
+    ArrayRef, BooleanArray, RecordBatch, RecordBatchOptions, StringArray, TimestampMicrosecondArray,
+};
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::arrow::error::ArrowError;
 use thalweg_client::{UnixMillis, UserRecord};
-use thalweg_formats::{AttributeColumn, Column, ColumnType, Picked, Picker, data_text, headers_json, producer_micros};
+use thalweg_formats::{
+    AttributeColumn, Column, ColumnType, Picked, Picker, TimeUnit, data_text, headers_json, key_text, producer_micros,
+};
 
 use crate::SqlError;
 use crate::arrays::{self, Remarks, UTC};
@@ -25,6 +29,7 @@ pub(crate) const DATA: &str = "_data";
 pub(crate) const ERROR: &str = "_error";
 pub(crate) const HEADERS: &str = AttributeColumn::Headers.name();
 pub(crate) const PRODUCER_TIME: &str = AttributeColumn::ProducerTime.name();
+pub(crate) const TOMBSTONE: &str = AttributeColumn::Tombstone.name();
 /// The columns that every table has, after those of its records.
 pub(crate) const RECORD_COLUMNS: [&str; 6] = [TIME, KEY, SHARD, SEQ, DATA, ERROR];
 
@@ -37,7 +42,7 @@ const REPEATED_HEADER_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub(crate) fn schema(columns: &[Column]) -> SchemaRef {
     let own = |name: &str| match name {
         TIME => Field::new(name, arrays::data_type(&ColumnType::Timestamp), false),
-        _ => Field::new(name, DataType::Utf8, matches!(name, DATA | ERROR)),
+        _ => Field::new(name, DataType::Utf8, matches!(name, KEY | DATA | ERROR)),
     };
     Arc::new(Schema::new(columns.iter().map(arrays::field).chain(RECORD_COLUMNS.map(own)).collect::<Vec<_>>()))
 }
@@ -60,6 +65,7 @@ pub(crate) struct Projection {
     pub(crate) picker: Picker,
     /// Whether a column may have another name than its member, such as `E__2`.
     pub(crate) has_numbered_names: bool,
+    pub(crate) time_unit: Option<TimeUnit>,
     has_headers: bool,
 }
 
@@ -80,6 +86,7 @@ impl Projection {
         let has_headers = has(HEADERS);
         Projection {
             has_headers,
+            time_unit: None,
             decoder: (!all.is_empty()).then(|| decoder.clone()),
             schema,
             columns,
@@ -118,6 +125,10 @@ impl Rows {
 
     pub(crate) fn add(&mut self, record: UserRecord) -> Result<(), SqlError> {
         match &self.projection.decoder {
+            Some(_) if is_tombstone(&record) => {
+                self.reasons.push(None);
+                self.values.resize(self.reasons.len() * self.projection.columns.len());
+            }
             Some(decoder) => decoder.decode(
                 &record.data,
                 &self.projection,
@@ -132,7 +143,7 @@ impl Rows {
         if header_bytes > REPEATED_HEADER_BYTES_MAX {
             let number = record.sequence_number;
             let text = format!("record {number} has {rows} rows, too many to repeat its headers in each");
-            return Err(SqlError::Invalid(format!("{text}: choose other records by _time, _shard or _key")));
+            return Err(SqlError::Invalid(format!("{text}: exclude it with a condition on _time, _shard or _key")));
         }
         self.bytes += record.data.len() + header_bytes;
         let further = (rows > 1).then(|| {
@@ -158,6 +169,7 @@ impl Rows {
     pub(crate) fn take(&mut self, widens: bool) -> Converted {
         let Projection { schema, columns, .. } = &*self.projection;
         let mut remarks = Remarks::new(std::mem::take(&mut self.reasons), widens);
+        remarks.time_unit = self.projection.time_unit;
         remarks.caveats = std::mem::take(&mut self.caveats);
         let convert = |(place, column): (usize, &Column)| {
             let values: Vec<_> =
@@ -193,6 +205,10 @@ pub(crate) fn errors(reasons: &[Option<String>]) -> ArrayRef {
     Arc::new(reasons.iter().map(Option::as_deref).collect::<StringArray>())
 }
 
+fn is_tombstone(record: &UserRecord) -> bool {
+    record.attributes.view().marks().is_tombstone
+}
+
 fn record_column(name: &str, records: &[UserRecord], reasons: &[Option<String>]) -> ArrayRef {
     let texts =
         |text: fn(&UserRecord) -> Cow<'_, str>| Arc::new(StringArray::from_iter_values(records.iter().map(text)));
@@ -201,10 +217,17 @@ fn record_column(name: &str, records: &[UserRecord], reasons: &[Option<String>])
             let micros = records.iter().map(|record| record.arrived.0.cast_signed().saturating_mul(1_000));
             Arc::new(TimestampMicrosecondArray::from_iter_values(micros).with_timezone(UTC))
         }
-        KEY => texts(|record| record.partition_key.as_str().into()),
+        KEY => {
+            let keys = records.iter().map(|record| key_text(&record.partition_key, record.attributes.view()));
+            Arc::new(keys.collect::<StringArray>())
+        }
         SHARD => texts(|record| record.shard.to_string().into()),
         SEQ => texts(|record| record.sequence_number.to_string().into()),
-        DATA => texts(|record| data_text(&record.data)),
+        DATA => {
+            let data = records.iter().map(|record| (!is_tombstone(record)).then(|| data_text(&record.data)));
+            Arc::new(data.collect::<StringArray>())
+        }
+        TOMBSTONE => Arc::new(records.iter().map(|record| Some(is_tombstone(record))).collect::<BooleanArray>()),
         HEADERS => Arc::new(records.iter().map(|it| headers_json(it.attributes.view())).collect::<StringArray>()),
         PRODUCER_TIME => {
             let micros = records.iter().map(|record| producer_micros(record.attributes.view()));

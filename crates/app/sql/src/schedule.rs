@@ -43,13 +43,15 @@ pub async fn complete(mut schedule: Schedule, engine: &Engine, client: &Client) 
     if !(1..=NAME_CHARS_MAX).contains(&schedule.name.len()) || !schedule.name.chars().all(is_allowed) {
         let name = visible(&schedule.name);
         return Err(SqlError::Invalid(format!(
-            "`{name}` is no name: use 1 to {NAME_CHARS_MAX} letters, digits, _, - and ."
+            "`{name}` is not a valid schedule name: use 1 to {NAME_CHARS_MAX} letters, digits, _, - and ."
         )));
     }
     schedule.timing.check().map_err(SqlError::invalid)?;
     if client.streams().describe(&schedule.into).await?.settings.distribution == Distribution::Auto {
-        let why =
-            format!("`{}` places records at random, so rows would lose their order: use another stream", schedule.into);
+        let why = format!(
+            "`{}` assigns records to shards at random, so rows would lose their order: use another stream",
+            schedule.into
+        );
         return Err(SqlError::Invalid(why));
     }
     schedule.tables = window::tables(&schedule, engine, client).await?;

@@ -23,12 +23,13 @@ use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use futures::TryStreamExt;
 use parking_lot::Mutex;
 use thalweg_client::{Client, StreamName};
-use thalweg_formats::AttributeColumn;
+use thalweg_formats::{AttributeColumn, TimeUnit};
 
 use crate::arrays::UTC;
 use crate::catalog::{Histories, Streams};
 use crate::dialect::{self, SessionZone};
 use crate::limits::planning;
+use crate::rare_fields::{self, RareFields, SEARCHES_MAX};
 use crate::schedule::WindowScope;
 use crate::statement::{Figures, Statement};
 use crate::widening::{self, Learned};
@@ -56,6 +57,8 @@ pub struct Options {
     pub memory_bytes: u64,
     /// Whether conditions on time, key and shard, and limits, spare reading.
     pub pushes_down: bool,
+    /// The unit of numbers in date and timestamp columns. Without one, it is inferred for each number.
+    pub time_unit: Option<TimeUnit>,
 }
 
 /// What the sessions of a process share.
@@ -73,6 +76,7 @@ pub(crate) struct Context {
     /// The records that a scheduled query sees.
     pub(crate) window: Option<WindowScope>,
     pub(crate) learned: Learned,
+    pub(crate) rare_fields: RareFields,
     read_bytes_max: AtomicU64,
     statement: Mutex<Arc<Statement>>,
 }
@@ -137,6 +141,7 @@ impl Engine {
             options,
             window,
             learned: Learned::default(),
+            rare_fields: RareFields::default(),
             read_bytes_max,
             statement: Mutex::default(),
         });
@@ -208,8 +213,11 @@ impl Session {
     }
 
     async fn plan_reading(&self, statement: Parsed) -> Result<LogicalPlan, SqlError> {
-        let only_reads =
-            || SqlError::invalid("only SELECT, EXPLAIN, SHOW and DESCRIBE are possible: `thalweg put` writes records");
+        let only_reads = || {
+            SqlError::invalid(
+                "only SELECT, EXPLAIN, SHOW and DESCRIBE are supported: use `thalweg put` to write records",
+            )
+        };
         if !may_only_read(&statement) {
             return Err(only_reads());
         }
@@ -220,14 +228,32 @@ impl Session {
         let state = self.datafusion.state();
         let tables = state.resolve_table_references(&statement)?;
         let is_listing = tables.iter().any(|table| matches!(table.schema(), Some("information_schema" | "pg_catalog")));
-        self.begin(is_listing, dialect::attribute_use(&mut statement));
         if is_listing {
             self.streams.list().await?;
         }
-        let plan = dialect::plan(&state, statement, &self.zone.get()).await?;
+        let mut searches = 0;
+        let plan = loop {
+            self.begin(is_listing, dialect::attribute_use(&mut statement));
+            let planned = dialect::plan(&state, statement.clone(), &self.zone.get()).await;
+            let missing = planned.as_ref().err().and_then(rare_fields::missing_name);
+            match missing {
+                Some(name) if !is_listing && searches < SEARCHES_MAX && self.find_field(&name).await? => searches += 1,
+                _ => break planned?,
+            }
+        };
         let nothing_else = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
         nothing_else.verify_plan(&plan).map_err(|_| only_reads())?;
         Ok(result::for_people(plan, &tables)?)
+    }
+
+    /// Searches the tables of the current statement. Returns whether one of them has gained a column.
+    async fn find_field(&self, name: &str) -> Result<bool, SqlError> {
+        let tables = std::mem::take(&mut *self.context.statement().sampled.lock());
+        let mut is_found = false;
+        for table in tables.into_values() {
+            is_found |= self.context.rare_fields.search(&table, name, self.context.read_bytes_max()).await?;
+        }
+        Ok(is_found)
     }
 
     /// Lets the scans that follow look for the ends of the shards anew.

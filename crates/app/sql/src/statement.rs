@@ -8,6 +8,7 @@ use thalweg_client::{ShardId, StreamId, StreamName};
 use thalweg_types::visible;
 
 use crate::dialect::AttributeUse;
+use crate::rare_fields::Sampled;
 use crate::schedule::Missed;
 
 const CAVEATS_MAX: usize = 32;
@@ -54,7 +55,8 @@ impl Figures {
     pub fn notices(&self) -> Vec<String> {
         let unfit = self.unfit_reason.iter().map(|reason| {
             format!(
-                "rows that do not fit and have nulls: {}, as in: {}; _error has each reason",
+                "rows with values that do not fit their columns and were read as null: {} (for example, {}); select \
+                 _error for each reason",
                 self.unfit_rows,
                 visible(reason)
             )
@@ -71,6 +73,8 @@ pub(crate) struct Statement {
     /// Whether it describes all tables. One that cannot be read is then left out.
     pub(crate) is_listing: bool,
     pub(crate) attributes: AttributeUse,
+    /// Its tables that may have fields without a column.
+    pub(crate) sampled: Mutex<BTreeMap<StreamId, Sampled>>,
     /// Whether it reads numbers of a column that may turn out too narrow.
     pub(crate) may_widen: AtomicBool,
 }

@@ -19,13 +19,14 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use thalweg_client::{ShardDescription, ShardId, UnixMillis, UserRecord};
-use thalweg_formats::{Column, format_columns};
+use thalweg_formats::{Column, format_columns, key_text};
 use thalweg_types::visible;
 
 use crate::bounds::Bounds;
 use crate::decode::Decoder;
 use crate::history::{Archive, ArchivePlan, Reading, Slice};
 use crate::log::{LOOKUPS_MAX, Log, Span, data_bytes, unpacked};
+use crate::rare_fields::Sampled;
 use crate::rows::{self, Converted, Projection, Rows};
 use crate::sample::{self, Sample};
 use crate::schedule::{Missed, untyped};
@@ -36,6 +37,8 @@ use crate::{SqlError, TableDefinition};
 
 /// A scan that ends after so many rows reads little, however large the stream is.
 const SMALL_LIMIT_ROWS: usize = 10_000;
+const SKIPPED_SHARDS: &str = "only the shards that the partition keys hash to were read: if producers set explicit \
+     hash keys or choose Kafka partitions, add --no-pushdown to find all their records";
 
 #[derive(Clone, Debug)]
 pub(crate) struct StreamTable {
@@ -47,6 +50,7 @@ pub(crate) struct StreamTable {
     schema: SchemaRef,
     decoder: Arc<Decoder>,
     is_placed_by_key: bool,
+    is_sample_complete: bool,
     /// The paths of the columns that have widened to texts.
     texts: Vec<String>,
     /// For a new schedule, the columns whose type no record shows.
@@ -87,13 +91,18 @@ impl StreamTable {
         if let Some(archive) = archive.as_ref().filter(|_| given.columns.is_none()) {
             definition.columns = Some(archive.columns(&sample.records).await?);
         }
-        let mut columns = definition.visible_columns();
         let statement = context.statement();
+        let is_inferred = given.columns.is_none() && matches!(decoder, Decoder::Json);
+        if is_inferred && !archive.as_ref().is_some_and(Archive::has_fixed_columns) {
+            let columns = definition.columns.get_or_insert_default();
+            context.rare_fields.add_to(log.stream.id, columns);
+            statement.sampled.lock().insert(log.stream.id, Sampled { log: log.clone(), columns: columns.clone() });
+        }
+        let mut columns = definition.visible_columns();
         columns
             .retain(|column| !(statement.attributes.calls_header && column.name.eq_ignore_ascii_case(rows::HEADERS)));
         let texts = context.learned.widen(log.stream.id, &mut columns);
-        let is_inferred_for_good =
-            context.window.is_some() && given.columns.is_none() && matches!(decoder, Decoder::Json);
+        let is_inferred_for_good = context.window.is_some() && is_inferred;
         let untyped = if is_inferred_for_good { untyped::names(&columns, &sample.records) } else { BTreeSet::new() };
         let schema = rows::with_attributes(rows::schema(&columns), &statement.attributes.columns);
         let is_placed_by_key = sample.is_placed_by_key;
@@ -106,6 +115,7 @@ impl StreamTable {
             schema,
             decoder,
             is_placed_by_key,
+            is_sample_complete: sample.is_complete,
             texts,
             untyped,
             archive,
@@ -124,7 +134,7 @@ impl StreamTable {
         let mut columns = self.columns.clone();
         self.context.learned.widen(stream.id, &mut columns);
         SqlError::Widened(format!(
-            "the result is incomplete, because column `{}` has a number that its inferred type does not hold: run the \
+            "the result is incomplete, because column `{}` has a number that does not fit its inferred type: run the \
              statement again in this session, or add --columns '{}={}'",
             visible(&column),
             stream.name,
@@ -171,12 +181,19 @@ impl StreamTable {
             None => None,
         };
         let slices = archive.as_mut().map(|archive| std::mem::take(&mut archive.slices)).unwrap_or_default();
-        let projection = Arc::new(Projection::new(schema, &self.columns, &self.decoder));
+        let mut projection = Projection::new(schema, &self.columns, &self.decoder);
+        projection.time_unit = self.archive.as_ref().and_then(|it| it.time_unit).or(self.context.options.time_unit);
+        let projection = Arc::new(projection);
         let scan =
             Scan { table: self.clone(), statement: self.context.statement(), projection, bounds, limit, archive };
         scan.announce();
         let mut shards = self.log.shards().await?;
-        shards.retain(|shard| scan.bounds.may_be_in(shard.id, &shard.range, self.is_placed_by_key));
+        shards.retain(|shard| scan.bounds.has_shard(shard.id));
+        let candidates = shards.len();
+        shards.retain(|shard| !self.is_placed_by_key || scan.bounds.may_hash_into(&shard.range));
+        if shards.len() < candidates && !self.is_sample_complete {
+            scan.statement.figures.lock().caveats.extend([SKIPPED_SHARDS.to_owned()]);
+        }
         let lookups: Vec<_> = shards.iter().map(|shard| self.span(shard, &scan)).collect();
         let spans: Vec<_> = stream::iter(lookups).buffered(LOOKUPS_MAX).try_collect().await?;
         Ok(Partition { scan: Arc::new(scan), slices, spans: spans.into_iter().flatten().collect() })
@@ -277,7 +294,7 @@ impl Partition {
 
 impl Scan {
     fn needs(&self, record: &UserRecord) -> bool {
-        self.bounds.has_key(&record.partition_key)
+        self.bounds.has_key(|| key_text(&record.partition_key, record.attributes.view()))
             && self.archive.as_ref().is_none_or(|archive| !archive.border.is_archived(record.sequence_number))
     }
 
@@ -316,7 +333,7 @@ impl PartitionStream for Partition {
     }
 
     fn execute(&self, task: Arc<TaskContext>) -> SendableRecordBatchStream {
-        let memory = MemoryConsumer::new("copies in a history").register(task.memory_pool());
+        let memory = MemoryConsumer::new("history deduplication").register(task.memory_pool());
         Box::pin(RecordBatchStreamAdapter::new(self.schema().clone(), self.clone().batches(memory).err_into()))
     }
 }

@@ -61,7 +61,10 @@ impl Learned {
 
 /// The notice for an inferred column of texts that has numbers.
 pub(crate) fn text_notice(path: &str) -> String {
-    format!("column `{0}` is a text, so its numbers are ordered as texts: cast it, as in {0}::numeric", visible(path))
+    format!(
+        "column `{0}` is a string column, so its numbers are ordered as strings: cast it, as in {0}::numeric",
+        visible(path)
+    )
 }
 
 pub(crate) fn add(needs: &mut Needs, path: Vec<String>, numbers: Numbers) {

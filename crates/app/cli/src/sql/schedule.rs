@@ -52,7 +52,7 @@ Example:
   thalweg sql schedule create failed-per-minute --every 1m --into alerts \\
     \"SELECT customer, count(*) AS failed FROM orders WHERE status = 'failed' GROUP BY customer\"")]
 pub struct CreateArgs {
-    /// Name of the stream: letters, digits, `_`, `-` and `.`
+    /// Name of the schedule: letters, digits, `_`, `-` and `.`
     #[arg(value_parser = names::plain)]
     pub name: String,
     /// The query. In each run, its tables contain only the records of one window

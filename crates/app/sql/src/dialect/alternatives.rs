@@ -64,7 +64,8 @@ fn check_default(default: &Expr, own: &DataType, column: &DataType) -> Result<()
         Expr::Literal(number, _) => number.cast_to(column)?.cast_to(own)? != *number,
         _ => column.is_integer() && !own.is_integer(),
     };
-    let why = "the default of lag() or lead() does not fit its column: cast that, as in lag(x::float8, 1, 0.5)";
+    let why = "the default value of lag() or lead() does not fit the column's type: cast the column, as in \
+         lag(x::float8, 1, 0.5)";
     if is_changed { Err(SqlError::invalid(why).into()) } else { Ok(()) }
 }
 
@@ -111,7 +112,8 @@ fn fitting_double(integer: Expr) -> Expr {
         let mut integers = values[0].as_primitive_opt::<Int64Type>().into_iter().flatten().flatten();
         match integers.find(|integer| *integer as f64 as i128 != i128::from(*integer)) {
             Some(changed) => Err(SqlError::OutOfRange(format!(
-                "{changed} would be rounded, because a constant with a point is a double: cast that, as in 0.5::numeric"
+                "{changed} would be rounded, because a constant with a decimal point is a double: cast the \
+                 constant, as in 0.5::numeric"
             ))
             .into()),
             None => Ok(values[0].clone()),

@@ -1,6 +1,6 @@
 //! `header('NAME')`, and the columns with the headers and the producer's time of records.
 //!
-//! Holds: a table has `_headers` or `_producer_time` only in a statement that names it, so `*` is otherwise without them.
+//! Holds: a table has `_headers`, `_producer_time` or `_tombstone` only in a statement that names it.
 
 use std::sync::Arc;
 

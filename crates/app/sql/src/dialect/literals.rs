@@ -62,7 +62,7 @@ pub(super) fn keep_digits(expression: &mut Expr) {
 
 /// The elements of an array as Postgres writes it, such as `{a,"b c",NULL}`.
 pub(crate) fn elements(array: &str) -> Result<Vec<Option<String>>, SqlError> {
-    let wrong = || SqlError::Invalid(format!("`{array}` is no array of one dimension: write ARRAY[…]"));
+    let wrong = || SqlError::Invalid(format!("`{array}` is not a one-dimensional array: write ARRAY[…]"));
     let mut rest = array.trim().strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).ok_or_else(wrong)?.trim();
     let mut found = Vec::new();
     while !rest.is_empty() {

@@ -21,7 +21,7 @@ use datafusion::optimizer::AnalyzerRule;
 
 use super::function::{Function, constant_text};
 use super::times::{self, Moment, is_instant, is_local, is_span};
-use super::{SessionZone, Zone, conditions, numbers, operands, order, patterns, texts};
+use super::{SessionZone, Zone, conditions, epochs, numbers, operands, order, patterns, texts};
 
 /// The functions that take the calendar from the zone in the type of their argument.
 const CALENDAR_FUNCTIONS: [&str; 7] =
@@ -85,8 +85,8 @@ impl Scope<'_> {
             Expr::Negative(value) if self.kind(value)?.is_signed_integer() => {
                 return Ok(Some(numbers::negation(self.kind(value)?).call([take(&mut **value)])));
             }
-            Expr::Cast(it) => return self.cast(&mut it.expr, it.field.data_type(), times::convert),
-            Expr::TryCast(it) => return self.cast(&mut it.expr, it.field.data_type(), times::try_parse),
+            Expr::Cast(it) => return self.cast(&mut it.expr, it.field.data_type(), false),
+            Expr::TryCast(it) => return self.cast(&mut it.expr, it.field.data_type(), true),
             Expr::ScalarFunction(call) if matches!(call.name(), "array_element" | "array_slice") => {
                 call.args.iter_mut().skip(1).try_for_each(subscript)?
             }
@@ -171,10 +171,14 @@ impl Scope<'_> {
         Ok(())
     }
 
-    fn cast(&self, value: &mut Expr, to: &DataType, parse: fn(Expr, &DataType, &Zone) -> Expr) -> Result<Option<Expr>> {
+    fn cast(&self, value: &mut Expr, to: &DataType, is_try: bool) -> Result<Option<Expr>> {
         let from = self.kind(value)?;
         if from.is_string() && (is_instant(to) || is_local(to)) {
+            let parse = if is_try { times::try_parse } else { times::convert };
             return Ok(Some(parse(take(value), to, self.zone)));
+        }
+        if from.is_numeric() && matches!(to, DataType::Timestamp(..) | DataType::Date32) {
+            return Ok(Some(epochs::cast(take(value), to, is_try)));
         }
         if !self.zone.is_utc() {
             if (is_instant(&from) && is_local(to)) || (is_local(&from) && is_instant(to)) {

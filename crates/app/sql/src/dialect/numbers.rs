@@ -19,8 +19,7 @@ type Kernel = fn(&dyn Datum, &dyn Datum) -> Result<ArrayRef, ArrowError>;
 
 fn out_of_range(what: &str, kind: &DataType) -> DataFusionError {
     let wider = if kind.is_integer() { "numeric(38)" } else { "numeric(76, 10)" };
-    SqlError::OutOfRange(format!("{what} is out of range for its type: compute with a wider one, as in x::{wider}"))
-        .into()
+    SqlError::OutOfRange(format!("{what} is out of range for its type: cast to a wider type, as in x::{wider}")).into()
 }
 
 /// The function that takes the place of an operator between two numbers of this type.

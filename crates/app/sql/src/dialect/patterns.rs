@@ -37,7 +37,9 @@ pub(super) fn parser(kind: DataType, zone: Zone) -> Function {
         let moments = by_pattern(values, |texts, pattern| {
             let parsed = TimePattern::parse(pattern);
             each(&as_texts(texts)?, |text| {
-                parsed.read(text).ok_or_else(|| exec_datafusion_err!("`{text}` is no time of the pattern `{pattern}`"))
+                parsed
+                    .read(text)
+                    .ok_or_else(|| exec_datafusion_err!("`{text}` does not match the time pattern `{pattern}`"))
             })
         })?;
         times::array(moments, &kind, &zone)
@@ -100,7 +102,7 @@ fn write_times(values: &ArrayRef, pattern: &str, zone: &Zone) -> Result<Vec<Opti
         };
         let mut text = String::new();
         write!(text, "{written}")
-            .map_err(|_| exec_datafusion_err!("`{pattern}` is no pattern of strftime for this time"))?;
+            .map_err(|_| exec_datafusion_err!("`{pattern}` is not a valid strftime pattern for this value"))?;
         Ok(text)
     })
 }

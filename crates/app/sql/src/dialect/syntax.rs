@@ -138,14 +138,12 @@ impl VisitorMut for Rewriter<'_> {
 
     fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<SqlError> {
         if counts_duplicates(&query.body) {
-            return refuse(
-                "EXCEPT ALL and INTERSECT ALL are not supported: leave out ALL, or join the counts of the rows",
-            );
+            return refuse("EXCEPT ALL and INTERSECT ALL are not supported: remove ALL, or join the row counts");
         }
         if let Some(fetch) = query.fetch.take_if(|fetch| !fetch.with_ties && !fetch.percent) {
             let none = LimitClause::LimitOffset { limit: None, offset: None, limit_by: Vec::new() };
             let LimitClause::LimitOffset { limit: limit @ None, .. } = query.limit_clause.get_or_insert(none) else {
-                return refuse("a query has both LIMIT and FETCH: leave out one");
+                return refuse("a query cannot have both LIMIT and FETCH: remove one");
             };
             *limit = Some(fetch.quantity.unwrap_or_else(|| template("1", [])));
         }

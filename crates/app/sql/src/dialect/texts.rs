@@ -42,9 +42,11 @@ fn formatted<'a>(pattern: &str, mut arguments: impl Iterator<Item = Option<&'a s
             Some('s') => out += next()?.unwrap_or_default(),
             Some('L') => out += &next()?.map_or("NULL".to_owned(), |text| format!("'{}'", text.replace('\'', "''"))),
             Some('I') => {
-                out += &identifier(next()?.ok_or_else(|| exec_datafusion_err!("%I of format() takes no null"))?)
+                out += &identifier(
+                    next()?.ok_or_else(|| exec_datafusion_err!("the argument for %I in format() must not be null"))?,
+                )
             }
-            _ => return exec_err!("format() knows %s, %I, %L and %%: use lpad() or to_char() for widths"),
+            _ => return exec_err!("format() supports only %s, %I, %L and %%: use lpad() or to_char() for widths"),
         }
     }
     Ok(out)

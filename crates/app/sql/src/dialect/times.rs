@@ -76,7 +76,10 @@ impl Moment {
         let day = |pattern| Some(Moment::Local(NaiveDate::parse_from_str(date, pattern).ok()?.into()));
         let found = Moment::of_iso(text).or_else(with_named_zone).or_else(|| day("%Y-%m-%d"));
         found.or_else(|| day("%Y%m%d").filter(|_| date.len() == "YYYYMMDD".len())).ok_or_else(|| {
-            exec_datafusion_err!("`{text}` is no time such as '2026-12-28 13:05:00Z': to_timestamp() takes a pattern")
+            exec_datafusion_err!(
+                "`{text}` is not a valid timestamp: write it as '2026-12-28 13:05:00Z', or use \
+                 to_timestamp() with a pattern"
+            )
         })
     }
 
@@ -125,7 +128,7 @@ pub(crate) fn moments(values: &ArrayRef, zone: &Zone) -> Result<Vec<Option<Momen
             TimeUnit::Microsecond => DateTime::from_timestamp_micros(count),
             TimeUnit::Nanosecond => Some(DateTime::from_timestamp_nanos(count)),
         };
-        let found = found.ok_or_else(|| exec_datafusion_err!("a time is out of range: check its unit"))?;
+        let found = found.ok_or_else(|| exec_datafusion_err!("the timestamp is out of range: check its unit"))?;
         Ok(if is_instant(values.data_type()) { Moment::Instant(found) } else { Moment::Local(found.naive_utc()) })
     };
     let counts = strictly(values, &DataType::Int64)?;
@@ -221,7 +224,8 @@ pub(super) fn shift(kind: DataType, zone: Zone) -> Function {
     Function::new("shift_time", kind, move |values| {
         let spans = intervals(&values[1])?;
         let sum = |(moment, span)| {
-            shifted(moment, span, &zone).ok_or_else(|| exec_datafusion_err!("a time is out of range: add less to it"))
+            shifted(moment, span, &zone)
+                .ok_or_else(|| exec_datafusion_err!("the timestamp is out of range: use a smaller interval"))
         };
         let pairs = moments(&values[0], &zone)?.into_iter().zip(&spans);
         let sums = pairs.map(|(moment, span)| moment.zip(span).map(sum).transpose()).collect::<Result<_>>()?;

@@ -46,7 +46,7 @@ impl Zone {
         let named = chrono_tz::TZ_VARIANTS.iter().find(|zone| zone.name().eq_ignore_ascii_case(text));
         let name = named.map(|zone| zone.name().to_owned()).or_else(|| Some(offset(text)?.to_string()));
         name.and_then(|name| Zone::exactly(&name)).ok_or_else(|| {
-            SqlError::Invalid(format!("there is no time zone `{text}`: use a name such as 'Europe/Berlin' or 'UTC'"))
+            SqlError::Invalid(format!("unknown time zone `{text}`: use a name such as 'Europe/Berlin' or 'UTC'"))
         })
     }
 

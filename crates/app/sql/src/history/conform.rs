@@ -4,7 +4,9 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, ListArray, RecordBatch, StructArray, new_null_array};
+use datafusion::arrow::array::{
+    Array, ArrayRef, AsArray, BooleanArray, ListArray, RecordBatch, StructArray, new_null_array,
+};
 use datafusion::arrow::buffer::OffsetBuffer;
 use datafusion::arrow::compute::kernels::zip::zip;
 use datafusion::arrow::compute::{cast, is_null};
@@ -14,7 +16,7 @@ use thalweg_formats::{AttributeColumn, Column, ColumnType, Json, Picked, Picker,
 
 use crate::arrays::{self, Remarks};
 use crate::output::json_values;
-use crate::rows::{self, Converted, ERROR, Projection, RECORD_COLUMNS};
+use crate::rows::{self, Converted, ERROR, Projection, RECORD_COLUMNS, TOMBSTONE};
 use crate::widening::is_number;
 
 /// The columns of objects with these fields, after the `fixed` ones, whose types stay.
@@ -70,12 +72,16 @@ pub(super) fn batch(found: &RecordBatch, projection: &Projection, widens: bool) 
     let Projection { schema, columns, picker, .. } = projection;
     let rows: Vec<_> = (0..found.num_rows()).collect();
     let mut remarks = Remarks::new(vec![None; rows.len()], widens);
+    remarks.time_unit = projection.time_unit;
     let members = members(&StructArray::from(found.clone()), columns, picker, &rows, &mut remarks)?;
     let converted = rows::by_name(columns, members);
     let array = |field: &Arc<Field>| match (converted.get(field.name()), found.column_by_name(field.name())) {
         (Some(member), _) => Ok(member.clone()),
         _ if field.name() == ERROR => Ok(rows::errors(&remarks.reasons)),
         (None, Some(own)) => cast(own, field.data_type()),
+        (None, None) if field.name() == TOMBSTONE => {
+            Ok(Arc::new(BooleanArray::from(vec![false; rows.len()])) as ArrayRef)
+        }
         (None, None) => Ok(new_null_array(field.data_type(), rows.len())),
     };
     let batch = rows::batch(schema, schema.fields().iter().map(array).collect::<Result<_, _>>()?, rows.len())?;

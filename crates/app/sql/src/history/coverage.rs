@@ -116,7 +116,7 @@ impl Facts<'_> {
         let needed = lost.filter(|(object, until)| bounds.overlaps(*object.times.start(), until.minus_ms(1)));
         let Some((object, until)) = needed.max_by_key(|(_, until)| *until) else { return Ok(()) };
         let why = format!("the object `{}` {}", visible(&object.path), object.why);
-        Err(self.incomplete(&why, until, "move such objects away to do without their records"))
+        Err(self.incomplete(&why, until, "move such objects elsewhere to query without their records"))
     }
 
     /// A lifecycle rule deletes old objects too, so only an empty or a changed destination is an error.
@@ -127,14 +127,14 @@ impl Facts<'_> {
         if self.missing() == 0 || !lacks_first_version || !is_needed {
             return Ok(());
         }
-        let why = format!("{} records that were delivered are in no object at the destination", self.missing());
+        let why = format!("{} delivered records are not in any object at the destination", self.missing());
         Err(self.incomplete(&why, until, "copy the objects of an earlier destination there, or check --archive-dir"))
     }
 
     fn incomplete(&self, why: &str, until: UnixMillis, remedy: &str) -> SqlError {
         SqlError::Failed(format!(
-            "records are missing in the history of delivery `{}`: {why}, and the stream no longer has them all. Add the \
-             condition _time >= '{}', or {remedy}",
+            "records are missing from the history of delivery `{}`: {why}, and the stream no longer has them all. \
+             Add the condition _time >= '{}', or {remedy}",
             self.delivery.name,
             time::format(until)
         ))
@@ -145,7 +145,7 @@ impl Facts<'_> {
         let needs_dropped = self.has_dropped() && bounds.overlaps(UnixMillis(0), self.dropped_until.minus_ms(1));
         let mut lacks = Vec::new();
         if self.missing() > 0 {
-            lacks.push(format!("{} delivered records, whose objects are deleted or elsewhere", self.missing()));
+            lacks.push(format!("{} delivered records, whose objects were deleted or moved", self.missing()));
         }
         if needs_dropped && self.refused() > 0 {
             lacks.push(format!("{} records in the error output (`thalweg deliver retry {name}`)", self.refused()));
@@ -154,14 +154,14 @@ impl Facts<'_> {
             lacks.push(format!("{expired} records that were dropped before they were delivered"));
         }
         if needs_dropped && self.oldest_undelivered.is_some_and(|oldest| oldest < self.dropped_until) {
-            lacks.push(format!("records at the end of their retention (`thalweg deliver flush {name}`)"));
+            lacks.push(format!("records that are about to expire (`thalweg deliver flush {name}`)"));
         }
         let notice = |what| format!("the archive of `{name}` lacks {what}; the history may lack them too");
         let mut notices: Vec<_> = lacks.into_iter().map(notice).collect();
         if needs_dropped && self.has_partial_counts() {
             notices.push(format!(
-                "the history may lack records from before {}: the counts of `{name}` do not go back beyond a seek, a restore \
-                 or an upgrade; check its error output and earlier destinations",
+                "the history may lack records from before {}: the counters of `{name}` were reset by a seek, a \
+                 restore or an upgrade; check its error output and earlier destinations",
                 time::format(self.dropped_until)
             ));
         }
@@ -169,8 +169,8 @@ impl Facts<'_> {
             self.survey.orphan.as_ref().filter(|it| needs_dropped || written(it) < self.stream_created)
         {
             notices.push(format!(
-                "objects of a deleted delivery are left out, such as `{}`: to read them, put `{name}` in the place of its \
-                 name in theirs",
+                "objects of a deleted delivery were skipped, such as `{}`: to include them, replace that delivery's \
+                 name with `{name}` in the object names",
                 visible(orphan.location.as_ref())
             ));
         }

@@ -61,7 +61,8 @@ impl Reading<'_> {
                 for await batch in batches.map_err(|error| unreadable(meta, error))? {
                     let batch = batch.map_err(|error| unreadable(meta, error))?;
                     self.statement.note_read(batch.num_rows(), 0);
-                    let damaged = || unreadable(meta, "its column _seq or _time is not as a delivery writes it");
+                    let damaged = || unreadable(meta, "its _seq or _time column does not have the format that \
+                         deliveries write");
                     let numbers = numbers(&batch).ok_or_else(damaged)?;
                     let is_archived = |number| source.is_of_former_stream || self.plan.border.is_archived(number);
                     let counts: Vec<_> = match &mut claims {

@@ -92,7 +92,7 @@ impl Archive {
         let mut notices = coverage.notices;
         notices.extend(foreign.map(|object| {
             format!(
-                "objects with the records of another stream are left out, such as `{}`",
+                "objects with the records of another stream were skipped, such as `{}`",
                 visible(object.meta.location.as_ref())
             )
         }));

@@ -135,12 +135,12 @@ impl Bounded {
         let mut batch_bytes = 0;
         for bytes in (0..rows).filter_map(|row| self.growth.bytes(arguments, row)) {
             if bytes > VALUE_BYTES_MAX {
-                return Err(refusal("of a value", VALUE_BYTES_MAX, "make smaller values"));
+                return Err(refusal("per value", VALUE_BYTES_MAX, "use smaller values"));
             }
             batch_bytes += bytes;
         }
         if batch_bytes > self.batch_bytes_max {
-            return Err(refusal("of a batch of rows", self.batch_bytes_max, "make smaller values, or raise --memory"));
+            return Err(refusal("per batch of rows", self.batch_bytes_max, "use smaller values, or raise --memory"));
         }
         Ok(())
     }

@@ -47,8 +47,8 @@ impl Counter {
             return ControlFlow::Continue(());
         }
         ControlFlow::Break(SqlError::Limit(format!(
-            "the statement has too many tables: the limit is {TABLES_MAX}, and each use of a WITH query counts with all of \
-             its own; split the statement"
+            "the statement has too many tables: the limit is {TABLES_MAX}, and each reference to a WITH query \
+             counts all the tables in that query; split the statement"
         )))
     }
 }

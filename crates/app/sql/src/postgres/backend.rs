@@ -58,7 +58,12 @@ enum Work {
 }
 
 fn no_portal(name: &str) -> PgWireError {
-    error(NO_CURSOR, format!("there is no cursor `{name}`: a cursor ends with its transaction, unless it is WITH HOLD"))
+    error(
+        NO_CURSOR,
+        format!(
+            "cursor `{name}` does not exist: a cursor is closed at the end of its transaction, unless it is WITH HOLD"
+        ),
+    )
 }
 
 impl Backend {
@@ -105,7 +110,9 @@ impl Backend {
 
     fn open(&mut self, name: &str, portal: Portal) -> PgWireResult<()> {
         if self.portals.len() >= PORTALS_MAX && name != UNNAMED {
-            return Err(refusal(SqlError::Limit(format!("a connection may have {PORTALS_MAX} cursors: close some"))));
+            return Err(refusal(SqlError::Limit(format!(
+                "the connection already has the maximum of {PORTALS_MAX} cursors: close some"
+            ))));
         }
         self.portals.insert(name.to_owned(), portal);
         Ok(())
@@ -261,7 +268,7 @@ impl Backend {
             return Ok(());
         }
         out.feed(warning(format!(
-            "the isolation is not {level}: each statement sees the records that exist when it begins"
+            "isolation level {level} is not provided: each statement sees the records that exist when it begins"
         )))
         .await
     }

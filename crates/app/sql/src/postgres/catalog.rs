@@ -91,7 +91,7 @@ impl Resolver<'_> {
             Some(found) => Ok(text(found?.1)),
             // The statement is only described.
             None if placeholder(uncast(name)).is_some() => Ok(template("$1::text", [name.clone()])),
-            None => Err(error(NOT_SUPPORTED, "current_setting() takes a constant: join pg_settings instead")),
+            None => Err(error(NOT_SUPPORTED, "current_setting() requires a constant: join pg_settings instead")),
         }
     }
 }

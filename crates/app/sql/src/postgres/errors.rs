@@ -29,7 +29,7 @@ pub(super) fn warning(text: impl ToString) -> PgWireBackendMessage {
 /// Drivers know this error by its routine, and prepare the statement again.
 pub(super) fn changed_columns() -> PgWireError {
     let text =
-        "cached plan must not change result type: the records have other columns by now; prepare the statement again";
+        "cached plan must not change result type: the inferred columns have changed; prepare the statement again";
     let mut info = ErrorInfo::new("ERROR".to_owned(), NOT_SUPPORTED.to_owned(), text.to_owned());
     info.routine = Some("RevalidateCachedQuery".to_owned());
     PgWireError::UserError(Box::new(info))

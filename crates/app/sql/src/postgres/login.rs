@@ -72,18 +72,20 @@ impl Listener {
         let is_trusted = self.is_insecure || peer.is_local;
         if !is_trusted && !peer.has_tls {
             return Err(refusal(
-                "the secret would travel in clear text: use TLS, for which the listener needs --certificate",
+                "the secret would be sent in clear text: connect with TLS, which requires --certificate on the \
+                 listener",
             ));
         }
         let without_key = self.accepted(Credentials::from_source(|| None, Arc::new(SystemClock))).await?;
         if let Some(client) = without_key {
-            let why =
-                "the cluster demands no access key, so other machines may ask only if the listener has --insecure";
+            let why = "the cluster does not require access keys, so the listener accepts remote connections only \
+                 with --insecure";
             return if is_trusted { Ok(client) } else { Err(refusal(why)) };
         }
         let id = peer.startup.parameters.get(METADATA_USER).cloned().unwrap_or_default();
         let key = Credentials::new(id, peer.password().await?);
-        let unknown = "the cluster refuses this access key: the user is its id, and the password its secret";
+        let unknown =
+            "the cluster rejected this access key: use its id as the user name and its secret as the password";
         self.accepted(key).await?.ok_or_else(|| refusal(unknown))
     }
 
@@ -93,7 +95,7 @@ impl Listener {
         match client.cluster().arn_scope().await {
             Ok(_) => Ok(Some(client)),
             Err(error) if is_refusal(&error) => Ok(None),
-            Err(error) => Err(refusal(format!("the cluster does not answer: {error}"))),
+            Err(error) => Err(refusal(format!("the cluster is not responding: {error}"))),
         }
     }
 }
@@ -120,7 +122,7 @@ pub(super) async fn revocation(client: &Client) -> PgWireError {
     loop {
         tokio::time::sleep(RECHECK_INTERVAL).await;
         if client.cluster().arn_scope().await.is_err_and(|error| is_refusal(&error)) {
-            return refusal("the cluster refuses the access key of this connection by now: log in with another one");
+            return refusal("the access key of this connection is no longer valid: log in with another one");
         }
     }
 }

@@ -86,7 +86,7 @@ pub(super) fn constant(value: Option<&Bytes>, kind: &Type, is_binary: bool) -> P
     if is_binary || [Type::BYTEA, Type::INTERVAL].contains(kind) {
         return of_scalar(&decoded(value, kind, is_binary)?, kind.name());
     }
-    let text = str::from_utf8(value).map_err(|_| error(INVALID_VALUE, "a parameter is no UTF-8"))?;
+    let text = str::from_utf8(value).map_err(|_| error(INVALID_VALUE, "a parameter is not valid UTF-8"))?;
     // The name of a type of arrays is that of its elements after an underscore.
     let Some(element) = kind.name().strip_prefix('_') else { return Ok(of_text(Some(text), kind.name())) };
     let elements = literals::elements(text).map_err(refusal)?;
@@ -100,7 +100,7 @@ fn decoded(value: &Bytes, kind: &Type, is_binary: bool) -> PgWireResult<ScalarVa
     portal.parameter_format = if is_binary { Format::UnifiedBinary } else { Format::UnifiedText };
     match deserialize_parameters(&portal, &[])? {
         ParamValues::List(values) if values.len() == 1 => Ok(values[0].value.clone()),
-        _ => Err(error(INVALID_VALUE, format!("cannot read a parameter of the type {kind}: send it as a text"))),
+        _ => Err(error(INVALID_VALUE, format!("cannot read a parameter of type {kind}: send it in text format"))),
     }
 }
 

@@ -84,7 +84,7 @@ pub(super) async fn run(
         return Ok(());
     }
     let key = client.credentials().and_then(|credentials| credentials.key()).map(|(id, _)| id);
-    tracing::warn!(key, %error, "a connection is ended");
+    tracing::warn!(key, %error, "closing a connection");
     if is_between_messages { Err(error) } else { Ok(()) }
 }
 

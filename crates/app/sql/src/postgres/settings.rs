@@ -119,7 +119,7 @@ impl Settings {
         };
         if self.all().len() >= SETTINGS_MAX && !self.all().contains_key(name) {
             return Err(refusal(SqlError::Limit(format!(
-                "a connection may have {SETTINGS_MAX} settings: use RESET ALL"
+                "the connection already has the maximum of {SETTINGS_MAX} settings: use RESET ALL"
             ))));
         }
         let value = match value {
@@ -163,7 +163,7 @@ impl Settings {
         if !(1..=SAVEPOINTS_MAX).contains(&self.saved.len()) {
             return Err(error(
                 NO_SAVEPOINT,
-                format!("a savepoint needs a transaction with fewer than {SAVEPOINTS_MAX} of them"),
+                format!("SAVEPOINT requires an open transaction with fewer than {SAVEPOINTS_MAX} savepoints"),
             ));
         }
         self.saved.push((name, self.state.clone()));
@@ -184,7 +184,7 @@ impl Settings {
 
     fn savepoint(&self, name: &str) -> PgWireResult<usize> {
         let found = self.saved.iter().rposition(|(saved, _)| saved == name);
-        found.ok_or_else(|| error(NO_SAVEPOINT, format!("there is no savepoint `{name}`")))
+        found.ok_or_else(|| error(NO_SAVEPOINT, format!("savepoint `{name}` does not exist")))
     }
 
     pub(super) fn zone(&self) -> Zone {
@@ -207,7 +207,7 @@ impl Settings {
 }
 
 fn unknown(name: &str) -> PgWireError {
-    error(NO_SETTING, format!("there is no setting `{name}`: SHOW ALL lists the settings"))
+    error(NO_SETTING, format!("unknown setting `{name}`: SHOW ALL lists the settings"))
 }
 
 impl Rule {
@@ -228,7 +228,7 @@ impl Rule {
             Rule::OneOf(words) if words.contains(&word) => Ok(word.to_owned()),
             Rule::OneOf(words) => Err(words.join(" or ")),
             Rule::Duration => {
-                let millis = millis(word).ok_or("milliseconds, or a time such as '30s' or '5min'")?;
+                let millis = millis(word).ok_or("milliseconds, or a duration such as '30s' or '5min'")?;
                 let unit = UNITS.iter().find(|(_, length)| millis > 0 && millis % length == 0);
                 Ok(unit.map_or("0".to_owned(), |(unit, length)| format!("{}{unit}", millis / length)))
             }
@@ -251,7 +251,7 @@ impl Rule {
             }
             Rule::SearchPath => match items.find(|schema| matches!(*schema, "public" | "history")) {
                 Some("public") => Ok(value.to_owned()),
-                _ => Err("public, and name other tables as in history.orders".to_owned()),
+                _ => Err("public, and qualify other tables, as in history.orders".to_owned()),
             },
         }
     }

@@ -56,7 +56,7 @@ impl Budget {
 
     pub(super) fn refusal(self) -> SqlError {
         SqlError::Limit(format!(
-            "the statement needs too much memory: the limit is {} for all statements together; make smaller values, or \
+            "the statement needs too much memory: the limit is {} for all statements together; use smaller values, or \
              raise --memory",
             size::format(self.bytes_max())
         ))

@@ -52,7 +52,7 @@ impl Results {
         }
         if self.bytes > WINDOW_BYTES_MAX {
             let most = size::format(WINDOW_BYTES_MAX as u64);
-            return Err(SqlError::Failed(format!("the rows of a window have more than {most}: use shorter windows")));
+            return Err(SqlError::Failed(format!("the result of the window exceeds {most}: use shorter windows")));
         }
         Ok(())
     }

@@ -52,8 +52,8 @@ pub(super) fn check(plan: LogicalPlan, mut names: BTreeSet<String>) -> Result<()
     })?;
     let Some(name) = found else { return Ok(()) };
     Err(SqlError::Invalid(format!(
-        "no record shows the type of `{0}`, so numbers in it would be ordered as texts: cast it, as in {0}::numeric or \
-         {0}::text, or give --columns",
+        "cannot infer the type of `{0}` from the records, so numbers in it would be ordered as strings: cast it, as \
+         in {0}::numeric or {0}::text, or declare it with --columns",
         visible(&name)
     )))
 }

@@ -105,7 +105,7 @@ pub(super) async fn tables(
         let columns = definition.columns.get_or_insert_default();
         if let Some(error) = planned.as_ref().err().filter(|_| columns.is_empty()) {
             return Err(SqlError::Invalid(format!(
-                "{error}\nNo record shows the columns of `{name}`: give them with --columns"
+                "{error}\nCannot infer the columns of `{name}` from its records: declare them with --columns"
             )));
         }
         if let Some(by) = &schedule.timing.by {
@@ -140,14 +140,16 @@ pub(super) async fn check_streams(timing: &Timing, logs: &[Log]) -> Result<(), S
         shards += log.shards().await?.len();
         if !timing.fits(log.retention_ms()) {
             return Err(SqlError::Invalid(format!(
-                "records of `{}` would expire before their window is computed: raise `thalweg stream change --retention`",
+                "records of `{}` would expire before their window is computed: increase the retention with `thalweg \
+                 stream change --retention`",
                 log.stream.name
             )));
         }
     }
     if shards > SHARDS_MAX {
         let why = format!(
-            "the streams of a schedule may have {SHARDS_MAX} shards, closed ones included, and these have {shards}"
+            "the schedule's streams have {shards} shards including closed ones, which exceeds the maximum of \
+             {SHARDS_MAX}"
         );
         return Err(SqlError::Invalid(why));
     }
@@ -156,11 +158,11 @@ pub(super) async fn check_streams(timing: &Timing, logs: &[Log]) -> Result<(), S
 
 async fn plan(schedule: &Schedule, session: &Session) -> Result<LogicalPlan, SqlError> {
     let Ok([statement]) = <[_; 1]>::try_from(Session::parse(&schedule.query)?) else {
-        return Err(SqlError::invalid("a schedule has one query"));
+        return Err(SqlError::invalid("a schedule must have exactly one query"));
     };
     let plan = session.plan(statement).await?;
     if let Some(name) = WINDOW_COLUMNS.iter().find(|name| plan.schema().has_column_with_unqualified_name(name)) {
-        return Err(SqlError::Invalid(format!("each row gets `{name}` anyway: give the column another name")));
+        return Err(SqlError::Invalid(format!("`{name}` is added to every row automatically: rename the column")));
     }
     let mut is_volatile = false;
     plan.apply_with_subqueries(|step| {
@@ -169,7 +171,7 @@ async fn plan(schedule: &Schedule, session: &Session) -> Result<LogicalPlan, Sql
     })?;
     if is_volatile {
         return Err(SqlError::invalid(
-            "a window must have the same rows each time, so random() and uuid() are not possible",
+            "a scheduled query must be deterministic, so random() and uuid() are not allowed",
         ));
     }
     Ok(plan)

@@ -92,7 +92,7 @@ impl Worker {
     async fn attempt(&self, schedules: &Schedules, stored: Stored) -> String {
         let name = stored.schedule.name.clone();
         if let Err(error) = self.own_window(schedules, stored).await {
-            tracing::warn!(schedule = name, %error, "cannot save the progress; the window is taken again");
+            tracing::warn!(schedule = name, %error, "cannot save the progress; the window will be retried");
             tokio::time::sleep(Duration::from_millis(LOOK_INTERVAL_MS)).await;
         }
         name
@@ -125,7 +125,7 @@ impl Worker {
         let (schedule, end) = (&held.schedule, time::format(held.progress.end));
         let progress = match outcome {
             Ok(counts) => {
-                tracing::info!(schedule = schedule.name, end, rows = counts.rows, "window is done");
+                tracing::info!(schedule = schedule.name, end, rows = counts.rows, "window completed");
                 if counts.missed != Missed::default() {
                     let Missed { late_rows, early_rows, untimed_rows } = counts.missed;
                     tracing::warn!(
@@ -134,13 +134,13 @@ impl Worker {
                         late_rows,
                         early_rows,
                         untimed_rows,
-                        "rows have missed their windows; check --by and --delay"
+                        "rows arrived outside their windows; check --by and --delay"
                     );
                 }
                 held.progress.clone().done(&schedule.timing, counts, self.clock.now())
             }
             Err(error) => {
-                tracing::warn!(schedule = schedule.name, end, %error, "window has failed, and is tried again");
+                tracing::warn!(schedule = schedule.name, end, %error, "window failed and will be retried");
                 held.progress.clone().failed(&error.to_string(), self.clock.now())
             }
         };

@@ -35,7 +35,7 @@ impl NumberPattern {
                 '9' | '0' if !has_ended => pattern.fraction.as_mut().unwrap_or(&mut pattern.whole).push(letter),
                 ',' | 'G' if has_begun && !has_ended && pattern.fraction.is_none() => pattern.whole.push(','),
                 '.' | 'D' if !has_ended && pattern.fraction.is_none() => pattern.fraction = Some(String::new()),
-                _ => return exec_err!("`{text}` is no supported pattern of a number: use one such as 'FMS999,990.00'"),
+                _ => return exec_err!("`{text}` is not a supported numeric pattern: use one such as 'FMS999,990.00'"),
             }
         }
         Ok(pattern)

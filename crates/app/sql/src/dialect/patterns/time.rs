@@ -10,8 +10,8 @@ use crate::dialect::Zone;
 use crate::dialect::times::Moment;
 
 /// A keyword stands before those with which it begins.
-const KEYWORDS: &str = "A.D. A.M. AD AM B.C. BC CC DAY DDD DD DY D FF1 FF2 FF3 FF4 FF5 FF6 HH24 HH12 HH IDDD ID IW IYYY IYY IY I \
-                        J MI MM MONTH MON MS OF P.M. PM Q RM SSSSS SSSS SS TZH TZM TZ US WW W Y,YYY YYYY YYY YY Y";
+const KEYWORDS: &str = "A.D. A.M. AD AM B.C. BC CC DAY DDD DD DY D FF1 FF2 FF3 FF4 FF5 FF6 HH24 HH12 HH IDDD ID IW \
+     IYYY IYY IY I J MI MM MONTH MON MS OF P.M. PM Q RM SSSSS SSSS SS TZH TZM TZ US WW W Y,YYY YYYY YYY YY Y";
 const NAMES: [&str; 4] = ["Day", "Dy", "Month", "Mon"];
 /// The Julian day before the first one of the year 1.
 const JULIAN_DAY_ZERO: i64 = 1_721_425;
@@ -81,7 +81,7 @@ impl<'a> TimePattern<'a> {
                     Some(text) => out += &text,
                     None => {
                         return exec_err!(
-                            "to_char() has no `{}` for this value: put plain text in double quotes",
+                            "to_char() does not support `{}` for this value: put literal text in double quotes",
                             field.written
                         );
                     }

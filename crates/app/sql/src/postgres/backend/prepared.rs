@@ -70,10 +70,12 @@ impl Backend {
         let mut statements = command::parse(&message.query)?;
         let mut statement = statements.pop();
         if !statements.is_empty() {
-            return Err(refusal(SqlError::invalid("a prepared text has several statements: send them one by one")));
+            return Err(refusal(SqlError::invalid("cannot prepare several statements at once: send them one by one")));
         }
         if self.prepared.len() >= PREPARED_MAX && message.name.is_some() {
-            let text = format!("a connection may have {PREPARED_MAX} prepared statements: DEALLOCATE some");
+            let text = format!(
+                "the connection already has the maximum of {PREPARED_MAX} prepared statements: DEALLOCATE some"
+            );
             return Err(refusal(SqlError::Limit(text)));
         }
         let declared = message.type_oids.iter().map(|oid| Type::from_oid(*oid).filter(|kind| *kind != Type::UNKNOWN));
@@ -149,7 +151,7 @@ impl Backend {
         self.prepared
             .get(name)
             .cloned()
-            .ok_or_else(|| error(NO_STATEMENT, format!("there is no prepared statement `{name}`")))
+            .ok_or_else(|| error(NO_STATEMENT, format!("prepared statement `{name}` does not exist")))
     }
 
     /// Plans the query of a statement without values, and notes the types of its parameters.
