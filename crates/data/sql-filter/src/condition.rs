@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
-use thalweg_formats::{ColumnType, Json, Number, Scalar, data_text, producer_micros};
+use thalweg_formats::{ColumnType, Json, Number, Scalar, TimeUnit, data_text, key_text, producer_micros};
 
 use crate::like::Pattern;
 use thalweg_types::RecordView;
@@ -26,6 +26,8 @@ pub(crate) enum Operand {
     Shard,
     Data,
     ProducerTime,
+    /// Whether the record is a Kafka tombstone. A field of that name, at this place in the picker, takes precedence.
+    Tombstone(usize),
     /// The last header with this name.
     Header(String),
     /// The place of a member of the record in the picker, and the way from there into nested objects.
@@ -48,6 +50,7 @@ pub(crate) enum Constant {
 pub(crate) struct Row<'r, 'v> {
     pub(crate) record: RecordView<'v>,
     pub(crate) member: &'r dyn Fn(usize) -> Json<'v>,
+    pub(crate) time_unit: Option<TimeUnit>,
 }
 
 /// The value of an operand.
@@ -66,8 +69,32 @@ impl Condition {
             Condition::Or(parts) => decided_by(true, parts, row),
             Condition::Not(inner) => inner.holds(row).map(|holds| !holds),
             Condition::IsNull(operand) => Some(operand.value(row).is_none()),
-            Condition::Compare(operand, accepts, constant) => operand.value(row)?.order(constant).map(accepts),
+            Condition::Compare(operand, accepts, constant) => {
+                operand.value(row)?.order(constant, row.time_unit).map(accepts)
+            }
             Condition::Like(operand, pattern) => Some(pattern.matches(&operand.value(row)?.text()?)),
+        }
+    }
+
+    /// Whether its value is `wanted`. For each comparison with an unknown field, the answer is `assumed`.
+    pub(crate) fn has_value(
+        &self,
+        wanted: bool,
+        row: &Row<'_, '_>,
+        is_unknown: &dyn Fn(usize) -> bool,
+        assumed: bool,
+    ) -> bool {
+        let has_value = |part: &Condition| part.has_value(wanted, row, is_unknown, assumed);
+        match (self, wanted) {
+            (Condition::And(parts), true) | (Condition::Or(parts), false) => parts.iter().all(has_value),
+            (Condition::And(parts), false) | (Condition::Or(parts), true) => parts.iter().any(has_value),
+            (Condition::Not(inner), _) => inner.has_value(!wanted, row, is_unknown, assumed),
+            (Condition::IsNull(operand) | Condition::Compare(operand, ..) | Condition::Like(operand, _), _) => {
+                match operand {
+                    Operand::Member(place, _) if is_unknown(*place) => assumed,
+                    _ => self.holds(row) == Some(wanted),
+                }
+            }
         }
     }
 }
@@ -91,8 +118,13 @@ impl Operand {
         let record = &row.record;
         Some(match self {
             Operand::Time => Value::Time(record.arrived.0.cast_signed().saturating_mul(1_000)),
-            Operand::Key => Value::Text(record.partition_key.into()),
+            Operand::Key => Value::Text(key_text(record.partition_key, record.attributes)?),
             Operand::Shard => Value::Text(record.shard.to_string().into()),
+            Operand::Tombstone(place) => match (row.member)(*place) {
+                field if field.is_null() => Value::Text(record.attributes.marks().is_tombstone.to_string().into()),
+                field => Value::Member(field),
+            },
+            Operand::Data if record.attributes.marks().is_tombstone => return None,
             Operand::Data => Value::Text(data_text(record.data)),
             Operand::ProducerTime => Value::Time(producer_micros(record.attributes)?),
             Operand::Header(name) => Value::Text(data_text(record.attributes.header(name)?)),
@@ -105,28 +137,28 @@ impl Operand {
 }
 
 impl<'v> Value<'v> {
-    fn order(self, constant: &Constant) -> Option<Ordering> {
+    fn order(self, constant: &Constant, unit: Option<TimeUnit>) -> Option<Ordering> {
         let is_number = matches!(self, Value::Member(value) if value.number().is_some());
         match constant {
             Constant::Null => None,
-            Constant::Boolean(other) => self.convert(&ColumnType::Boolean)?.partial_cmp(&Scalar::Boolean(*other)),
+            Constant::Boolean(other) => self.convert(&ColumnType::Boolean, None)?.partial_cmp(&Scalar::Boolean(*other)),
             Constant::Text(other) if !is_number => Some(str::cmp(&self.text()?, other)),
             // A query converts a text to the type of the column.
             Constant::Number(other) | Constant::Text(other) => order_of_numbers(self.text()?.trim(), other.trim()),
-            Constant::Time(other) => self.convert(&ColumnType::Timestamp)?.partial_cmp(&Scalar::Integer(*other)),
+            Constant::Time(other) => self.convert(&ColumnType::Timestamp, unit)?.partial_cmp(&Scalar::Integer(*other)),
         }
     }
 
-    fn convert(self, kind: &ColumnType) -> Option<Scalar<'v>> {
+    fn convert(self, kind: &ColumnType, unit: Option<TimeUnit>) -> Option<Scalar<'v>> {
         match self {
-            Value::Member(value) => Scalar::convert(value, kind),
+            Value::Member(value) => Scalar::convert_in(value, kind, unit),
             Value::Text(text) => Scalar::of_text(text, kind),
             Value::Time(micros) => Some(Scalar::Integer(micros)),
         }
     }
 
     fn text(self) -> Option<Cow<'v, str>> {
-        if let Scalar::Text(text) = self.convert(&ColumnType::String)? { Some(text) } else { None }
+        if let Scalar::Text(text) = self.convert(&ColumnType::String, None)? { Some(text) } else { None }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use thalweg_types::{Attributes, Header, Marks, ShardId, UnixMillis};
+use thalweg_types::{Attributes, Header, Marks, OriginalKey, ShardId, UnixMillis};
 
 use super::*;
 
@@ -43,6 +43,14 @@ fn comparisons_of_key_time_and_members_hold_as_in_a_query() {
         assert!(passes(filter, ORDER), "{filter}");
         assert!(!passes(&format!("NOT ({filter})"), ORDER), "{filter}");
     }
+}
+
+#[test]
+fn null_keys_binary_keys_and_tombstones_are_visible() {
+    let marked = |key, is_tombstone| Attributes::new(Marks { key, is_tombstone, ..Marks::default() }, []).unwrap();
+    assert!(passes_with("_key IS NULL AND _tombstone AND _data IS NULL", "", &marked(OriginalKey::Null, true)));
+    assert!(passes_with(r"_key = '\xff' AND NOT _tombstone", "{}", &marked(OriginalKey::Binary(b"\xff"), false)));
+    assert!(passes("_tombstone = 7", r#"{"_tombstone": 7}"#));
 }
 
 #[test]
@@ -104,11 +112,11 @@ fn a_refusal_names_the_part_and_what_filters_can_do() {
         ("status = failed", "cannot evaluate `failed`"),
         (r#"status = "failed""#, "single quotes"),
         ("_time > now() - interval '1 hour'", "cannot evaluate `now() - INTERVAL '1 hour'`"),
-        ("_time > 'noon'", "`noon` is no time"),
-        ("a = 1; DROP", "no condition"),
-        ("", "no condition"),
-        (&long, "at most"),
-        (&deep, "at most"),
+        ("_time > 'noon'", "`noon` is not a valid time"),
+        ("a = 1; DROP", "not a valid condition"),
+        ("", "not a valid condition"),
+        (&long, "exceeds the maximum"),
+        (&deep, "exceeds the maximum"),
     ] {
         let refused = filter.parse::<Filter>().unwrap_err().to_string();
         assert!(refused.contains(said), "{filter}: {refused}");

@@ -17,7 +17,7 @@ mod spaces;
 use std::cell::OnceCell;
 use std::str::FromStr;
 
-use thalweg_formats::{Picked, Picker};
+use thalweg_formats::{Picked, Picker, TimeUnit};
 use thalweg_types::RecordView;
 
 use condition::{Condition, Row};
@@ -32,7 +32,8 @@ pub struct Filter {
     condition: Condition,
     /// The members that the condition names, at the top of a record.
     picker: Picker,
-    members: usize,
+    fields: Vec<String>,
+    time_unit: Option<TimeUnit>,
 }
 
 impl FromStr for Filter {
@@ -41,7 +42,13 @@ impl FromStr for Filter {
     fn from_str(text: &str) -> Result<Filter, FilterError> {
         let text = thalweg_types::trim_invisible(text);
         let (condition, names) = parse::parse(text)?;
-        Ok(Filter { text: text.to_owned(), condition, members: names.len(), picker: Picker::new(names) })
+        Ok(Filter {
+            text: text.to_owned(),
+            condition,
+            fields: names.clone(),
+            time_unit: None,
+            picker: Picker::new(names),
+        })
     }
 }
 
@@ -56,6 +63,27 @@ impl Filter {
         &self.text
     }
 
+    /// Sets the unit of the numbers that the condition compares with times.
+    #[must_use]
+    pub fn with_time_unit(self, time_unit: Option<TimeUnit>) -> Filter {
+        Filter { time_unit, ..self }
+    }
+
+    /// The top-level fields that the condition reads.
+    pub fn fields(&self) -> &[String] {
+        &self.fields
+    }
+
+    /// Whether a record passes whose fields are in the JSON object `row`. `None` if that may depend on an unknown field.
+    pub fn decide(&self, record: RecordView<'_>, row: &[u8], is_unknown: impl Fn(&str) -> bool) -> Option<bool> {
+        let mut values = Picked::default();
+        self.picker.pick(row, &mut values).ok()?;
+        let row = Row { record, member: &|place| values.get(place), time_unit: self.time_unit };
+        let is_true = |assumed| self.condition.has_value(true, &row, &|place| is_unknown(&self.fields[place]), assumed);
+        let at_best = is_true(true);
+        (at_best == is_true(false)).then_some(at_best)
+    }
+
     /// Whether the condition is true. A record with several JSON objects passes if one of them does.
     pub fn passes(&self, record: RecordView<'_>) -> bool {
         // The data is parsed only if key and time do not decide.
@@ -66,8 +94,8 @@ impl Filter {
             (values, rows)
         };
         let holds = |row: usize| {
-            let member = |place: usize| picked.get_or_init(pick).0.get(row * self.members + place);
-            self.condition.holds(&Row { record, member: &member }) == Some(true)
+            let member = |place: usize| picked.get_or_init(pick).0.get(row * self.fields.len() + place);
+            self.condition.holds(&Row { record, member: &member, time_unit: self.time_unit }) == Some(true)
         };
         holds(0) || (1..picked.get().map_or(1, |(_, rows)| *rows)).any(holds)
     }

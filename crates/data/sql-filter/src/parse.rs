@@ -24,21 +24,21 @@ const DEPTH_MAX: usize = 12;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FilterError {
     /// It is too long or too deep.
-    #[error("a filter has at most {BYTES_MAX} bytes and few parentheses within each other")]
+    #[error("the filter exceeds the maximum of {BYTES_MAX} bytes, or is nested too deeply")]
     Size,
     /// It is no expression of SQL.
-    #[error("the filter is no condition such as `status = 'failed' AND total > 100`: {}", visible(.0))]
+    #[error("the filter is not a valid condition such as `status = 'failed' AND total > 100`: {}", visible(.0))]
     Syntax(String),
     /// It has more than comparisons.
     #[error(
-        "a filter cannot evaluate `{}`: it compares a member, _key, _time, _shard, _data, _producer_time or \
-         header('NAME') with a constant, by =, <>, <, <=, >, >=, IN, BETWEEN, LIKE or IS NULL; a text needs single \
+        "a filter cannot evaluate `{}`: it can compare a field, _key, _time, _shard, _data, _producer_time or \
+         header('NAME') with a constant, using =, <>, <, <=, >, >=, IN, BETWEEN, LIKE or IS NULL; a string needs single \
          quotes",
         visible(.0)
     )]
     Unsupported(String),
     /// `_time` is compared with something else than a time.
-    #[error("`{}` is no time such as '2026-12-20T06:36:38Z'", visible(.0))]
+    #[error("`{}` is not a valid time such as '2026-12-20T06:36:38Z'", visible(.0))]
     Time(String),
 }
 
@@ -105,7 +105,9 @@ impl Members {
                 negated_if(*negated, Condition::Like(operand, Pattern::new(&pattern).ok_or(FilterError::Size)?))
             }
             _ => match self.operand(expression)? {
-                member @ Operand::Member(..) => Condition::Compare(member, Ordering::is_eq, Constant::Boolean(true)),
+                member @ (Operand::Member(..) | Operand::Tombstone(_)) => {
+                    Condition::Compare(member, Ordering::is_eq, Constant::Boolean(true))
+                }
                 _ => return Err(unsupported(expression)),
             },
         })
@@ -144,6 +146,7 @@ impl Members {
                 "_shard" => Operand::Shard,
                 "_data" => Operand::Data,
                 "_producer_time" => Operand::ProducerTime,
+                "_tombstone" => Operand::Tombstone(self.place(name)),
                 "_seq" | "_error" => return Err(unsupported(expression)),
                 _ => self.member(name, &[]),
             }),
@@ -154,12 +157,15 @@ impl Members {
     }
 
     fn member(&mut self, name: &Ident, path: &[Ident]) -> Operand {
+        Operand::Member(self.place(name), path.iter().map(|name| name.value.clone()).collect())
+    }
+
+    fn place(&mut self, name: &Ident) -> usize {
         let known = self.0.iter().position(|known| *known == name.value);
-        let place = known.unwrap_or_else(|| {
+        known.unwrap_or_else(|| {
             self.0.push(name.value.clone());
             self.0.len() - 1
-        });
-        Operand::Member(place, path.iter().map(|name| name.value.clone()).collect())
+        })
     }
 }
 
